@@ -16,7 +16,9 @@ fn main() {
     if commit.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         println!("cargo::rustc-env={VARIABLE}={commit:.DIGITS$}");
     } else {
-        println!("cargo::error={VARIABLE} is {commit:?}: expected the output of `git rev-parse HEAD`");
+        println!(
+            "cargo::error={VARIABLE} is {commit:?}: expected the output of `git rev-parse HEAD`"
+        );
     }
 }
 
@@ -27,7 +29,8 @@ fn commit_of_clone() -> Option<String> {
     }
     for name in ["HEAD", "refs/heads", "reftable"] {
         // Cargo treats a missing file as always changed.
-        if let Some(path) = rev_parse(&["--git-path", name]).filter(|path| Path::new(path).exists()) {
+        if let Some(path) = rev_parse(&["--git-path", name]).filter(|path| Path::new(path).exists())
+        {
             println!("cargo::rerun-if-changed={path}");
         }
     }
@@ -35,6 +38,14 @@ fn commit_of_clone() -> Option<String> {
 }
 
 fn rev_parse(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("git").arg("rev-parse").args(arguments).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
+    let output = Command::new("git")
+        .arg("rev-parse")
+        .args(arguments)
+        .output()
+        .ok()?;
+    output.status.success().then(|| {
+        String::from_utf8_lossy(&output.stdout)
+            .trim_end()
+            .to_owned()
+    })
 }

@@ -10,7 +10,8 @@ pub mod testing;
 
 pub use portcullis_admin::{self as admin, admission, monitor, status};
 pub use portcullis_base::{
-    clock, crash_marks, diagnostics, http_exchange, names, pem, pod, regex as search, state_files, text,
+    clock, crash_marks, diagnostics, http_exchange, names, pem, pod, regex as search, state_files,
+    text,
 };
 pub use portcullis_ca as ca;
 pub use portcullis_compile as compile;

@@ -23,16 +23,26 @@ fn sign(criterion: &mut Criterion) {
     for algorithm in [KeyAlgorithm::EcdsaP256, KeyAlgorithm::Rsa2048] {
         let folder = tempfile::tempdir().unwrap();
         let store = DirectoryStore::new(folder.path(), Vec::new());
-        let options = RootOptions { key: algorithm, ..RootOptions::default() };
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let options = RootOptions {
+            key: algorithm,
+            ..RootOptions::default()
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
         let now = OffsetDateTime::now_utc();
-        let authority = runtime.block_on(load_or_create(&store, &options, now)).unwrap().authority;
+        let authority = runtime
+            .block_on(load_or_create(&store, &options, now))
+            .unwrap()
+            .authority;
         let names = WorkloadNames::of(SpiffeId::new("cluster.local", "shop", "web").unwrap());
         let csr = csr::create(&PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap()).unwrap();
         group.bench_function(format!("sign with {algorithm}"), |bencher| {
             bencher.iter(|| {
                 let key = PublicKey::from_csr(black_box(csr.as_bytes())).unwrap();
-                let issued = authority.issue(&key, &names, Duration::from_secs(3600), now).unwrap();
+                let issued = authority
+                    .issue(&key, &names, Duration::from_secs(3600), now)
+                    .unwrap();
                 black_box(authority.csr_response(&issued.leaf))
             });
         });
@@ -49,16 +59,35 @@ fn accounts(criterion: &mut Criterion) {
             uid: String::new(),
         })
         .collect();
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
     let now = OffsetDateTime::now_utc();
-    let root = runtime.block_on(load_or_create(&store, &RootOptions::default(), now)).unwrap();
+    let root = runtime
+        .block_on(load_or_create(&store, &RootOptions::default(), now))
+        .unwrap();
     let (options, claims) = (AccountOptions::default(), Claims::default());
-    let pass = || runtime.block_on(reconcile_all(&store, &root.authority, &options, &claims, now)).unwrap();
+    let pass = || {
+        runtime
+            .block_on(reconcile_all(
+                &store,
+                &root.authority,
+                &options,
+                &claims,
+                now,
+            ))
+            .unwrap()
+    };
     let mut group = criterion.benchmark_group("10,000 accounts");
     group.sample_size(10);
     group.bench_function("all Secrets made", |bencher| {
         bencher.iter_batched(
-            || store.contents().secrets.retain(|name, _| !name.namespace.starts_with("shop")),
+            || {
+                store
+                    .contents()
+                    .secrets
+                    .retain(|name, _| !name.namespace.starts_with("shop"))
+            },
             |()| assert_eq!(pass().created, 10_000),
             BatchSize::PerIteration,
         );

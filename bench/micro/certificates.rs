@@ -20,8 +20,9 @@ const SIZES: [usize; 4] = [100, 1_000, 10_000, 100_000];
 fn parse(criterion: &mut Criterion) {
     let (chain, key) = pem();
     criterion.bench_function("parse a P-256 pair", |bencher| {
-        bencher
-            .iter(|| KeyPair::parse(black_box(chain.as_bytes()), black_box(key.as_bytes())).expect("a pair"));
+        bencher.iter(|| {
+            KeyPair::parse(black_box(chain.as_bytes()), black_box(key.as_bytes())).expect("a pair")
+        });
     });
 }
 
@@ -75,7 +76,11 @@ fn find(criterion: &mut Criterion) {
         group.bench_function(BenchmarkId::new("one name of", size), |bencher| {
             bencher.iter(|| {
                 number = (number + 7_919) % size;
-                black_box(certificates.find(black_box(&names[number])).expect("a certificate"));
+                black_box(
+                    certificates
+                        .find(black_box(&names[number]))
+                        .expect("a certificate"),
+                );
             });
         });
     }
@@ -104,7 +109,8 @@ fn name(number: usize) -> String {
 }
 
 fn pem() -> (String, String) {
-    let made = rcgen::generate_simple_self_signed(["*.example.com".to_owned()]).expect("a certificate");
+    let made =
+        rcgen::generate_simple_self_signed(["*.example.com".to_owned()]).expect("a certificate");
     (made.cert.pem(), made.signing_key.serialize_pem())
 }
 
@@ -140,10 +146,17 @@ fn secret(number: usize, pair: &Arc<KeyPair>) -> Object {
 fn ingress(hosts: Range<usize>) -> Object {
     let tls = |(index, number)| IngressTls {
         index,
-        hosts: vec![TlsHost { index: 0, host: name(number) }],
+        hosts: vec![TlsHost {
+            index: 0,
+            host: name(number),
+        }],
         secret: TlsSecretName::Named(format!("web-{number}")),
     };
-    let rule = |(index, number)| IngressRule { index, host: Some(name(number)), paths: Vec::new() };
+    let rule = |(index, number)| IngressRule {
+        index,
+        host: Some(name(number)),
+        paths: Vec::new(),
+    };
     Object::Ingress(Ingress {
         metadata: metadata(hosts.start),
         class: None,

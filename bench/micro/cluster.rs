@@ -2,7 +2,10 @@
 //!
 //! `cargo xtask bench cluster` prints one line. Creating the Ingresses takes one or two minutes.
 
-#![allow(dead_code, reason = "the modules are shared with tests that need more of them")]
+#![allow(
+    dead_code,
+    reason = "the modules are shared with tests that need more of them"
+)]
 
 #[path = "../../tests/cluster/backend.rs"]
 mod backend;
@@ -45,11 +48,17 @@ fn main() {
     gateway.expect_http(&host(INGRESSES - 1), 200);
 
     portcullis::tls::install_provider();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime");
     let ingresses: Api<Ingress> = runtime.block_on(async {
         let file = Kubeconfig::read_from(plane.kubeconfig()).expect("a kubeconfig");
         let config = Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await;
-        Api::namespaced(Client::try_from(config.expect("a configuration")).expect("a client"), "bench")
+        Api::namespaced(
+            Client::try_from(config.expect("a configuration")).expect("a client"),
+            "bench",
+        )
     });
     let before = cpu(&gateway);
     let mut times: Vec<Duration> = (0..CHANGES)
@@ -65,7 +74,9 @@ fn main() {
             let patch = Patch::Merge(json!({ "spec": { "rules": rules } }));
             let started_at = Instant::now();
             let (name, params) = (name(number), PatchParams::default());
-            runtime.block_on(ingresses.patch(&name, &params, &patch)).expect("a changed Ingress");
+            runtime
+                .block_on(ingresses.patch(&name, &params, &patch))
+                .expect("a changed Ingress");
             while gateway.http(&host).map(|answer| answer.status) != Ok(200) {
                 std::thread::sleep(Duration::from_millis(1));
             }
@@ -104,6 +115,9 @@ fn ingress(number: usize) -> String {
 /// CPU time of the gateway in seconds.
 fn cpu(gateway: &Gateway) -> f64 {
     let metrics = gateway.admin("/metrics").expect("metrics").body;
-    let line = metrics.lines().find(|line| line.starts_with("process_cpu_seconds_total "));
-    line.and_then(|line| line.split(' ').nth(1)?.parse().ok()).expect("a number")
+    let line = metrics
+        .lines()
+        .find(|line| line.starts_with("process_cpu_seconds_total "));
+    line.and_then(|line| line.split(' ').nth(1)?.parse().ok())
+        .expect("a number")
 }

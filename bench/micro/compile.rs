@@ -10,8 +10,9 @@ use portcullis::snapshot::paths::patterns::PathPattern;
 use portcullis::snapshot::paths::{PathMap, PathMatch, canonical_path};
 use portcullis::snapshot::rewrites::PathTarget;
 use portcullis::store::objects::{
-    EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressPath, IngressRule, Metadata, Object,
-    ObjectName, PathType, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef, SliceEndpoint,
+    EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressPath, IngressRule, Metadata,
+    Object, ObjectName, PathType, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef,
+    SliceEndpoint,
 };
 use portcullis::store::{Event, Store};
 use portcullis::tls::tickets::Tickets;
@@ -84,7 +85,11 @@ fn lookup(criterion: &mut Criterion) {
 fn patterns(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("pattern");
     let cases = [
-        ("the only one", vec!["/api(/|$)(.*)".to_owned()], "/api/v1/items/42"),
+        (
+            "the only one",
+            vec!["/api(/|$)(.*)".to_owned()],
+            "/api/v1/items/42",
+        ),
         (
             "the last of 100 with different prefixes",
             many(|at| format!("/service-{at:02}(/|$)(.*)")),
@@ -97,7 +102,9 @@ fn patterns(criterion: &mut Criterion) {
         ),
     ];
     for (name, texts, path) in cases {
-        let routes = texts.iter().map(|text| (PathMatch::Pattern, text.as_str().into(), ()));
+        let routes = texts
+            .iter()
+            .map(|text| (PathMatch::Pattern, text.as_str().into(), ()));
         let map = PathMap::with_patterns(routes, |text| PathPattern::new(text).ok().map(Arc::new));
         group.bench_function(name, |bencher| {
             bencher.iter(|| black_box(map.find(black_box(path)).expect("a route")));
@@ -106,7 +113,11 @@ fn patterns(criterion: &mut Criterion) {
     let pattern = PathPattern::new("/api(/|$)(.*)").expect("a pattern");
     let target = PathTarget::parse("/inner/$2").expect("a target");
     group.bench_function("rewrite", |bencher| {
-        bencher.iter(|| target.fill(&pattern.captures(black_box("/api/v1/items/42")), None).expect("a path"));
+        bencher.iter(|| {
+            target
+                .fill(&pattern.captures(black_box("/api/v1/items/42")), None)
+                .expect("a path")
+        });
     });
     group.finish();
 }
@@ -151,7 +162,10 @@ fn ingress(number: usize, last_path: &str) -> Object {
         index,
         path: path.into(),
         kind: PathType::Prefix,
-        backend: IngressBackend::Service { name: format!("web-{number}"), port: ServicePortRef::Number(80) },
+        backend: IngressBackend::Service {
+            name: format!("web-{number}"),
+            port: ServicePortRef::Number(80),
+        },
     };
     let paths = vec![path(0, "/api"), path(1, "/static"), path(2, last_path)];
     Object::Ingress(Ingress {
@@ -159,13 +173,22 @@ fn ingress(number: usize, last_path: &str) -> Object {
         class: None,
         default_backend: None,
         tls: Vec::new(),
-        rules: vec![IngressRule { index: 0, host: Some(name(number)), paths }],
+        rules: vec![IngressRule {
+            index: 0,
+            host: Some(name(number)),
+            paths,
+        }],
     })
 }
 
 fn service(number: usize) -> Object {
-    let port =
-        ServicePort { name: None, port: 80, protocol: PortProtocol::Tcp, target: None, app_protocol: None };
+    let port = ServicePort {
+        name: None,
+        port: 80,
+        protocol: PortProtocol::Tcp,
+        target: None,
+        app_protocol: None,
+    };
     Object::Service(Service {
         external: Vec::new(),
         metadata: metadata(number),

@@ -19,12 +19,18 @@ fn policy(action: &str, at: usize) -> Arc<Authorization> {
         {"principals": [{"exact": format!("cluster.local/ns/app/sa/web-{at}")}]},
         {"namespaces": [{"prefix": format!("team-{at}-")}]},
     ]);
-    with_rules(action, json!([{"matches": [{"destinationPorts": [80, 8080]}]}, {"matches": peers}]))
+    with_rules(
+        action,
+        json!([{"matches": [{"destinationPorts": [80, 8080]}]}, {"matches": peers}]),
+    )
 }
 
 fn block(at: u8) -> Arc<Authorization> {
     let address = base64::prelude::BASE64_STANDARD.encode([192, 168, at, 0]);
-    with_rules("DENY", json!([{"matches": [{"sourceIps": [{"address": address, "length": 24}]}]}]))
+    with_rules(
+        "DENY",
+        json!([{"matches": [{"sourceIps": [{"address": address, "length": 24}]}]}]),
+    )
 }
 
 fn with_rules(action: &str, rules: Value) -> Arc<Authorization> {
@@ -36,13 +42,23 @@ fn with_rules(action: &str, rules: Value) -> Arc<Authorization> {
 fn decide(c: &mut Criterion) {
     let peer = SpiffeId::new("cluster.local", "app", "web-99").expect("an identity");
     let address: IpAddr = [10, 0, 0, 5].into();
-    let connection =
-        ConnectionAttributes { principal: Some(&peer), source: address, destination: address, port: 8080 };
+    let connection = ConnectionAttributes {
+        principal: Some(&peer),
+        source: address,
+        destination: address,
+        port: 8080,
+    };
     let workloads = [
         ("no policy", WorkloadPolicies::default()),
         ("1 ALLOW", WorkloadPolicies::new([policy("ALLOW", 99)])),
-        ("100 ALLOW", WorkloadPolicies::new((0..100).map(|at| policy("ALLOW", at)))),
-        ("100 address blocks", WorkloadPolicies::new((0..100).map(block))),
+        (
+            "100 ALLOW",
+            WorkloadPolicies::new((0..100).map(|at| policy("ALLOW", at))),
+        ),
+        (
+            "100 address blocks",
+            WorkloadPolicies::new((0..100).map(block)),
+        ),
         ("50 DENY, 50 ALLOW", {
             let deny = (0..50).map(|at| policy("DENY", at));
             WorkloadPolicies::new(deny.chain((50..100).map(|at| policy("ALLOW", at))))

@@ -37,12 +37,21 @@ const HANDSHAKES: u64 = 200;
 fn main() {
     portcullis::tls::install_provider();
     let ca = Ca::new("issuer");
-    let leaf = ca.leaf().names(&[HOST]).urls(&["http://ocsp.example.com/"]).issue();
+    let leaf = ca
+        .leaf()
+        .names(&[HOST])
+        .urls(&["http://ocsp.example.com/"])
+        .issue();
     let [plain, stapled] = [false, true].map(|stapled| Arc::new(snapshot(&ca, &leaf, stapled)));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime");
     let (mut without, mut with) = (Vec::new(), Vec::new());
     runtime.block_on(async {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .await
+            .expect("a port");
         for _ in 0..ROUNDS {
             without.push(round(&listener, &plain, &ca, false).await);
             with.push(round(&listener, &stapled, &ca, true).await);
@@ -51,26 +60,42 @@ fn main() {
     println!("server CPU of a full handshake, median of {ROUNDS} rounds of {HANDSHAKES}:");
     println!("  without a staple {:7.2} µs", median(&mut without));
     println!("  with a staple    {:7.2} µs", median(&mut with));
-    let mut differences: Vec<_> = with.iter().zip(&without).map(|(with, without)| with - without).collect();
-    println!("  difference, median of rounds {:+.2} µs", median(&mut differences));
+    let mut differences: Vec<_> = with
+        .iter()
+        .zip(&without)
+        .map(|(with, without)| with - without)
+        .collect();
+    println!(
+        "  difference, median of rounds {:+.2} µs",
+        median(&mut differences)
+    );
 }
 
 /// CPU time per handshake in microseconds. The client runs in another thread.
 async fn round(listener: &TcpListener, snapshot: &Arc<Snapshot>, ca: &Ca, stapled: bool) -> f64 {
     let address = listener.local_addr().expect("an address");
     let root = ca.der.clone();
-    let client = std::thread::spawn(move || (0..HANDSHAKES).for_each(|_| handshake(address, &root)));
+    let client =
+        std::thread::spawn(move || (0..HANDSHAKES).for_each(|_| handshake(address, &root)));
     let mut nanoseconds = 0;
     for _ in 0..HANDSHAKES {
         let (stream, _) = listener.accept().await.expect("a client");
         stream.set_nodelay(true).expect("an option");
         let before = cpu_time();
         let decide = |hello: &Hello<'_>| {
-            let answer = snapshot.answer(TlsPort::Https, SiteKey::Https, hello, None, clock::seconds());
+            let answer = snapshot.answer(
+                TlsPort::Https,
+                SiteKey::Https,
+                hello,
+                None,
+                clock::seconds(),
+            );
             answer.map(HelloAnswer::<Infallible>::Handshake)
         };
         let accepted = accept(Incoming::new(stream, false), decide).await;
-        let Ok(AcceptOutcome::Accepted(accepted)) = accepted else { panic!("no handshake") };
+        let Ok(AcceptOutcome::Accepted(accepted)) = accepted else {
+            panic!("no handshake")
+        };
         nanoseconds += cpu_time() - before;
         assert_eq!((accepted.stapled, accepted.resumed), (stapled, false));
     }
@@ -82,7 +107,9 @@ async fn round(listener: &TcpListener, snapshot: &Arc<Snapshot>, ca: &Ca, staple
 fn handshake(address: SocketAddr, root: &CertificateDer<'static>) {
     let mut roots = RootCertStore::empty();
     roots.add(root.clone()).expect("a root");
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = ClientConfig::builder()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     config.resumption = Resumption::disabled();
     let name = ServerName::try_from(HOST).expect("a name");
     let mut client = ClientConnection::new(Arc::new(config), name).expect("a client");
@@ -95,7 +122,10 @@ fn handshake(address: SocketAddr, root: &CertificateDer<'static>) {
 /// Of this thread, in nanoseconds.
 fn cpu_time() -> u64 {
     let text = fs::read_to_string("/proc/thread-self/schedstat").expect("schedstat");
-    text.split(' ').next().and_then(|time| time.parse().ok()).expect("a time")
+    text.split(' ')
+        .next()
+        .and_then(|time| time.parse().ok())
+        .expect("a time")
 }
 
 fn median(values: &mut [f64]) -> f64 {
@@ -104,12 +134,16 @@ fn median(values: &mut [f64]) -> f64 {
 }
 
 fn pem(der: &[u8]) -> String {
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(der))
+    format!(
+        "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+        BASE64_STANDARD.encode(der)
+    )
 }
 
 fn snapshot(ca: &Ca, leaf: &Issued, stapled: bool) -> Snapshot {
     let chain = pem(&leaf.der) + &pem(&ca.der);
-    let pair = KeyPair::parse(chain.as_bytes(), leaf.key.serialize_pem().as_bytes()).expect("a pair");
+    let pair =
+        KeyPair::parse(chain.as_bytes(), leaf.key.serialize_pem().as_bytes()).expect("a pair");
     let metadata = || Metadata {
         name: ObjectName::new("bench", "web"),
         created: Some(0),
@@ -136,12 +170,22 @@ fn snapshot(ca: &Ca, leaf: &Issued, stapled: bool) -> Snapshot {
         default_backend: None,
         tls: vec![IngressTls {
             index: 0,
-            hosts: vec![TlsHost { index: 0, host: HOST.into() }],
+            hosts: vec![TlsHost {
+                index: 0,
+                host: HOST.into(),
+            }],
             secret: TlsSecretName::Named("web".into()),
         }],
-        rules: vec![IngressRule { index: 0, host: Some(HOST.into()), paths: Vec::new() }],
+        rules: vec![IngressRule {
+            index: 0,
+            host: Some(HOST.into()),
+            paths: Vec::new(),
+        }],
     })));
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_secs();
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("a clock")
+        .as_secs();
     if stapled {
         let der = UnsignedResponse::good(&leaf.der, &ca.der, now).sign(&ca.signer());
         let staple = verify(&der, &leaf.der, &ca.der, now).expect("a good answer");

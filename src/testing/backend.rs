@@ -56,7 +56,11 @@ impl Backend {
         pair: &PemPair,
         handler: impl Fn(&mut Request, &mut Wire) -> After + Send + Sync + 'static,
     ) -> Self {
-        Self::start(Some(server_config(pair, &["http/1.1"])), Bodies::Read, handler)
+        Self::start(
+            Some(server_config(pair, &["http/1.1"])),
+            Bodies::Read,
+            handler,
+        )
     }
 
     /// Returns the SNI and the cipher suite of the connection. With `clients`, requires a client certificate issued
@@ -67,8 +71,15 @@ impl Backend {
             Some(authority) => mutual_server_config(authority, pair, &["http/1.1"]),
         };
         Self::start(Some(config), Bodies::Read, |_, wire| {
-            let body = format!("{} {}", wire.sni().unwrap_or_default(), wire.suite().unwrap_or_default());
-            match wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())) {
+            let body = format!(
+                "{} {}",
+                wire.sni().unwrap_or_default(),
+                wire.suite().unwrap_or_default()
+            );
+            match wire.send(format!(
+                "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )) {
                 Ok(()) => After::KeepAlive,
                 Err(_) => After::Close,
             }
@@ -85,12 +96,16 @@ impl Backend {
     }
 
     /// Calls `handler` after receiving a request with its body.
-    pub fn on_request(handler: impl Fn(&mut Request, &mut Wire) -> After + Send + Sync + 'static) -> Self {
+    pub fn on_request(
+        handler: impl Fn(&mut Request, &mut Wire) -> After + Send + Sync + 'static,
+    ) -> Self {
         Self::start(None, Bodies::Read, handler)
     }
 
     /// Calls `handler` after receiving the request headers. The handler reads the body.
-    pub fn on_head(handler: impl Fn(&mut Request, &mut Wire) -> After + Send + Sync + 'static) -> Self {
+    pub fn on_head(
+        handler: impl Fn(&mut Request, &mut Wire) -> After + Send + Sync + 'static,
+    ) -> Self {
         Self::start(None, Bodies::Leave, handler)
     }
 
@@ -169,7 +184,13 @@ pub fn refusing_address() -> SocketAddr {
     address
 }
 
-fn serve(tcp: TcpStream, tls: Option<Arc<ServerConfig>>, bodies: Bodies, handler: &Handler, log: &Log) {
+fn serve(
+    tcp: TcpStream,
+    tls: Option<Arc<ServerConfig>>,
+    bodies: Bodies,
+    handler: &Handler,
+    log: &Log,
+) {
     let connection = log.connections.fetch_add(1, Ordering::Relaxed);
     let wire = match tls {
         Some(config) => Wire::server(tcp, config),
@@ -186,7 +207,8 @@ fn serve(tcp: TcpStream, tls: Option<Arc<ServerConfig>>, bodies: Bodies, handler
             requests.push(request.clone());
             requests.len() - 1
         };
-        let keep = |request: &Request| log.requests.lock().expect("not poisoned")[place] = request.clone();
+        let keep =
+            |request: &Request| log.requests.lock().expect("not poisoned")[place] = request.clone();
         if bodies == Bodies::Read {
             request.read_body(&mut wire);
             keep(&request);

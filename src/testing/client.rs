@@ -12,7 +12,9 @@ pub struct Client {
 
 impl Client {
     pub fn plain(address: SocketAddr) -> Self {
-        Self { wire: Wire::plain(TcpStream::connect(address).expect("a connection")) }
+        Self {
+            wire: Wire::plain(TcpStream::connect(address).expect("a connection")),
+        }
     }
 
     pub fn tls(address: SocketAddr, sni: Option<&str>) -> Self {
@@ -20,7 +22,9 @@ impl Client {
     }
 
     pub fn try_tls(address: SocketAddr, sni: Option<&str>, alpn: &[&str]) -> io::Result<Self> {
-        Ok(Self { wire: Wire::client(TcpStream::connect(address)?, sni, alpn)? })
+        Ok(Self {
+            wire: Wire::client(TcpStream::connect(address)?, sni, alpn)?,
+        })
     }
 
     /// Ignores errors: a closed connection is detected by the next read.
@@ -34,11 +38,16 @@ impl Client {
     }
 
     pub fn response(&mut self) -> Response {
-        self.next_response().expect("a response before the end of the connection")
+        self.next_response()
+            .expect("a response before the end of the connection")
     }
 
     pub fn ask(&mut self, request: impl AsRef<[u8]>) -> Response {
-        let method = if request.as_ref().starts_with(b"HEAD ") { "HEAD" } else { "GET" };
+        let method = if request.as_ref().starts_with(b"HEAD ") {
+            "HEAD"
+        } else {
+            "GET"
+        };
         self.send(request);
         Response::read(&mut self.wire, method).expect("a response before the end of the connection")
     }
@@ -55,6 +64,10 @@ impl Client {
     /// Waits until the server closes the connection, and checks that it sends nothing else.
     pub fn assert_closed(&mut self) {
         let rest = self.wire.take_all();
-        assert!(rest.is_empty(), "unexpected data: {:?}", String::from_utf8_lossy(&rest));
+        assert!(
+            rest.is_empty(),
+            "unexpected data: {:?}",
+            String::from_utf8_lossy(&rest)
+        );
     }
 }

@@ -7,8 +7,8 @@ pub use portcullis_ca::fuzz::{root_bundle, signing_request};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
 pub use portcullis_net::fuzz::proxy_header;
 pub use portcullis_proxy::fuzz::{
-    backend_frames, check_response, chunked_body, http2_frames, http3_frames, login_request, passwords,
-    qpack_block, request_head,
+    backend_frames, check_response, chunked_body, http2_frames, http3_frames, login_request,
+    passwords, qpack_block, request_head,
 };
 pub use portcullis_snapshot::fuzz::path;
 pub use portcullis_sources::fuzz::{manifests, renewal_info};
@@ -41,7 +41,8 @@ mod tests {
             b"\x16\x03\x01\x00\x05\x01\x00\x00\x01",
         ];
         let start = prop::sample::select(starts.to_vec());
-        (start, prop::collection::vec(any::<u8>(), 0..100)).prop_map(|(start, rest)| [start, &rest].concat())
+        (start, prop::collection::vec(any::<u8>(), 0..100))
+            .prop_map(|(start, rest)| [start, &rest].concat())
     }
 
     proptest! {

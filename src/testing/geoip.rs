@@ -16,7 +16,10 @@ pub fn database(networks: &[(Ipv4Addr, u32, Value)]) -> Vec<u8> {
     for (address, length, record) in networks {
         let mut node = 0;
         for depth in 1..=*length {
-            let (side, new) = ((address.to_bits() >> (32 - depth) & 1) as usize, nodes.len());
+            let (side, new) = (
+                (address.to_bits() >> (32 - depth) & 1) as usize,
+                nodes.len(),
+            );
             match nodes[node][side] {
                 Branch::Node(next) => node = next,
                 _ if depth == *length => nodes[node][side] = Branch::Record(records.len()),
@@ -33,7 +36,11 @@ pub fn database(networks: &[(Ipv4Addr, u32, Value)]) -> Vec<u8> {
         Branch::Node(node) => node,
         Branch::Record(offset) => nodes.len() + 16 + offset,
     };
-    let mut file: Vec<u8> = nodes.iter().flatten().flat_map(|it| (number(it) as u32).to_be_bytes()).collect();
+    let mut file: Vec<u8> = nodes
+        .iter()
+        .flatten()
+        .flat_map(|it| (number(it) as u32).to_be_bytes())
+        .collect();
     file.extend([&[0; 16], &records[..], b"\xab\xcd\xefMaxMind.com\xe9"].concat());
     let sizes = [
         ("binary_format_major_version", 2),
@@ -53,7 +60,9 @@ pub fn database(networks: &[(Ipv4Addr, u32, Value)]) -> Vec<u8> {
         ("languages", json!(["en"])),
         ("node_count", json!(nodes.len())),
     ];
-    rest.iter().flat_map(|(key, value)| [json!(key), value.clone()]).for_each(|it| encode(&it, &mut file));
+    rest.iter()
+        .flat_map(|(key, value)| [json!(key), value.clone()])
+        .for_each(|it| encode(&it, &mut file));
     file
 }
 

@@ -49,15 +49,25 @@ impl NodeProxy {
         config.alpn_protocols = vec![b"h2".to_vec()];
         config.enable_sni = false;
         let name = ServerName::try_from("none.invalid").map_err(io::Error::other)?;
-        let tls = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
-        let handshake = h2::client::Builder::new().initial_window_size(64 * 1024).handshake(tls);
+        let tls = TlsConnector::from(Arc::new(config))
+            .connect(name, tcp)
+            .await?;
+        let handshake = h2::client::Builder::new()
+            .initial_window_size(64 * 1024)
+            .handshake(tls);
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-        Ok(Self { sender, driver: tokio::spawn(connection) })
+        Ok(Self {
+            sender,
+            driver: tokio::spawn(connection),
+        })
     }
 
     /// Sends a CONNECT request for `authority`.
     pub async fn open(&mut self, authority: &str) -> Result<ConnectResponse, h2::Error> {
-        let uri = Uri::builder().authority(authority).build().expect("an authority");
+        let uri = Uri::builder()
+            .authority(authority)
+            .build()
+            .expect("an authority");
         self.ask(Method::CONNECT, uri).await
     }
 
@@ -68,15 +78,26 @@ impl NodeProxy {
 
     pub async fn ask(&mut self, method: Method, uri: Uri) -> Result<ConnectResponse, h2::Error> {
         let mut request = Request::new(());
-        (*request.method_mut(), *request.uri_mut(), *request.version_mut()) = (method, uri, Version::HTTP_2);
+        (
+            *request.method_mut(),
+            *request.uri_mut(),
+            *request.version_mut(),
+        ) = (method, uri, Version::HTTP_2);
         let asked = async {
             std::future::poll_fn(|cx| self.sender.poll_ready(cx)).await?;
             let (response, send) = self.sender.send_request(request, false)?;
             let response = response.await?;
             let status = response.status().as_u16();
-            Ok(ConnectResponse { status, send, receive: response.into_body(), ahead: Vec::new() })
+            Ok(ConnectResponse {
+                status,
+                send,
+                receive: response.into_body(),
+                ahead: Vec::new(),
+            })
         };
-        timeout(TEST_TIMEOUT, asked).await.expect("an answer in time")
+        timeout(TEST_TIMEOUT, asked)
+            .await
+            .expect("an answer in time")
     }
 }
 
@@ -84,7 +105,9 @@ impl ConnectResponse {
     /// Returns a local address whose first connection is relayed through the tunnel.
     pub async fn into_port(self) -> SocketAddr {
         assert_eq!(self.status, 200);
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .await
+            .expect("a port");
         let address = listener.local_addr().expect("an address");
         tokio::spawn(async move { self.relay(listener.accept().await.ok()?.0).await });
         address
@@ -95,14 +118,19 @@ impl ConnectResponse {
         let upload = async {
             let mut buffer = BytesMut::with_capacity(64 * 1024);
             while reader.read_buf(&mut buffer).await.ok()? > 0 {
-                portcullis_proxy::testing::grpc::send(&mut self.send, buffer.split().freeze()).await.ok()?;
+                portcullis_proxy::testing::grpc::send(&mut self.send, buffer.split().freeze())
+                    .await
+                    .ok()?;
             }
             self.send.send_data(Bytes::new(), true).ok()
         };
         let download = async {
             while let Some(Ok(data)) = self.receive.data().await {
                 writer.write_all(&data).await.ok()?;
-                self.receive.flow_control().release_capacity(data.len()).ok()?;
+                self.receive
+                    .flow_control()
+                    .release_capacity(data.len())
+                    .ok()?;
             }
             writer.shutdown().await.ok()
         };
@@ -129,7 +157,10 @@ impl ConnectResponse {
         self.send.reserve_capacity(wanted);
         let grown = async {
             while self.send.capacity() < wanted {
-                if std::future::poll_fn(|cx| self.send.poll_capacity(cx)).await.is_none() {
+                if std::future::poll_fn(|cx| self.send.poll_capacity(cx))
+                    .await
+                    .is_none()
+                {
                     return;
                 }
             }
@@ -141,12 +172,16 @@ impl ConnectResponse {
 
     /// Sends without waiting for the window.
     pub fn send_now(&mut self, data: Vec<u8>) {
-        self.send.send_data(data.into(), false).expect("an open stream");
+        self.send
+            .send_data(data.into(), false)
+            .expect("an open stream");
     }
 
     /// Closes the sending direction.
     pub fn finish(&mut self) {
-        self.send.send_data(Bytes::new(), true).expect("an open stream");
+        self.send
+            .send_data(Bytes::new(), true)
+            .expect("an open stream");
     }
 
     /// Resets the stream.
@@ -157,7 +192,9 @@ impl ConnectResponse {
     /// Returns the next `length` bytes.
     pub async fn receive(&mut self, length: usize) -> Result<Vec<u8>, h2::Error> {
         while self.ahead.len() < length {
-            let data = timeout(TEST_TIMEOUT, self.receive.data()).await.expect("bytes in time");
+            let data = timeout(TEST_TIMEOUT, self.receive.data())
+                .await
+                .expect("bytes in time");
             let data = data.expect("more bytes before the end")?;
             self.receive.flow_control().release_capacity(data.len())?;
             self.ahead.extend_from_slice(&data);
@@ -168,7 +205,10 @@ impl ConnectResponse {
 
     /// Reads until the end of the stream.
     pub async fn rest(&mut self) -> Result<Vec<u8>, h2::Error> {
-        let rest = timeout(TEST_TIMEOUT, receive_body(&mut self.receive)).await.expect("an end in time")?.0;
+        let rest = timeout(TEST_TIMEOUT, receive_body(&mut self.receive))
+            .await
+            .expect("an end in time")?
+            .0;
         Ok([std::mem::take(&mut self.ahead), rest].concat())
     }
 

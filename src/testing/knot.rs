@@ -21,8 +21,12 @@ pub struct Knot {
 impl Knot {
     /// `records` are lines of the zone file.
     pub fn start(program: &Path, records: &str) -> Self {
-        let (folder, [address]) = (tempfile::tempdir().expect("a folder"), ports::free_addresses());
-        let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("a file");
+        let (folder, [address]) = (
+            tempfile::tempdir().expect("a folder"),
+            ports::free_addresses(),
+        );
+        let write =
+            |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("a file");
         let (path, port) = (folder.path().display(), address.port());
         let configuration = format!(
             "server:\n  listen: 127.0.0.1@{port}\n  rundir: {path}\n  \
@@ -38,9 +42,16 @@ impl Knot {
         write("secret", SECRET);
         write("example.zone", &zone_file(records));
         let log = File::create(folder.path().join("log")).expect("a log");
-        let process =
-            Command::new(program).args(["-c", "knot.conf"]).current_dir(&folder).stderr(log).spawn();
-        let knot = Self { address, folder, process: process.expect("a process") };
+        let process = Command::new(program)
+            .args(["-c", "knot.conf"])
+            .current_dir(&folder)
+            .stderr(log)
+            .spawn();
+        let knot = Self {
+            address,
+            folder,
+            process: process.expect("a process"),
+        };
         eventually("Knot", || {
             let log = knot.read("log");
             log.contains("server started") && log.contains("[example.] loaded")

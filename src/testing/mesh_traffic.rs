@@ -26,20 +26,32 @@ pub struct Credentials {
 impl Credentials {
     pub fn of_secret(secret: &Value) -> Self {
         let text = |key| {
-            let bytes = BASE64_STANDARD.decode(secret["data"][key].as_str().expect("a key")).expect("base64");
+            let bytes = BASE64_STANDARD
+                .decode(secret["data"][key].as_str().expect("a key"))
+                .expect("base64");
             String::from_utf8(bytes).expect("PEM")
         };
-        Self { chain: text("cert-chain.pem"), key: text("key.pem"), roots: text("root-cert.pem") }
+        Self {
+            chain: text("cert-chain.pem"),
+            key: text("key.pem"),
+            roots: text("root-cert.pem"),
+        }
     }
 
     /// Completes a handshake in which `server` verifies this workload.
     fn call(&self, server: &Self) -> Result<(), Box<dyn std::error::Error>> {
-        let certificates =
-            |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect::<Vec<_>>();
-        let (provider, mut roots) =
-            (Arc::new(rustls::crypto::aws_lc_rs::default_provider()), RootCertStore::empty());
+        let certificates = |pem: &str| {
+            CertificateDer::pem_slice_iter(pem.as_bytes())
+                .flatten()
+                .collect::<Vec<_>>()
+        };
+        let (provider, mut roots) = (
+            Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
+            RootCertStore::empty(),
+        );
         roots.add_parsable_certificates(certificates(&server.roots));
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build()?;
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build()?;
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
@@ -47,10 +59,14 @@ impl Credentials {
                 certificates(&server.chain),
                 PrivateKeyDer::from_pem_slice(server.key.as_bytes())?,
             )?;
-        let client =
-            ClientConnection::new(mutual_config(&self.chain, &self.key)?.into(), "peer".try_into()?)?;
-        let (mut from, mut to) =
-            (Connection::from(client), Connection::from(ServerConnection::new(config.into())?));
+        let client = ClientConnection::new(
+            mutual_config(&self.chain, &self.key)?.into(),
+            "peer".try_into()?,
+        )?;
+        let (mut from, mut to) = (
+            Connection::from(client),
+            Connection::from(ServerConnection::new(config.into())?),
+        );
         while from.is_handshaking() || to.is_handshaking() {
             let mut bytes = Vec::new();
             while from.wants_write() {
@@ -84,8 +100,14 @@ impl Traffic {
         thread::spawn(move || {
             while let Some(results) = weak.upgrade() {
                 let [one, other] = read();
-                let failures = [one.call(&other), other.call(&one)].into_iter().filter_map(Result::err);
-                results.failures.lock().expect("no panic").extend(failures.map(|error| error.to_string()));
+                let failures = [one.call(&other), other.call(&one)]
+                    .into_iter()
+                    .filter_map(Result::err);
+                results
+                    .failures
+                    .lock()
+                    .expect("no panic")
+                    .extend(failures.map(|error| error.to_string()));
                 results.rounds.fetch_add(1, Ordering::Relaxed);
                 drop(results);
                 thread::sleep(Duration::from_millis(10));
@@ -98,7 +120,9 @@ impl Traffic {
     #[track_caller]
     pub fn continues(&self) {
         let before = self.0.rounds.load(Ordering::Relaxed);
-        eventually("further calls", || self.0.rounds.load(Ordering::Relaxed) > before + 2);
+        eventually("further calls", || {
+            self.0.rounds.load(Ordering::Relaxed) > before + 2
+        });
         assert_eq!(*self.0.failures.lock().expect("no panic"), [""; 0]);
     }
 }

@@ -29,8 +29,14 @@ pub fn connect(
     to: &Path,
 ) -> Result<Handshake, String> {
     let mut command = Command::new("openssl");
-    command.arg("s_client").args(["-connect", &address.to_string(), "-servername", host]);
-    command.arg(format!("-{version}")).arg("-ign_eof").arg("-sess_out").arg(to);
+    command
+        .arg("s_client")
+        .args(["-connect", &address.to_string(), "-servername", host]);
+    command
+        .arg(format!("-{version}"))
+        .arg("-ign_eof")
+        .arg("-sess_out")
+        .arg(to);
     if let Some(from) = from {
         command.arg("-sess_in").arg(from);
     }
@@ -45,14 +51,23 @@ pub fn connect(
         // If the handshake failed, the output is more useful than this error.
         let _ = input.write_all(request.as_bytes());
     }
-    let output = child.wait_with_output().map_err(|error| error.to_string())?;
+    let output = child
+        .wait_with_output()
+        .map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(&output.stdout);
-    let handshake = match (text.contains("\nReused, TLSv1"), text.contains("\nNew, TLSv1")) {
+    let handshake = match (
+        text.contains("\nReused, TLSv1"),
+        text.contains("\nNew, TLSv1"),
+    ) {
         (true, false) => Handshake::Resumed,
         (false, true) => Handshake::Full,
         _ => return Err(format!("{text}{}", String::from_utf8_lossy(&output.stderr))),
     };
-    if text.contains("HTTP/1.1 ") { Ok(handshake) } else { Err(format!("no response: {text}")) }
+    if text.contains("HTTP/1.1 ") {
+        Ok(handshake)
+    } else {
+        Err(format!("no response: {text}"))
+    }
 }
 
 /// `openssl ocsp`, which returns "good" for the serial number [`Responder::SERIAL`]. Killed on drop.
@@ -71,15 +86,27 @@ impl Responder {
     /// OpenSSL cannot be started.
     pub fn start(ca: &CertificateDer<'_>, signer: &CertificateDer<'_>, key: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("a file");
-        write("index.txt", "V\t351231235959Z\t\t112233\tunknown\t/CN=leaf\n");
+        let write = |name: &str, text: &str| {
+            std::fs::write(folder.path().join(name), text).expect("a file")
+        };
+        write(
+            "index.txt",
+            "V\t351231235959Z\t\t112233\tunknown\t/CN=leaf\n",
+        );
         write("ca.pem", &certificate_pem(ca));
         write("signer.pem", &certificate_pem(signer));
         write("signer.key", key);
         let mut child = Command::new("openssl")
             .current_dir(folder.path())
             .args(["ocsp", "-port", "0", "-index", "index.txt", "-CA", "ca.pem"])
-            .args(["-rsigner", "signer.pem", "-rkey", "signer.key", "-nmin", "60"])
+            .args([
+                "-rsigner",
+                "signer.pem",
+                "-rkey",
+                "signer.key",
+                "-nmin",
+                "60",
+            ])
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
@@ -91,7 +118,11 @@ impl Responder {
             address.rsplit(':').next()?.parse::<u16>().ok()
         });
         let port = ports.next().expect("openssl announces its port");
-        Self { child, url: format!("http://127.0.0.1:{port}/"), _folder: folder }
+        Self {
+            child,
+            url: format!("http://127.0.0.1:{port}/"),
+            _folder: folder,
+        }
     }
 
     pub fn url(&self) -> &str {
@@ -108,6 +139,13 @@ impl Drop for Responder {
 
 pub fn certificate_pem(der: &[u8]) -> String {
     let text = STANDARD.encode(der);
-    let lines: Vec<_> = text.as_bytes().chunks(64).map(String::from_utf8_lossy).collect();
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    let lines: Vec<_> = text
+        .as_bytes()
+        .chunks(64)
+        .map(String::from_utf8_lossy)
+        .collect();
+    format!(
+        "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+        lines.join("\n")
+    )
 }

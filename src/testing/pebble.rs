@@ -25,13 +25,26 @@ pub struct Pebble {
 impl Pebble {
     /// Reserves the address. `programs` is the folder with Pebble and its DNS server.
     pub fn new(programs: PathBuf) -> Self {
-        let (folder, authority) = (tempfile::tempdir().expect("a folder"), Authority::new("pebble"));
+        let (folder, authority) = (
+            tempfile::tempdir().expect("a folder"),
+            Authority::new("pebble"),
+        );
         let pair = authority.leaf(&["localhost"]).issue();
-        for (name, text) in [("roots", authority.pem()), ("crt", pair.leaf_pem), ("key", pair.key_pem)] {
+        for (name, text) in [
+            ("roots", authority.pem()),
+            ("crt", pair.leaf_pem),
+            ("key", pair.key_pem),
+        ] {
             fs::write(folder.path().join(name), text).expect("a file");
         }
         let [address, management] = ports::free_addresses();
-        Self { programs, folder, address, management, processes: Vec::new() }
+        Self {
+            programs,
+            folder,
+            address,
+            management,
+            processes: Vec::new(),
+        }
     }
 
     pub fn directory(&self) -> String {
@@ -45,7 +58,10 @@ impl Pebble {
     /// Lines of a settings file for an account at this server.
     pub fn settings(&self) -> String {
         let (directory, roots) = (self.directory(), self.roots());
-        format!("acme-email: ops@example.com\nacme-directory: {directory}\nacme-roots: {}", roots.display())
+        format!(
+            "acme-email: ops@example.com\nacme-directory: {directory}\nacme-roots: {}",
+            roots.display()
+        )
     }
 
     /// Validates challenges at the ports of `http` and `https`. `config` is added to the configuration of Pebble.
@@ -65,7 +81,13 @@ impl Pebble {
         self.start_ca(refusing_address(), refusing_address(), dns, json!({}));
     }
 
-    fn start_ca(&mut self, http: SocketAddr, https: SocketAddr, dns: SocketAddr, mut config: Value) {
+    fn start_ca(
+        &mut self,
+        http: SocketAddr,
+        https: SocketAddr,
+        dns: SocketAddr,
+        mut config: Value,
+    ) {
         for (key, value) in [
             ("listenAddress", json!(self.address)),
             ("managementListenAddress", json!(self.management)),
@@ -77,8 +99,11 @@ impl Pebble {
         ] {
             config[key] = value;
         }
-        fs::write(self.folder.path().join("config"), json!({ "pebble": config }).to_string())
-            .expect("a file");
+        fs::write(
+            self.folder.path().join("config"),
+            json!({ "pebble": config }).to_string(),
+        )
+        .expect("a file");
         self.spawn(
             "pebble",
             &format!("-strict -config=config -dnsserver={dns}"),
@@ -87,10 +112,19 @@ impl Pebble {
     }
 
     fn spawn(&mut self, program: &str, arguments: &str, listens: &[SocketAddr]) {
-        let log =
-            || File::options().create(true).append(true).open(self.folder.path().join("log")).expect("a log");
+        let log = || {
+            File::options()
+                .create(true)
+                .append(true)
+                .open(self.folder.path().join("log"))
+                .expect("a log")
+        };
         let mut command = Command::new(self.programs.join(program));
-        command.args(arguments.split(' ')).current_dir(&self.folder).stdout(log()).stderr(log());
+        command
+            .args(arguments.split(' '))
+            .current_dir(&self.folder)
+            .stdout(log())
+            .stderr(log());
         command.envs([
             ("PEBBLE_VA_NOSLEEP", "1"),
             ("PEBBLE_WFE_NONCEREJECT", "0"),
@@ -98,7 +132,11 @@ impl Pebble {
             ("PEBBLE_ALTERNATE_ROOTS", "2"),
         ]);
         self.processes.push(command.spawn().expect("a process"));
-        eventually(program, || listens.iter().all(|address| TcpStream::connect(address).is_ok()));
+        eventually(program, || {
+            listens
+                .iter()
+                .all(|address| TcpStream::connect(address).is_ok())
+        });
     }
 
     /// Pebble forgets all accounts.
@@ -124,20 +162,26 @@ impl Pebble {
 
     /// Chains 1 and 2 are the alternate ones.
     pub fn root_of_chain(&self, number: usize) -> String {
-        Client::tls(self.management, None).get("localhost", &format!("/roots/{number}")).text()
+        Client::tls(self.management, None)
+            .get("localhost", &format!("/roots/{number}"))
+            .text()
     }
 
     /// Moves the renewal window of a certificate into the past.
     pub fn request_renewal(&self, der: &[u8]) {
-        let info =
-            json!({ "suggestedWindow": { "start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z" } });
+        let info = json!({ "suggestedWindow": { "start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z" } });
         let body = json!({ "Certificate": pem::encode("CERTIFICATE", der), "ARIResponse": info.to_string() })
             .to_string();
         let head = format!(
             "POST /set-renewal-info/ HTTP/1.1\r\nHost: localhost\r\nUser-Agent: test\r\nContent-Length: {}",
             body.len()
         );
-        assert_eq!(Client::tls(self.management, None).ask(format!("{head}\r\n\r\n{body}")).status, 200);
+        assert_eq!(
+            Client::tls(self.management, None)
+                .ask(format!("{head}\r\n\r\n{body}"))
+                .status,
+            200
+        );
     }
 }
 

@@ -14,8 +14,13 @@ pub struct Process {
 
 impl Process {
     pub fn spawn(command: &mut Command) -> Self {
-        let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        Self { child, on_drop: Signal::KILL }
+        let child = command
+            .spawn()
+            .unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        Self {
+            child,
+            on_drop: Signal::KILL,
+        }
     }
 
     /// Replaces SIGKILL on drop, for a program that has to clean up.
@@ -38,7 +43,9 @@ impl Process {
 
     #[track_caller]
     pub fn wait(&mut self) -> ExitStatus {
-        eventually("the process exits", || self.child.try_wait().expect("a child"))
+        eventually("the process exits", || {
+            self.child.try_wait().expect("a child")
+        })
     }
 
     #[track_caller]
@@ -63,15 +70,19 @@ impl Drop for Process {
 pub fn freeze(process: Pid) {
     kill_process(process, Signal::STOP).expect("a process");
     eventually("all threads to stop", || {
-        let threads = fs::read_dir(format!("/proc/{}/task", process.as_raw_nonzero())).expect("a process");
-        let mut states = threads.flatten().filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
+        let threads =
+            fs::read_dir(format!("/proc/{}/task", process.as_raw_nonzero())).expect("a process");
+        let mut states = threads
+            .flatten()
+            .filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
         states.all(|stat| stat.contains(") T "))
     });
 }
 
 /// Whether all threads have exited. Sockets and locks stay open while only the first thread is a zombie.
 pub fn has_exited(process: Pid) -> bool {
-    let Ok(status) = fs::read_to_string(format!("/proc/{}/status", process.as_raw_nonzero())) else {
+    let Ok(status) = fs::read_to_string(format!("/proc/{}/status", process.as_raw_nonzero()))
+    else {
         return true;
     };
     status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
@@ -80,12 +91,24 @@ pub fn has_exited(process: Pid) -> bool {
 /// The only generation of a supervisor.
 pub fn generation_of(supervisor: &Child) -> Pid {
     let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", supervisor.id()));
-    Pid::from_raw(children.expect("a process").trim().parse().expect("one child")).expect("a process ID")
+    Pid::from_raw(
+        children
+            .expect("a process")
+            .trim()
+            .parse()
+            .expect("one child"),
+    )
+    .expect("a process ID")
 }
 
 /// Resident memory in KiB, without the pages of the program's file.
 pub fn own_memory(process: Pid) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", process.as_raw_nonzero())).expect("a process");
-    let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next());
-    value.and_then(|value| value.parse().ok()).expect("a running process")
+    let status = fs::read_to_string(format!("/proc/{}/status", process.as_raw_nonzero()))
+        .expect("a process");
+    let value = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next());
+    value
+        .and_then(|value| value.parse().ok())
+        .expect("a running process")
 }

@@ -66,7 +66,9 @@ impl Recording {
     pub fn load(name: &str, replacements: &[(&str, &str)]) -> Self {
         let path = format!("{}/e2e/mesh/{name}.yaml", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(path).expect("a recording");
-        let text = replacements.iter().fold(text, |text, (recorded, actual)| text.replace(recorded, actual));
+        let text = replacements.iter().fold(text, |text, (recorded, actual)| {
+            text.replace(recorded, actual)
+        });
         serde_saphyr::from_str(&text).expect("a valid recording")
     }
 
@@ -79,27 +81,38 @@ impl Recording {
         let connect = || TcpStream::connect(&server).expect("a connection");
         // This handshake cannot be completed without the ephemeral key of the client.
         let mut hello = Wire::plain(connect());
-        hello.send(decode(&self.client_hello)).expect("an open connection");
+        hello
+            .send(decode(&self.client_hello))
+            .expect("an open connection");
         if hello.take(1) != [TLS_HANDSHAKE] {
             return Err("the server rejected the ClientHello".to_owned());
         }
 
         let mut config = match pair {
-            Some(pair) => mutual_config(&pair.certificates_pem(), &pair.key_pem).expect("a certificate"),
+            Some(pair) => {
+                mutual_config(&pair.certificates_pem(), &pair.key_pem).expect("a certificate")
+            }
             None => client_config(&[]),
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
         let mut wire =
             Wire::with_config(connect(), self.server_name.as_deref(), config).expect("a handshake");
         wire.send(frames::PREFACE).expect("an open connection");
-        let connection = Frames { wire, polite: false };
-        let mut replay = Replay { connection, decoder: Decoder::default(), streams: BTreeMap::new() };
+        let connection = Frames {
+            wire,
+            polite: false,
+        };
+        let mut replay = Replay {
+            connection,
+            decoder: Decoder::default(),
+            streams: BTreeMap::new(),
+        };
         for frame in &self.frames {
             match frame.from {
                 Sender::Client => replay.send(frame),
-                Sender::Server => {
-                    replay.wait_for(frame).map_err(|got| format!("expected {frame:?}, got {got}"))?
-                }
+                Sender::Server => replay
+                    .wait_for(frame)
+                    .map_err(|got| format!("expected {frame:?}, got {got}"))?,
             }
         }
         Ok(replay.streams.into_values().collect())
@@ -114,13 +127,26 @@ struct Replay {
 
 impl Replay {
     fn send(&mut self, frame: &RecordedFrame) {
-        let fields: Vec<_> = frame.fields.iter().map(|(name, value)| (&**name, &**value)).collect();
-        let payload =
-            [frames::block(&fields), frame.text.clone().into_bytes(), decode(&frame.base64)].concat();
+        let fields: Vec<_> = frame
+            .fields
+            .iter()
+            .map(|(name, value)| (&**name, &**value))
+            .collect();
+        let payload = [
+            frames::block(&fields),
+            frame.text.clone().into_bytes(),
+            decode(&frame.base64),
+        ]
+        .concat();
         if frame.kind == Kind::Data {
-            self.streams.entry(frame.stream).or_default().sent.extend(&payload);
+            self.streams
+                .entry(frame.stream)
+                .or_default()
+                .sent
+                .extend(&payload);
         }
-        self.connection.send(frame.kind as u8, frame.flags, frame.stream, payload);
+        self.connection
+            .send(frame.kind as u8, frame.flags, frame.stream, payload);
     }
 
     /// Skips frames whose number and order depend on timing.
@@ -152,18 +178,25 @@ impl Replay {
 
     fn fields(&mut self, frame: &Frame) -> Vec<(String, String)> {
         // The decoder is for requests, and does not return the status.
-        let mut fields =
-            Vec::from_iter(frame.status().map(|status| (":status".to_owned(), status.to_string())));
+        let mut fields = Vec::from_iter(
+            frame
+                .status()
+                .map(|status| (":status".to_owned(), status.to_string())),
+        );
         let accept = |field: &Field, _| {
             if let Field::Header(name, value) = field {
                 fields.push((name.to_string(), value.to_str().expect("ASCII").to_owned()));
             }
         };
-        self.decoder.decode(&frame.payload, accept).expect("a valid header block");
+        self.decoder
+            .decode(&frame.payload, accept)
+            .expect("a valid header block");
         fields
     }
 }
 
 fn decode(base64: &str) -> Vec<u8> {
-    BASE64_STANDARD.decode(base64.replace('\n', "")).expect("Base64")
+    BASE64_STANDARD
+        .decode(base64.replace('\n', ""))
+        .expect("Base64")
 }

@@ -31,19 +31,26 @@ impl Incoming {
 
     /// Waits up to `timeout` for a connection to accept.
     fn is_waiting(&self, timeout: Option<&Timespec>) -> bool {
-        poll(&mut [PollFd::new(&self.listener, PollFlags::IN)], timeout).is_ok_and(|ready| ready > 0)
+        poll(&mut [PollFd::new(&self.listener, PollFlags::IN)], timeout)
+            .is_ok_and(|ready| ready > 0)
     }
 }
 
 impl TcpBackend {
     /// Echoes all data. When the client closes its sending direction, sends `bye` and closes.
     pub fn echo() -> Self {
-        Self::serve(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port"), echo)
+        Self::serve(
+            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port"),
+            echo,
+        )
     }
 
     pub fn serve(listener: TcpListener, serve: impl Fn(TcpStream) + Send + Sync + 'static) -> Self {
         let address = listener.local_addr().expect("an address");
-        let incoming = Arc::new(Incoming { listener, accepted: Mutex::default() });
+        let incoming = Arc::new(Incoming {
+            listener,
+            accepted: Mutex::default(),
+        });
         let (serve, connections) = (Arc::new(serve), incoming.clone());
         thread::spawn(move || {
             loop {

@@ -22,7 +22,10 @@ pub struct Vault {
 impl Vault {
     /// Validates DNS-01 at `dns`. The ports of the other challenges are fixed to 80 and 443.
     pub fn start(program: &Path, dns: SocketAddr) -> Self {
-        let (folder, [address]) = (tempfile::tempdir().expect("a folder"), ports::free_addresses());
+        let (folder, [address]) = (
+            tempfile::tempdir().expect("a folder"),
+            ports::free_addresses(),
+        );
         let authority = Authority::new("vault");
         let pair = authority.leaf(&["localhost"]).issue();
         let config = json!({
@@ -44,12 +47,27 @@ impl Vault {
             .current_dir(&folder)
             .env_clear()
             .env("HOME", folder.path());
-        let process = command.stdout(log.try_clone().expect("a log")).stderr(log).spawn().expect("a process");
-        let mut vault = Self { address, folder, process, token: String::new() };
+        let process = command
+            .stdout(log.try_clone().expect("a log"))
+            .stderr(log)
+            .spawn()
+            .expect("a process");
+        let mut vault = Self {
+            address,
+            folder,
+            process,
+            token: String::new(),
+        };
         eventually("Vault", || TcpStream::connect(address).is_ok());
 
-        let keys = vault.post("sys/init", &json!({ "secret_shares": 1, "secret_threshold": 1 }));
-        keys["root_token"].as_str().expect("a token").clone_into(&mut vault.token);
+        let keys = vault.post(
+            "sys/init",
+            &json!({ "secret_shares": 1, "secret_threshold": 1 }),
+        );
+        keys["root_token"]
+            .as_str()
+            .expect("a token")
+            .clone_into(&mut vault.token);
         let headers = ["Link", "Location", "Replay-Nonce"];
         let mount = json!({ "max_lease_ttl": "8760h", "allowed_response_headers": headers });
         for (path, body) in [
@@ -61,7 +79,10 @@ impl Vault {
             ),
             ("pki/roles/web", json!({ "allow_any_name": true })),
             ("pki/config/cluster", json!({ "path": vault.url() })),
-            ("pki/config/acme", json!({ "enabled": true, "dns_resolver": dns })),
+            (
+                "pki/config/acme",
+                json!({ "enabled": true, "dns_resolver": dns }),
+            ),
         ] {
             vault.post(path, &body);
         }
@@ -79,18 +100,30 @@ impl Vault {
 
     /// The root of issued certificates, in PEM.
     pub fn issuing_root(&self) -> String {
-        Client::tls(self.address, None).get("localhost", "/v1/pki/ca/pem").text()
+        Client::tls(self.address, None)
+            .get("localhost", "/v1/pki/ca/pem")
+            .text()
     }
 
     /// Waits until a validation has failed once, and makes its next attempt the last one. Vault has no setting for
     /// that, and would repeat it for 105 seconds.
     pub fn shorten_failing_validation(&self) {
-        let data = |path: &str| self.request("GET", path, "").map(|mut response| response["data"].take());
+        let data = |path: &str| {
+            self.request("GET", path, "")
+                .map(|mut response| response["data"].take())
+        };
         let mount = data("sys/mounts/pki").expect("the mount");
-        let queue = format!("sys/raw/logical/{}/acme/validations", mount["uuid"].as_str().expect("an ID"));
+        let queue = format!(
+            "sys/raw/logical/{}/acme/validations",
+            mount["uuid"].as_str().expect("an ID")
+        );
         let (path, mut validation) = eventually("a failed validation", || {
-            let path = format!("{queue}/{}", data(&format!("{queue}/?list=true")).ok()?["keys"][0].as_str()?);
-            let validation: Value = serde_json::from_str(data(&path).ok()?["value"].as_str()?).ok()?;
+            let path = format!(
+                "{queue}/{}",
+                data(&format!("{queue}/?list=true")).ok()?["keys"][0].as_str()?
+            );
+            let validation: Value =
+                serde_json::from_str(data(&path).ok()?["value"].as_str()?).ok()?;
             (validation["retry_count"].as_u64()? > 0).then_some((path, validation))
         });
         validation["retry_count"] = json!(100);
@@ -102,12 +135,20 @@ impl Vault {
     }
 
     fn request(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
-        let fields =
-            format!("Host: localhost\r\nX-Vault-Token: {}\r\nContent-Length: {}", self.token, body.len());
-        let response = Client::tls(self.address, None)
-            .ask(format!("{method} /v1/{path} HTTP/1.1\r\n{fields}\r\n\r\n{body}"));
+        let fields = format!(
+            "Host: localhost\r\nX-Vault-Token: {}\r\nContent-Length: {}",
+            self.token,
+            body.len()
+        );
+        let response = Client::tls(self.address, None).ask(format!(
+            "{method} /v1/{path} HTTP/1.1\r\n{fields}\r\n\r\n{body}"
+        ));
         let text = response.text();
-        if response.status < 300 { Ok(serde_json::from_str(&text).unwrap_or_default()) } else { Err(text) }
+        if response.status < 300 {
+            Ok(serde_json::from_str(&text).unwrap_or_default())
+        } else {
+            Err(text)
+        }
     }
 }
 

@@ -25,18 +25,41 @@ impl Backend {
     /// `folder` contains certificate chain and private key.
     pub fn start(folder: &Path) -> Self {
         let mut command = Command::new(programs::go().join("backend"));
-        command.arg("-certificate").arg(folder.join("tls.crt")).arg("-key").arg(folder.join("tls.key"));
-        command.args(["-scripts", &source("js")]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .arg("-certificate")
+            .arg(folder.join("tls.crt"))
+            .arg("-key")
+            .arg(folder.join("tls.key"));
+        command
+            .args(["-scripts", &source("js")])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
         let input = process.stdin.take().unwrap();
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
         let (sender, output) = channel();
-        std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        std::thread::spawn(move || {
+            lines
+                .map_while(Result::ok)
+                .try_for_each(|line| sender.send(line))
+        });
         let ports = output.recv().expect("the ports of the backend");
-        let addresses: Vec<SocketAddr> =
-            ports.split(' ').map(|port| (Ipv4Addr::LOCALHOST, port.parse().unwrap()).into()).collect();
-        let [http, impatient, grpc, tls] = addresses[..] else { panic!("four ports: {ports}") };
-        Self { process, input, output, http, impatient, grpc, tls }
+        let addresses: Vec<SocketAddr> = ports
+            .split(' ')
+            .map(|port| (Ipv4Addr::LOCALHOST, port.parse().unwrap()).into())
+            .collect();
+        let [http, impatient, grpc, tls] = addresses[..] else {
+            panic!("four ports: {ports}")
+        };
+        Self {
+            process,
+            input,
+            output,
+            http,
+            impatient,
+            grpc,
+            tls,
+        }
     }
 
     /// Returns the next line of output.

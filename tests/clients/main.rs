@@ -55,7 +55,10 @@ fn grpc_go() {
 #[test]
 #[ignore = "requires Go and Node: cargo xtask test clients"]
 fn node() {
-    run(required::program("node", "nodejs"), &[source("js/node.mjs")]);
+    run(
+        required::program("node", "nodejs"),
+        &[source("js/node.mjs")],
+    );
 }
 
 #[test]
@@ -67,7 +70,10 @@ fn python_httpx() {
 #[test]
 #[ignore = "requires Go and Java: cargo xtask test clients"]
 fn java_http_client() {
-    run(required::program("java", "default-jdk-headless"), &[source("java/Client.java")]);
+    run(
+        required::program("java", "default-jdk-headless"),
+        &[source("java/Client.java")],
+    );
 }
 
 #[test]
@@ -79,13 +85,21 @@ fn curl() {
 #[test]
 #[ignore = "requires Go: cargo xtask test clients"]
 fn http3_quic_go() {
-    run_at(Site::with_http3(), programs::go().join("http"), &["-http3".into()]);
+    run_at(
+        Site::with_http3(),
+        programs::go().join("http"),
+        &["-http3".into()],
+    );
 }
 
 #[test]
 #[ignore = "requires Go and Python: cargo xtask test clients"]
 fn http3_libcurl_and_aioquic() {
-    run_at(Site::with_http3(), programs::python(), &[source("python/http3.py")]);
+    run_at(
+        Site::with_http3(),
+        programs::python(),
+        &[source("python/http3.py")],
+    );
 }
 
 #[test]
@@ -106,16 +120,27 @@ fn chromium() {
 #[ignore = "requires Go and Chromium: cargo xtask test clients"]
 fn http3_chromium_websockets() {
     let site = Site::for_websockets();
-    let flags = [&force_quic(&site), ONLY_LOCALHOST, "--enable-features=EnableWebsocketsOverHttp3"];
+    let flags = [
+        &force_quic(&site),
+        ONLY_LOCALHOST,
+        "--enable-features=EnableWebsocketsOverHttp3",
+    ];
     assert_websockets(&browse(site, "/websockets", &flags), "HTTP/3.0");
 }
 
 #[test]
 #[ignore = "requires Go and Chromium: cargo xtask test clients"]
 fn chromium_websockets() {
-    let log = browse(Site::for_websockets(), "/websockets", &["--disable-quic", ONLY_LOCALHOST]);
+    let log = browse(
+        Site::for_websockets(),
+        "/websockets",
+        &["--disable-quic", ONLY_LOCALHOST],
+    );
     assert_websockets(&log, "HTTP/2.0");
-    assert!(log.contains("misdirected"), "Chromium did not reuse its connection for the other host:\n{log}");
+    assert!(
+        log.contains("misdirected"),
+        "Chromium did not reuse its connection for the other host:\n{log}"
+    );
 }
 
 /// A page cannot see the HTTP version of a WebSocket.
@@ -129,8 +154,14 @@ fn assert_websockets(access_log: &str, version: &str) {
         ("refuse", 403),
         ("page", 502),
     ] {
-        let parts = [format!("/socket/{path}"), version.into(), status.to_string()];
-        let is_logged = access_log.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+        let parts = [
+            format!("/socket/{path}"),
+            version.into(),
+            status.to_string(),
+        ];
+        let is_logged = access_log
+            .lines()
+            .any(|line| parts.iter().all(|part| line.contains(part)));
         assert!(is_logged, "no line with {parts:?}:\n{access_log}");
     }
 }
@@ -139,16 +170,35 @@ const ONLY_LOCALHOST: &str = "--host-resolver-rules=MAP *localhost 127.0.0.1, MA
 
 /// Chromium follows Alt-Svc only for certificates of public CAs.
 fn force_quic(site: &Site) -> String {
-    format!("--origin-to-force-quic-on={}", site.url().trim_start_matches("https://"))
+    format!(
+        "--origin-to-force-quic-on={}",
+        site.url().trim_start_matches("https://")
+    )
 }
 
 /// Returns the access log.
 fn browse(site: Site, page: &str, flags: &[&str]) -> String {
     let mut browser = Command::new(required::program("chromium", "chromium"));
-    browser.args(["--headless", "--disable-gpu", "--no-first-run", "--disable-sync"]).args(flags);
-    browser.args(["--disable-background-networking", "--disable-component-update"]);
-    browser.arg(format!("--user-data-dir={}", site.file("profile").display()));
-    browser.arg(format!("--ignore-certificate-errors-spki-list={}", site.issuer_key_hash()));
+    browser
+        .args([
+            "--headless",
+            "--disable-gpu",
+            "--no-first-run",
+            "--disable-sync",
+        ])
+        .args(flags);
+    browser.args([
+        "--disable-background-networking",
+        "--disable-component-update",
+    ]);
+    browser.arg(format!(
+        "--user-data-dir={}",
+        site.file("profile").display()
+    ));
+    browser.arg(format!(
+        "--ignore-certificate-errors-spki-list={}",
+        site.issuer_key_hash()
+    ));
     if rustix::process::geteuid().is_root() {
         browser.arg("--no-sandbox");
     }

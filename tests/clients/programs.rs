@@ -11,7 +11,13 @@ pub fn go() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT.get_or_init(|| {
         let (go, folder) = (required::program("go", "golang"), target("go"));
-        must(Command::new(go).args(["build", "-o"]).arg(&folder).arg("./...").current_dir(source("go")));
+        must(
+            Command::new(go)
+                .args(["build", "-o"])
+                .arg(&folder)
+                .arg("./...")
+                .current_dir(source("go")),
+        );
         folder
     })
 }
@@ -23,24 +29,40 @@ pub fn python() -> &'static Path {
 }
 
 fn install_python() -> PathBuf {
-    let (python, folder) = (required::program("python3", "python3 python3-venv"), target("python"));
+    let (python, folder) = (
+        required::program("python3", "python3 python3-venv"),
+        target("python"),
+    );
     must(Command::new(python).args(["-m", "venv"]).arg(&folder));
     let mut install = Command::new(folder.join("bin/pip"));
     must(
         install
-            .args(["install", "--quiet", "--disable-pip-version-check", "--requirement"])
+            .args([
+                "install",
+                "--quiet",
+                "--disable-pip-version-check",
+                "--requirement",
+            ])
             .arg(source("python/requirements.txt")),
     );
     folder.join("bin/python")
 }
 
 fn target(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients").join(name);
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"))
+        .join("clients")
+        .join(name);
     std::fs::create_dir_all(&folder).unwrap();
     folder
 }
 
 fn must(command: &mut Command) {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let output = command
+        .output()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    assert!(
+        output.status.success(),
+        "{command:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }

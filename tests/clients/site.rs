@@ -44,14 +44,20 @@ impl Site {
 
     /// Programs exit without closing their QUIC connections, for which the gateway would wait when it stops.
     pub fn with_http3() -> Self {
-        Self::with(|plan| plan.with("use-http3", "true").with("worker-shutdown-timeout", "10s"))
+        Self::with(|plan| {
+            plan.with("use-http3", "true")
+                .with("worker-shutdown-timeout", "10s")
+        })
     }
 
     /// With an access log, which [`Self::run`] returns.
     pub fn for_websockets() -> Self {
         Self::with(|plan| {
-            let plan = plan.with("use-http3", "true").with("worker-shutdown-timeout", "2s");
-            plan.with("access-log", "true").with("enable-ssl-passthrough", "true")
+            let plan = plan
+                .with("use-http3", "true")
+                .with("worker-shutdown-timeout", "2s");
+            plan.with("access-log", "true")
+                .with("enable-ssl-passthrough", "true")
         })
     }
 
@@ -77,15 +83,26 @@ impl Site {
                 .replace(&format!("host: {NAME}"), &format!("host: {TERMINATED}")),
             passthrough(backend.tls),
         ];
-        plan.launcher.folder.write("manifests/services.yaml", &services.concat());
+        plan.launcher
+            .folder
+            .write("manifests/services.yaml", &services.concat());
         let mut command = plan.command();
         command.stdout(File::create(folder.path().join("access.log")).unwrap());
-        Self { gateway: plan.start_as(command), backend, issuer, folder }
+        Self {
+            gateway: plan.start_as(command),
+            backend,
+            issuer,
+            folder,
+        }
     }
 
     pub fn url(&self) -> String {
         let direct = std::env::var_os("CLIENTS_DIRECT").is_some();
-        let address = if direct { self.backend.tls } else { self.gateway.https };
+        let address = if direct {
+            self.backend.tls
+        } else {
+            self.gateway.https
+        };
         format!("https://{NAME}:{}", address.port())
     }
 
@@ -108,13 +125,20 @@ impl Site {
     /// access log.
     pub fn run(mut self, mut client: Command) -> String {
         let log = File::create(self.file("client.log")).unwrap();
-        client.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        client
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         let mut client = client.spawn().unwrap();
         let started = Instant::now();
         let failures = loop {
             if let Some(status) = client.try_wait().unwrap() {
                 let log = fs::read_to_string(self.file("client.log")).unwrap();
-                break if status.success() { String::new() } else { format!("{status}\n{log}") };
+                break if status.success() {
+                    String::new()
+                } else {
+                    format!("{status}\n{log}")
+                };
             }
             match self.backend.line().as_deref() {
                 Some("steady") => {
@@ -123,7 +147,10 @@ impl Site {
                 }
                 Some("report") => {
                     let lines = std::iter::from_fn(|| self.backend.line());
-                    break lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
+                    break lines
+                        .take_while(|line| !line.is_empty())
+                        .collect::<Vec<_>>()
+                        .join("\n");
                 }
                 _ => {}
             }
@@ -134,7 +161,11 @@ impl Site {
         };
         let _ = client.kill();
         client.wait().unwrap();
-        assert!(failures.is_empty(), "{failures}\nlog of the gateway:\n{}", self.gateway.log());
+        assert!(
+            failures.is_empty(),
+            "{failures}\nlog of the gateway:\n{}",
+            self.gateway.log()
+        );
         assert_eq!(self.gateway.stop(), Some(0));
         fs::read_to_string(self.folder.path().join("access.log")).unwrap()
     }
@@ -143,12 +174,18 @@ impl Site {
     fn change(&self) {
         let mut generation = self.gateway.serving();
         for workers in ["3", "2"] {
-            let pair = self.issuer.leaf(&[NAME, TERMINATED, PASSED_THROUGH]).issue();
+            let pair = self
+                .issuer
+                .leaf(&[NAME, TERMINATED, PASSED_THROUGH])
+                .issue();
             write_secret(&self.gateway.folder, &pair);
             let leaf = CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap();
             eventually("the new certificate is served", || {
                 let connection = TcpStream::connect(self.gateway.https).unwrap();
-                Wire::client(connection, Some(NAME), &["http/1.1"]).unwrap().certificate() == leaf
+                Wire::client(connection, Some(NAME), &["http/1.1"])
+                    .unwrap()
+                    .certificate()
+                    == leaf
             });
             sleep(Duration::from_millis(500));
             self.gateway.set(&format!("workers: {workers}"));
@@ -171,7 +208,10 @@ fn write_secret(folder: &Folder, pair: &PemPair) {
 fn passthrough(endpoint: SocketAddr) -> String {
     service("passthrough", "/", endpoint, "HTTPS")
         .replace("proxy-body-size: \"0\"", "ssl-passthrough: \"true\"")
-        .replace(&format!("  tls: [{{hosts: [{NAME}], secretName: {NAME}}}]\n"), "")
+        .replace(
+            &format!("  tls: [{{hosts: [{NAME}], secretName: {NAME}}}]\n"),
+            "",
+        )
         .replace(NAME, PASSED_THROUGH)
 }
 

@@ -21,7 +21,11 @@ impl Drop for Service {
 fn run(command: &mut Command) -> Result<String, String> {
     let output = command.output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(text(&output.stderr))
+    }
 }
 
 #[test]
@@ -33,10 +37,15 @@ fn go_spiffe_federates_through_a_key_replacement() {
         command.args(arguments.split(' ')).current_dir(&folder);
         command
     };
-    let ca = |arguments: &str| command(env!("CARGO_BIN_EXE_portcullis"), &format!("ca {arguments}"));
+    let ca =
+        |arguments: &str| command(env!("CARGO_BIN_EXE_portcullis"), &format!("ca {arguments}"));
     // The library compares each JWK with the key of its certificate.
-    let keys =
-        ["rsa:2048", "ed25519", "ec -pkeyopt ec_paramgen_curve:P-384", "ec -pkeyopt ec_paramgen_curve:P-521"];
+    let keys = [
+        "rsa:2048",
+        "ed25519",
+        "ec -pkeyopt ec_paramgen_curve:P-384",
+        "ec -pkeyopt ec_paramgen_curve:P-521",
+    ];
     let root = |key| {
         let arguments = format!("req -x509 -nodes -subj /CN=extra -keyout /dev/null -newkey {key}");
         run(&mut command("openssl", &arguments)).unwrap()
@@ -44,11 +53,14 @@ fn go_spiffe_federates_through_a_key_replacement() {
     fs::write(folder.path().join("extra.pem"), keys.map(root).concat()).unwrap();
 
     let [port] = ports::free();
-    let serve =
-        format!("serve --grpc-port=0 --bind-address=127.0.0.1 --bundle-port={port} --root-cert=extra.pem");
+    let serve = format!(
+        "serve --grpc-port=0 --bind-address=127.0.0.1 --bundle-port={port} --root-cert=extra.pem"
+    );
     let mut service = Service(ca(&serve).stdout(Stdio::piped()).spawn().unwrap());
     let mut line = String::new();
-    BufReader::new(service.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
+    BufReader::new(service.0.stdout.take().unwrap())
+        .read_line(&mut line)
+        .unwrap();
     assert!(line.starts_with("serving the SPIFFE bundle"), "{line}");
 
     let id = "spiffe://cluster.local/ns/shop/sa/web";
@@ -61,7 +73,10 @@ fn go_spiffe_federates_through_a_key_replacement() {
         while let fetched = fetch()
             && fetched != expected
         {
-            assert!(Instant::now() < deadline, "{fetched:?}, expected {expected:?}");
+            assert!(
+                Instant::now() < deadline,
+                "{fetched:?}, expected {expected:?}"
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
         run(&mut ca("rotate-key --force")).unwrap();

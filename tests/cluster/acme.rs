@@ -29,12 +29,24 @@ fn replicas_order_once_with_the_provided_permissions() {
     plane.apply(&rbac_in("acme"));
     let (settings, kubeconfig) = (plane.path().join("acme.yaml"), kubeconfig(plane, "acme"));
     fs::write(&settings, pebble.settings()).unwrap();
-    let arguments = ["--acme-secret=acme/portcullis-acme", "--settings", settings.to_str().unwrap()];
+    let arguments = [
+        "--acme-secret=acme/portcullis-acme",
+        "--settings",
+        settings.to_str().unwrap(),
+    ];
     let replicas = [(); 2].map(|()| Gateway::start_in(&kubeconfig, "acme", &arguments));
-    pebble.start(replicas[0].http_address(), replicas[0].https_address(), json!({}));
+    pebble.start(
+        replicas[0].http_address(),
+        replicas[0].https_address(),
+        json!({}),
+    );
     eventually("the missing permission is not reported", || {
         let problems = format!("{:?}", replicas[0].general_diagnostics());
-        if problems.contains("cannot read Secret acme/portcullis-acme") { Ok(()) } else { Err(problems) }
+        if problems.contains("cannot read Secret acme/portcullis-acme") {
+            Ok(())
+        } else {
+            Err(problems)
+        }
     });
 
     plane.apply(&role_in("acme"));
@@ -59,31 +71,49 @@ fn a_full_secret_evicts_deleted_hosts_until_the_role_names_shards() {
     plane.apply(&rbac_in("shards"));
     plane.apply(&role_in("shards").replace("portcullis-acme-", "other-"));
     // About 6 KiB, so that the gateways have fewer keys to load.
-    let pair = Authority::new("ca").leaf(&["*.deleted.test"; 240]).issue().parse();
-    let certificate =
-        json!({ "pem": pair.to_pem(), "directory": pebble.directory(), "not_after": pair.not_after });
+    let pair = Authority::new("ca")
+        .leaf(&["*.deleted.test"; 240])
+        .issue()
+        .parse();
+    let certificate = json!({ "pem": pair.to_pem(), "directory": pebble.directory(), "not_after": pair.not_after });
     let host = json!({ "revision": 2, "certificate": certificate });
     let count = 960 * 1024 / (host.to_string().len() + 20);
-    let hosts: Map<_, _> =
-        (0..count).map(|number| (format!("{number:04}.deleted.test"), host.clone())).collect();
+    let hosts: Map<_, _> = (0..count)
+        .map(|number| (format!("{number:04}.deleted.test"), host.clone()))
+        .collect();
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": { "namespace": "shards", "name": "portcullis-acme" },
         "stringData": { "state.json": json!({ "hosts": hosts }).to_string() },
     });
     plane.create(&secret);
 
-    let (settings, kubeconfig) = (plane.path().join("shards.yaml"), kubeconfig(plane, "shards"));
+    let (settings, kubeconfig) = (
+        plane.path().join("shards.yaml"),
+        kubeconfig(plane, "shards"),
+    );
     fs::write(&settings, pebble.settings()).unwrap();
-    let arguments = ["--acme-secret=shards/portcullis-acme", "--settings", settings.to_str().unwrap()];
+    let arguments = [
+        "--acme-secret=shards/portcullis-acme",
+        "--settings",
+        settings.to_str().unwrap(),
+    ];
     let issue = |pebble: &mut Pebble, name: &str| {
-        let (gateway, host) =
-            (Gateway::start_in(&kubeconfig, "shards", &arguments), format!("{name}.example"));
+        let (gateway, host) = (
+            Gateway::start_in(&kubeconfig, "shards", &arguments),
+            format!("{name}.example"),
+        );
         pebble.stop();
         pebble.start(gateway.http_address(), gateway.https_address(), json!({}));
         plane.apply(&ingress("shards", name, &host, "null"));
-        eventually("a certificate", || served(gateway.https_address(), &host).ok_or_else(|| gateway.log()))
+        eventually("a certificate", || {
+            served(gateway.https_address(), &host).ok_or_else(|| gateway.log())
+        })
     };
-    let has_shard = || plane.fields("shards", "secret", "", "items/*/metadata/name").contains("-acme-");
+    let has_shard = || {
+        plane
+            .fields("shards", "secret", "", "items/*/metadata/name")
+            .contains("-acme-")
+    };
     let first = issue(&mut pebble, "first");
     assert!(!has_shard());
     plane.apply(&role_in("shards"));
@@ -100,10 +130,22 @@ fn the_chart_names_the_same_secrets_as_the_role() {
     let names = |manifests: &str| -> Vec<serde_json::Value> {
         let objects: Vec<serde_json::Value> = serde_saphyr::from_multiple(manifests).unwrap();
         let is_acme = |name: &&serde_json::Value| name.as_str().unwrap().contains("acme");
-        let rules = objects.iter().filter_map(|object| object["rules"].as_array()).flatten();
-        rules.filter_map(|rule| rule["resourceNames"].as_array()).flatten().filter(is_acme).cloned().collect()
+        let rules = objects
+            .iter()
+            .filter_map(|object| object["rules"].as_array())
+            .flatten();
+        rules
+            .filter_map(|rule| rule["resourceNames"].as_array())
+            .flatten()
+            .filter(is_acme)
+            .cloned()
+            .collect()
     };
-    let values = "controller: { config: { acme-secret: '{{ .Release.Namespace }}/portcullis-acme' } }";
-    assert_eq!((names(&rendered(&helm(), values)), names(ROLE).len()), (names(ROLE), 65));
+    let values =
+        "controller: { config: { acme-secret: '{{ .Release.Namespace }}/portcullis-acme' } }";
+    assert_eq!(
+        (names(&rendered(&helm(), values)), names(ROLE).len()),
+        (names(ROLE), 65)
+    );
     assert!(names(&rendered(&helm(), "{}")).is_empty());
 }

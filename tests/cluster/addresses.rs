@@ -13,7 +13,10 @@ use super::gateway::Gateway;
 fn a_name_of_the_own_machine_is_refused_when_connecting() {
     let plane = ControlPlane::shared();
     // Unlike `localhost`, this name shows only after resolution where it leads.
-    let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_lowercase();
+    let name = fs::read_to_string("/proc/sys/kernel/hostname")
+        .unwrap()
+        .trim()
+        .to_lowercase();
     let server = TcpBackend::serve(TcpListener::bind((&*name, 0)).unwrap(), drop);
     let port = server.address.port();
     let ingress = |host: &str, annotations: &str| {
@@ -28,12 +31,21 @@ fn a_name_of_the_own_machine_is_refused_when_connecting() {
     plane.apply(&format!(
         "---\n{{apiVersion: v1, kind: Service, metadata: {{namespace: addresses, name: own}},
           spec: {{type: ExternalName, externalName: {name}}}}}\n{}{}",
-        ingress("plain", &format!("portcullis.dev/mirror-target: 'http://{name}:{port}/'")),
-        ingress("login", &format!("portcullis.dev/auth-url: 'http://{name}:{port}/'")),
+        ingress(
+            "plain",
+            &format!("portcullis.dev/mirror-target: 'http://{name}:{port}/'")
+        ),
+        ingress(
+            "login",
+            &format!("portcullis.dev/auth-url: 'http://{name}:{port}/'")
+        ),
     ));
     let gateway = Gateway::start_in(&plane.kubeconfig(), "addresses", &[]);
     let answer = gateway.http("plain.example").unwrap();
-    assert!(answer.status == 502 && answer.body.contains("upstream_address_refused"), "{answer:?}");
+    assert!(
+        answer.status == 502 && answer.body.contains("upstream_address_refused"),
+        "{answer:?}"
+    );
     assert_eq!(gateway.http("login.example").unwrap().status, 500);
     assert_eq!(server.accepted(), 0);
     drop(gateway);
@@ -41,7 +53,11 @@ fn a_name_of_the_own_machine_is_refused_when_connecting() {
     // The settings belong to the operator.
     let settings = plane.path().join("addresses.yaml");
     fs::write(&settings, format!("global-auth-url: http://{name}:{port}/")).unwrap();
-    let arguments = ["--watch-namespace=addresses", "--settings", settings.to_str().unwrap()];
+    let arguments = [
+        "--watch-namespace=addresses",
+        "--settings",
+        settings.to_str().unwrap(),
+    ];
     let gateway = Gateway::start(&plane.kubeconfig(), &arguments);
     assert_eq!(gateway.http("login.example").unwrap().status, 500);
     assert_eq!(server.accepted(), 0);

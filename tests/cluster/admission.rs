@@ -66,9 +66,16 @@ fn rejects_conflicts_and_returns_warnings() {
         refused.contains("admission webhook \"ingresses.portcullis.dev\" denied the request"),
         "{refused}"
     );
-    assert!(refused.contains("belongs to the older Ingress admission/web"), "{refused}");
+    assert!(
+        refused.contains("belongs to the older Ingress admission/web"),
+        "{refused}"
+    );
     let found = plane.kubectl(&["-n", "admission", "get", "ingress", "-o", "name"]);
-    assert_eq!(found.trim(), "ingress.networking.k8s.io/web", "nothing was written");
+    assert_eq!(
+        found.trim(),
+        "ingress.networking.k8s.io/web",
+        "nothing was written"
+    );
 
     let annotation = "name: odd, annotations: { portcullis.dev/proxy-body-size: huge }";
     let odd = plain("odd", "odd.example.com").replacen("name: odd", annotation, 1);
@@ -78,7 +85,8 @@ fn rejects_conflicts_and_returns_warnings() {
     let early = ingress("admission", "early", "early.example.com", "late");
     let warnings = plane.kubectl_apply(&early).unwrap();
     assert!(
-        warnings.contains("Warning: spec.tls[0].secretName: the Secret admission/late does not exist"),
+        warnings
+            .contains("Warning: spec.tls[0].secretName: the Secret admission/late does not exist"),
         "{warnings}"
     );
     let foreign = conflict.replace("ingressClassName: portcullis", "ingressClassName: other");
@@ -89,21 +97,41 @@ fn rejects_conflicts_and_returns_warnings() {
     let _second = start(&plane, other);
     gateway.end();
     expect_applied(&plane, &plain("second", "second.example.com"));
-    let refused = plane.kubectl_apply(&plain("third", "a.example.com")).unwrap_err();
-    assert!(refused.contains("belongs to the older Ingress admission/web"), "{refused}");
+    let refused = plane
+        .kubectl_apply(&plain("third", "a.example.com"))
+        .unwrap_err();
+    assert!(
+        refused.contains("belongs to the older Ingress admission/web"),
+        "{refused}"
+    );
     let secrets = plane.kubectl(&["-n", "portcullis", "get", "secrets", "-o", "name"]);
     assert_eq!(secrets.trim(), "secret/portcullis-admission");
 
     // A replica with another root, as after a change of `election-id`, does not lock the others out.
-    let flags = [&format!("--validating-webhook=127.0.0.1:{port}"), "--election-id=other"];
+    let flags = [
+        &format!("--validating-webhook=127.0.0.1:{port}"),
+        "--election-id=other",
+    ];
     let _third = Gateway::start(&plane.kubeconfig(), &flags);
     let roots = || {
         let path = "jsonpath={.webhooks[0].clientConfig.caBundle}";
-        let bundle = plane.kubectl(&["get", "validatingwebhookconfiguration", "portcullis", "-o", path]);
-        portcullis_base::pem::certificates(&data_encoding::BASE64.decode(bundle.as_bytes()).unwrap())
+        let bundle = plane.kubectl(&[
+            "get",
+            "validatingwebhookconfiguration",
+            "portcullis",
+            "-o",
+            path,
+        ]);
+        portcullis_base::pem::certificates(
+            &data_encoding::BASE64.decode(bundle.as_bytes()).unwrap(),
+        )
     };
-    eventually("the second root", || roots().is_ok_and(|roots| roots.len() == 2));
-    plane.kubectl_apply(&plain("fourth", "fourth.example.com")).unwrap();
+    eventually("the second root", || {
+        roots().is_ok_and(|roots| roots.len() == 2)
+    });
+    plane
+        .kubectl_apply(&plain("fourth", "fourth.example.com"))
+        .unwrap();
     plane.apply(&configuration(port));
     expect_applied(&plane, &plain("fifth", "fifth.example.com"));
 }
@@ -113,11 +141,19 @@ fn rejects_conflicts_and_returns_warnings() {
 fn open_connections_get_a_decision_after_a_restart_and_after_sigterm() {
     let plane = ControlPlane::shared();
     plane.namespace("admission");
-    plane.apply(&rbac_in("admission").replace("resourceNames: [portcullis]", "resourceNames: [admission]"));
+    plane.apply(
+        &rbac_in("admission").replace("resourceNames: [portcullis]", "resourceNames: [admission]"),
+    );
     let [address] = ports::free_addresses();
-    let selector = "  namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: admission } }\n";
-    plane.apply(&(configuration(address.port()).replace("name: portcullis", "name: admission") + selector));
-    let flags = [&format!("--validating-webhook={address}"), "--validating-webhook-configuration=admission"];
+    let selector =
+        "  namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: admission } }\n";
+    plane.apply(
+        &(configuration(address.port()).replace("name: portcullis", "name: admission") + selector),
+    );
+    let flags = [
+        &format!("--validating-webhook={address}"),
+        "--validating-webhook-configuration=admission",
+    ];
     let mut gateway = Gateway::start_in(&kubeconfig(plane, "admission"), "admission", &flags);
     let ingress: Value = serde_saphyr::from_str(&plain("web", "a.example.com")).unwrap();
     let review = json!({
@@ -132,7 +168,10 @@ fn open_connections_get_a_decision_after_a_restart_and_after_sigterm() {
     let request = format!(
         "POST /networking/v1/ingresses HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n{review}"
     );
-    for (drains, signal) in [(1, Gateway::hang_up as fn(&Gateway)), (2, Gateway::terminate)] {
+    for (drains, signal) in [
+        (1, Gateway::hang_up as fn(&Gateway)),
+        (2, Gateway::terminate),
+    ] {
         let before_handshake = TcpStream::connect(address).unwrap();
         let clients = [0, 10, request.len() - 10].map(|sent| {
             let mut client = Client::tls(address, None);
@@ -144,10 +183,16 @@ fn open_connections_get_a_decision_after_a_restart_and_after_sigterm() {
         eventually("the generation does not drain", || {
             gateway.log().matches("draining connections").count() == drains
         });
-        let late = Client { wire: Wire::client(before_handshake, None, &[]).unwrap() };
+        let late = Client {
+            wire: Wire::client(before_handshake, None, &[]).unwrap(),
+        };
         for (mut client, rest) in clients.into_iter().chain([(late, &*request)]) {
             let response = client.ask(rest);
-            assert!(response.text().contains(r#""allowed":true"#), "{}", response.text());
+            assert!(
+                response.text().contains(r#""allowed":true"#),
+                "{}",
+                response.text()
+            );
         }
     }
     gateway.wait();
@@ -163,10 +208,14 @@ fn kubectl_shows_what_the_gate_does_with_a_secret_and_is_never_refused() {
     plane.apply(&Backend::start("admission").manifest("admission", "web"));
     plane.apply(&ingress("admission", "web", "a.example.com", "tls"));
     let [port] = ports::free();
-    let chart =
-        chart::rendered(&chart::helm(), "controller: {admissionWebhooks: {enabled: true, secrets: true}}");
-    let webhooks =
-        chart.split("\n---\n").find(|it| it.contains("\nkind: ValidatingWebhookConfiguration")).unwrap();
+    let chart = chart::rendered(
+        &chart::helm(),
+        "controller: {admissionWebhooks: {enabled: true, secrets: true}}",
+    );
+    let webhooks = chart
+        .split("\n---\n")
+        .find(|it| it.contains("\nkind: ValidatingWebhookConfiguration"))
+        .unwrap();
     let mut webhooks: Value = serde_saphyr::from_str(webhooks).unwrap();
     webhooks["metadata"]["name"] = json!("portcullis");
     for webhook in webhooks["webhooks"].as_array_mut().unwrap() {
@@ -175,27 +224,54 @@ fn kubectl_shows_what_the_gate_does_with_a_secret_and_is_never_refused() {
     }
     plane.apply(&webhooks.to_string());
     let authority = Authority::new();
-    let (good, other_name) = (authority.issue("a.example.com"), authority.issue("b.example.com"));
+    let (good, other_name) = (
+        authority.issue("a.example.com"),
+        authority.issue("b.example.com"),
+    );
     let bad = other_name.manifest("admission", "tls");
-    plane.kubectl_apply(&good.manifest("admission", "tls")).unwrap();
+    plane
+        .kubectl_apply(&good.manifest("admission", "tls"))
+        .unwrap();
     let mut gateway = start(&plane, port);
     gateway.expect_https(&authority, "a.example.com", &good.certificate);
 
     let held = "does not cover a.example.com: it covers b.example.com; the previous certificate stays in use";
-    eventually("the warning", || dry_run(&plane, &bad).is_ok_and(|output| output.contains(held)));
-    assert_eq!(gateway.reasons("admission", "web"), [""; 0], "a review changes nothing");
+    eventually("the warning", || {
+        dry_run(&plane, &bad).is_ok_and(|output| output.contains(held))
+    });
+    assert_eq!(
+        gateway.reasons("admission", "web"),
+        [""; 0],
+        "a review changes nothing"
+    );
     assert!(!gateway.log().contains("b.example.com"));
-    let output = dry_run(&plane, &authority.issue("a.example.com").manifest("admission", "tls")).unwrap();
+    let output = dry_run(
+        &plane,
+        &authority
+            .issue("a.example.com")
+            .manifest("admission", "tls"),
+    )
+    .unwrap();
     assert!(!output.contains("Warning"), "{output}");
 
     assert!(plane.kubectl_apply(&bad).unwrap().contains(held));
-    eventually("the hold", || gateway.reasons("admission", "web") == ["HostMismatch"]);
+    eventually("the hold", || {
+        gateway.reasons("admission", "web") == ["HostMismatch"]
+    });
     gateway.expect_https(&authority, "a.example.com", &good.certificate);
     let accept = format!("portcullis.dev/accept-certificate={}", other_name.serial());
     plane.kubectl(&["-n", "admission", "annotate", "secret", "tls", &accept]);
-    eventually("the acceptance", || gateway.served(Some("a.example.com")) != good.certificate);
+    eventually("the acceptance", || {
+        gateway.served(Some("a.example.com")) != good.certificate
+    });
 
     gateway.end();
-    let output = plane.kubectl_apply(&authority.issue("c.example.com").manifest("admission", "tls")).unwrap();
+    let output = plane
+        .kubectl_apply(
+            &authority
+                .issue("c.example.com")
+                .manifest("admission", "tls"),
+        )
+        .unwrap();
     assert!(!output.contains("does not cover"), "{output}");
 }

@@ -37,7 +37,11 @@ impl Backend {
                 thread::spawn(move || answer(stream.unwrap(), name, &slow));
             }
         });
-        Self { address, port, slow }
+        Self {
+            address,
+            port,
+            slow,
+        }
     }
 
     /// Number of waiting requests for `/slow`.
@@ -97,8 +101,12 @@ fn address() -> IpAddr {
     }
     // The source address for external connections. Nothing is sent.
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-    let outside = socket.connect("198.51.100.1:9").and_then(|()| socket.local_addr());
-    outside.expect("an address that isn't loopback: ip route add local 10.77.0.0/16 dev lo").ip()
+    let outside = socket
+        .connect("198.51.100.1:9")
+        .and_then(|()| socket.local_addr());
+    outside
+        .expect("an address that isn't loopback: ip route add local 10.77.0.0/16 dev lo")
+        .ip()
 }
 
 fn answer(mut stream: TcpStream, name: &str, slow: &Slow) {
@@ -110,10 +118,17 @@ fn answer(mut stream: TcpStream, name: &str, slow: &Slow) {
             if request.starts_with(b"GET /slow ") {
                 let mut state = slow.state.lock().unwrap();
                 state.waiting += 1;
-                drop(slow.changed.wait_while(state, |state| !state.released).unwrap());
+                drop(
+                    slow.changed
+                        .wait_while(state, |state| !state.released)
+                        .unwrap(),
+                );
             }
             request.drain(..end + 4);
-            let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{name}", name.len());
+            let answer = format!(
+                "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{name}",
+                name.len()
+            );
             if stream.write_all(answer.as_bytes()).is_err() {
                 return;
             }

@@ -48,7 +48,12 @@ fn cluster() -> &'static Cluster {
         let agents = ["--trusted-node-accounts", "nodes/agent,mesh/ztunnel"];
         let service = Service::start(&plane, &kubeconfig, &agents);
         let address = service.address.clone();
-        Cluster { plane, kubeconfig, service, address }
+        Cluster {
+            plane,
+            kubeconfig,
+            service,
+            address,
+        }
     };
     CLUSTER.get_or_init(start)
 }
@@ -60,11 +65,22 @@ pub fn shared_plane() -> &'static ControlPlane {
 
 /// Waits until the CA has issued the certificate of a ServiceAccount.
 pub fn identity(plane: &ControlPlane, namespace: &str, account: &str) -> PemPair {
-    let secret = eventually("no certificate", || plane.get(namespace, "secret", &format!("istio.{account}")));
-    let [leaf_pem, key_pem] = ["cert-chain.pem", "key.pem"].map(|key| {
-        String::from_utf8(BASE64_STANDARD.decode(secret["data"][key].as_str().unwrap()).unwrap()).unwrap()
+    let secret = eventually("no certificate", || {
+        plane.get(namespace, "secret", &format!("istio.{account}"))
     });
-    PemPair { leaf_pem, chain_pem: String::new(), key_pem }
+    let [leaf_pem, key_pem] = ["cert-chain.pem", "key.pem"].map(|key| {
+        String::from_utf8(
+            BASE64_STANDARD
+                .decode(secret["data"][key].as_str().unwrap())
+                .unwrap(),
+        )
+        .unwrap()
+    });
+    PemPair {
+        leaf_pem,
+        chain_pem: String::new(),
+        key_pem,
+    }
 }
 
 /// A kubeconfig for the CA's own ServiceAccount.
@@ -75,13 +91,19 @@ fn kubeconfig(plane: &ControlPlane) -> PathBuf {
 /// `portcullis ca` with the Kubernetes API.
 fn command(kubeconfig: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
-    command.args(["ca", "--source=kubernetes", "--output=json", "--kubeconfig"]).arg(kubeconfig);
+    command
+        .args(["ca", "--source=kubernetes", "--output=json", "--kubeconfig"])
+        .arg(kubeconfig);
     command.args(arguments);
     command
 }
 
 fn json(output: &Output) -> Value {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
@@ -115,10 +137,21 @@ impl Service {
             .spawn()
             .unwrap();
         let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let port = line.trim().rsplit(':').next().unwrap_or_default().to_owned();
+        BufReader::new(child.stdout.take().unwrap())
+            .read_line(&mut line)
+            .unwrap();
+        let port = line
+            .trim()
+            .rsplit(':')
+            .next()
+            .unwrap_or_default()
+            .to_owned();
         assert!(!port.is_empty(), "{}", fs::read_to_string(&log).unwrap());
-        Self { child, address: format!("localhost:{port}"), log }
+        Self {
+            child,
+            address: format!("localhost:{port}"),
+            log,
+        }
     }
 }
 
@@ -127,7 +160,10 @@ impl Drop for Service {
         drop(self.child.stdin.take());
         let _ = self.child.wait();
         if std::thread::panicking() {
-            eprintln!("--- log of the CA\n{}", fs::read_to_string(&self.log).unwrap_or_default());
+            eprintln!(
+                "--- log of the CA\n{}",
+                fs::read_to_string(&self.log).unwrap_or_default()
+            );
         }
     }
 }
@@ -135,10 +171,18 @@ impl Drop for Service {
 impl Cluster {
     /// Waits until the object exists and `good` returns true.
     #[track_caller]
-    fn expect(&self, namespace: &str, kind: &str, name: &str, good: impl Fn(&Value) -> bool) -> Value {
-        eventually(&format!("{kind} {namespace}/{name}"), || match self.plane.get(namespace, kind, name)? {
-            object if good(&object) => Ok(object),
-            other => Err(other.to_string()),
+    fn expect(
+        &self,
+        namespace: &str,
+        kind: &str,
+        name: &str,
+        good: impl Fn(&Value) -> bool,
+    ) -> Value {
+        eventually(&format!("{kind} {namespace}/{name}"), || {
+            match self.plane.get(namespace, kind, name)? {
+                object if good(&object) => Ok(object),
+                other => Err(other.to_string()),
+            }
         })
     }
 
@@ -146,14 +190,19 @@ impl Cluster {
     fn token(&self, namespace: &str, account: &str, more: &[&str]) -> String {
         let create = ["-n", namespace, "create", "token", account];
         let token = self.plane.kubectl(&[&create, more].concat());
-        let path = self.plane.path().join(format!("token-{}", fastrand::u64(..)));
+        let path = self
+            .plane
+            .path()
+            .join(format!("token-{}", fastrand::u64(..)));
         fs::write(&path, token).unwrap();
         path.to_str().unwrap().to_owned()
     }
 
     fn csr(&self, token: &str, more: &[&str]) -> Output {
         let csr = ["csr", "--address", &self.address, "--token", token];
-        command(&self.kubeconfig, &[&csr, more].concat()).output().unwrap()
+        command(&self.kubeconfig, &[&csr, more].concat())
+            .output()
+            .unwrap()
     }
 }
 
@@ -164,22 +213,49 @@ fn concurrent_starts_get_the_same_root() {
     let plane = ControlPlane::start_private();
     plane.namespace("race");
     let admin = plane.kubeconfig();
-    let start = || command(&admin, &["--storage-namespace=race", "init"]).stdout(Stdio::piped()).spawn();
+    let start = || {
+        command(&admin, &["--storage-namespace=race", "init"])
+            .stdout(Stdio::piped())
+            .spawn()
+    };
     let secret = || plane.get("race", "secret", "istio-ca-secret").unwrap();
     let starters: Vec<_> = (0..8).map(|_| start().unwrap()).collect();
     let serials: Vec<_> = starters
         .into_iter()
         .map(|starter| json(&starter.wait_with_output().unwrap())["signing"]["serial"].to_string())
         .collect();
-    assert!(serials.iter().all(|serial| *serial == serials[0]), "{serials:?}");
+    assert!(
+        serials.iter().all(|serial| *serial == serials[0]),
+        "{serials:?}"
+    );
     let first = secret();
     assert_eq!(first["type"], "istio.io/ca-root");
     let keys: Vec<_> = first["data"].as_object().unwrap().keys().collect();
-    assert_eq!(keys, ["ca-cert.pem", "ca-key.pem", "cert-chain.pem", "key.pem", "root-cert.pem"]);
+    assert_eq!(
+        keys,
+        [
+            "ca-cert.pem",
+            "ca-key.pem",
+            "cert-chain.pem",
+            "key.pem",
+            "root-cert.pem"
+        ]
+    );
 
     // A rotation preserves labels of others.
-    plane.kubectl(&["-n", "race", "label", "secret", "istio-ca-secret", "theirs=kept"]);
-    let rotated = json(&command(&admin, &["--storage-namespace=race", "rotate"]).output().unwrap());
+    plane.kubectl(&[
+        "-n",
+        "race",
+        "label",
+        "secret",
+        "istio-ca-secret",
+        "theirs=kept",
+    ]);
+    let rotated = json(
+        &command(&admin, &["--storage-namespace=race", "rotate"])
+            .output()
+            .unwrap(),
+    );
     assert_eq!(rotated["roots"].as_array().unwrap().len(), 2);
     assert_eq!(secret()["metadata"]["labels"]["theirs"], "kept");
 }
@@ -190,18 +266,28 @@ fn roots_are_distributed_to_all_namespaces_and_manual_edits_reverted() {
     let cluster = cluster();
     let map = "istio-ca-root-cert";
     cluster.plane.namespace("roots");
-    let good = |map: &Value| map["data"]["root-cert.pem"].as_str().is_some_and(|pem| pem.contains("BEGIN"));
+    let good = |map: &Value| {
+        map["data"]["root-cert.pem"]
+            .as_str()
+            .is_some_and(|pem| pem.contains("BEGIN"))
+    };
     let first = cluster.expect("roots", "configmap", map, good);
     cluster.expect("kube-system", "configmap", map, good);
     let edit = r#"{"data": {"root-cert.pem": "edited", "theirs": "kept"}}"#;
     cluster.plane.patch("roots", "configmap", map, edit);
     let healed = cluster.expect("roots", "configmap", map, good);
-    assert_eq!(healed["data"]["root-cert.pem"], first["data"]["root-cert.pem"]);
+    assert_eq!(
+        healed["data"]["root-cert.pem"],
+        first["data"]["root-cert.pem"]
+    );
     assert_eq!(healed["data"]["theirs"], "kept");
     cluster.plane.delete("roots", "configmap", map);
     cluster.expect("roots", "configmap", map, good);
     for ignored in ["kube-public", "kube-node-lease"] {
-        assert!(cluster.plane.is_missing(ignored, "configmap", map), "{ignored}");
+        assert!(
+            cluster.plane.is_missing(ignored, "configmap", map),
+            "{ignored}"
+        );
     }
 }
 
@@ -211,7 +297,11 @@ fn a_bundle_of_istiod_stays_if_it_has_the_renewed_root() {
     let plane = ControlPlane::start_private();
     let kubeconfig = plane.kubeconfig();
     let run = |namespace: &str, verb| {
-        json(&command(&kubeconfig, &["--storage-namespace", namespace, verb]).output().unwrap());
+        json(
+            &command(&kubeconfig, &["--storage-namespace", namespace, verb])
+                .output()
+                .unwrap(),
+        );
         let root = r#"-o=go-template={{index .data "ca-cert.pem" | base64decode}}"#;
         plane.kubectl(&["-n", namespace, "get", "secret/istio-ca-secret", root]) + "\n"
     };
@@ -219,16 +309,27 @@ fn a_bundle_of_istiod_stays_if_it_has_the_renewed_root() {
     let (old, renewed) = (run("istio-system", "init"), run("istio-system", "rotate"));
     let with_foreign = renewed.clone() + &run("default", "init");
     // The CA writes in this order.
-    let bundles = [("default", &renewed), ("istio-system", &old), ("kube-system", &with_foreign)];
+    let bundles = [
+        ("default", &renewed),
+        ("istio-system", &old),
+        ("kube-system", &with_foreign),
+    ];
     let map = "istio-ca-root-cert";
     for (namespace, bundle) in bundles {
         let patch = serde_json::json!({ "data": { "root-cert.pem": bundle } }).to_string();
         plane.patch(namespace, "configmap", map, &patch);
     }
     let service = Service::start(&plane, &kubeconfig, &[]);
-    let cluster = Cluster { plane, kubeconfig, address: service.address.clone(), service };
+    let cluster = Cluster {
+        plane,
+        kubeconfig,
+        address: service.address.clone(),
+        service,
+    };
     for (namespace, bundle) in &bundles[1..] {
-        cluster.expect(namespace, "configmap", map, |it| it["data"]["root-cert.pem"] != bundle.as_str());
+        cluster.expect(namespace, "configmap", map, |it| {
+            it["data"]["root-cert.pem"] != bundle.as_str()
+        });
     }
     assert_eq!(
         cluster.plane.get("default", "configmap", map).unwrap()["data"]["root-cert.pem"],
@@ -244,8 +345,14 @@ fn secrets_are_created_and_deleted_with_their_accounts() {
     cluster.plane.account("accounts", "web");
     let first = cluster.expect("accounts", "secret", "istio.web", |_| true);
     assert_eq!(first["type"], "istio.io/key-and-cert");
-    let account = cluster.plane.get("accounts", "serviceaccount", "web").unwrap();
-    assert_eq!(first["metadata"]["ownerReferences"][0]["uid"], account["metadata"]["uid"]);
+    let account = cluster
+        .plane
+        .get("accounts", "serviceaccount", "web")
+        .unwrap();
+    assert_eq!(
+        first["metadata"]["ownerReferences"][0]["uid"],
+        account["metadata"]["uid"]
+    );
 
     cluster.plane.delete("accounts", "secret", "istio.web");
     let again = |secret: &Value| secret["metadata"]["uid"] != first["metadata"]["uid"];
@@ -257,12 +364,23 @@ fn secrets_are_created_and_deleted_with_their_accounts() {
     });
 
     // An unmanaged Secret with the same name is not changed.
-    let theirs = ["-n", "accounts", "create", "secret", "generic", "istio.db", "--from-literal=a=b"];
+    let theirs = [
+        "-n",
+        "accounts",
+        "create",
+        "secret",
+        "generic",
+        "istio.db",
+        "--from-literal=a=b",
+    ];
     cluster.plane.kubectl(&theirs);
     cluster.plane.account("accounts", "db");
     cluster.plane.account("accounts", "last");
     cluster.expect("accounts", "secret", "istio.last", |_| true);
-    assert_eq!(cluster.plane.get("accounts", "secret", "istio.db").unwrap()["type"], "Opaque");
+    assert_eq!(
+        cluster.plane.get("accounts", "secret", "istio.db").unwrap()["type"],
+        "Opaque"
+    );
 }
 
 #[test]
@@ -273,20 +391,30 @@ fn only_tokens_for_the_ca_get_a_certificate() {
     cluster.plane.account("callers", "web");
     let token = cluster.token("callers", "web", &["--audience=istio-ca"]);
     let got = json(&cluster.csr(&token, &[]));
-    assert_eq!(got["certificate"]["uris"][0], "spiffe://cluster.local/ns/callers/sa/web");
+    assert_eq!(
+        got["certificate"]["uris"][0],
+        "spiffe://cluster.local/ns/callers/sa/web"
+    );
 
-    for audience in ["--audience=https://kubernetes.default.svc", "--audience=vault"] {
+    for audience in [
+        "--audience=https://kubernetes.default.svc",
+        "--audience=vault",
+    ] {
         let refused = cluster.csr(&cluster.token("callers", "web", &[audience]), &[]);
         assert_eq!(refused.status.code(), Some(1), "{audience}");
         let message = String::from_utf8_lossy(&refused.stderr).into_owned();
-        assert!(message.contains("request authenticate failure"), "{message}");
+        assert!(
+            message.contains("request authenticate failure"),
+            "{message}"
+        );
     }
-    eventually("the log does not contain the reason", || {
-        match fs::read_to_string(&cluster.service.log).unwrap() {
+    eventually(
+        "the log does not contain the reason",
+        || match fs::read_to_string(&cluster.service.log).unwrap() {
             log if log.contains("vault") => Ok(()),
             log => Err(log),
-        }
-    });
+        },
+    );
     cluster.plane.delete("callers", "serviceaccount", "web");
     // The API server caches the result of a TokenReview for some seconds.
     let review = serde_json::json!({
@@ -296,9 +424,11 @@ fn only_tokens_for_the_ca_get_a_certificate() {
     eventually("the API server accepts the token", || {
         cluster.plane.create(&review)["status"]["authenticated"] != true
     });
-    eventually("a token outlives its account", || match cluster.csr(&token, &[]).status.code() {
-        Some(1) => Ok(()),
-        other => Err(format!("{other:?}")),
+    eventually("a token outlives its account", || {
+        match cluster.csr(&token, &[]).status.code() {
+            Some(1) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
     });
 }
 
@@ -312,25 +442,45 @@ fn a_node_agent_gets_certificates_only_for_workloads_on_its_node() {
              spec: {{ serviceAccountName: {account}, nodeName: {node}, containers: [{{ name: c, image: i }}] }}\n"
         ));
     };
-    for (namespace, account, node) in [("nodes", "agent", "n1"), ("near", "web", "n1"), ("far", "web", "n2")]
-    {
+    for (namespace, account, node) in [
+        ("nodes", "agent", "n1"),
+        ("near", "web", "n1"),
+        ("far", "web", "n2"),
+    ] {
         cluster.plane.namespace(namespace);
         cluster.plane.account(namespace, account);
         pod(namespace, account, node);
     }
-    let bound = ["--audience=istio-ca", "--bound-object-kind=Pod", "--bound-object-name=agent"];
+    let bound = [
+        "--audience=istio-ca",
+        "--bound-object-kind=Pod",
+        "--bound-object-name=agent",
+    ];
     let token = cluster.token("nodes", "agent", &bound);
     let near = "spiffe://cluster.local/ns/near/sa/web";
     let got = eventually("the agent is refused", || {
         let output = cluster.csr(&token, &["--impersonate", near]);
-        output.status.success().then(|| json(&output)).ok_or("refused".to_owned())
+        output
+            .status
+            .success()
+            .then(|| json(&output))
+            .ok_or("refused".to_owned())
     });
     assert_eq!(got["certificate"]["uris"], serde_json::json!([near]));
-    let far = cluster.csr(&token, &["--impersonate", "spiffe://cluster.local/ns/far/sa/web"]);
+    let far = cluster.csr(
+        &token,
+        &["--impersonate", "spiffe://cluster.local/ns/far/sa/web"],
+    );
     assert_eq!(far.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&far.stderr).contains("impersonation"));
     let unbound = cluster.token("nodes", "agent", &["--audience=istio-ca"]);
-    assert_eq!(cluster.csr(&unbound, &["--impersonate", near]).status.code(), Some(1));
+    assert_eq!(
+        cluster
+            .csr(&unbound, &["--impersonate", near])
+            .status
+            .code(),
+        Some(1)
+    );
 }
 
 #[test]
@@ -354,7 +504,9 @@ fn another_replica_becomes_leader_when_the_leader_stops() {
     });
     plane.namespace("after");
     eventually("the new leader does not write", || {
-        plane.get("after", "configmap", "istio-ca-root-cert").map(drop)
+        plane
+            .get("after", "configmap", "istio-ca-root-cert")
+            .map(drop)
     });
 }
 
@@ -365,11 +517,22 @@ fn a_plugged_in_ca_in_a_secret_signs_and_an_incomplete_one_is_an_error() {
     let admin = cluster.plane.kubeconfig();
     let issued = |namespace: &str| {
         let storage = format!("--storage-namespace={namespace}");
-        command(&admin, &[&storage, "issue", "--spiffe", "spiffe://cluster.local/ns/a/sa/b"])
-            .output()
-            .unwrap()
+        command(
+            &admin,
+            &[
+                &storage,
+                "issue",
+                "--spiffe",
+                "spiffe://cluster.local/ns/a/sa/b",
+            ],
+        )
+        .output()
+        .unwrap()
     };
-    let root = cluster.plane.get("istio-system", "secret", "istio-ca-secret").unwrap();
+    let root = cluster
+        .plane
+        .get("istio-system", "secret", "istio-ca-secret")
+        .unwrap();
     let data = |key: &str| root["data"][key].as_str().unwrap().to_owned();
     let (certificate, key) = (data("ca-cert.pem"), data("ca-key.pem"));
 
@@ -384,17 +547,38 @@ fn a_plugged_in_ca_in_a_secret_signs_and_an_incomplete_one_is_an_error() {
     );
     secret("plugged", &whole);
     let from_plugged = json(&issued("plugged"));
-    assert_eq!(from_plugged["root_cert"], json(&issued("istio-system"))["root_cert"]);
-    assert!(cluster.plane.is_missing("plugged", "secret", "istio-ca-secret"));
+    assert_eq!(
+        from_plugged["root_cert"],
+        json(&issued("istio-system"))["root_cert"]
+    );
+    assert!(
+        cluster
+            .plane
+            .is_missing("plugged", "secret", "istio-ca-secret")
+    );
 
-    secret("partial", &format!("{{ ca-cert.pem: {certificate}, root-cert.pem: {certificate} }}"));
-    for command in [&["init"][..], &["issue", "--spiffe", "spiffe://cluster.local/ns/a/sa/b"]] {
-        let output =
-            self::command(&admin, &[&["--storage-namespace=partial"], command].concat()).output().unwrap();
+    secret(
+        "partial",
+        &format!("{{ ca-cert.pem: {certificate}, root-cert.pem: {certificate} }}"),
+    );
+    for command in [
+        &["init"][..],
+        &["issue", "--spiffe", "spiffe://cluster.local/ns/a/sa/b"],
+    ] {
+        let output = self::command(
+            &admin,
+            &[&["--storage-namespace=partial"], command].concat(),
+        )
+        .output()
+        .unwrap();
         let message = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(message.contains("ca-key.pem, cert-chain.pem"), "{message}");
     }
-    assert!(cluster.plane.is_missing("partial", "secret", "istio-ca-secret"));
+    assert!(
+        cluster
+            .plane
+            .is_missing("partial", "secret", "istio-ca-secret")
+    );
 }
 
 #[test]
@@ -410,10 +594,18 @@ fn the_gateway_issues_host_certificates_with_a_plugged_in_ca() {
         fs::write(&path, content).unwrap();
         format!("--from-file={name}={}", path.display())
     };
-    let mut files =
-        ["ca-cert.pem", "cert-chain.pem", "root-cert.pem"].map(|name| file(name, &certificate)).to_vec();
+    let mut files = ["ca-cert.pem", "cert-chain.pem", "root-cert.pem"]
+        .map(|name| file(name, &certificate))
+        .to_vec();
     files.push(file("ca-key.pem", &key));
-    let mut create = vec!["-n", "istio-system", "create", "secret", "generic", "cacerts"];
+    let mut create = vec![
+        "-n",
+        "istio-system",
+        "create",
+        "secret",
+        "generic",
+        "cacerts",
+    ];
     create.extend(files.iter().map(String::as_str));
     plane.kubectl(&create);
 
@@ -441,10 +633,18 @@ fn the_gateway_issues_host_certificates_with_a_plugged_in_ca() {
         _ => Err("the old certificate".to_owned()),
     });
     plane.delete("hosts", "ingress", "ours");
-    eventually("the Secret outlives the Ingress", || plane.is_missing("hosts", "secret", "ours"));
-    assert!(plane.is_missing("istio-system", "secret", "istio-ca-secret"), "no self-signed root");
+    eventually("the Secret outlives the Ingress", || {
+        plane.is_missing("hosts", "secret", "ours")
+    });
+    assert!(
+        plane.is_missing("istio-system", "secret", "istio-ca-secret"),
+        "no self-signed root"
+    );
     let metrics = gateway.admin("/metrics").unwrap().body;
-    assert!(metrics.contains("\nportcullis_ca_host_certificate_count 2\n"), "{metrics}");
+    assert!(
+        metrics.contains("\nportcullis_ca_host_certificate_count 2\n"),
+        "{metrics}"
+    );
 }
 
 #[test]
@@ -454,17 +654,35 @@ fn a_ca_without_its_secret_waits_for_it_and_changes_nothing() {
     plane.namespace("istio-system");
     plane.apply(RBAC);
     let kubeconfig = kubeconfig(&plane);
-    let roots = || Some(plane.get("default", "configmap", "istio-ca-root-cert").ok()?["data"].clone());
+    let roots = || {
+        Some(
+            plane
+                .get("default", "configmap", "istio-ca-root-cert")
+                .ok()?["data"]
+                .clone(),
+        )
+    };
     let service = Service::start(&plane, &kubeconfig, &[]);
     let before = eventually("the roots", roots);
-    eventually("the record", || plane.get("istio-system", "configmap", "istio-security"));
+    eventually("the record", || {
+        plane.get("istio-system", "configmap", "istio-security")
+    });
     drop(service);
-    let mut backup = plane.get("istio-system", "secret", "istio-ca-secret").unwrap();
-    backup["metadata"].as_object_mut().unwrap().retain(|key, _| key == "name" || key == "namespace");
+    let mut backup = plane
+        .get("istio-system", "secret", "istio-ca-secret")
+        .unwrap();
+    backup["metadata"]
+        .as_object_mut()
+        .unwrap()
+        .retain(|key, _| key == "name" || key == "namespace");
     plane.kubectl(&["-n", "istio-system", "delete", "secret", "istio-ca-secret"]);
 
     let service = Service::start(&plane, &kubeconfig, &["--admin-address=127.0.0.1:0"]);
-    eventually("the CA waits", || fs::read_to_string(&service.log).unwrap().contains("--replace-root"));
+    eventually("the CA waits", || {
+        fs::read_to_string(&service.log)
+            .unwrap()
+            .contains("--replace-root")
+    });
     assert!(plane.is_missing("istio-system", "secret", "istio-ca-secret"));
     plane.apply(&backup.to_string());
     plane.kubectl(&["-n", "default", "create", "serviceaccount", "later"]);

@@ -18,7 +18,9 @@ impl Authority {
     pub fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         // Must differ from certificates, because OpenSSL would treat them as self-signed.
-        params.distinguished_name.push(DnType::CommonName, "authority of a test");
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "authority of a test");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
@@ -64,13 +66,19 @@ impl Authority {
 
 impl Pair {
     pub fn serial(&self) -> String {
-        let pair =
-            portcullis_certs::keys::KeyPair::parse(self.certificate_pem.as_bytes(), self.key_pem.as_bytes());
+        let pair = portcullis_certs::keys::KeyPair::parse(
+            self.certificate_pem.as_bytes(),
+            self.key_pem.as_bytes(),
+        );
         pair.unwrap().serial.into()
     }
 
     pub fn manifest(&self, namespace: &str, name: &str) -> String {
-        let indented = |pem: &str| pem.lines().map(|line| format!("    {line}\n")).collect::<String>();
+        let indented = |pem: &str| {
+            pem.lines()
+                .map(|line| format!("    {line}\n"))
+                .collect::<String>()
+        };
         format!(
             "apiVersion: v1\nkind: Secret\nmetadata: {{ namespace: {namespace}, name: {name} }}\n\
              type: kubernetes.io/tls\nstringData:\n  tls.crt: |\n{}  tls.key: |\n{}",
@@ -86,7 +94,10 @@ impl Pair {
             fs::write(&path, content).unwrap();
             path.to_str().unwrap().to_owned()
         };
-        let (certificate, key) = (file("crt", &self.certificate_pem), file("key", &self.key_pem));
+        let (certificate, key) = (
+            file("crt", &self.certificate_pem),
+            file("key", &self.key_pem),
+        );
         [format!("--cert={certificate}"), format!("--key={key}")]
     }
 }

@@ -40,16 +40,27 @@ fn run_as(release: &str, helm: &Path, command: &[&str], defaults: bool, values: 
     fs::write(&file, values).unwrap();
     let chart = Path::new(ROOT).join("config/helm/portcullis");
     let mut helm = Command::new(helm);
-    helm.args(command).args([release, "-n", "portcullis"]).arg(&chart);
+    helm.args(command)
+        .args([release, "-n", "portcullis"])
+        .arg(&chart);
     if defaults {
         helm.arg("-f").arg(chart.join("ingress-nginx.yaml"));
     }
     // Helm stores caches and settings in the home directory.
-    helm.arg("-f").arg(file).env("HOME", folder.path()).envs([GOGC]).output().unwrap()
+    helm.arg("-f")
+        .arg(file)
+        .env("HOME", folder.path())
+        .envs([GOGC])
+        .output()
+        .unwrap()
 }
 
 fn succeeded(output: Output, values: &str) -> String {
-    assert!(output.status.success(), "{}\n{values}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}\n{values}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -62,7 +73,15 @@ struct Objects(Vec<Value>);
 
 impl Objects {
     fn of(values: &str) -> Self {
-        Self::parse(&succeeded(run(&helm(), &["template", "--kube-version=1.33.0"], true, values), values))
+        Self::parse(&succeeded(
+            run(
+                &helm(),
+                &["template", "--kube-version=1.33.0"],
+                true,
+                values,
+            ),
+            values,
+        ))
     }
 
     fn parse(manifests: &str) -> Self {
@@ -73,7 +92,9 @@ impl Objects {
     fn at(&self, path: &str) -> &Value {
         let workload = ["DaemonSet", "Deployment"].map(|kind| format!("{kind}/portcullis"));
         let of_workload = |pointer: String| {
-            let mut found = workload.iter().map(|it| self.at(&format!("{it}/spec/template/spec{pointer}")));
+            let mut found = workload
+                .iter()
+                .map(|it| self.at(&format!("{it}/spec/template/spec{pointer}")));
             found.find(|it| !it.is_null()).unwrap_or(&Value::Null)
         };
         if let Some(pointer) = path.strip_prefix("pod") {
@@ -84,26 +105,47 @@ impl Objects {
         let mut parts = path.splitn(3, '/');
         let (kind, name) = (parts.next().unwrap(), parts.next().unwrap());
         let pointer = parts.next().map(|it| format!("/{it}")).unwrap_or_default();
-        let object = self.0.iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
-        object.and_then(|it| it.pointer(&pointer)).unwrap_or(&Value::Null)
+        let object = self
+            .0
+            .iter()
+            .find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
+        object
+            .and_then(|it| it.pointer(&pointer))
+            .unwrap_or(&Value::Null)
     }
 
     fn has_flag(&self, flag: &str) -> bool {
-        self.at("container/args").as_array().unwrap().contains(&flag.into())
+        self.at("container/args")
+            .as_array()
+            .unwrap()
+            .contains(&flag.into())
     }
 }
 
 /// Installs or upgrades the release in a cluster, and returns the output with the notes.
 pub fn deployed(helm: &Path, kubeconfig: &Path, flag: &str, values: &str) -> String {
-    let command = ["upgrade", "--install", flag, "--kubeconfig", kubeconfig.to_str().unwrap()];
+    let command = [
+        "upgrade",
+        "--install",
+        flag,
+        "--kubeconfig",
+        kubeconfig.to_str().unwrap(),
+    ];
     succeeded(run(helm, &command, false, values), values)
 }
 
 /// Returns the notes after an installation.
 fn notes(helm: &Path, defaults: bool, values: &str) -> Vec<String> {
-    let text = succeeded(run(helm, &["install", "--dry-run=client"], defaults, values), values);
+    let text = succeeded(
+        run(helm, &["install", "--dry-run=client"], defaults, values),
+        values,
+    );
     let (_, notes) = text.split_once("\nNOTES:\n").unwrap();
-    notes.lines().filter_map(|line| line.strip_prefix("- ")).map(str::to_owned).collect()
+    notes
+        .lines()
+        .filter_map(|line| line.strip_prefix("- "))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn notices(manifests: &str) -> Vec<Notice> {
@@ -114,9 +156,13 @@ fn notices(manifests: &str) -> Vec<Notice> {
     }
     let objects: Vec<Value> = serde_saphyr::from_multiple(manifests).unwrap();
     let of_kind = |kinds: &[&str]| {
-        objects.iter().find(|object| kinds.iter().any(|kind| object["kind"] == *kind)).unwrap()
+        objects
+            .iter()
+            .find(|object| kinds.iter().any(|kind| object["kind"] == *kind))
+            .unwrap()
     };
-    let container = &of_kind(&["Deployment", "DaemonSet"])["spec"]["template"]["spec"]["containers"][0];
+    let container =
+        &of_kind(&["Deployment", "DaemonSet"])["spec"]["template"]["spec"]["containers"][0];
     let arguments: Vec<String> = serde_json::from_value(container["args"].clone()).unwrap();
     let mut inputs = Serve::parse_from(arguments).args.inputs([]);
     let name = ObjectName::new("portcullis", "portcullis");
@@ -131,10 +177,15 @@ fn differences(helm: &Path, values: &str) -> Vec<String> {
     if !output.status.success() {
         return vec![String::from_utf8(output.stderr).unwrap()];
     }
-    let notes = notes(helm, true, values).into_iter().filter(|note| note.contains(" is not supported: "));
+    let notes = notes(helm, true, values)
+        .into_iter()
+        .filter(|note| note.contains(" is not supported: "));
     let notices = notices(std::str::from_utf8(&output.stdout).unwrap()).into_iter();
-    let notices = notices.filter(|it| it.severity > Severity::Info && it.reason != Reason::UnknownSetting);
-    notes.chain(notices.map(|notice| notice.to_string())).collect()
+    let notices =
+        notices.filter(|it| it.severity > Severity::Info && it.reason != Reason::UnknownSetting);
+    notes
+        .chain(notices.map(|notice| notice.to_string()))
+        .collect()
 }
 
 /// `cargo xtask generate chart` rewrites the expected text.
@@ -154,15 +205,23 @@ fn values_that_work_unedited() {
             continue;
         }
         writeln!(others, "\nfile {}", number + 1).unwrap();
-        found.iter().for_each(|difference| writeln!(others, "- {difference}").unwrap());
+        found
+            .iter()
+            .for_each(|difference| writeln!(others, "- {difference}").unwrap());
     }
-    let found = format!("{working} of {} values files work unedited. The others:\n{others}", files.len());
+    let found = format!(
+        "{working} of {} values files work unedited. The others:\n{others}",
+        files.len()
+    );
     let file = format!("{folder}/chart-values.txt");
     if std::env::var_os("PORTCULLIS_UPDATE_GOLDEN").is_some() {
         fs::write(&file, &found).unwrap();
     }
     let expected = fs::read_to_string(&file).unwrap_or_default();
-    assert!(found == expected, "{file}\n--- found\n{found}\n--- expected\n{expected}");
+    assert!(
+        found == expected,
+        "{file}\n--- found\n{found}\n--- expected\n{expected}"
+    );
 }
 
 #[test]
@@ -192,17 +251,26 @@ fn values_without_an_effect_are_named_after_the_installation() {
             "controller: { extraModules: [a] }",
             &["controller.extraModules is not supported: there are no modules of nginx"],
         ),
-        ("controller: { allowSnippetAnnotations: true, image: { chroot: false }, podLabels: { a: b } }", &[]),
+        (
+            "controller: { allowSnippetAnnotations: true, image: { chroot: false }, podLabels: { a: b } }",
+            &[],
+        ),
     ] {
         assert_eq!(notes(&helm, false, values), expected, "{values}");
     }
     for (values, named) in [
-        ("controller: { admissionWebhooks: { failurePolicy: Maybe } }", "failurePolicy"),
+        (
+            "controller: { admissionWebhooks: { failurePolicy: Maybe } }",
+            "failurePolicy",
+        ),
         ("controller: { kind: StatefulSet }", "kind"),
     ] {
         let output = run(&helm, &["template"], false, values);
         let error = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && error.contains(named), "{values}: {error}");
+        assert!(
+            !output.status.success() && error.contains(named),
+            "{values}: {error}"
+        );
     }
 }
 
@@ -211,14 +279,23 @@ fn values_without_an_effect_are_named_after_the_installation() {
 fn http3_adds_udp_ports() {
     let helm = helm();
     let with_udp = |values: &str| {
-        let manifests =
-            rendered(&helm, &format!("controller: {{networkPolicy: {{enabled: true}}, {values}}}"));
+        let manifests = rendered(
+            &helm,
+            &format!("controller: {{networkPolicy: {{enabled: true}}, {values}}}"),
+        );
         let objects: Vec<Value> = serde_saphyr::from_multiple(&manifests).unwrap();
-        let found = objects.iter().filter(|object| object.to_string().contains(r#""protocol":"UDP""#));
-        found.map(|object| object["kind"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+        let found = objects
+            .iter()
+            .filter(|object| object.to_string().contains(r#""protocol":"UDP""#));
+        found
+            .map(|object| object["kind"].as_str().unwrap().to_owned())
+            .collect::<Vec<_>>()
     };
     assert!(with_udp("config: {use-http3: 'false'}").is_empty());
-    assert_eq!(with_udp("config: {use-http3: true}"), ["NetworkPolicy", "Service", "Deployment"]);
+    assert_eq!(
+        with_udp("config: {use-http3: true}"),
+        ["NetworkPolicy", "Service", "Deployment"]
+    );
     let without_service = "config: {use-http3: 'true'}, service: {enableHttp3: false}";
     assert_eq!(with_udp(without_service), ["NetworkPolicy", "Deployment"]);
 }
@@ -227,7 +304,10 @@ fn http3_adds_udp_ports() {
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn kubectl_selects_the_gateway_before_extra_containers() {
     let helm = helm();
-    let manifests = rendered(&helm, "controller: {extraContainers: [{name: sidecar, image: sidecar}]}");
+    let manifests = rendered(
+        &helm,
+        "controller: {extraContainers: [{name: sidecar, image: sidecar}]}",
+    );
     let position = |name| manifests.find(&format!("name: {name}\n")).unwrap();
     assert!(position("controller") < position("sidecar"));
 }
@@ -236,9 +316,11 @@ fn kubectl_selects_the_gateway_before_extra_containers() {
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn the_gateway_mounts_a_pod_certificate_unless_it_is_the_signer() {
     let helm = helm();
-    for (mode, certificate, expected) in
-        [("Deployment", "", true), ("Gateway", "", false), ("Deployment", "a/b", false)]
-    {
+    for (mode, certificate, expected) in [
+        ("Deployment", "", true),
+        ("Gateway", "", false),
+        ("Deployment", "a/b", false),
+    ] {
         let values = format!(
             "{{mesh: {{enabled: true, certificate: '{certificate}'}}, \
               ca: {{enabled: true, mode: {mode}, podCertificates: {{enabled: true}}}}}}"
@@ -250,7 +332,11 @@ fn the_gateway_mounts_a_pod_certificate_unless_it_is_the_signer() {
             "HBONE_CERTIFICATE, value: \"/var/run/portcullis/mesh\"",
             "MESH_TRUST_BUNDLE, value: \"/var/run/portcullis/mesh\"",
         ];
-        assert_eq!(parts.map(|part| manifests.contains(part)), [expected; 4], "{values}");
+        assert_eq!(
+            parts.map(|part| manifests.contains(part)),
+            [expected; 4],
+            "{values}"
+        );
     }
 }
 
@@ -261,11 +347,20 @@ fn the_notes_name_what_keeps_a_pod_certificate_from_the_gateway() {
     for (ca, expected) in [
         ("enabled: true", None),
         ("enabled: false", Some("ca.enabled")),
-        ("enabled: true, enableNamespacesByDefault: false", Some("ca.enableNamespacesByDefault")),
+        (
+            "enabled: true, enableNamespacesByDefault: false",
+            Some("ca.enableNamespacesByDefault"),
+        ),
     ] {
-        let values = format!("{{mesh: {{enabled: true}}, ca: {{{ca}, podCertificates: {{enabled: true}}}}}}");
+        let values = format!(
+            "{{mesh: {{enabled: true}}, ca: {{{ca}, podCertificates: {{enabled: true}}}}}}"
+        );
         let found = notes(&helm, true, &values);
-        assert_eq!(found.first().and_then(|note| note.split(' ').next()), expected, "{found:?}");
+        assert_eq!(
+            found.first().and_then(|note| note.split(' ').next()),
+            expected,
+            "{found:?}"
+        );
     }
 }
 

@@ -36,27 +36,62 @@ fn selects_classes_by_controller() {
     plane.apply(&class("classes-ours", "portcullis.dev/ingress-controller"));
     plane.apply(&class("classes-other", "example.com/other"));
     for (host, annotations, class) in [
-        ("ours.classes.example.com", "", "ingressClassName: classes-ours"),
-        ("other.classes.example.com", "", "ingressClassName: classes-other"),
-        ("old.classes.example.com", "kubernetes.io/ingress.class: portcullis", ""),
-        ("old-other.classes.example.com", "kubernetes.io/ingress.class: nginx", ""),
+        (
+            "ours.classes.example.com",
+            "",
+            "ingressClassName: classes-ours",
+        ),
+        (
+            "other.classes.example.com",
+            "",
+            "ingressClassName: classes-other",
+        ),
+        (
+            "old.classes.example.com",
+            "kubernetes.io/ingress.class: portcullis",
+            "",
+        ),
+        (
+            "old-other.classes.example.com",
+            "kubernetes.io/ingress.class: nginx",
+            "",
+        ),
         ("none.classes.example.com", "", ""),
-        ("late.classes.example.com", "", "ingressClassName: classes-late"),
+        (
+            "late.classes.example.com",
+            "",
+            "ingressClassName: classes-late",
+        ),
     ] {
         plane.apply(&ingress("classes", host, annotations, class));
     }
     let gateway = Gateway::start_in(&plane.kubeconfig(), "classes", &[]);
-    for (host, status) in
-        [("ours", 200), ("other", 404), ("old", 200), ("old-other", 404), ("none", 404), ("late", 404)]
-    {
+    for (host, status) in [
+        ("ours", 200),
+        ("other", 404),
+        ("old", 200),
+        ("old-other", 404),
+        ("none", 404),
+        ("late", 404),
+    ] {
         gateway.expect_http(&format!("{host}.classes.example.com"), status);
     }
 
     plane.apply(&class("classes-late", "portcullis.dev/ingress-controller"));
     gateway.expect_http("late.classes.example.com", 200);
-    plane.apply(&ingress("classes", "other.classes.example.com", "", "ingressClassName: classes-ours"));
+    plane.apply(&ingress(
+        "classes",
+        "other.classes.example.com",
+        "",
+        "ingressClassName: classes-ours",
+    ));
     gateway.expect_http("other.classes.example.com", 200);
-    plane.apply(&ingress("classes", "ours.classes.example.com", "", "ingressClassName: classes-other"));
+    plane.apply(&ingress(
+        "classes",
+        "ours.classes.example.com",
+        "",
+        "ingressClassName: classes-other",
+    ));
     gateway.expect_http("ours.classes.example.com", 404);
     plane.delete("", "ingressclass", "classes-late");
     gateway.expect_http("late.classes.example.com", 404);
@@ -78,16 +113,29 @@ fn flags_select_the_ingresses_of_ingress_nginx() {
     plane.namespace("takeover");
     plane.apply(&Backend::start("takeover").manifest("takeover", "web"));
     plane.apply(&class("takeover-nginx", "k8s.io/ingress-nginx"));
-    plane.apply(&ingress("takeover", "field.takeover.example.com", "", "ingressClassName: takeover-nginx"));
-    plane.apply(&ingress("takeover", "old.takeover.example.com", "kubernetes.io/ingress.class: nginx", ""));
+    plane.apply(&ingress(
+        "takeover",
+        "field.takeover.example.com",
+        "",
+        "ingressClassName: takeover-nginx",
+    ));
+    plane.apply(&ingress(
+        "takeover",
+        "old.takeover.example.com",
+        "kubernetes.io/ingress.class: nginx",
+        "",
+    ));
     plane.apply(&ingress(
         "takeover",
         "mine.takeover.example.com",
         "kubernetes.io/ingress.class: portcullis",
         "",
     ));
-    let flags =
-        ["--watch-namespace=takeover", "--ingress-class=nginx", "--controller-class=k8s.io/ingress-nginx"];
+    let flags = [
+        "--watch-namespace=takeover",
+        "--ingress-class=nginx",
+        "--controller-class=k8s.io/ingress-nginx",
+    ];
     let gateway = Gateway::start(&plane.kubeconfig(), &flags);
     gateway.expect_http("field.takeover.example.com", 200);
     gateway.expect_http("old.takeover.example.com", 200);
@@ -102,10 +150,18 @@ fn watches_only_the_selected_namespace() {
         plane.namespace(namespace);
         plane.apply(&Backend::start("scope").manifest(namespace, "web"));
         let host = format!("{namespace}.example.com");
-        plane.apply(&ingress(namespace, &host, "kubernetes.io/ingress.class: scope", ""));
+        plane.apply(&ingress(
+            namespace,
+            &host,
+            "kubernetes.io/ingress.class: scope",
+            "",
+        ));
     }
     // The second gateway must not write the status and Events of other tests.
-    let class = ["--ingress-class=scope", "--controller-class=example.com/scope"];
+    let class = [
+        "--ingress-class=scope",
+        "--controller-class=example.com/scope",
+    ];
     let gateway = Gateway::start_in(&plane.kubeconfig(), "scope-in", &class);
     gateway.expect_http("scope-in.example.com", 200);
     gateway.expect_http("scope-out.example.com", 404);

@@ -47,7 +47,10 @@ fn watches_secrets_of_other_types_by_name() {
     plane.apply(&with_client_auth);
     let gateway = Gateway::start_in(&plane.kubeconfig(), "partners", &[]);
     let files = |name: &str, pair: &Pair| pair.write(plane.path(), name);
-    let (first, second) = (files("first", &one.issue("first")), files("second", &two.issue("second")));
+    let (first, second) = (
+        files("first", &one.issue("first")),
+        files("second", &two.issue("second")),
+    );
     expect(&gateway, Some(&first), "403");
     assert_eq!(gateway.reasons("partners", "web"), ["SecretNotFound"]);
     plane.expect_event("partners", "ingress", "web", "SecretNotFound");
@@ -56,13 +59,26 @@ fn watches_secrets_of_other_types_by_name() {
         let file = plane.path().join("partners-ca.crt");
         std::fs::write(&file, authority.pem()).unwrap();
         let file = format!("--from-file=ca.crt={}", file.display());
-        let dry =
-            ["-n", "partners", "create", "secret", "generic", "ca", &file, "--dry-run=client", "-o", "yaml"];
+        let dry = [
+            "-n",
+            "partners",
+            "create",
+            "secret",
+            "generic",
+            "ca",
+            &file,
+            "--dry-run=client",
+            "-o",
+            "yaml",
+        ];
         plane.apply(&plane.kubectl(&dry));
     };
     secret(&one);
     expect(&gateway, Some(&first), "200");
-    assert_eq!((status(&gateway, Some(&second)), status(&gateway, None)), ("400".into(), "400".into()));
+    assert_eq!(
+        (status(&gateway, Some(&second)), status(&gateway, None)),
+        ("400".into(), "400".into())
+    );
     assert_eq!(gateway.reasons("partners", "web"), [] as [&str; 0]);
     secret(&two);
     expect(&gateway, Some(&second), "200");

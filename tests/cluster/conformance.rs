@@ -33,9 +33,18 @@ impl Site {
         plane.apply(&backend.manifest(namespace, "web"));
         set(plane, namespace, settings);
         let config_map = format!("--configmap={namespace}/settings");
-        let gateway =
-            Gateway::start_in(&plane.kubeconfig(), namespace, &[&[&*config_map], arguments].concat());
-        Self { plane, namespace, authority: Authority::new(), backend, gateway }
+        let gateway = Gateway::start_in(
+            &plane.kubeconfig(),
+            namespace,
+            &[&[&*config_map], arguments].concat(),
+        );
+        Self {
+            plane,
+            namespace,
+            authority: Authority::new(),
+            backend,
+            gateway,
+        }
     }
 
     fn set(&self, settings: &[(&str, &str)]) {
@@ -43,37 +52,52 @@ impl Site {
     }
 
     fn plain(&self, name: &str, host: &str, annotations: &str) {
-        self.plane.apply(&plain(self.namespace, name, host, "web", annotations));
+        self.plane
+            .apply(&plain(self.namespace, name, host, "web", annotations));
     }
 
     fn secured(&self, name: &str, host: &str, secret: &str) {
-        self.plane.apply(&secrets::ingress(self.namespace, name, host, secret));
+        self.plane
+            .apply(&secrets::ingress(self.namespace, name, host, secret));
     }
 
     fn kubectl(&self, arguments: &[&str]) -> String {
-        self.plane.kubectl(&[&["-n", self.namespace], arguments].concat())
+        self.plane
+            .kubectl(&[&["-n", self.namespace], arguments].concat())
     }
 
     fn expect_https(&self, host: &str, certificate: &CertificateDer<'_>) {
-        self.gateway.expect_https(&self.authority, host, certificate);
+        self.gateway
+            .expect_https(&self.authority, host, certificate);
     }
 
     /// Waits until clients get this certificate, without verifying it.
     fn expect_served(&self, sni: Option<&str>, certificate: &CertificateDer<'_>) {
         eventually("a different certificate is served", || {
-            if self.gateway.served(sni) == *certificate { Ok(()) } else { Err(format!("{sni:?}")) }
+            if self.gateway.served(sni) == *certificate {
+                Ok(())
+            } else {
+                Err(format!("{sni:?}"))
+            }
         });
     }
 
     fn expect_generated(&self, sni: Option<&str>) {
         eventually("the certificate is not the generated one", || {
-            if is_generated(&self.gateway.served(sni)) { Ok(()) } else { Err(format!("{sni:?}")) }
+            if is_generated(&self.gateway.served(sni)) {
+                Ok(())
+            } else {
+                Err(format!("{sni:?}"))
+            }
         });
     }
 }
 
 fn set(plane: &ControlPlane, namespace: &str, settings: &[(&str, &str)]) {
-    let data: String = settings.iter().map(|(key, value)| format!("  {key}: '{value}'\n")).collect();
+    let data: String = settings
+        .iter()
+        .map(|(key, value)| format!("  {key}: '{value}'\n"))
+        .collect();
     plane.apply(&format!(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {{ namespace: {namespace}, name: settings }}\ndata:\n{data}"
     ));
@@ -96,7 +120,11 @@ spec:
 
 /// Recognizes the generated certificate by its names, which are those of ingress-nginx.
 fn is_generated(certificate: &CertificateDer<'_>) -> bool {
-    let contains = |text: &str| certificate.windows(text.len()).any(|window| window == text.as_bytes());
+    let contains = |text: &str| {
+        certificate
+            .windows(text.len())
+            .any(|window| window == text.as_bytes())
+    };
     contains("Kubernetes Ingress Controller Fake Certificate")
         && contains("Acme Co")
         && contains("ingress.local")

@@ -60,13 +60,30 @@ impl ControlPlane {
     /// - runs a program that must read or write all namespaces, such as the CA.
     pub fn start_private() -> Self {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let init = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/tools/controlplane/init.sh");
+        let init = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/e2e/tools/controlplane/init.sh"
+        );
         let ports @ [_, _, api_port] = ports::free();
-        let output =
-            Command::new(init).arg(dir.path()).args(ports.map(|port| port.to_string())).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let output = Command::new(init)
+            .arg(dir.path())
+            .args(ports.map(|port| port.to_string()))
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         let connection = Connection::new(&dir.path().join(KUBECONFIG));
-        let mut plane = Self { dir, api_port, connection, etcd: None, api_server: None, controllers: None };
+        let mut plane = Self {
+            dir,
+            api_port,
+            connection,
+            etcd: None,
+            api_server: None,
+            controllers: None,
+        };
         plane.start_etcd();
         plane.start_api_server();
         plane
@@ -95,9 +112,14 @@ impl ControlPlane {
     /// Repeats a request until it succeeds. Fails with the logs, immediately if a process has exited.
     fn wait_for(&self, path: &str) {
         eventually(path, || {
-            let has_exited = self.etcd.iter().chain(&self.api_server).any(Daemon::has_exited);
+            let has_exited = self
+                .etcd
+                .iter()
+                .chain(&self.api_server)
+                .any(Daemon::has_exited);
             assert!(!has_exited, "{path}: a process has exited\n{}", self.logs());
-            self.get_raw(path).map_err(|error| format!("{error}\n{}", self.logs()))
+            self.get_raw(path)
+                .map_err(|error| format!("{error}\n{}", self.logs()))
         });
     }
 
@@ -105,7 +127,10 @@ impl ControlPlane {
         let tail = |name| {
             let log = fs::read_to_string(self.path().join(name)).unwrap_or_default();
             let lines: Vec<_> = log.lines().collect();
-            format!("--- {name}\n{}\n", lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"))
+            format!(
+                "--- {name}\n{}\n",
+                lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
+            )
         };
         ["etcd.log", "kube-apiserver.log"].map(tail).concat()
     }
@@ -121,7 +146,11 @@ impl ControlPlane {
     /// Stops or continues the process.
     pub fn freeze_api_server(&self, frozen: bool) {
         let pid = self.api_server.as_ref().unwrap().pid;
-        if frozen { process::freeze(pid) } else { kill_process(pid, Signal::CONT).unwrap() }
+        if frozen {
+            process::freeze(pid)
+        } else {
+            kill_process(pid, Signal::CONT).unwrap()
+        }
     }
 
     /// Path in the folder of the control plane. `etcd` contains the data.
@@ -136,13 +165,15 @@ impl ControlPlane {
     /// Runs kubectl and returns its output.
     #[track_caller]
     pub fn kubectl(&self, arguments: &[&str]) -> String {
-        self.try_kubectl(arguments, "").unwrap_or_else(|error| panic!("kubectl {arguments:?}: {error}"))
+        self.try_kubectl(arguments, "")
+            .unwrap_or_else(|error| panic!("kubectl {arguments:?}: {error}"))
     }
 
     /// Runs kubectl with standard input.
     #[track_caller]
     pub fn kubectl_with(&self, arguments: &[&str], input: &str) -> String {
-        self.try_kubectl(arguments, input).unwrap_or_else(|error| panic!("kubectl {arguments:?}: {error}"))
+        self.try_kubectl(arguments, input)
+            .unwrap_or_else(|error| panic!("kubectl {arguments:?}: {error}"))
     }
 
     /// Returns the output, or the error.
@@ -163,7 +194,11 @@ impl ControlPlane {
     pub fn kubectl_apply_with(&self, flags: &[&str], manifest: &str) -> Result<String, String> {
         let output = self.run_kubectl(&[&["apply", "-f", "-"], flags].concat(), manifest);
         let messages = String::from_utf8_lossy(&output.stderr).into_owned();
-        if output.status.success() { Ok(messages) } else { Err(messages) }
+        if output.status.success() {
+            Ok(messages)
+        } else {
+            Err(messages)
+        }
     }
 
     fn run_kubectl(&self, arguments: &[&str], input: &str) -> Output {
@@ -178,7 +213,12 @@ impl ControlPlane {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        child
+            .stdin
+            .take()
+            .unwrap()
+            .write_all(input.as_bytes())
+            .unwrap();
         child.wait_with_output().unwrap()
     }
 }
@@ -204,7 +244,11 @@ impl Daemon {
         let script = dir.join(format!("{name}.sh"));
         let log = dir.join(format!("{name}.log"));
         // The script removes the folder if this process cannot.
-        let remove = if name == "etcd" { dir.as_os_str() } else { OsStr::new("") };
+        let remove = if name == "etcd" {
+            dir.as_os_str()
+        } else {
+            OsStr::new("")
+        };
         let mut watchdog = Command::new("sh")
             .args(["-c", WATCHDOG, "sh"])
             .args([script.as_os_str(), log.as_os_str(), remove])
@@ -214,16 +258,19 @@ impl Daemon {
             .spawn()
             .unwrap();
         let mut pid = String::new();
-        BufReader::new(watchdog.stdout.take().unwrap()).read_line(&mut pid).unwrap();
+        BufReader::new(watchdog.stdout.take().unwrap())
+            .read_line(&mut pid)
+            .unwrap();
         let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
         Self { watchdog, pid }
     }
 
     /// The process stays a zombie until the watchdog stops, so a signal cannot detect this.
     fn has_exited(&self) -> bool {
-        let stat =
-            fs::read_to_string(format!("/proc/{}/stat", self.pid.as_raw_nonzero())).unwrap_or_default();
-        stat.rsplit_once(") ").is_none_or(|(_, state)| state.starts_with('Z'))
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid.as_raw_nonzero()))
+            .unwrap_or_default();
+        stat.rsplit_once(") ")
+            .is_none_or(|(_, state)| state.starts_with('Z'))
     }
 }
 

@@ -18,8 +18,13 @@ use super::gateway::Gateway;
 use super::proxy::Proxy;
 
 const NAMESPACES: [&str; 2] = ["lot-a", "lot-b"];
-const HOSTS: [&str; 5] =
-    ["a.lot.example", "b.lot.example", "c.lot.example", "x.w.lot.example", "*.w.lot.example"];
+const HOSTS: [&str; 5] = [
+    "a.lot.example",
+    "b.lot.example",
+    "c.lot.example",
+    "x.w.lot.example",
+    "*.w.lot.example",
+];
 const BURSTS: usize = 6;
 
 struct World {
@@ -40,7 +45,13 @@ impl World {
         let some = some.map(|hosts| authority.issue_for(hosts)).into();
         let all = (0..3).map(|_| authority.issue_for(&HOSTS)).collect();
         let backends = vec![Backend::start("one"), Backend::start("other")];
-        Self { plane, random: Rng::with_seed(7), some, all, backends }
+        Self {
+            plane,
+            random: Rng::with_seed(7),
+            some,
+            all,
+            backends,
+        }
     }
 
     fn one_of<'a, T>(&mut self, all: &'a [T]) -> &'a T {
@@ -110,7 +121,9 @@ spec:
                 _ => &["replace", "--force", "--grace-period=0"],
             };
             // The API server rejects some changes, such as another Secret type.
-            let _ = self.plane.try_kubectl(&[how, &["-f", "-"]].concat(), &objects.join("\n---\n"));
+            let _ = self
+                .plane
+                .try_kubectl(&[how, &["-f", "-"]].concat(), &objects.join("\n---\n"));
             if !still && self.random.bool() {
                 proxy.cut();
             }
@@ -125,15 +138,25 @@ spec:
             let list = |kind: &str, of: &str| {
                 let list = self.plane.get(namespace, kind, "").unwrap();
                 let items = list["items"].as_array().unwrap().iter();
-                items.map(|it| (select(it, "metadata/name"), select(it, of))).collect::<BTreeMap<_, _>>()
+                items
+                    .map(|it| (select(it, "metadata/name"), select(it, of)))
+                    .collect::<BTreeMap<_, _>>()
             };
-            let (secrets, ingresses) = (list("secret", "type"), list("ingress", "spec/tls/0/secretName"));
-            for (name, _) in ingresses.iter().filter(|(_, secret)| !secrets.contains_key(*secret)) {
+            let (secrets, ingresses) = (
+                list("secret", "type"),
+                list("ingress", "spec/tls/0/secretName"),
+            );
+            for (name, _) in ingresses
+                .iter()
+                .filter(|(_, secret)| !secrets.contains_key(*secret))
+            {
                 self.plane.delete(namespace, "ingress", name);
             }
             for (name, kind) in secrets {
                 let pair = self.random.usize(..self.all.len());
-                let manifest = self.all[pair].manifest(namespace, &name).replace("kubernetes.io/tls", &kind);
+                let manifest = self.all[pair]
+                    .manifest(namespace, &name)
+                    .replace("kubernetes.io/tls", &kind);
                 self.plane.apply(&manifest);
             }
         }
@@ -141,15 +164,22 @@ spec:
 
     /// Returns the whole state, except for values that always differ.
     fn view(&self, gateway: &Gateway) -> BTreeSet<String> {
-        let list = |path: &str, key: &str| gateway.admin_json(path)[key].as_array().unwrap().clone();
+        let list =
+            |path: &str, key: &str| gateway.admin_json(path)[key].as_array().unwrap().clone();
         let mut view = BTreeSet::new();
-        for it in list("/api/v1/certificates", "certificates").iter().filter(|it| !it["secret"].is_null()) {
+        for it in list("/api/v1/certificates", "certificates")
+            .iter()
+            .filter(|it| !it["secret"].is_null())
+        {
             view.insert(format!(
                 "{} {} for {} {}",
                 it["secret"], it["fingerprint"], it["hosts"], it["default"]
             ));
         }
-        for it in list("/api/v1/diagnostics", "diagnostics").iter().filter(|it| !it["object"].is_null()) {
+        for it in list("/api/v1/diagnostics", "diagnostics")
+            .iter()
+            .filter(|it| !it["object"].is_null())
+        {
             view.insert(it.to_string());
         }
         for mut it in list("/api/v1/hosts", "hosts") {
@@ -174,7 +204,9 @@ spec:
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn equals_a_newly_started_gateway_in_a_cluster() {
     let plane = ControlPlane::start_private();
-    NAMESPACES.iter().for_each(|namespace| plane.namespace(namespace));
+    NAMESPACES
+        .iter()
+        .for_each(|namespace| plane.namespace(namespace));
     let settings = plane.path().join("settings.yaml");
     fs::write(&settings, "secret-grace-period: 1s\n").unwrap();
     let flags = [format!("--settings={}", settings.display())];
@@ -191,7 +223,9 @@ fn equals_a_newly_started_gateway_in_a_cluster() {
             if only_old.is_empty() && only_new.is_empty() {
                 Ok(())
             } else {
-                Err(format!("only the old one: {only_old:#?}\nonly the new one: {only_new:#?}"))
+                Err(format!(
+                    "only the old one: {only_old:#?}\nonly the new one: {only_new:#?}"
+                ))
             }
         });
     }

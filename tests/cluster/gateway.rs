@@ -61,14 +61,28 @@ impl Gateway {
 
     /// Sets the environment variables of a pod.
     pub fn start_in_pod(kubeconfig: &Path, namespace: &str, pod: &str, arguments: &[&str]) -> Self {
-        Self::start_with_variables(kubeconfig, &[("POD_NAMESPACE", namespace), ("POD_NAME", pod)], arguments)
+        Self::start_with_variables(
+            kubeconfig,
+            &[("POD_NAMESPACE", namespace), ("POD_NAME", pod)],
+            arguments,
+        )
     }
 
-    pub fn start_with_variables(kubeconfig: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Self {
+    pub fn start_with_variables(
+        kubeconfig: &Path,
+        variables: &[(&str, &str)],
+        arguments: &[&str],
+    ) -> Self {
         let ports = ports::free();
         let https = format!("--https-port={}", ports[1]);
         let arguments = [&[&*https], arguments].concat();
-        let gateway = Self::launch("serve", kubeconfig, &ours(ports, &arguments), ports, variables);
+        let gateway = Self::launch(
+            "serve",
+            kubeconfig,
+            &ours(ports, &arguments),
+            ports,
+            variables,
+        );
         gateway.wait_until_ready();
         gateway
     }
@@ -79,15 +93,31 @@ impl Gateway {
     }
 
     /// Uses only these arguments and the kubeconfig. `ports` are those in the arguments: HTTP, HTTPS and admin.
-    pub fn start_with_exact_arguments(kubeconfig: &Path, arguments: &[&str], ports: [u16; 3]) -> Self {
-        let arguments: Vec<_> = arguments.iter().map(|&argument| argument.to_owned()).collect();
+    pub fn start_with_exact_arguments(
+        kubeconfig: &Path,
+        arguments: &[&str],
+        ports: [u16; 3],
+    ) -> Self {
+        let arguments: Vec<_> = arguments
+            .iter()
+            .map(|&argument| argument.to_owned())
+            .collect();
         Self::launch("serve", kubeconfig, &arguments, ports, &[])
     }
 
     /// Starts the command of ingress-nginx with its arguments.
     pub fn start_as_controller(kubeconfig: &Path, arguments: &[&str], ports: [u16; 3]) -> Self {
-        let arguments: Vec<_> = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        Self::launch("/nginx-ingress-controller", kubeconfig, &arguments, ports, &[])
+        let arguments: Vec<_> = arguments
+            .iter()
+            .map(|&argument| argument.to_owned())
+            .collect();
+        Self::launch(
+            "/nginx-ingress-controller",
+            kubeconfig,
+            &arguments,
+            ports,
+            &[],
+        )
     }
 
     fn launch(
@@ -108,14 +138,23 @@ impl Gateway {
             .stderr(file)
             .spawn()
             .unwrap();
-        Self { child, http, https, admin, log }
+        Self {
+            child,
+            http,
+            https,
+            admin,
+            log,
+        }
     }
 
     pub fn wait_until_ready(&self) {
         eventually("the gateway is not ready", || match self.admin("/readyz") {
             Ok(Answer { status: 200, .. }) => Ok(()),
             Ok(answer) => Err(answer.body),
-            Err(error) => Err(format!("{error}\n{}", fs::read_to_string(&self.log).unwrap_or_default())),
+            Err(error) => Err(format!(
+                "{error}\n{}",
+                fs::read_to_string(&self.log).unwrap_or_default()
+            )),
         });
     }
 
@@ -123,18 +162,21 @@ impl Gateway {
     pub fn https(&self, authority: &Authority, host: &str) -> Result<Answer, String> {
         let mut roots = RootCertStore::empty();
         roots.add(authority.der()).unwrap();
-        let config =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-                .with_safe_default_protocol_versions()
-                .unwrap()
-                .with_root_certificates(roots)
-                .with_no_client_auth();
+        let config = ClientConfig::builder_with_provider(Arc::new(
+            rustls::crypto::aws_lc_rs::default_provider(),
+        ))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
         let name = ServerName::try_from(host.to_owned()).unwrap();
         let connection = ClientConnection::new(Arc::new(config), name).unwrap();
         let mut stream = StreamOwned::new(connection, connect(self.https)?);
         let mut answer = exchange(&mut stream, host, "/")?;
-        answer.certificate =
-            stream.conn.peer_certificates().and_then(|it| Some(it.first()?.clone().into_owned()));
+        answer.certificate = stream
+            .conn
+            .peer_certificates()
+            .and_then(|it| Some(it.first()?.clone().into_owned()));
         Ok(answer)
     }
 
@@ -181,15 +223,30 @@ impl Gateway {
     pub fn reasons(&self, namespace: &str, name: &str) -> Vec<String> {
         let answer = self.admin_json("/api/v1/diagnostics");
         let found = answer["diagnostics"].as_array().unwrap().iter();
-        let found = found.filter(|it| it["object"]["namespace"] == namespace && it["object"]["name"] == name);
-        found.map(|it| it["reason"].as_str().unwrap().to_owned()).collect()
+        let found = found
+            .filter(|it| it["object"]["namespace"] == namespace && it["object"]["name"] == name);
+        found
+            .map(|it| it["reason"].as_str().unwrap().to_owned())
+            .collect()
     }
 
     pub fn general_diagnostics(&self) -> Vec<(String, String, String)> {
         let answer = self.admin_json("/api/v1/diagnostics");
-        let found = answer["diagnostics"].as_array().unwrap().iter().filter(|it| it["object"].is_null());
+        let found = answer["diagnostics"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|it| it["object"].is_null());
         let text = |it: &Value, key: &str| it[key].as_str().unwrap().to_owned();
-        found.map(|it| (text(it, "severity"), text(it, "reason"), text(it, "message"))).collect()
+        found
+            .map(|it| {
+                (
+                    text(it, "severity"),
+                    text(it, "reason"),
+                    text(it, "message"),
+                )
+            })
+            .collect()
     }
 
     /// Waits for this status over plain HTTP.
@@ -203,11 +260,22 @@ impl Gateway {
 
     /// Waits until `host` responds with 200 and this certificate.
     #[track_caller]
-    pub fn expect_https(&self, authority: &Authority, host: &str, certificate: &CertificateDer<'_>) {
-        eventually(&format!("{host} over HTTPS"), || match self.https(authority, host)? {
-            Answer { status: 200, certificate: Some(served), .. } if served == *certificate => Ok(()),
-            Answer { status: 200, .. } => Err("served with another certificate".into()),
-            answer => Err(format!("answered with {}", answer.status)),
+    pub fn expect_https(
+        &self,
+        authority: &Authority,
+        host: &str,
+        certificate: &CertificateDer<'_>,
+    ) {
+        eventually(&format!("{host} over HTTPS"), || {
+            match self.https(authority, host)? {
+                Answer {
+                    status: 200,
+                    certificate: Some(served),
+                    ..
+                } if served == *certificate => Ok(()),
+                Answer { status: 200, .. } => Err("served with another certificate".into()),
+                answer => Err(format!("answered with {}", answer.status)),
+            }
         });
     }
 
@@ -218,10 +286,12 @@ impl Gateway {
     /// Waits for a status.
     #[track_caller]
     pub fn until(&self, what: &str, is: impl Fn(&Value) -> bool) -> Value {
-        eventually(what, || match serde_json::from_str(&self.admin("/api/v1/status")?.body) {
-            Ok(status) if is(&status) => Ok(status),
-            Ok(status) => Err(status.to_string()),
-            Err(error) => Err(error.to_string()),
+        eventually(what, || {
+            match serde_json::from_str(&self.admin("/api/v1/status")?.body) {
+                Ok(status) if is(&status) => Ok(status),
+                Ok(status) => Err(status.to_string()),
+                Err(error) => Err(error.to_string()),
+            }
         })
     }
 
@@ -236,7 +306,10 @@ impl Gateway {
             generations.is_some_and(|all| all.len() == 1 && all[0]["state"] == "serving")
         });
         let serving = &status["generations"][0];
-        (i32::try_from(serving["pid"].as_i64().unwrap()).unwrap(), serving["generation"].as_u64().unwrap())
+        (
+            i32::try_from(serving["pid"].as_i64().unwrap()).unwrap(),
+            serving["generation"].as_u64().unwrap(),
+        )
     }
 
     /// Kills the serving generation.
@@ -288,15 +361,23 @@ impl Gateway {
     /// Stops or continues the generation.
     pub fn freeze(&self, pids: &[i32], frozen: bool) {
         for pid in pids.iter().map(|pid| Pid::from_raw(*pid).unwrap()) {
-            if frozen { process::freeze(pid) } else { kill_process(pid, Signal::CONT).unwrap() }
+            if frozen {
+                process::freeze(pid)
+            } else {
+                kill_process(pid, Signal::CONT).unwrap()
+            }
         }
     }
 
     pub fn workers(&self) -> Vec<i32> {
         // A generation is ready before it has the list from the supervisor.
-        let status = self.until("no generation is listed", |status| status["generations"][0].is_object());
+        let status = self.until("no generation is listed", |status| {
+            status["generations"][0].is_object()
+        });
         let generations = status["generations"].as_array().unwrap().iter();
-        generations.map(|generation| generation["pid"].as_i64().unwrap().try_into().unwrap()).collect()
+        generations
+            .map(|generation| generation["pid"].as_i64().unwrap().try_into().unwrap())
+            .collect()
     }
 
     /// Stops the gateway gracefully.
@@ -306,7 +387,9 @@ impl Gateway {
     }
 
     pub fn wait(&mut self) {
-        eventually("the gateway does not exit", || self.child.try_wait().unwrap());
+        eventually("the gateway does not exit", || {
+            self.child.try_wait().unwrap()
+        });
     }
 }
 
@@ -315,19 +398,36 @@ impl Drop for Gateway {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            eprintln!("--- log of the gateway\n{}", fs::read_to_string(&self.log).unwrap_or_default());
+            eprintln!(
+                "--- log of the gateway\n{}",
+                fs::read_to_string(&self.log).unwrap_or_default()
+            );
         }
     }
 }
 
 fn wait_for_exit(generation: Pid) {
-    eventually("the generation outlives its supervisor", || process::has_exited(generation));
+    eventually("the generation outlives its supervisor", || {
+        process::has_exited(generation)
+    });
 }
 
 fn ours([http, _, admin]: [u16; 3], arguments: &[&str]) -> Vec<String> {
-    let fixed = ["--source=kubernetes", "--workers=1", "--bind-address=127.0.0.1"];
-    let ports = [format!("--http-port={http}"), format!("--admin-port={admin}")];
-    fixed.iter().chain(arguments).map(|&argument| argument.to_owned()).chain(ports).collect()
+    let fixed = [
+        "--source=kubernetes",
+        "--workers=1",
+        "--bind-address=127.0.0.1",
+    ];
+    let ports = [
+        format!("--http-port={http}"),
+        format!("--admin-port={admin}"),
+    ];
+    fixed
+        .iter()
+        .chain(arguments)
+        .map(|&argument| argument.to_owned())
+        .chain(ports)
+        .collect()
 }
 
 fn connect(port: u16) -> Result<TcpStream, String> {
@@ -338,25 +438,43 @@ fn connect(port: u16) -> Result<TcpStream, String> {
 
 fn exchange(stream: &mut (impl Read + Write), host: &str, path: &str) -> Result<Answer, String> {
     let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).map_err(|error| error.to_string())?;
+    stream
+        .write_all(request.as_bytes())
+        .map_err(|error| error.to_string())?;
     let mut text = Vec::new();
     let read = stream.read_to_end(&mut text);
     let text = String::from_utf8_lossy(&text);
     let Some((head, body)) = text.split_once("\r\n\r\n") else {
-        return Err(read.err().map_or_else(|| "no answer".into(), |error| error.to_string()));
+        return Err(read
+            .err()
+            .map_or_else(|| "no answer".into(), |error| error.to_string()));
     };
     let field = |line: &str| {
-        line.split_once(':').map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
+        line.split_once(':')
+            .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
     };
     let mut fields = head.lines().filter_map(field);
-    let location = fields.find(|(name, _)| name == "location").map(|(_, value)| value);
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let body = if head.to_ascii_lowercase().contains("transfer-encoding: chunked") {
+    let location = fields
+        .find(|(name, _)| name == "location")
+        .map(|(_, value)| value);
+    let status = head
+        .split(' ')
+        .nth(1)
+        .and_then(|status| status.parse().ok());
+    let body = if head
+        .to_ascii_lowercase()
+        .contains("transfer-encoding: chunked")
+    {
         unchunk(body)
     } else {
         body.to_owned()
     };
-    Ok(Answer { status: status.ok_or("no status")?, body, location, certificate: None })
+    Ok(Answer {
+        status: status.ok_or("no status")?,
+        body,
+        location,
+        certificate: None,
+    })
 }
 
 fn unchunk(mut body: &str) -> String {

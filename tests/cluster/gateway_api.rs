@@ -24,15 +24,31 @@ pub const HTTP_KINDS: &[&str] = &["gatewayclasses", "gateways", "httproutes"];
 /// Creates the CRDs whose names start with one of `kinds`. The API server takes seconds to compile the rules of all.
 pub fn apply_crds(plane: &ControlPlane, kinds: &[&str]) {
     static CRDS: LazyLock<String> = LazyLock::new(|| {
-        let crds = Command::new(format!("{ROOT}/e2e/gatewayapi/crds.sh")).arg("standard").output().unwrap();
-        assert!(crds.status.success(), "{}", String::from_utf8_lossy(&crds.stderr));
+        let crds = Command::new(format!("{ROOT}/e2e/gatewayapi/crds.sh"))
+            .arg("standard")
+            .output()
+            .unwrap();
+        assert!(
+            crds.status.success(),
+            "{}",
+            String::from_utf8_lossy(&crds.stderr)
+        );
         String::from_utf8(crds.stdout).unwrap()
     });
-    let is_selected = |crd: &&str| kinds.iter().any(|kind| crd.contains(&format!("\n  name: {kind}")));
-    let crds = CRDS.split("\n---\n").filter(is_selected).collect::<Vec<_>>().join("\n---\n");
+    let is_selected = |crd: &&str| {
+        kinds
+            .iter()
+            .any(|kind| crd.contains(&format!("\n  name: {kind}")))
+    };
+    let crds = CRDS
+        .split("\n---\n")
+        .filter(is_selected)
+        .collect::<Vec<_>>()
+        .join("\n---\n");
     let created = plane.kubectl_with(&["create", "--validate=false", "-o=name", "-f", "-"], &crds);
-    for name in
-        created.lines().filter_map(|line| line.strip_prefix("customresourcedefinition.apiextensions.k8s.io/"))
+    for name in created
+        .lines()
+        .filter_map(|line| line.strip_prefix("customresourcedefinition.apiextensions.k8s.io/"))
     {
         plane.expect_kind(name, "v1");
     }
@@ -47,7 +63,11 @@ pub fn private_plane(kinds: &[&str], settings: &str) -> ControlPlane {
         "controller: {{config: {{{settings}}}, networkPolicy: {{enabled: true}}, admissionWebhooks: {{enabled: false}}}}"
     );
     plane.apply(&rendered(&helm, &values));
-    let class = object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller");
+    let class = object(
+        "GatewayClass",
+        "portcullis",
+        "controllerName: portcullis.dev/gateway-controller",
+    );
     plane.apply(&class);
     plane
 }
@@ -72,8 +92,9 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
         object("Gateway", name, &spec)
     };
     for (name, backend) in &backends {
-        let route =
-            format!("parentRefs: [{{name: {name}}}], rules: [{{backendRefs: [{{name: {name}, port: 80}}]}}]");
+        let route = format!(
+            "parentRefs: [{{name: {name}}}], rules: [{{backendRefs: [{{name: {name}, port: 80}}]}}]"
+        );
         plane.apply(&backend.manifest("default", name));
         plane.apply(&(gateway(name, http) + &object("HTTPRoute", name, &route)));
     }
@@ -94,25 +115,53 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
         replica
     };
     let mut leader = start("127.81.0.1");
-    plane.expect("default", "gateway", "one", PROGRAMMED, "AddressNotAssigned");
+    plane.expect(
+        "default",
+        "gateway",
+        "one",
+        PROGRAMMED,
+        "AddressNotAssigned",
+    );
     let _follower = start("127.81.0.2");
 
     let service = |name| format!("?labelSelector=of={name}");
     let target = "items/0/spec/ports/port=80/targetPort";
     for (name, replica) in [("one", 1), ("one", 2), ("two", 1), ("two", 2)] {
-        plane.expect("portcullis", "service", &service(name), "items/*/spec/ports/*/name", "tcp-80");
+        plane.expect(
+            "portcullis",
+            "service",
+            &service(name),
+            "items/*/spec/ports/*/name",
+            "tcp-80",
+        );
         let address = SocketAddr::from((
             [127, 81, 0, replica],
-            plane.fields("portcullis", "service", &service(name), target).parse().unwrap(),
+            plane
+                .fields("portcullis", "service", &service(name), target)
+                .parse()
+                .unwrap(),
         ));
-        eventually("the target port", || TcpStream::connect(address).map_err(|error| error.to_string()));
+        eventually("the target port", || {
+            TcpStream::connect(address).map_err(|error| error.to_string())
+        });
         assert_eq!(Client::plain(address).get("a.example", "/").text(), name);
     }
     let selector = plane.fields("portcullis", "service", "portcullis", "spec/selector");
-    plane.expect("portcullis", "service", &service("one"), "items/0/spec/selector", &selector);
+    plane.expect(
+        "portcullis",
+        "service",
+        &service("one"),
+        "items/0/spec/selector",
+        &selector,
+    );
 
     let (name, port) = (
-        plane.fields("portcullis", "service", &service("one"), "items/0/metadata/name"),
+        plane.fields(
+            "portcullis",
+            "service",
+            &service("one"),
+            "items/0/metadata/name",
+        ),
         plane.fields("portcullis", "service", &service("one"), target),
     );
     plane.patch_status(
@@ -122,7 +171,10 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
         r#"{"status":{"loadBalancer":{"ingress":[{"ip":"203.0.113.7"}]}}}"#,
     );
     leader.end();
-    plane.apply(&gateway("one", &format!("{http}, {{name: dns, protocol: UDP, port: 53}}")));
+    plane.apply(&gateway(
+        "one",
+        &format!("{http}, {{name: dns, protocol: UDP, port: 53}}"),
+    ));
     plane.delete("default", "gateway", "two");
     plane.expect(
         "default",
@@ -131,13 +183,25 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
         &format!("{PROGRAMMED} status/addresses/*/value"),
         "Programmed 203.0.113.7",
     );
-    plane.expect("portcullis", "service", &service("one"), "items/0/spec/ports/*/name", "tcp-80 udp-53");
+    plane.expect(
+        "portcullis",
+        "service",
+        &service("one"),
+        "items/0/spec/ports/*/name",
+        "tcp-80 udp-53",
+    );
     assert_eq!(
         plane.fields("portcullis", "service", &service("one"), target),
         port,
         "the next leader keeps the port"
     );
-    plane.expect("portcullis", "service", &service("two"), "items/*/metadata/name", "");
+    plane.expect(
+        "portcullis",
+        "service",
+        &service("two"),
+        "items/*/metadata/name",
+        "",
+    );
 }
 
 /// The test acts as cert-manager: it creates the HTTPRoute of a solver, then the Secret.
@@ -145,8 +209,18 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn listeners_get_their_certificates_through_http01_challenges() {
     let plane = private_plane(ALL_KINDS, "gateway-ports: '5432, 53:5353/udp'");
-    plane.expect("portcullis", "service", "portcullis", "spec/ports/*/targetPort", "http https 5432 5353");
-    let (web, solver, authority) = (Backend::start("web"), Backend::start("solver"), Authority::new());
+    plane.expect(
+        "portcullis",
+        "service",
+        "portcullis",
+        "spec/ports/*/targetPort",
+        "http https 5432 5353",
+    );
+    let (web, solver, authority) = (
+        Backend::start("web"),
+        Backend::start("solver"),
+        Authority::new(),
+    );
     plane.apply(&web.manifest("default", "web"));
     plane.apply(&solver.manifest("default", "solver"));
     let annotated = |name| format!("{name}, annotations: {{cert-manager.io/cluster-issuer: acme}}");
@@ -163,21 +237,38 @@ fn listeners_get_their_certificates_through_http01_challenges() {
     let team = format!("parentRef: {{name: edge}}, listeners: [{}]", https("team"));
     let site = "parentRefs: [{name: edge}, {kind: ListenerSet, name: team}], rules: [{backendRefs: [{name: web, port: 80}]}]";
     plane.apply(
-        &(object("Gateway", &annotated("edge"), &edge) + &object("ListenerSet", &annotated("team"), &team)),
+        &(object("Gateway", &annotated("edge"), &edge)
+            + &object("ListenerSet", &annotated("team"), &team)),
     );
-    plane.apply(&object("HTTPRoute", "web, annotations: {portcullis.dev/ssl-redirect: 'true'}", site));
-    let gateway = Gateway::start(&kubeconfig(&plane, "portcullis"), &["--publish-status-address=lb.example"]);
+    plane.apply(&object(
+        "HTTPRoute",
+        "web, annotations: {portcullis.dev/ssl-redirect: 'true'}",
+        site,
+    ));
+    let gateway = Gateway::start(
+        &kubeconfig(&plane, "portcullis"),
+        &["--publish-status-address=lb.example"],
+    );
 
     let listener = "status/listeners/name=https/conditions/type=Programmed/status";
     for (kind, name) in [("gateway", "edge"), ("listenerset", "team")] {
-        let (host, path) = (format!("{name}.example"), "/.well-known/acme-challenge/token");
+        let (host, path) = (
+            format!("{name}.example"),
+            "/.well-known/acme-challenge/token",
+        );
         plane.expect("default", kind, name, listener, "False");
         let challenge = format!(
             "parentRefs: [{{name: edge}}], hostnames: [{host}],
              rules: [{{matches: [{{path: {{type: Exact, value: {path}}}}}], backendRefs: [{{name: solver, port: 80}}]}}]"
         );
         plane.apply(&object("HTTPRoute", name, &challenge));
-        plane.expect("default", "httproute", name, "status/parents/0/conditions/*/status", "True True");
+        plane.expect(
+            "default",
+            "httproute",
+            name,
+            "status/parents/0/conditions/*/status",
+            "True True",
+        );
         assert_eq!(gateway.http_path(&host, path).unwrap().body, "solver");
         gateway.expect_http(&host, 308);
         let pair = authority.issue(&host);
@@ -192,7 +283,13 @@ fn listeners_get_their_certificates_through_http01_challenges() {
         "status/attachedListenerSets status/addresses/*/value",
         "1 lb.example",
     );
-    plane.expect("", "gatewayclass", "portcullis", "status/supportedFeatures/0/name", "BackendTLSPolicy");
+    plane.expect(
+        "",
+        "gatewayclass",
+        "portcullis",
+        "status/supportedFeatures/0/name",
+        "BackendTLSPolicy",
+    );
 }
 
 #[test]
@@ -201,7 +298,12 @@ fn the_api_server_accepts_converted_ingresses() {
     let plane = ControlPlane::start_private();
     apply_crds(&plane, ALL_KINDS);
     let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
-    command.args(["migrate", "--to", "gateway-api", &format!("{ROOT}/tests/ingress-nginx/ingresses.yaml")]);
+    command.args([
+        "migrate",
+        "--to",
+        "gateway-api",
+        &format!("{ROOT}/tests/ingress-nginx/ingresses.yaml"),
+    ]);
     let converted = String::from_utf8(command.output().unwrap().stdout).unwrap();
     let objects: Vec<Value> = serde_saphyr::from_multiple(&converted).unwrap();
     assert!(objects.len() > 30, "{converted}");

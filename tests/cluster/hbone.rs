@@ -39,24 +39,36 @@ impl Mesh {
         plane.namespace(namespace);
         plane.namespace(&of_gateway);
         apply_crds(plane);
-        for (namespace, account) in [(&*of_gateway, "gateway"), (namespace, "web"), (namespace, "client")] {
+        for (namespace, account) in [
+            (&*of_gateway, "gateway"),
+            (namespace, "web"),
+            (namespace, "client"),
+        ] {
             plane.account(namespace, account);
             identity(plane, namespace, account);
         }
         let web = Backend::start("through");
         let echo = TcpBackend::serve(TcpListener::bind((web.address(), 0)).unwrap(), echo);
         plane.apply(&web.manifest(namespace, "web"));
-        plane.apply(
-            &ingress(namespace, "web", HOST, "none")
-                .replace("  tls: [{ hosts: [mesh.example.com], secretName: none }]\n", ""),
-        );
+        plane.apply(&ingress(namespace, "web", HOST, "none").replace(
+            "  tls: [{ hosts: [mesh.example.com], secretName: none }]\n",
+            "",
+        ));
         apply_pod(plane, namespace, pod_annotation, web.address());
         let [port] = ports::free();
         let settings = settings(plane, port, &format!("{of_gateway}/istio.gateway"));
         let gateway = Gateway::start_in(&plane.kubeconfig(), namespace, &[&settings]);
         let tunnels = (Ipv4Addr::LOCALHOST, port).into();
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        Self { gateway, plane, namespace, runtime, tunnels, web, echo }
+        Self {
+            gateway,
+            plane,
+            namespace,
+            runtime,
+            tunnels,
+            web,
+            echo,
+        }
     }
 
     fn identity(&self, account: &str) -> PemPair {
@@ -69,9 +81,13 @@ impl Mesh {
         authority: &str,
     ) -> Result<(NodeProxy, ConnectResponse), String> {
         self.runtime.block_on(async {
-            let mut proxy =
-                NodeProxy::connect(self.tunnels, pair).await.map_err(|error| error.to_string())?;
-            let answer = proxy.open(authority).await.map_err(|error| error.to_string())?;
+            let mut proxy = NodeProxy::connect(self.tunnels, pair)
+                .await
+                .map_err(|error| error.to_string())?;
+            let answer = proxy
+                .open(authority)
+                .await
+                .map_err(|error| error.to_string())?;
             Ok((proxy, answer))
         })
     }
@@ -79,12 +95,13 @@ impl Mesh {
     #[track_caller]
     fn expect(&self, pair: &PemPair, status: u16) -> (NodeProxy, ConnectResponse) {
         let authority = self.echo.address.to_string();
-        eventually(&format!("a tunnel is not answered with {status}"), || {
-            match self.connect(Some(pair), &authority)? {
+        eventually(
+            &format!("a tunnel is not answered with {status}"),
+            || match self.connect(Some(pair), &authority)? {
                 (proxy, answer) if answer.status == status => Ok((proxy, answer)),
                 (_, answer) => Err(answer.status.to_string()),
-            }
-        })
+            },
+        )
     }
 
     fn echoes(&self, tunnel: &mut ConnectResponse, text: &str) {
@@ -105,7 +122,10 @@ impl Mesh {
     fn denies(&self, account: &str) {
         let principal = format!("cluster.local/ns/{}/sa/{account}", self.namespace);
         let from = format!("from: [{{ source: {{ principals: [\"{principal}\"] }} }}]");
-        self.policy("AuthorizationPolicy", &format!("{{ action: DENY, rules: [{{ {from} }}] }}"));
+        self.policy(
+            "AuthorizationPolicy",
+            &format!("{{ action: DENY, rules: [{{ {from} }}] }}"),
+        );
     }
 }
 
@@ -121,18 +141,26 @@ fn tunnels_follow_policy_changes() {
     // Only the denied tunnel closes.
     mesh.denies("client");
     mesh.expect(&client, 401);
-    assert!(mesh.runtime.block_on(tunnel.rest()).is_err(), "a tunnel that is denied is reset");
+    assert!(
+        mesh.runtime.block_on(tunnel.rest()).is_err(),
+        "a tunnel that is denied is reset"
+    );
     mesh.echoes(&mut stays, "still there");
     let before = mesh.accepted(&other);
     mesh.expect(&client, 401);
     assert_eq!(mesh.echo.accepted(), before, "nothing reaches the pod");
-    mesh.plane.delete(mesh.namespace, "authorizationpolicy", "p");
+    mesh.plane
+        .delete(mesh.namespace, "authorizationpolicy", "p");
     let (_connection, mut tunnel) = mesh.expect(&client, 200);
     mesh.echoes(&mut tunnel, "again");
 
     let (pod, port) = (mesh.echo.address.ip(), mesh.echo.address.port());
     let elsewhere = SocketAddr::new(Ipv4Addr::new(198, 51, 100, 7).into(), port);
-    for target in [elsewhere, SocketAddr::new(pod, HBONE), SocketAddr::new(pod, 15001)] {
+    for target in [
+        elsewhere,
+        SocketAddr::new(pod, HBONE),
+        SocketAddr::new(pod, 15001),
+    ] {
         let (_, answer) = mesh.connect(Some(&client), &target.to_string()).unwrap();
         assert_eq!(answer.status, 400, "{target}");
     }
@@ -156,9 +184,11 @@ fn connects_to_pods_through_their_node_proxy() {
     mesh.expect(&client, 503);
     assert_eq!(mesh.echo.accepted(), 0);
     let node = node_proxy(mesh.plane, mesh.namespace, mesh.web.address());
-    let answer = eventually("the pod is not reached", || match mesh.gateway.http(HOST)? {
-        answer if answer.status == 200 => Ok(answer),
-        answer => Err(format!("{answer:?}")),
+    let answer = eventually("the pod is not reached", || {
+        match mesh.gateway.http(HOST)? {
+            answer if answer.status == 200 => Ok(answer),
+            answer => Err(format!("{answer:?}")),
+        }
     });
     assert_eq!(answer.body, "through");
     let opened = |node: &Gateway| {
@@ -176,23 +206,33 @@ fn connects_to_pods_through_their_node_proxy() {
         "AuthorizationPolicy",
         &format!("{{ action: DENY, rules: [{{ from: [{{ source: {{ principals: [{principal}] }} }}] }}] }}"),
     );
-    eventually("the node proxy lets the gateway in", || match mesh.gateway.http(HOST)? {
-        answer if answer.status == 502 && answer.body.contains("upstream_tunnel_refused") => Ok(()),
-        answer => Err(format!("{answer:?}")),
+    eventually("the node proxy lets the gateway in", || {
+        match mesh.gateway.http(HOST)? {
+            answer if answer.status == 502 && answer.body.contains("upstream_tunnel_refused") => {
+                Ok(())
+            }
+            answer => Err(format!("{answer:?}")),
+        }
     });
-    let opened = |line: &str| line.contains("CONNECT") && line.contains(" 200 ") && line.contains(principal);
+    let opened =
+        |line: &str| line.contains("CONNECT") && line.contains(" 200 ") && line.contains(principal);
     eventually("the tunnel is not in the log", || match node.log() {
         log if log.lines().any(opened) => Ok(()),
         log => Err(log),
     });
-    mesh.plane.delete(mesh.namespace, "authorizationpolicy", "p");
+    mesh.plane
+        .delete(mesh.namespace, "authorizationpolicy", "p");
     mesh.gateway.expect_http(HOST, 200);
 }
 
 /// Returns the argument for a settings file with this port and Secret.
 fn settings(plane: &ControlPlane, port: u16, certificate: &str) -> String {
     let file = plane.path().join(format!("settings-{port}.yaml"));
-    fs::write(&file, format!("hbone-port: {port}\nhbone-certificate: {certificate}\n")).unwrap();
+    fs::write(
+        &file,
+        format!("hbone-port: {port}\nhbone-certificate: {certificate}\n"),
+    )
+    .unwrap();
     format!("--settings={}", file.display())
 }
 

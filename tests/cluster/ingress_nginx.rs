@@ -53,7 +53,9 @@ fn starts_with_the_arguments_of_ingress_nginx() {
     let web = ingress("ingress-nginx", "web", "stock.example.com", "tls");
     let web = web.replace("ingressClassName: portcullis", "ingressClassName: nginx");
     plane.apply(&webhook(port, &authority.pem()));
-    eventually("the API server does not call the webhook", || plane.dry_run(&web).is_err());
+    eventually("the API server does not call the webhook", || {
+        plane.dry_run(&web).is_err()
+    });
     let gateway = Gateway::start_as_controller(
         &plane.kubeconfig(),
         &[
@@ -79,9 +81,14 @@ fn starts_with_the_arguments_of_ingress_nginx() {
     plane.apply(&web);
     gateway.expect_https(&authority, "stock.example.com", &pair.certificate);
     gateway.expect_http("stock.example.com", 301);
-    let taken = web.replace("name: web,", "name: young,").replace("name: web }", "name: young }");
+    let taken = web
+        .replace("name: web,", "name: young,")
+        .replace("name: web }", "name: young }");
     let refused = plane.kubectl_apply(&taken).unwrap_err();
-    assert!(refused.contains("belongs to the older Ingress ingress-nginx/web"), "{refused}");
+    assert!(
+        refused.contains("belongs to the older Ingress ingress-nginx/web"),
+        "{refused}"
+    );
 }
 
 #[test]
@@ -94,19 +101,41 @@ fn migrate_reads_a_cluster_and_writes_values_that_install() {
                defaultBackend: { enabled: true, image: { image: pages }, extraConfigMaps: [{ name: a, data: { b: c } }] }";
     fs::write(plane.path().join("old.yaml"), old).unwrap();
     let mut migrate = Command::new(env!("CARGO_BIN_EXE_portcullis"));
-    migrate.args(["migrate", "--cluster", "--values=old.yaml", "--write-values=new.yaml"]);
-    let output =
-        migrate.arg("--kubeconfig").arg(plane.kubeconfig()).current_dir(plane.path()).output().unwrap();
+    migrate.args([
+        "migrate",
+        "--cluster",
+        "--values=old.yaml",
+        "--write-values=new.yaml",
+    ]);
+    let output = migrate
+        .arg("--kubeconfig")
+        .arg(plane.kubeconfig())
+        .current_dir(plane.path())
+        .output()
+        .unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    for expected in ["edge/forum", "1 refused", "ssl-early-data", "--sort-backends"] {
+    for expected in [
+        "edge/forum",
+        "1 refused",
+        "ssl-early-data",
+        "--sort-backends",
+    ] {
         assert!(report.contains(expected), "{output:?}");
     }
 
     plane.namespace("portcullis");
-    plane.apply(&rendered(&helm, &fs::read_to_string(plane.path().join("new.yaml")).unwrap()));
+    plane.apply(&rendered(
+        &helm,
+        &fs::read_to_string(plane.path().join("new.yaml")).unwrap(),
+    ));
     let get = |object: &str, path: &str| {
-        plane.kubectl(&["-n=portcullis", "get", object, &format!("-o=jsonpath={path}")])
+        plane.kubectl(&[
+            "-n=portcullis",
+            "get",
+            object,
+            &format!("-o=jsonpath={path}"),
+        ])
     };
     assert_eq!(
         get(
@@ -115,7 +144,16 @@ fn migrate_reads_a_cluster_and_writes_values_that_install() {
         ),
         "8m portcullis/portcullis-add-headers portcullis/portcullis-default-backend"
     );
-    assert_eq!(get("configmap/portcullis-add-headers", "{.data.X-Frame-Options}"), "DENY");
-    assert_eq!(get("deployment/portcullis-default-backend", "{..image}"), "pages:latest");
+    assert_eq!(
+        get(
+            "configmap/portcullis-add-headers",
+            "{.data.X-Frame-Options}"
+        ),
+        "DENY"
+    );
+    assert_eq!(
+        get("deployment/portcullis-default-backend", "{..image}"),
+        "pages:latest"
+    );
     assert!(get("deployment/portcullis", "{..args}").contains("--ingress-class=public"));
 }

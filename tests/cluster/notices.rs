@@ -28,9 +28,10 @@ fn the_leader_reports_certificates_and_addresses_and_marks_classes() {
     let gateway = Gateway::start(&kubeconfig(&plane, "portcullis"), &flags);
 
     let pair = || authority.issue_for(&["a.example", "b.example"]);
-    for (write, reason) in
-        [(create_secret as fn(_, _, _, &_), "CertificateLoaded"), (rotate_secret, "CertificateRotated")]
-    {
+    for (write, reason) in [
+        (create_secret as fn(_, _, _, &_), "CertificateLoaded"),
+        (rotate_secret, "CertificateRotated"),
+    ] {
         write(&plane, "default", "tls", &pair());
         plane.expect_event("default", "ingress", "web", reason);
         plane.expect_event("default", "gateway", "edge", reason);
@@ -44,7 +45,11 @@ fn the_leader_reports_certificates_and_addresses_and_marks_classes() {
     );
 
     eventually("the missing address", || {
-        gateway.admin("/api/v1/problems").unwrap().body.contains("AddressNotPublished")
+        gateway
+            .admin("/api/v1/problems")
+            .unwrap()
+            .body
+            .contains("AddressNotPublished")
     });
     eventually("the owner of the class", || {
         let class = plane.get("", "gatewayclass", "portcullis").unwrap();

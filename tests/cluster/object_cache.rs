@@ -15,7 +15,11 @@ use super::secrets::{create_secret, ingress};
 
 fn files(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for path in fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()) {
+    for path in fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.unwrap().path())
+    {
         if path.is_dir() {
             files.extend(self::files(&path));
         } else {
@@ -33,10 +37,20 @@ fn stale(gateway: &Gateway) -> [bool; 2] {
         let sources = status["sources"].as_array().unwrap();
         let metrics = gateway.admin("/metrics")?.body;
         let of = |kind: &str| {
-            let source = sources.iter().find(|source| source["name"] == kind).unwrap();
+            let source = sources
+                .iter()
+                .find(|source| source["name"] == kind)
+                .unwrap();
             let stale = source["stale_since"].is_string();
-            let sample = format!("portcullis_source_stale{{source=\"{kind}\"}} {}", u8::from(stale));
-            if metrics.contains(&sample) { Ok(stale) } else { Err(format!("{sample} is not in {metrics}")) }
+            let sample = format!(
+                "portcullis_source_stale{{source=\"{kind}\"}} {}",
+                u8::from(stale)
+            );
+            if metrics.contains(&sample) {
+                Ok(stale)
+            } else {
+                Err(format!("{sample} is not in {metrics}"))
+            }
         };
         Ok::<_, String>([of("secrets")?, of("ingresses")?])
     })
@@ -47,26 +61,48 @@ fn stale(gateway: &Gateway) -> [bool; 2] {
 fn starts_from_the_cache_without_an_api_server() {
     let mut plane = ControlPlane::start_private();
     let authority = Authority::new();
-    let hosts = ["typed.example.com", "named.example.com", "later.example.com"];
+    let hosts = [
+        "typed.example.com",
+        "named.example.com",
+        "later.example.com",
+    ];
     let [typed, named, later] = hosts.map(|host| authority.issue(host));
     plane.namespace("kept");
     plane.apply(&Backend::start("kept").manifest("kept", "web"));
     create_secret(&plane, "kept", "typed", &typed);
     plane.apply(&ingress("kept", "typed", hosts[0], "typed"));
     // A Secret of another type, which is watched by name.
-    let paths = named.write(plane.path(), "named").map(|it| it.split_once('=').unwrap().1.to_owned());
+    let paths = named
+        .write(plane.path(), "named")
+        .map(|it| it.split_once('=').unwrap().1.to_owned());
     let [certificate, key] = [("tls.crt", 0), ("tls.key", 1)]
         .map(|(name, at): (_, usize)| format!("--from-file={name}={}", paths[at]));
-    plane.kubectl(&["-n", "kept", "create", "secret", "generic", "named", &certificate, &key]);
+    plane.kubectl(&[
+        "-n",
+        "kept",
+        "create",
+        "secret",
+        "generic",
+        "named",
+        &certificate,
+        &key,
+    ]);
     plane.apply(&ingress("kept", "named", hosts[1], "named"));
-    plane.apply(&ingress("kept", "missing", "missing.example.com", "nowhere"));
+    plane.apply(&ingress(
+        "kept",
+        "missing",
+        "missing.example.com",
+        "nowhere",
+    ));
 
     let state = tempfile::tempdir_in(plane.path()).unwrap();
     let objects = state.path().join("objects");
     let settings = plane.path().join("settings.yaml");
     fs::write(&settings, "restart-timeout: 2s\n").unwrap();
-    let flags =
-        [format!("--state-dir={}", state.path().display()), format!("--settings={}", settings.display())];
+    let flags = [
+        format!("--state-dir={}", state.path().display()),
+        format!("--settings={}", settings.display()),
+    ];
     let flags = flags.each_ref().map(String::as_str);
     let mut gateway = Gateway::start(&plane.kubeconfig(), &flags);
     let serves_both = |gateway: &Gateway| {
@@ -85,11 +121,21 @@ fn starts_from_the_cache_without_an_api_server() {
     ];
     eventually("the cache is incomplete", || {
         let missing = written.iter().find(|name| !objects.join(name).is_file());
-        missing.map_or(Ok(()), |name| Err(format!("{name} in {:?}", files(&objects))))
+        missing.map_or(Ok(()), |name| {
+            Err(format!("{name} in {:?}", files(&objects)))
+        })
     });
-    assert_eq!(fs::metadata(&objects).unwrap().permissions().mode() & 0o777, 0o700);
+    assert_eq!(
+        fs::metadata(&objects).unwrap().permissions().mode() & 0o777,
+        0o700
+    );
     for file in files(&objects) {
-        assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600, "{}", file.display());
+        assert_eq!(
+            fs::metadata(&file).unwrap().permissions().mode() & 0o777,
+            0o600,
+            "{}",
+            file.display()
+        );
     }
     assert_eq!(stale(&gateway), [false, false]);
 
@@ -102,11 +148,19 @@ fn starts_from_the_cache_without_an_api_server() {
         next += 1;
         gateway.hang_up();
         let abandoned = format!("generation {next}: not ready");
-        let status =
-            gateway.until(&abandoned, |status| status["last_restart_error"].to_string().contains(&abandoned));
+        let status = gateway.until(&abandoned, |status| {
+            status["last_restart_error"]
+                .to_string()
+                .contains(&abandoned)
+        });
         assert_eq!(gateway.serving().1, generation);
         match status["last_restart_error"].to_string() {
-            error if error.contains("waiting for the first list of") && error.contains("secrets (") => Ok(()),
+            error
+                if error.contains("waiting for the first list of")
+                    && error.contains("secrets (") =>
+            {
+                Ok(())
+            }
             error => Err(error),
         }
     });
@@ -135,7 +189,9 @@ fn starts_from_the_cache_without_an_api_server() {
         [false, false] => Ok(()),
         stale => Err(format!("{stale:?}")),
     });
-    eventually("deleted objects are still cached", || !objects.join("ingresses/kept/typed").exists());
+    eventually("deleted objects are still cached", || {
+        !objects.join("ingresses/kept/typed").exists()
+    });
 }
 
 #[test]
@@ -151,8 +207,10 @@ fn the_cache_can_be_disabled() {
     let state = tempfile::tempdir_in(plane.path()).unwrap();
     let settings = plane.path().join("unkept.yaml");
     fs::write(&settings, "keep-objects: true\n").unwrap();
-    let flags =
-        [format!("--state-dir={}", state.path().display()), format!("--settings={}", settings.display())];
+    let flags = [
+        format!("--state-dir={}", state.path().display()),
+        format!("--settings={}", settings.display()),
+    ];
     let flags = ["--watch-namespace=unkept", &flags[0], &flags[1]];
     let gateway = Gateway::start_in_pod(&plane.kubeconfig(), "unkept", "unkept-0", &flags);
     gateway.expect_https(&authority, "unkept.example.com", &pair.certificate);
@@ -166,9 +224,16 @@ fn the_cache_can_be_disabled() {
         (_, now) => Err(format!("generation {now}")),
     });
     let events = plane.fields("", "event", "", "items/reportingInstance=unkept-0/reason");
-    assert!(!events.contains("RestartPending"), "no ConfigMap exists for the Event: {events}");
+    assert!(
+        !events.contains("RestartPending"),
+        "no ConfigMap exists for the Event: {events}"
+    );
     eventually("keys stay on disk", || {
-        if state.path().join("objects").exists() { Err(format!("{:?}", files(state.path()))) } else { Ok(()) }
+        if state.path().join("objects").exists() {
+            Err(format!("{:?}", files(state.path())))
+        } else {
+            Ok(())
+        }
     });
     gateway.expect_https(&authority, "unkept.example.com", &pair.certificate);
 }
@@ -184,13 +249,23 @@ fn unreadable_kinds_do_not_block_a_start_from_the_cache() {
     let account = "--serviceaccount=portcullis:portcullis";
     for namespace in ["partly", "istio-system"] {
         plane.namespace(namespace);
-        let bind =
-            ["-n", namespace, "create", "rolebinding", "portcullis", "--clusterrole=portcullis", account];
+        let bind = [
+            "-n",
+            namespace,
+            "create",
+            "rolebinding",
+            "portcullis",
+            "--clusterrole=portcullis",
+            account,
+        ];
         plane.kubectl(&bind);
     }
     plane.apply(&Backend::start("partly").manifest("partly", "web"));
     let manifest = ingress("partly", "web", "partly.example.com", "none");
-    plane.apply(&manifest.replace("  tls: [{ hosts: [partly.example.com], secretName: none }]\n", ""));
+    plane.apply(&manifest.replace(
+        "  tls: [{ hosts: [partly.example.com], secretName: none }]\n",
+        "",
+    ));
 
     let state = tempfile::tempdir_in(plane.path()).unwrap();
     let objects = state.path().join("objects");
@@ -210,18 +285,25 @@ fn unreadable_kinds_do_not_block_a_start_from_the_cache() {
             "peerauthentications@istio-system/.label",
         ];
         let missing = all.iter().find(|name| !objects.join(name).is_file());
-        missing.map_or(Ok(()), |name| Err(format!("{name} in {:?}", files(&objects))))
+        missing.map_or(Ok(()), |name| {
+            Err(format!("{name} in {:?}", files(&objects)))
+        })
     });
 
     plane.kill_api_server();
     gateway.crash();
-    let gateway = Gateway::start(&plane.path().join("portcullis-portcullis.kubeconfig"), &flags);
+    let gateway = Gateway::start(
+        &plane.path().join("portcullis-portcullis.kubeconfig"),
+        &flags,
+    );
     gateway.expect_http("partly.example.com", 200);
 
     plane.start_api_server();
     eventually("something is stale", || {
-        let stale =
-            gateway.general_diagnostics().into_iter().filter(|(_, reason, _)| reason == "StaleObjects");
+        let stale = gateway
+            .general_diagnostics()
+            .into_iter()
+            .filter(|(_, reason, _)| reason == "StaleObjects");
         match stale.collect::<Vec<_>>() {
             stale if stale.is_empty() => Ok(()),
             stale => Err(format!("{stale:?}")),

@@ -18,11 +18,17 @@ use super::secrets::ingress;
 use responder::{Manner, Responder};
 
 fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_secs()
 }
 
 fn pem(der: &[u8]) -> String {
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(der))
+    format!(
+        "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+        BASE64_STANDARD.encode(der)
+    )
 }
 
 #[test]
@@ -32,7 +38,11 @@ fn revoked_certificates_cause_an_event() {
     plane.namespace("ocsp");
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, Manner::Revoked, Duration::ZERO);
-    let leaf = ca.leaf().names(&["revoked.example.com"]).urls(&[&responder.url]).issue();
+    let leaf = ca
+        .leaf()
+        .names(&["revoked.example.com"])
+        .urls(&[&responder.url])
+        .issue();
     responder.knows(&leaf);
     let encode = |text: String| BASE64_STANDARD.encode(text);
     plane.apply(&format!(
@@ -44,12 +54,23 @@ fn revoked_certificates_cause_an_event() {
     plane.apply(&ingress("ocsp", "web", "revoked.example.com", "tls"));
     let settings = plane.path().join("ocsp.yaml");
     std::fs::write(&settings, "ocsp-allowed-cidrs: [127.0.0.0/8]\n").unwrap();
-    let gateway =
-        Gateway::start_in(&plane.kubeconfig(), "ocsp", &[&format!("--settings={}", settings.display())]);
-    eventually("the revocation is not reported", || match gateway.reasons("ocsp", "tls") {
-        reasons if reasons.iter().any(|reason| reason == "CertificateRevoked") => Ok(()),
-        reasons => Err(format!("{reasons:?}")),
+    let gateway = Gateway::start_in(
+        &plane.kubeconfig(),
+        "ocsp",
+        &[&format!("--settings={}", settings.display())],
+    );
+    eventually("the revocation is not reported", || {
+        match gateway.reasons("ocsp", "tls") {
+            reasons if reasons.iter().any(|reason| reason == "CertificateRevoked") => Ok(()),
+            reasons => Err(format!("{reasons:?}")),
+        }
     });
     let objects = "items/*/involvedObject/kind items/*/involvedObject/name";
-    plane.expect("ocsp", "event", "?fieldSelector=reason=CertificateRevoked", objects, "Secret tls");
+    plane.expect(
+        "ocsp",
+        "event",
+        "?fieldSelector=reason=CertificateRevoked",
+        objects,
+        "Secret tls",
+    );
 }

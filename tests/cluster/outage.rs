@@ -17,17 +17,26 @@ use super::secrets::{create_secret, ingress};
 fn is_up(gateway: &Gateway, kind: &str) -> bool {
     let status = gateway.admin_json("/api/v1/status");
     let sources = status["sources"].as_array().unwrap();
-    let source = sources.iter().find(|source| source["name"] == kind).unwrap();
+    let source = sources
+        .iter()
+        .find(|source| source["name"] == kind)
+        .unwrap();
     assert_eq!(source["synced"], true, "{source}");
     source["last_error"].is_null()
 }
 
 fn wait_until_up(gateway: &Gateway, up: bool) {
     eventually("the watch states are wrong", || {
-        if ["secrets", "ingresses", "services"].iter().all(|kind| is_up(gateway, kind) == up) {
+        if ["secrets", "ingresses", "services"]
+            .iter()
+            .all(|kind| is_up(gateway, kind) == up)
+        {
             Ok(())
         } else {
-            Err(format!("they are not all {}", if up { "up" } else { "down" }))
+            Err(format!(
+                "they are not all {}",
+                if up { "up" } else { "down" }
+            ))
         }
     });
 }
@@ -37,7 +46,10 @@ fn wait_until_up(gateway: &Gateway, up: bool) {
 fn serves_during_an_api_server_outage() {
     let mut plane = ControlPlane::start_private();
     let authority = Authority::new();
-    let (first, second) = (authority.issue("first.example.com"), authority.issue("second.example.com"));
+    let (first, second) = (
+        authority.issue("first.example.com"),
+        authority.issue("second.example.com"),
+    );
     plane.namespace("outage");
     plane.apply(&Backend::start("outage").manifest("outage", "web"));
     create_secret(&plane, "outage", "first", &first);
@@ -49,9 +61,16 @@ fn serves_during_an_api_server_outage() {
     plane.kill_api_server();
     wait_until_up(&gateway, false);
     gateway.expect_https(&authority, "first.example.com", &first.certificate);
-    assert_eq!(gateway.admin("/readyz").unwrap().status, 200, "it serves, so it is ready");
+    assert_eq!(
+        gateway.admin("/readyz").unwrap().status,
+        200,
+        "it serves, so it is ready"
+    );
     let metrics = gateway.admin("/metrics").unwrap().body;
-    assert!(metrics.contains("portcullis_watch_up{source=\"secrets\"} 0"), "{metrics}");
+    assert!(
+        metrics.contains("portcullis_watch_up{source=\"secrets\"} 0"),
+        "{metrics}"
+    );
 
     plane.start_api_server();
     create_secret(&plane, "outage", "second", &second);
@@ -63,10 +82,17 @@ fn serves_during_an_api_server_outage() {
     // While it starts, the API server answers requests for custom resources with `Retry-After: 5`.
     eventually("a watch still fails", || {
         let diagnostics = gateway.admin_json("/api/v1/diagnostics").to_string();
-        if diagnostics.contains("NotWatched") { Err(diagnostics) } else { Ok(()) }
+        if diagnostics.contains("NotWatched") {
+            Err(diagnostics)
+        } else {
+            Ok(())
+        }
     });
     let log = gateway.log();
-    assert!(!log.contains(" ERROR "), "an outage is reported by its source alone: {log}");
+    assert!(
+        !log.contains(" ERROR "),
+        "an outage is reported by its source alone: {log}"
+    );
 }
 
 #[test]
@@ -75,7 +101,10 @@ fn detects_a_restored_backup() {
     let mut plane = ControlPlane::start_private();
     plane.namespace("backup");
     let authority = Authority::new();
-    let (kept, lost) = (authority.issue("kept.example.com"), authority.issue("lost.example.com"));
+    let (kept, lost) = (
+        authority.issue("kept.example.com"),
+        authority.issue("lost.example.com"),
+    );
     plane.apply(&Backend::start("backup").manifest("backup", "web"));
     create_secret(&plane, "backup", "kept", &kept);
     plane.apply(&ingress("backup", "kept", "kept.example.com", "kept"));
@@ -108,7 +137,10 @@ fn serves_while_the_api_server_hangs() {
     let plane = ControlPlane::start_private();
     plane.namespace("frozen");
     let authority = Authority::new();
-    let (before, after) = (authority.issue("before.example.com"), authority.issue("after.example.com"));
+    let (before, after) = (
+        authority.issue("before.example.com"),
+        authority.issue("after.example.com"),
+    );
     plane.apply(&Backend::start("frozen").manifest("frozen", "web"));
     create_secret(&plane, "frozen", "before", &before);
     plane.apply(&ingress("frozen", "before", "before.example.com", "before"));
@@ -136,9 +168,11 @@ fn waits_for_the_api_server_at_the_start() {
     plane.kill_api_server();
 
     let gateway = Gateway::start_only(&plane.kubeconfig(), &[]);
-    eventually("the reason for waiting is not reported", || match gateway.admin("/readyz")? {
-        answer if answer.status == 503 && answer.body.contains("secrets (") => Ok(()),
-        answer => Err(format!("{answer:?}")),
+    eventually("the reason for waiting is not reported", || {
+        match gateway.admin("/readyz")? {
+            answer if answer.status == 503 && answer.body.contains("secrets (") => Ok(()),
+            answer => Err(format!("{answer:?}")),
+        }
     });
     plane.start_api_server();
     gateway.wait_until_ready();
@@ -151,11 +185,18 @@ fn closes_hanging_connections() {
     let plane = ControlPlane::shared();
     plane.namespace("hung");
     let authority = Authority::new();
-    let (before, after) =
-        (authority.issue("before-hang.example.com"), authority.issue("after-hang.example.com"));
+    let (before, after) = (
+        authority.issue("before-hang.example.com"),
+        authority.issue("after-hang.example.com"),
+    );
     plane.apply(&Backend::start("hung").manifest("hung", "web"));
     create_secret(plane, "hung", "before", &before);
-    plane.apply(&ingress("hung", "before", "before-hang.example.com", "before"));
+    plane.apply(&ingress(
+        "hung",
+        "before",
+        "before-hang.example.com",
+        "before",
+    ));
     let proxy = Proxy::start(&plane.kubeconfig());
     let gateway = Gateway::start_in(&proxy.kubeconfig(&plane.kubeconfig()), "hung", &[]);
     gateway.expect_https(&authority, "before-hang.example.com", &before.certificate);
@@ -199,7 +240,11 @@ fn recovers_from_an_expired_watch() {
 }
 
 fn copy(from: &Path, to: &Path) {
-    let status = Command::new("cp").arg("-a").args([from, to]).status().unwrap();
+    let status = Command::new("cp")
+        .arg("-a")
+        .args([from, to])
+        .status()
+        .unwrap();
     assert!(status.success());
 }
 
@@ -209,9 +254,14 @@ fn a_control_plane_that_cannot_start_fails_with_its_logs() {
     let mut plane = ControlPlane::start_private();
     plane.kill_api_server();
     let _taken = std::net::TcpListener::bind(("127.0.0.1", plane.api_port)).unwrap();
-    let failure = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| plane.start_api_server()));
+    let failure =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| plane.start_api_server()));
     let message = failure.unwrap_err().downcast::<String>().unwrap();
-    for expected in ["a process has exited", "--- etcd.log", "address already in use"] {
+    for expected in [
+        "a process has exited",
+        "--- etcd.log",
+        "address already in use",
+    ] {
         assert!(message.contains(expected), "{expected}: {message}");
     }
 }

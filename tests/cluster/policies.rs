@@ -19,7 +19,11 @@ const WEB: &str = "spiffe://cluster.local/ns/mesh/sa/web";
 /// Only gateways with a mesh port watch these kinds, so the shared control plane can have them.
 pub fn apply_crds(plane: &ControlPlane) {
     plane.apply(CRDS);
-    for kind in ["peerauthentications", "authorizationpolicies", "requestauthentications"] {
+    for kind in [
+        "peerauthentications",
+        "authorizationpolicies",
+        "requestauthentications",
+    ] {
         plane.expect_kind(&format!("{kind}.security.istio.io"), "v1");
     }
 }
@@ -31,8 +35,9 @@ pub fn apply_pod(plane: &ControlPlane, namespace: &str, annotation: &str, addres
          metadata: {{ namespace: {namespace}, name: web-0, labels: {{ app: web }}, annotations: {{ {annotation} }} }}\n\
          spec: {{ serviceAccountName: web, containers: [{{ name: web, image: web }}] }}\n"
     ));
-    let status =
-        format!(r#"{{"status":{{"phase":"Running","podIP":"{address}","podIPs":[{{"ip":"{address}"}}]}}}}"#);
+    let status = format!(
+        r#"{{"status":{{"phase":"Running","podIP":"{address}","podIPs":[{{"ip":"{address}"}}]}}}}"#
+    );
     plane.patch_status(namespace, "pod", "web-0", &status);
 }
 
@@ -57,43 +62,64 @@ impl Mesh {
         let backend = Backend::start("mesh");
         plane.namespace(namespace);
         plane.apply("{ apiVersion: v1, kind: Namespace, metadata: { name: istio-system } }");
-        let indented: String = ROOTS.pem().lines().map(|line| format!("    {line}\n")).collect();
+        let indented: String = ROOTS
+            .pem()
+            .lines()
+            .map(|line| format!("    {line}\n"))
+            .collect();
         plane.apply(&format!(
             "apiVersion: v1\nkind: ConfigMap\nmetadata: {{ namespace: istio-system, name: istio-ca-root-cert }}\n\
              data:\n  root-cert.pem: |\n{indented}"
         ));
         plane.apply(&backend.manifest(namespace, "web"));
-        plane.apply(
-            &ingress(namespace, "web", HOST, "none")
-                .replace("  tls: [{ hosts: [mesh.example.com], secretName: none }]\n", ""),
-        );
+        plane.apply(&ingress(namespace, "web", HOST, "none").replace(
+            "  tls: [{ hosts: [mesh.example.com], secretName: none }]\n",
+            "",
+        ));
         // Annotations of pods are only used in folders, because any user can annotate their pods.
-        apply_pod(plane, namespace, "portcullis.dev/authorization-policies: mesh/nothing", backend.address());
+        apply_pod(
+            plane,
+            namespace,
+            "portcullis.dev/authorization-policies: mesh/nothing",
+            backend.address(),
+        );
         let [port] = ports::free();
         let mesh_port = format!("--mesh-port={port}");
         let gateway = Gateway::start(&plane.kubeconfig(), &[&[&*mesh_port], flags].concat());
-        Self { gateway, port, web: ROOTS.issue_workload(WEB) }
+        Self {
+            gateway,
+            port,
+            web: ROOTS.issue_workload(WEB),
+        }
     }
 
     /// Status of a request from a workload in the mesh.
     fn as_web(&self) -> Result<u16, String> {
         let failed = |error: std::io::Error| error.to_string();
         let tcp = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).map_err(failed)?;
-        let mut wire =
-            Wire::mutual(tcp, HOST, &self.web.certificate_pem, &self.web.key_pem).map_err(failed)?;
-        wire.send(format!("GET / HTTP/1.1\r\nhost: {HOST}\r\n\r\n")).map_err(failed)?;
+        let mut wire = Wire::mutual(tcp, HOST, &self.web.certificate_pem, &self.web.key_pem)
+            .map_err(failed)?;
+        wire.send(format!("GET / HTTP/1.1\r\nhost: {HOST}\r\n\r\n"))
+            .map_err(failed)?;
         if wire.fill().map_err(failed)? == 0 {
             return Err("no answer".into());
         }
         let answer = String::from_utf8_lossy(&wire.take(12)).into_owned();
-        answer.get(9..12).and_then(|status| status.parse().ok()).ok_or(answer)
+        answer
+            .get(9..12)
+            .and_then(|status| status.parse().ok())
+            .ok_or(answer)
     }
 
     #[track_caller]
     fn expect(&self, anonymous: u16, web: u16) {
         eventually("policy", || {
             let found = (self.gateway.http(HOST)?.status, self.as_web()?);
-            if found == (anonymous, web) { Ok(()) } else { Err(format!("{found:?}")) }
+            if found == (anonymous, web) {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
+            }
         });
     }
 }
@@ -109,19 +135,35 @@ impl Policies {
     fn start(namespace: &'static str) -> Self {
         let plane = ControlPlane::shared();
         apply_crds(plane);
-        let [scope, lease] = ["watch-namespace", "election-id"].map(|flag| format!("--{flag}={namespace}"));
-        Self { plane, namespace, _mesh: Mesh::start(plane, namespace, &[&scope, &lease]) }
+        let [scope, lease] =
+            ["watch-namespace", "election-id"].map(|flag| format!("--{flag}={namespace}"));
+        Self {
+            plane,
+            namespace,
+            _mesh: Mesh::start(plane, namespace, &[&scope, &lease]),
+        }
     }
 
     fn apply(&self, name: &str, spec: &str) {
-        apply_policy(self.plane, self.namespace, "AuthorizationPolicy", name, spec);
+        apply_policy(
+            self.plane,
+            self.namespace,
+            "AuthorizationPolicy",
+            name,
+            spec,
+        );
     }
 
     /// Returns status, reason, generation and message of the condition.
     fn condition(&self, name: &str) -> String {
         let fields = ["status", "reason", "observedGeneration", "message"]
             .map(|field| format!("status/conditions/type=ZtunnelAccepted/{field}"));
-        self.plane.fields(self.namespace, "authorizationpolicy", name, &fields.join(" "))
+        self.plane.fields(
+            self.namespace,
+            "authorizationpolicy",
+            name,
+            &fields.join(" "),
+        )
     }
 
     #[track_caller]
@@ -141,14 +183,26 @@ fn enforces_policies_while_their_kinds_exist() {
     mesh.expect(200, 200);
     assert_eq!(mesh.gateway.status()["policies"]["dangling"], 0);
     let diagnostics = mesh.gateway.general_diagnostics();
-    let absent: Vec<_> = diagnostics.iter().filter(|(_, reason, _)| reason == "KindNotFound").collect();
+    let absent: Vec<_> = diagnostics
+        .iter()
+        .filter(|(_, reason, _)| reason == "KindNotFound")
+        .collect();
     assert_eq!(absent.len(), 3, "{diagnostics:?}");
-    assert!(absent.iter().all(|(severity, ..)| severity == "info"), "{absent:?}");
+    assert!(
+        absent.iter().all(|(severity, ..)| severity == "info"),
+        "{absent:?}"
+    );
     let is_absent = |gateway: &Gateway, kind: &str| {
         let status = gateway.status();
-        status["sources"].as_array().unwrap().iter().any(|it| it["name"] == kind && it["absent"] == true)
+        status["sources"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|it| it["name"] == kind && it["absent"] == true)
     };
-    assert!(is_absent(&mesh.gateway, "peerauthentications") && !is_absent(&mesh.gateway, "secrets"));
+    assert!(
+        is_absent(&mesh.gateway, "peerauthentications") && !is_absent(&mesh.gateway, "secrets")
+    );
 
     apply_crds(&plane);
     apply_policy(
@@ -162,7 +216,10 @@ fn enforces_policies_while_their_kinds_exist() {
     // The kinds are detected separately.
     eventually("all kinds are there", || {
         let diagnostics = mesh.gateway.general_diagnostics();
-        if diagnostics.iter().any(|(_, reason, _)| reason == "KindNotFound") {
+        if diagnostics
+            .iter()
+            .any(|(_, reason, _)| reason == "KindNotFound")
+        {
             Err(format!("{diagnostics:?}"))
         } else {
             Ok(())
@@ -175,15 +232,32 @@ fn enforces_policies_while_their_kinds_exist() {
             "{{ action: ALLOW, rules: [{{ from: [{{ source: {{ principals: [\"{principal}\"] }} }}] }}] }}"
         )
     };
-    apply_policy(&plane, "mesh", "AuthorizationPolicy", "callers", &only("cluster.local/ns/mesh/sa/job"));
+    apply_policy(
+        &plane,
+        "mesh",
+        "AuthorizationPolicy",
+        "callers",
+        &only("cluster.local/ns/mesh/sa/job"),
+    );
     mesh.expect(403, 403);
-    apply_policy(&plane, "mesh", "AuthorizationPolicy", "callers", &only("cluster.local/ns/mesh/sa/web"));
+    apply_policy(
+        &plane,
+        "mesh",
+        "AuthorizationPolicy",
+        "callers",
+        &only("cluster.local/ns/mesh/sa/web"),
+    );
     mesh.expect(403, 200);
 
     // The last known policies apply during an outage.
     plane.kill_api_server();
     eventually("the watch is not down", || {
-        if mesh.gateway.general_diagnostics().iter().any(|(_, reason, _)| reason == "NotWatched") {
+        if mesh
+            .gateway
+            .general_diagnostics()
+            .iter()
+            .any(|(_, reason, _)| reason == "NotWatched")
+        {
             Ok(())
         } else {
             Err("it is up".into())
@@ -192,10 +266,26 @@ fn enforces_policies_while_their_kinds_exist() {
     mesh.expect(403, 200);
     plane.start_api_server();
 
-    plane.kubectl(&["-n", "mesh", "label", "pod", "web-0", "app=other", "--overwrite"]);
+    plane.kubectl(&[
+        "-n",
+        "mesh",
+        "label",
+        "pod",
+        "web-0",
+        "app=other",
+        "--overwrite",
+    ]);
     plane.delete("mesh", "authorizationpolicy", "callers");
     mesh.expect(200, 200);
-    plane.kubectl(&["-n", "mesh", "label", "pod", "web-0", "app=web", "--overwrite"]);
+    plane.kubectl(&[
+        "-n",
+        "mesh",
+        "label",
+        "pod",
+        "web-0",
+        "app=web",
+        "--overwrite",
+    ]);
     mesh.expect(403, 200);
     plane.kubectl(&["delete", "crd", "peerauthentications.security.istio.io"]);
     mesh.expect(200, 200);
@@ -205,13 +295,22 @@ fn enforces_policies_while_their_kinds_exist() {
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn writes_conditions_of_policies() {
     let policies = Policies::start("conditions");
-    policies.apply("plain", "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }");
-    policies.apply("allow", "{ rules: [{ to: [{ operation: { methods: [GET], paths: [/a] } }] }] }");
+    policies.apply(
+        "plain",
+        "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }",
+    );
+    policies.apply(
+        "allow",
+        "{ rules: [{ to: [{ operation: { methods: [GET], paths: [/a] } }] }] }",
+    );
     policies.apply(
         "deny",
         "{ action: DENY, rules: [{ from: [{ source: { namespaces: [bad] } }], to: [{ operation: { methods: [GET], ports: [\"80\"] } }] }] }",
     );
-    policies.apply("inert", "{ action: DENY, rules: [{ to: [{ operation: { methods: [GET] } }] }] }");
+    policies.apply(
+        "inert",
+        "{ action: DENY, rules: [{ to: [{ operation: { methods: [GET] } }] }] }",
+    );
     policies.expect_condition("plain", "True Accepted 1 attached to ztunnel");
     let http = |attributes: &str| {
         format!(
@@ -223,14 +322,21 @@ fn writes_conditions_of_policies() {
     policies.expect_condition("allow", &(http("methods, paths") + allow));
     let deny = "DENY policy with HTTP attributes is enforced without the HTTP rules.";
     policies.expect_condition("deny", &(http("methods") + deny));
-    let inert =
-        "After omitting unsupported HTTP attributes, this DENY policy has no enforceable rules at ztunnel";
+    let inert = "After omitting unsupported HTTP attributes, this DENY policy has no enforceable rules at ztunnel";
     policies.expect_condition("inert", &(http("methods") + inert));
 
-    policies.apply("allow", "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }");
+    policies.apply(
+        "allow",
+        "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }",
+    );
     policies.expect_condition("allow", "True Accepted 2 attached to ztunnel");
     let managers = "metadata/managedFields/subresource=status/manager";
-    assert_eq!(policies.plane.fields("conditions", "authorizationpolicy", "allow", managers), "portcullis");
+    assert_eq!(
+        policies
+            .plane
+            .fields("conditions", "authorizationpolicy", "allow", managers),
+        "portcullis"
+    );
 }
 
 #[test]

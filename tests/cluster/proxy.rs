@@ -21,13 +21,26 @@ impl Proxy {
         let server = server_of(&fs::read_to_string(kubeconfig).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let proxy = Self { port, hung: Arc::default(), accepted: Arc::default(), open: Arc::default() };
-        let (hung, accepted, open) = (proxy.hung.clone(), proxy.accepted.clone(), proxy.open.clone());
+        let proxy = Self {
+            port,
+            hung: Arc::default(),
+            accepted: Arc::default(),
+            open: Arc::default(),
+        };
+        let (hung, accepted, open) = (
+            proxy.hung.clone(),
+            proxy.accepted.clone(),
+            proxy.open.clone(),
+        );
         thread::spawn(move || {
             for client in listener.incoming() {
                 let (client, number) = (client.unwrap(), accepted.fetch_add(1, Ordering::SeqCst));
-                let Ok(upstream) = TcpStream::connect(server) else { continue };
-                open.lock().unwrap().extend([&client, &upstream].map(|stream| stream.try_clone().unwrap()));
+                let Ok(upstream) = TcpStream::connect(server) else {
+                    continue;
+                };
+                open.lock()
+                    .unwrap()
+                    .extend([&client, &upstream].map(|stream| stream.try_clone().unwrap()));
                 for (from, to) in [(&client, &upstream), (&upstream, &client)] {
                     let (from, to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
                     let hung = hung.clone();
@@ -43,7 +56,11 @@ impl Proxy {
         let text = fs::read_to_string(of).unwrap();
         let server = server_of(&text).to_string();
         let path = of.with_file_name("proxy.kubeconfig");
-        fs::write(&path, text.replace(&server, &format!("127.0.0.1:{}", self.port))).unwrap();
+        fs::write(
+            &path,
+            text.replace(&server, &format!("127.0.0.1:{}", self.port)),
+        )
+        .unwrap();
         path
     }
 
@@ -56,7 +73,8 @@ impl Proxy {
 
     /// Stops forwarding on all open connections.
     pub fn hang(&self) {
-        self.hung.store(self.accepted.load(Ordering::SeqCst), Ordering::SeqCst);
+        self.hung
+            .store(self.accepted.load(Ordering::SeqCst), Ordering::SeqCst);
     }
 }
 

@@ -31,7 +31,10 @@ fn rotate_tickets(plane: &ControlPlane, secret: &str) {
 /// Resumes a session of one address at another.
 fn resume(from: SocketAddr, to: SocketAddr, host: &str, folder: &Path) -> Handshake {
     let (first, second) = (folder.join("first"), folder.join("second"));
-    assert_eq!(connect(from, host, "tls1_3", None, &first).unwrap(), Handshake::Full);
+    assert_eq!(
+        connect(from, host, "tls1_3", None, &first).unwrap(),
+        Handshake::Full
+    );
     connect(to, host, "tls1_3", Some(&first), &second).unwrap()
 }
 
@@ -55,7 +58,10 @@ fn sessions_are_resumed_across_replicas_and_rotations() {
     let flag = [scope, "--ssl-session-ticket-secret=tickets/session-tickets"];
     let replicas = [
         Gateway::start(&plane.kubeconfig(), &flag),
-        Gateway::start(&plane.kubeconfig(), &[scope, "--configmap=tickets/settings"]),
+        Gateway::start(
+            &plane.kubeconfig(),
+            &[scope, "--configmap=tickets/settings"],
+        ),
     ];
     let [one, two] = replicas.each_ref().map(Gateway::https_address);
     for replica in &replicas {
@@ -67,13 +73,19 @@ fn sessions_are_resumed_across_replicas_and_rotations() {
             }
         });
     }
-    assert_eq!(resume(one, two, host, folder.path()), Handshake::Full, "each has keys of its own");
+    assert_eq!(
+        resume(one, two, host, folder.path()),
+        Handshake::Full,
+        "each has keys of its own"
+    );
 
     let expect_shared = || {
         for (from, to) in [(one, two), (two, one)] {
-            eventually("sessions are not resumed", || match resume(from, to, host, folder.path()) {
-                Handshake::Resumed => Ok(()),
-                Handshake::Full => Err("a full handshake".into()),
+            eventually("sessions are not resumed", || {
+                match resume(from, to, host, folder.path()) {
+                    Handshake::Resumed => Ok(()),
+                    Handshake::Full => Err("a full handshake".into()),
+                }
             });
         }
     };
@@ -86,12 +98,19 @@ fn sessions_are_resumed_across_replicas_and_rotations() {
     rotate_tickets(plane, "tickets/session-tickets");
     for replica in &replicas {
         eventually("the new key is not used", || {
-            replica.log().matches("using the session ticket keys").count() >= 2
+            replica
+                .log()
+                .matches("using the session ticket keys")
+                .count()
+                >= 2
         });
     }
     expect_shared();
     for replica in [one, two] {
-        assert_eq!(connect(replica, host, "tls1_3", Some(&old), &next).unwrap(), Handshake::Resumed);
+        assert_eq!(
+            connect(replica, host, "tls1_3", Some(&old), &next).unwrap(),
+            Handshake::Resumed
+        );
     }
     for replica in &replicas {
         assert!(replica.reasons("tickets", "session-tickets").is_empty());
@@ -111,25 +130,42 @@ fn the_leader_creates_a_missing_ticket_secret() {
         "apiVersion: v1\nkind: ConfigMap\nmetadata: { namespace: first-key, name: settings }\n\
          data: { ssl-session-ticket-secret: first-key-late/tickets, create-session-ticket-secret: 'true' }\n",
     );
-    let start = || Gateway::start_in(&plane.kubeconfig(), "first-key", &["--configmap=first-key/settings"]);
+    let start = || {
+        Gateway::start_in(
+            &plane.kubeconfig(),
+            "first-key",
+            &["--configmap=first-key/settings"],
+        )
+    };
 
     // The first attempt fails, because the namespace of the Secret is missing.
     let leader = start();
-    eventually("the failure is not logged", || leader.log().contains("cannot create the Secret for session"));
+    eventually("the failure is not logged", || {
+        leader
+            .log()
+            .contains("cannot create the Secret for session")
+    });
     plane.namespace("first-key-late");
     let follower = start();
     follower.expect_http(host, 308);
 
     let folder = tempfile::tempdir().unwrap();
     eventually("sessions are not resumed", || {
-        resume(leader.https_address(), follower.https_address(), host, folder.path()) == Handshake::Resumed
+        resume(
+            leader.https_address(),
+            follower.https_address(),
+            host,
+            folder.path(),
+        ) == Handshake::Resumed
     });
 
     // A deleted Secret is created again, with another key.
     let secret = || plane.get("first-key-late", "secret", "tickets");
     let before = secret().unwrap();
     plane.delete("first-key-late", "secret", "tickets");
-    eventually("there is no new key", || secret().is_ok_and(|after| after["data"] != before["data"]));
+    eventually("there is no new key", || {
+        secret().is_ok_and(|after| after["data"] != before["data"])
+    });
 }
 
 #[test]
@@ -149,7 +185,11 @@ fn another_replica_takes_over_from_a_lost_leader() {
     plane.apply(&ingress("leader", "late", "late.example.com", "tls"));
     second.expect_http("late.example.com", 308);
     eventually("no leader", || {
-        assert_eq!(addresses(plane, "leader", "web"), "203.0.113.7", "the status stays");
+        assert_eq!(
+            addresses(plane, "leader", "web"),
+            "203.0.113.7",
+            "the status stays"
+        );
         second.is_leader()
     });
     expect_addresses(plane, "leader", "late", "203.0.113.7");
@@ -162,7 +202,10 @@ fn replicas_serve_without_an_api_server() {
     let mut plane = ControlPlane::start_private();
     plane.namespace("away");
     let authority = Authority::new();
-    let (pair, late) = (authority.issue("away.example.com"), authority.issue("late.example.com"));
+    let (pair, late) = (
+        authority.issue("away.example.com"),
+        authority.issue("late.example.com"),
+    );
     plane.apply(&Backend::start("away").manifest("away", "web"));
     create_secret(&plane, "away", "tls", &pair);
     plane.apply(&ingress("away", "web", "away.example.com", "tls"));
@@ -174,7 +217,10 @@ fn replicas_serve_without_an_api_server() {
     let serve = || {
         for replica in &replicas {
             let answer = replica.https(&authority, "away.example.com").unwrap();
-            assert_eq!((answer.status, answer.certificate.as_ref()), (200, Some(&pair.certificate)));
+            assert_eq!(
+                (answer.status, answer.certificate.as_ref()),
+                (200, Some(&pair.certificate))
+            );
             assert_eq!(replica.admin("/readyz").unwrap().status, 200);
         }
     };
@@ -194,7 +240,13 @@ fn replicas_serve_without_an_api_server() {
         replica.expect_https(&authority, "late.example.com", &late.certificate);
     }
     expect_addresses(&plane, "away", "late", "203.0.113.7");
-    assert_eq!(replicas.iter().filter(|replica| replica.is_leader()).count(), 1);
+    assert_eq!(
+        replicas
+            .iter()
+            .filter(|replica| replica.is_leader())
+            .count(),
+        1
+    );
     serve();
 }
 
@@ -217,14 +269,24 @@ fn a_rolling_replacement_of_all_replicas_fails_no_request() {
         gateway
     };
     let mut replicas = vec![start(), start()];
-    let targets = |replicas: &[Gateway]| replicas.iter().map(Gateway::https_address).collect::<Vec<_>>();
+    let targets = |replicas: &[Gateway]| {
+        replicas
+            .iter()
+            .map(Gateway::https_address)
+            .collect::<Vec<_>>()
+    };
     let balancer = Balancer::start(&targets(&replicas));
 
-    let (stop, request_count) = (AtomicBool::new(false), [AtomicUsize::new(0), AtomicUsize::new(0)]);
+    let (stop, request_count) = (
+        AtomicBool::new(false),
+        [AtomicUsize::new(0), AtomicUsize::new(0)],
+    );
     let ask = |client: &mut Client| {
         let answer = client.get(host, "/");
         assert_eq!((answer.status, answer.text().as_str()), (200, "rolling"));
-        answer.field("connection").is_some_and(|field| field.eq_ignore_ascii_case("close"))
+        answer
+            .field("connection")
+            .is_some_and(|field| field.eq_ignore_ascii_case("close"))
     };
     thread::scope(|scope| {
         for _ in 0..2 {
@@ -248,11 +310,15 @@ fn a_rolling_replacement_of_all_replicas_fails_no_request() {
         for _ in 0..2 {
             replicas.push(start());
             let mut old = replicas.remove(0);
-            let before = request_count.each_ref().map(|count| count.load(Ordering::Relaxed));
+            let before = request_count
+                .each_ref()
+                .map(|count| count.load(Ordering::Relaxed));
             balancer.set(&targets(&replicas));
             old.end();
             eventually("no load after the replacement", || {
-                let now = request_count.each_ref().map(|count| count.load(Ordering::Relaxed));
+                let now = request_count
+                    .each_ref()
+                    .map(|count| count.load(Ordering::Relaxed));
                 if now[0] > before[0] + 5 && now[1] > before[1] + 5 {
                     Ok(())
                 } else {

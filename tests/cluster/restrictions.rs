@@ -24,7 +24,10 @@ const OBJECTS: &str = "---
 /// Lets the gateway read only these ConfigMaps.
 fn permit(plane: &ControlPlane, names: &[&str]) {
     apply_edited_rbac(plane, "edge", |rules| {
-        for resources in rules.iter_mut().filter_map(|rule| rule["resources"].as_array_mut()) {
+        for resources in rules
+            .iter_mut()
+            .filter_map(|rule| rule["resources"].as_array_mut())
+        {
             resources.retain(|resource| resource != "configmaps");
         }
         rules.retain(|rule| rule["resources"] != json!([]));
@@ -38,18 +41,27 @@ fn permit(plane: &ControlPlane, names: &[&str]) {
 /// Waits until the gateway reports the error of `name`, and has given up on `optional`, an unreadable object that
 /// restricts nothing. It must then be alive and serve nothing.
 fn expect_waiting(gateway: &Gateway, name: &str, optional: Option<&str>) {
-    eventually("the cause is not reported", || match gateway.admin("/readyz")? {
-        answer
-            if answer.body.contains(&format!("{name} ("))
-                && optional.is_none_or(|it| !answer.body.contains(it)) =>
-        {
-            Ok(())
+    eventually("the cause is not reported", || {
+        match gateway.admin("/readyz")? {
+            answer
+                if answer.body.contains(&format!("{name} ("))
+                    && optional.is_none_or(|it| !answer.body.contains(it)) =>
+            {
+                Ok(())
+            }
+            answer => Err(answer.body),
         }
-        answer => Err(answer.body),
     });
-    assert_eq!(["/readyz", "/healthz"].map(|path| gateway.admin(path).unwrap().status), [503, 200]);
+    assert_eq!(
+        ["/readyz", "/healthz"].map(|path| gateway.admin(path).unwrap().status),
+        [503, 200]
+    );
     let diagnostics = gateway.general_diagnostics();
-    assert!(diagnostics.iter().any(|(_, reason, text)| reason == "NotWatched" && text.contains(name)));
+    assert!(
+        diagnostics
+            .iter()
+            .any(|(_, reason, text)| reason == "NotWatched" && text.contains(name))
+    );
     assert!(gateway.http("a.example").is_err(), "the HTTP port is open");
 }
 
@@ -63,8 +75,12 @@ fn a_replica_waits_for_each_config_map_that_restricts() {
     permit(plane, &["none"]);
     let [mesh] = ports::free();
     let mesh = format!("--mesh-port={mesh}");
-    let flags =
-        ["--watch-namespace=edge", "--configmap=edge/settings", "--tcp-services-configmap=edge/tcp", &mesh];
+    let flags = [
+        "--watch-namespace=edge",
+        "--configmap=edge/settings",
+        "--tcp-services-configmap=edge/tcp",
+        &mesh,
+    ];
     let gateway = Gateway::start_only(&kubeconfig(plane, "edge"), &flags);
     expect_waiting(&gateway, "configmaps/edge/settings", None);
     assert_eq!(gateway.status()["ready"], false);
@@ -72,7 +88,11 @@ fn a_replica_waits_for_each_config_map_that_restricts() {
 
     permit(plane, &["settings"]);
     for name in ["sent", "added", "istio-ca-crl"] {
-        expect_waiting(&gateway, &format!("configmaps/edge/{name}"), Some("edge/tcp"));
+        expect_waiting(
+            &gateway,
+            &format!("configmaps/edge/{name}"),
+            Some("edge/tcp"),
+        );
     }
     permit(plane, &["settings", "sent", "added", "istio-ca-crl"]);
     gateway.wait_until_ready();
@@ -90,8 +110,14 @@ fn the_cache_tells_a_missing_config_map_from_an_unread_one() {
     let config = kubeconfig(&plane, "edge");
     let state = tempfile::tempdir_in(plane.path()).unwrap();
     let start = |name: &str| {
-        let flags = [format!("--state-dir={}", state.path().display()), format!("--configmap=edge/{name}")];
-        Gateway::start_only(&config, &[&flags[0], &flags[1], "--tcp-services-configmap=edge/tcp"])
+        let flags = [
+            format!("--state-dir={}", state.path().display()),
+            format!("--configmap=edge/{name}"),
+        ];
+        Gateway::start_only(
+            &config,
+            &[&flags[0], &flags[1], "--tcp-services-configmap=edge/tcp"],
+        )
     };
     let mut gateway = start("missing");
     gateway.wait_until_ready();
@@ -104,8 +130,18 @@ fn the_cache_tells_a_missing_config_map_from_an_unread_one() {
         "secrets",
     ];
     eventually("nothing is cached", || {
-        let has_label = |folder: &&str| state.path().join("objects").join(folder).join(LABEL).exists();
-        cached.iter().find(|folder| !has_label(folder)).map_or(Ok(()), |folder| Err((*folder).into()))
+        let has_label = |folder: &&str| {
+            state
+                .path()
+                .join("objects")
+                .join(folder)
+                .join(LABEL)
+                .exists()
+        };
+        cached
+            .iter()
+            .find(|folder| !has_label(folder))
+            .map_or(Ok(()), |folder| Err((*folder).into()))
     });
     gateway.kill();
     plane.kill_api_server();
@@ -131,8 +167,14 @@ fn migrate_warns_of_a_policy_of_another_implementation() {
     plane.expect_kind("securitypolicies.gateway.envoyproxy.io", "v1alpha1");
     plane.apply(policy);
     let mut migrate = Command::new(env!("CARGO_BIN_EXE_portcullis"));
-    let output =
-        migrate.args(["migrate", "--cluster", "--kubeconfig"]).arg(plane.kubeconfig()).output().unwrap();
+    let output = migrate
+        .args(["migrate", "--cluster", "--kubeconfig"])
+        .arg(plane.kubeconfig())
+        .output()
+        .unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
-    assert!(report.contains("NOT ENFORCED") && report.contains("default/staff"), "{output:?}");
+    assert!(
+        report.contains("NOT ENFORCED") && report.contains("default/staff"),
+        "{output:?}"
+    );
 }

@@ -20,9 +20,18 @@ pub const RBAC: &str = include_str!("../../config/kubernetes/rbac.yaml");
 /// the other objects.
 pub fn rbac_in(namespace: &str) -> String {
     RBAC.replace("namespace: portcullis", &format!("namespace: {namespace}"))
-        .replace("name: portcullis\nrules:", &format!("name: {namespace}\nrules:"))
-        .replace("name: portcullis\nroleRef:", &format!("name: {namespace}\nroleRef:"))
-        .replace("ClusterRole, name: portcullis", &format!("ClusterRole, name: {namespace}"))
+        .replace(
+            "name: portcullis\nrules:",
+            &format!("name: {namespace}\nrules:"),
+        )
+        .replace(
+            "name: portcullis\nroleRef:",
+            &format!("name: {namespace}\nroleRef:"),
+        )
+        .replace(
+            "ClusterRole, name: portcullis",
+            &format!("ClusterRole, name: {namespace}"),
+        )
 }
 
 /// Applies [`rbac_in`] with other rules in the ClusterRole.
@@ -42,7 +51,9 @@ pub fn expect_denied(plane: &ControlPlane, namespace: &str, attributes: Value) {
         "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",
         "spec": { "user": format!("system:serviceaccount:{namespace}:portcullis"), "resourceAttributes": attributes },
     });
-    eventually("the permission stays", || plane.create(&review)["status"]["allowed"] == false);
+    eventually("the permission stays", || {
+        plane.create(&review)["status"]["allowed"] == false
+    });
 }
 
 /// A kubeconfig for the ServiceAccount `portcullis`.
@@ -54,7 +65,9 @@ pub fn kubeconfig_of(plane: &ControlPlane, namespace: &str, account: &str) -> Pa
     let token = plane.token(namespace, account);
     let admin = fs::read_to_string(plane.kubeconfig()).unwrap();
     let (head, _) = admin.split_once("users:").unwrap();
-    let path = plane.path().join(format!("{namespace}-{account}.kubeconfig"));
+    let path = plane
+        .path()
+        .join(format!("{namespace}-{account}.kubeconfig"));
     let user = format!(
         "users: [{{ name: gateway, user: {{ token: {token} }} }}]\n\
          contexts: [{{ name: test, context: {{ cluster: test, user: gateway, namespace: {namespace} }} }}]\n\
@@ -84,9 +97,11 @@ fn reloads_credentials_from_disk() {
     plane.apply(RBAC);
     plane.kill_api_server();
     plane.start_api_server();
-    eventually("the old token is still accepted", || match gateway.admin_json("/api/v1/status")["sources"] {
-        ref sources if sources.to_string().contains("HTTP 401") => Ok(()),
-        ref sources => Err(sources.to_string()),
+    eventually("the old token is still accepted", || {
+        match gateway.admin_json("/api/v1/status")["sources"] {
+            ref sources if sources.to_string().contains("HTTP 401") => Ok(()),
+            ref sources => Err(sources.to_string()),
+        }
     });
     kubeconfig(&plane, "portcullis");
     plane.apply(&ingress("renewed", "after", "after.example.com", "tls"));
@@ -105,7 +120,12 @@ fn the_provided_permissions_are_sufficient() {
     plane.apply(&Backend::start("rights").manifest("rights", "web"));
     create_secret(&plane, "rights", "tls", &pair);
     plane.apply(&ingress("rights", "web", "rights.example.com", "tls"));
-    plane.apply(&ingress("rights", "missing", "missing.example.com", "nowhere"));
+    plane.apply(&ingress(
+        "rights",
+        "missing",
+        "missing.example.com",
+        "nowhere",
+    ));
     apply_crds(&plane);
     plane.apply(
         "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n\
@@ -113,17 +133,30 @@ fn the_provided_permissions_are_sufficient() {
     );
     let config = kubeconfig(&plane, "portcullis");
     let [mesh] = ports::free();
-    let flags = ["--publish-status-address=203.0.113.7", &format!("--mesh-port={mesh}")];
+    let flags = [
+        "--publish-status-address=203.0.113.7",
+        &format!("--mesh-port={mesh}"),
+    ];
     let gateway = Gateway::start(&config, &flags);
     gateway.expect_https(&authority, "rights.example.com", &pair.certificate);
     // The API server answers 429 while it initializes the storage of a new CRD.
     eventually("a kind is not watched", || {
         let diagnostics = gateway.admin_json("/api/v1/diagnostics").to_string();
-        if diagnostics.contains("NotWatched") { Err(diagnostics) } else { Ok(()) }
+        if diagnostics.contains("NotWatched") {
+            Err(diagnostics)
+        } else {
+            Ok(())
+        }
     });
 
     expect_addresses(&plane, "rights", "web", "203.0.113.7");
-    plane.expect("rights", "authorizationpolicy", "anyone", "status/conditions/*/reason", "Accepted");
+    plane.expect(
+        "rights",
+        "authorizationpolicy",
+        "anyone",
+        "status/conditions/*/reason",
+        "Accepted",
+    );
     plane.expect_event("rights", "ingress", "missing", "SecretNotFound");
 }
 
@@ -136,7 +169,9 @@ fn uses_permissions_granted_later() {
     apply_edited_rbac(plane, "late", |rules| {
         rules.retain(|rule| {
             let resources = rule["resources"].as_array().unwrap();
-            !resources.iter().any(|resource| written.contains(&resource.as_str().unwrap()))
+            !resources
+                .iter()
+                .any(|resource| written.contains(&resource.as_str().unwrap()))
         });
     });
     apply_crds(plane);
@@ -146,25 +181,44 @@ fn uses_permissions_granted_later() {
          metadata: { namespace: late, name: anyone }\nspec: { rules: [{}] }\n",
     );
     let [mesh] = ports::free();
-    let flags = ["--publish-status-address=203.0.113.7", &format!("--mesh-port={mesh}")];
+    let flags = [
+        "--publish-status-address=203.0.113.7",
+        &format!("--mesh-port={mesh}"),
+    ];
     let gateway = Gateway::start_in(&kubeconfig(plane, "late"), "late", &flags);
     let missed = || {
-        let diagnostics = gateway.general_diagnostics().into_iter().map(|(_, reason, _)| reason);
-        diagnostics.filter(|reason| reason.ends_with("Forbidden")).collect::<BTreeSet<_>>()
+        let diagnostics = gateway
+            .general_diagnostics()
+            .into_iter()
+            .map(|(_, reason, _)| reason);
+        diagnostics
+            .filter(|reason| reason.ends_with("Forbidden"))
+            .collect::<BTreeSet<_>>()
     };
     let all = ["ConditionsForbidden", "EventsForbidden", "StatusForbidden"].map(str::to_owned);
-    eventually("not all missing permissions are reported", || match missed() {
-        reasons if reasons == BTreeSet::from(all.clone()) => Ok(()),
-        reasons => Err(format!("{reasons:?}")),
-    });
+    eventually(
+        "not all missing permissions are reported",
+        || match missed() {
+            reasons if reasons == BTreeSet::from(all.clone()) => Ok(()),
+            reasons => Err(format!("{reasons:?}")),
+        },
+    );
 
     plane.apply(&rbac_in("late"));
     expect_addresses(plane, "late", "web", "203.0.113.7");
-    plane.expect("late", "authorizationpolicy", "anyone", "status/conditions/*/reason", "Accepted");
+    plane.expect(
+        "late",
+        "authorizationpolicy",
+        "anyone",
+        "status/conditions/*/reason",
+        "Accepted",
+    );
     plane.expect_event("late", "ingress", "web", "SecretNotFound");
-    eventually("a missing permission is still reported", || match missed() {
-        reasons if reasons.is_empty() => Ok(()),
-        reasons => Err(format!("{reasons:?}")),
+    eventually("a missing permission is still reported", || {
+        match missed() {
+            reasons if reasons.is_empty() => Ok(()),
+            reasons => Err(format!("{reasons:?}")),
+        }
     });
 }
 
@@ -189,7 +243,10 @@ fn reports_a_missing_permission_for_the_lease() {
 fn keeps_serving_after_losing_permissions() {
     let plane = ControlPlane::shared();
     let authority = Authority::new();
-    let (pair, renewed) = (authority.issue("revoked.example.com"), authority.issue("revoked.example.com"));
+    let (pair, renewed) = (
+        authority.issue("revoked.example.com"),
+        authority.issue("revoked.example.com"),
+    );
     plane.namespace("revoked");
     plane.apply(&rbac_in("revoked"));
     plane.apply(&Backend::start("revoked").manifest("revoked", "web"));
@@ -201,18 +258,42 @@ fn keeps_serving_after_losing_permissions() {
 
     // Without access to IngressClasses, the annotation still works.
     plane.delete("", "clusterrolebinding", "revoked");
-    expect_denied(plane, "revoked", json!({ "verb": "list", "resource": "secrets" }));
-    let role = ["--clusterrole=revoked", "--serviceaccount=revoked:portcullis"];
-    let bind = || plane.kubectl(&["-n", "revoked", "create", "rolebinding", "watches", role[0], role[1]]);
+    expect_denied(
+        plane,
+        "revoked",
+        json!({ "verb": "list", "resource": "secrets" }),
+    );
+    let role = [
+        "--clusterrole=revoked",
+        "--serviceaccount=revoked:portcullis",
+    ];
+    let bind = || {
+        plane.kubectl(&[
+            "-n",
+            "revoked",
+            "create",
+            "rolebinding",
+            "watches",
+            role[0],
+            role[1],
+        ])
+    };
     assert!(bind().contains("created"));
     let config = kubeconfig(plane, "revoked");
     let gateway = Gateway::start_in(&config, "revoked", &[]);
     gateway.expect_https(&authority, "revoked.example.com", &pair.certificate);
     let diagnostics = gateway.admin_json("/api/v1/diagnostics").to_string();
-    assert!(diagnostics.contains("NotWatched") && diagnostics.contains("ingressclasses"), "{diagnostics}");
+    assert!(
+        diagnostics.contains("NotWatched") && diagnostics.contains("ingressclasses"),
+        "{diagnostics}"
+    );
 
     plane.delete("revoked", "rolebinding", "watches");
-    expect_denied(plane, "revoked", json!({ "namespace": "revoked", "verb": "list", "resource": "secrets" }));
+    expect_denied(
+        plane,
+        "revoked",
+        json!({ "namespace": "revoked", "verb": "list", "resource": "secrets" }),
+    );
     gateway.expect_https(&authority, "revoked.example.com", &pair.certificate);
     bind();
     plane.delete("revoked", "secret", "tls");

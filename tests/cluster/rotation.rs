@@ -16,13 +16,21 @@ use super::secrets::{create_secret, ingress};
 fn reloads_token_and_ca_from_files() {
     let mut plane = ControlPlane::start_private();
     let authority = Authority::new();
-    let (before, after) = (authority.issue("before.example.com"), authority.issue("after.example.com"));
+    let (before, after) = (
+        authority.issue("before.example.com"),
+        authority.issue("after.example.com"),
+    );
     plane.namespace("portcullis");
     plane.apply(RBAC);
     plane.namespace("rotated");
     plane.apply(&Backend::start("rotated").manifest("rotated", "web"));
     create_secret(&plane, "rotated", "before", &before);
-    plane.apply(&ingress("rotated", "before", "before.example.com", "before"));
+    plane.apply(&ingress(
+        "rotated",
+        "before",
+        "before.example.com",
+        "before",
+    ));
 
     let file = |name: &str| plane.path().join(name);
     let (token, ca) = (file("gateway.token"), file("gateway-ca.crt"));
@@ -49,7 +57,11 @@ fn reloads_token_and_ca_from_files() {
     plane.kill_api_server();
     let script = "set -e; openssl ecparam -name prime256v1 -genkey -noout -out sa.key; \
                   openssl ec -in sa.key -pubout -out sa.pub";
-    let status = Command::new("sh").args(["-c", script]).current_dir(plane.path()).status().unwrap();
+    let status = Command::new("sh")
+        .args(["-c", script])
+        .current_dir(plane.path())
+        .status()
+        .unwrap();
     assert!(status.success());
     let other = Authority::new();
     let server = other.issue_for(&["127.0.0.1", "localhost"]);
@@ -61,14 +73,20 @@ fn reloads_token_and_ca_from_files() {
     fs::write(&ca, other.pem()).unwrap();
     plane.start_api_server();
     // The gateway reads the CA once a minute, or when the token file is modified.
-    File::open(&token).unwrap().set_modified(SystemTime::now()).unwrap();
+    File::open(&token)
+        .unwrap()
+        .set_modified(SystemTime::now())
+        .unwrap();
     gateway.until("the old token is still accepted", |status| {
         status["sources"].to_string().contains("HTTP 401")
     });
     create_secret(&plane, "rotated", "after", &after);
     plane.apply(&ingress("rotated", "after", "after.example.com", "after"));
     gateway.expect_https(&authority, "before.example.com", &before.certificate);
-    assert!(gateway.https(&authority, "after.example.com").is_err(), "the old token is rejected");
+    assert!(
+        gateway.https(&authority, "after.example.com").is_err(),
+        "the old token is rejected"
+    );
 
     write_token(&plane);
     gateway.expect_https(&authority, "after.example.com", &after.certificate);

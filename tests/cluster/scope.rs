@@ -35,7 +35,11 @@ fn selects_namespaces_by_label() {
     for namespace in ["selected-in", "selected-out"] {
         plane.namespace(namespace);
         plane.apply(&Backend::start("selected").manifest(namespace, "web"));
-        plane.apply(&without_tls(namespace, &format!("{namespace}.example.com"), OURS));
+        plane.apply(&without_tls(
+            namespace,
+            &format!("{namespace}.example.com"),
+            OURS,
+        ));
         // Invalid objects in other namespaces are ignored.
         let broken = format!(
             "apiVersion: v1\nkind: Secret\nmetadata: {{ namespace: {namespace}, name: broken }}\n\
@@ -44,7 +48,10 @@ fn selects_namespaces_by_label() {
         plane.apply(&broken);
     }
     plane.kubectl(&["label", "namespace", "selected-in", "edge=public"]);
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace-selector=edge in (public)"]);
+    let gateway = Gateway::start(
+        &plane.kubeconfig(),
+        &["--watch-namespace-selector=edge in (public)"],
+    );
     gateway.expect_http("selected-in.example.com", 200);
     gateway.expect_http("selected-out.example.com", 404);
     assert!(!gateway.reasons("selected-in", "broken").is_empty());
@@ -55,7 +62,9 @@ fn selects_namespaces_by_label() {
     plane.kubectl(&["label", "namespace", "selected-in", "edge-"]);
     gateway.expect_http("selected-in.example.com", 404);
     // Secrets and Ingresses have separate watches.
-    eventually("the Secret is still reported", || gateway.reasons("selected-in", "broken").is_empty());
+    eventually("the Secret is still reported", || {
+        gateway.reasons("selected-in", "broken").is_empty()
+    });
     plane.apply(&without_tls("selected-in", "late.example.com", OURS));
     plane.apply(&without_tls("selected-out", "shown.example.com", OURS));
     gateway.expect_http("shown.example.com", 200);
@@ -67,9 +76,16 @@ fn selects_namespaces_by_label() {
 fn reports_an_invalid_selector() {
     let plane = ControlPlane::shared();
     let gateway = Gateway::start_only(&plane.kubeconfig(), &["--watch-namespace-selector=a=b=c"]);
-    eventually("the invalid selector is not reported", || match gateway.admin("/readyz")? {
-        answer if answer.status == 503 && answer.body.contains("namespaces (found '=', expected") => Ok(()),
-        answer => Err(format!("{answer:?}")),
+    eventually("the invalid selector is not reported", || {
+        match gateway.admin("/readyz")? {
+            answer
+                if answer.status == 503
+                    && answer.body.contains("namespaces (found '=', expected") =>
+            {
+                Ok(())
+            }
+            answer => Err(format!("{answer:?}")),
+        }
     });
 }
 
@@ -83,7 +99,11 @@ fn can_select_classes_by_name_and_ingresses_without_a_class() {
         "apiVersion: networking.k8s.io/v1\nkind: IngressClass\nmetadata: { name: by-name }\n\
          spec: { controller: example.com/somebody }\n",
     );
-    plane.apply(&without_tls("by-name", "named.by-name.example.com", "ingressClassName: by-name"));
+    plane.apply(&without_tls(
+        "by-name",
+        "named.by-name.example.com",
+        "ingressClassName: by-name",
+    ));
     plane.apply(&without_tls("by-name", "none.by-name.example.com", ""));
     let settings = plane.path().join("by-name.yaml");
     fs::write(&settings, "ingress-class: by-name\n").unwrap();
@@ -92,10 +112,18 @@ fn can_select_classes_by_name_and_ingresses_without_a_class() {
     gateway.expect_http("named.by-name.example.com", 404);
     gateway.expect_http("none.by-name.example.com", 404);
 
-    fs::write(&settings, "ingress-class: by-name\ningress-class-by-name: true\n").unwrap();
+    fs::write(
+        &settings,
+        "ingress-class: by-name\ningress-class-by-name: true\n",
+    )
+    .unwrap();
     gateway.expect_http("named.by-name.example.com", 200);
     gateway.expect_http("none.by-name.example.com", 404);
-    fs::write(&settings, "ingress-class: by-name\nwatch-ingress-without-class: true\n").unwrap();
+    fs::write(
+        &settings,
+        "ingress-class: by-name\nwatch-ingress-without-class: true\n",
+    )
+    .unwrap();
     gateway.expect_http("none.by-name.example.com", 200);
     gateway.expect_http("named.by-name.example.com", 404);
 }

@@ -33,15 +33,21 @@ pub fn create_secret(plane: &ControlPlane, namespace: &str, name: &str, pair: &P
 
 fn create_with_kubectl(plane: &ControlPlane, namespace: &str, name: &str, pair: &Pair) {
     let files = pair.write(plane.path(), &format!("{namespace}-{name}"));
-    plane.kubectl(&["-n", namespace, "create", "secret", "tls", name, &files[0], &files[1]]);
+    plane.kubectl(&[
+        "-n", namespace, "create", "secret", "tls", name, &files[0], &files[1],
+    ]);
 }
 
 /// With `kubectl create --dry-run=client -o yaml | kubectl apply`.
 pub fn rotate_secret(plane: &ControlPlane, namespace: &str, name: &str, pair: &Pair) {
     let files = pair.write(plane.path(), &format!("{namespace}-{name}"));
     let dry = ["--dry-run=client", "-o", "yaml"];
-    let create = ["-n", namespace, "create", "secret", "tls", name, &files[0], &files[1]];
-    plane.kubectl_apply(&plane.kubectl(&[&create[..], &dry].concat())).unwrap();
+    let create = [
+        "-n", namespace, "create", "secret", "tls", name, &files[0], &files[1],
+    ];
+    plane
+        .kubectl_apply(&plane.kubectl(&[&create[..], &dry].concat()))
+        .unwrap();
 }
 
 #[test]
@@ -52,7 +58,10 @@ fn objects_may_come_in_any_order() {
     let authority = Authority::new();
     let backend = Backend::start("orders");
     let gateway = Gateway::start_in(&plane.kubeconfig(), "orders", &[]);
-    for (index, order) in ["sib", "sbi", "isb", "ibs", "bsi", "bis"].iter().enumerate() {
+    for (index, order) in ["sib", "sbi", "isb", "ibs", "bsi", "bis"]
+        .iter()
+        .enumerate()
+    {
         let host = format!("order{index}.example.com");
         let name = format!("order{index}");
         let pair = authority.issue(&host);
@@ -60,7 +69,8 @@ fn objects_may_come_in_any_order() {
             match object {
                 's' => create_with_kubectl(plane, "orders", &name, &pair),
                 'i' => plane.apply(
-                    &ingress("orders", &name, &host, &name).replace("name: web", &format!("name: {name}")),
+                    &ingress("orders", &name, &host, &name)
+                        .replace("name: web", &format!("name: {name}")),
                 ),
                 _ => plane.apply(&backend.manifest("orders", &name)),
             }
@@ -69,7 +79,11 @@ fn objects_may_come_in_any_order() {
         assert_eq!(gateway.https(&authority, &host).unwrap().body, "orders");
     }
     let diagnostics = gateway.admin_json("/api/v1/diagnostics");
-    let errors = diagnostics["diagnostics"].as_array().unwrap().iter().filter(|it| it["severity"] == "error");
+    let errors = diagnostics["diagnostics"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|it| it["severity"] == "error");
     assert_eq!(errors.count(), 0, "{diagnostics}");
 }
 
@@ -93,8 +107,9 @@ fn a_rotation_loses_no_handshake() {
             scope.spawn(|| {
                 while !stop.load(Ordering::Relaxed) {
                     let answer = gateway.https(&authority, host).unwrap();
-                    let known =
-                        pairs.iter().any(|pair| answer.certificate.as_ref() == Some(&pair.certificate));
+                    let known = pairs
+                        .iter()
+                        .any(|pair| answer.certificate.as_ref() == Some(&pair.certificate));
                     assert!(known && answer.status == 200, "{answer:?}");
                     request_count.fetch_add(1, Ordering::Relaxed);
                 }
@@ -105,7 +120,9 @@ fn a_rotation_loses_no_handshake() {
             let before = request_count.load(Ordering::Relaxed);
             rotate_secret(plane, "rotation", "tls", pair);
             gateway.expect_https(&authority, host, &pair.certificate);
-            eventually("the load has stopped", || request_count.load(Ordering::Relaxed) > before + 1);
+            eventually("the load has stopped", || {
+                request_count.load(Ordering::Relaxed) > before + 1
+            });
         }
     });
 }
@@ -125,16 +142,23 @@ fn a_recreated_secret_is_always_served() {
     gateway.expect_https(&authority, host, &old.certificate);
 
     plane.delete("anew", "secret", "tls");
-    eventually("the deleted Secret is not reported", || match gateway.reasons("anew", "web") {
-        reasons if reasons.is_empty() => Err("no diagnostics".into()),
-        _ => Ok(()),
+    eventually("the deleted Secret is not reported", || {
+        match gateway.reasons("anew", "web") {
+            reasons if reasons.is_empty() => Err("no diagnostics".into()),
+            _ => Ok(()),
+        }
     });
-    assert_eq!(gateway.https(&authority, host).unwrap().certificate, Some(old.certificate));
+    assert_eq!(
+        gateway.https(&authority, host).unwrap().certificate,
+        Some(old.certificate)
+    );
     create_secret(plane, "anew", "tls", &new);
     gateway.expect_https(&authority, host, &new.certificate);
-    eventually("the diagnostic stays", || match gateway.reasons("anew", "web") {
-        reasons if reasons.is_empty() => Ok(()),
-        reasons => Err(format!("{reasons:?}")),
+    eventually("the diagnostic stays", || {
+        match gateway.reasons("anew", "web") {
+            reasons if reasons.is_empty() => Ok(()),
+            reasons => Err(format!("{reasons:?}")),
+        }
     });
 }
 
@@ -144,7 +168,10 @@ fn an_invalid_secret_does_not_affect_others() {
     let plane = ControlPlane::shared();
     plane.namespace("kinds");
     let authority = Authority::new();
-    let (opaque, neighbour) = (authority.issue("opaque.example.com"), authority.issue("fine.example.com"));
+    let (opaque, neighbour) = (
+        authority.issue("opaque.example.com"),
+        authority.issue("fine.example.com"),
+    );
     plane.apply(&Backend::start("kinds").manifest("kinds", "web"));
     plane.apply(&ingress("kinds", "opaque", "opaque.example.com", "opaque"));
     plane.apply(&ingress("kinds", "broken", "broken.example.com", "broken"));
@@ -156,19 +183,38 @@ fn an_invalid_secret_does_not_affect_others() {
         type: kubernetes.io/tls\nstringData: { tls.crt: certificate, tls.key: key }\n";
     plane.apply(garbage);
     create_secret(plane, "kinds", "fine", &neighbour);
-    let files = opaque.write(plane.path(), "opaque").map(|file| file.split_once('=').unwrap().1.to_owned());
+    let files = opaque
+        .write(plane.path(), "opaque")
+        .map(|file| file.split_once('=').unwrap().1.to_owned());
     let [certificate, key] = files.each_ref().map(String::as_str);
-    let from_files = [format!("--from-file=tls.crt={certificate}"), format!("--from-file=tls.key={key}")];
-    plane.kubectl(&["-n", "kinds", "create", "secret", "generic", "opaque", &from_files[0], &from_files[1]]);
+    let from_files = [
+        format!("--from-file=tls.crt={certificate}"),
+        format!("--from-file=tls.key={key}"),
+    ];
+    plane.kubectl(&[
+        "-n",
+        "kinds",
+        "create",
+        "secret",
+        "generic",
+        "opaque",
+        &from_files[0],
+        &from_files[1],
+    ]);
 
     gateway.expect_https(&authority, "fine.example.com", &neighbour.certificate);
     gateway.expect_https(&authority, "opaque.example.com", &opaque.certificate);
-    eventually("the broken pair is not reported", || match gateway.reasons("kinds", "broken") {
-        reasons if reasons.is_empty() => Err("no diagnostics".into()),
-        _ => Ok(()),
+    eventually("the broken pair is not reported", || {
+        match gateway.reasons("kinds", "broken") {
+            reasons if reasons.is_empty() => Err("no diagnostics".into()),
+            _ => Ok(()),
+        }
     });
     let refused = gateway.https(&authority, "broken.example.com");
-    assert!(refused.is_err(), "only the untrusted generated certificate is left: {refused:?}");
+    assert!(
+        refused.is_err(),
+        "only the untrusted generated certificate is left: {refused:?}"
+    );
     let Answer { status, .. } = gateway.http("broken.example.com").unwrap();
     assert_ne!(status, 404, "its routes are still served");
 

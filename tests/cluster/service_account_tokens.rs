@@ -34,29 +34,59 @@ fn a_token_counts_only_for_its_own_audience_and_with_the_setting() {
     plane.apply(&Backend::start("robots").manifest(NAMESPACE, "web"));
     let document: Value =
         serde_json::from_str(&plane.get_raw("/.well-known/openid-configuration").unwrap()).unwrap();
-    for (name, audience) in [("own", "orders"), ("api", document["issuer"].as_str().unwrap()), ("any", "*")] {
+    for (name, audience) in [
+        ("own", "orders"),
+        ("api", document["issuer"].as_str().unwrap()),
+        ("any", "*"),
+    ] {
         plane.create(&ingress(name, audience));
     }
     let [deploy, other] = ["deploy", "other"].map(|account| {
         plane.account(NAMESPACE, account);
         plane
-            .kubectl(&["create", "token", account, "-n", NAMESPACE, "--audience", "orders"])
+            .kubectl(&[
+                "create",
+                "token",
+                account,
+                "-n",
+                NAMESPACE,
+                "--audience",
+                "orders",
+            ])
             .trim()
             .to_owned()
     });
     let for_api = plane.token(NAMESPACE, "deploy");
     let status = |gateway: &Gateway, name: &str, token: &str| {
-        let head =
-            format!("GET / HTTP/1.1\r\nHost: {name}.robots.example\r\nAuthorization: Bearer {token}\r\n\r\n");
+        let head = format!(
+            "GET / HTTP/1.1\r\nHost: {name}.robots.example\r\nAuthorization: Bearer {token}\r\n\r\n"
+        );
         Client::plain(gateway.http_address()).ask(head).status
     };
 
     let kubeconfig = kubeconfig(plane, NAMESPACE);
     let settings = plane.path().join("robots.yaml");
     std::fs::write(&settings, "accept-service-account-tokens: true").unwrap();
-    let gateway = Gateway::start_in(&kubeconfig, NAMESPACE, &["--settings", settings.to_str().unwrap()]);
+    let gateway = Gateway::start_in(
+        &kubeconfig,
+        NAMESPACE,
+        &["--settings", settings.to_str().unwrap()],
+    );
     eventually("the route", || status(&gateway, "own", &deploy) == 200);
-    assert_eq!([&other, &for_api].map(|token| status(&gateway, "own", token)), [403, 401]);
-    assert_eq!(["api", "any"].map(|name| status(&gateway, name, &for_api)), [503, 503]);
-    assert_eq!(status(&Gateway::start_in(&kubeconfig, NAMESPACE, &[]), "own", &deploy), 503);
+    assert_eq!(
+        [&other, &for_api].map(|token| status(&gateway, "own", token)),
+        [403, 401]
+    );
+    assert_eq!(
+        ["api", "any"].map(|name| status(&gateway, name, &for_api)),
+        [503, 503]
+    );
+    assert_eq!(
+        status(
+            &Gateway::start_in(&kubeconfig, NAMESPACE, &[]),
+            "own",
+            &deploy
+        ),
+        503
+    );
 }

@@ -19,9 +19,17 @@ fn configure(plane: &ControlPlane, data: &str) {
 }
 
 fn events(plane: &ControlPlane, reason: &str) -> Vec<String> {
-    let list = plane.get("settings", "event", &format!("?fieldSelector=reason={reason}")).unwrap();
+    let list = plane
+        .get(
+            "settings",
+            "event",
+            &format!("?fieldSelector=reason={reason}"),
+        )
+        .unwrap();
     let events = list["items"].as_array().unwrap().iter();
-    events.map(|event| select(event, "involvedObject/kind involvedObject/name message")).collect()
+    events
+        .map(|event| select(event, "involvedObject/kind involvedObject/name message"))
+        .collect()
 }
 
 #[test]
@@ -41,7 +49,11 @@ fn the_config_map_can_change_listeners() {
     configure(plane, &format!("{{ https-port: '{first}' }}"));
 
     let config = plane.kubeconfig();
-    let flags = ["--watch-namespace=settings", "--election-id=settings", "--configmap=settings/gateway"];
+    let flags = [
+        "--watch-namespace=settings",
+        "--election-id=settings",
+        "--configmap=settings/gateway",
+    ];
     let mut gateway = Gateway::start_on(&config, [http, first, admin], &flags);
     gateway.wait_until_ready();
     expect(&gateway);
@@ -52,26 +64,47 @@ fn the_config_map_can_change_listeners() {
     gateway.moved_to(second);
     expect(&gateway);
     assert_eq!(gateway.serving().1, 2, "one restart, and no more");
-    assert!(TcpStream::connect(("127.0.0.1", first)).is_err(), "the old port is still open");
+    assert!(
+        TcpStream::connect(("127.0.0.1", first)).is_err(),
+        "the old port is still open"
+    );
     plane.expect_event("settings", "configmap", "gateway", "RestartPending");
     let metrics = gateway.admin("/metrics").unwrap().body;
-    assert!(metrics.contains("portcullis_config_changes_total{class=\"restart\"} 1\n"), "{metrics}");
-    assert!(metrics.contains("portcullis_restart_pending 0\n"), "{metrics}");
+    assert!(
+        metrics.contains("portcullis_config_changes_total{class=\"restart\"} 1\n"),
+        "{metrics}"
+    );
+    assert!(
+        metrics.contains("portcullis_restart_pending 0\n"),
+        "{metrics}"
+    );
 
-    gateway.until("the next generation is not the leader", |status| status["leader"] == true);
-    configure(plane, &format!("{{ https-port: '{second}', hsts: maybe, http-redirect-code: '301' }}"));
-    eventually("the other setting does not apply", || match gateway.http("settings.example.com")?.status {
-        301 => Ok(()),
-        status => Err(status.to_string()),
+    gateway.until("the next generation is not the leader", |status| {
+        status["leader"] == true
+    });
+    configure(
+        plane,
+        &format!("{{ https-port: '{second}', hsts: maybe, http-redirect-code: '301' }}"),
+    );
+    eventually("the other setting does not apply", || {
+        match gateway.http("settings.example.com")?.status {
+            301 => Ok(()),
+            status => Err(status.to_string()),
+        }
     });
     assert_eq!(gateway.reasons("settings", "gateway"), ["InvalidSetting"]);
     expect(&gateway);
     plane.expect_event("settings", "configmap", "gateway", "InvalidSetting");
 
-    configure(plane, &format!("{{ https-port: '{second}', hsts: 'false' }}"));
-    eventually("the repair is not seen", || match gateway.reasons("settings", "gateway") {
-        reasons if reasons.is_empty() => Ok(()),
-        reasons => Err(reasons.join(" ")),
+    configure(
+        plane,
+        &format!("{{ https-port: '{second}', hsts: 'false' }}"),
+    );
+    eventually("the repair is not seen", || {
+        match gateway.reasons("settings", "gateway") {
+            reasons if reasons.is_empty() => Ok(()),
+            reasons => Err(reasons.join(" ")),
+        }
     });
     assert_eq!(gateway.serving().1, 2);
     let pending = events(plane, "RestartPending");
@@ -97,13 +130,32 @@ fn settings_survive_a_crash_without_the_api_server() {
     let hash = |gateway: &Gateway| {
         let metrics = gateway.admin("/metrics").unwrap().body;
         let name = "nginx_ingress_controller_config_hash";
-        metrics.lines().find(|line| line.starts_with(name)).unwrap().to_owned()
+        metrics
+            .lines()
+            .find(|line| line.starts_with(name))
+            .unwrap()
+            .to_owned()
     };
     let before = hash(&gateway);
-    let kept = state.path().join("objects/configmaps.named/settings/gateway");
+    let kept = state
+        .path()
+        .join("objects/configmaps.named/settings/gateway");
     eventually("it is not cached", || kept.exists());
-    for kind in ["configmaps.named", "ingresses", "services", "endpointslices", "secrets"] {
-        eventually(kind, || state.path().join("objects").join(kind).join(".label").exists());
+    for kind in [
+        "configmaps.named",
+        "ingresses",
+        "services",
+        "endpointslices",
+        "secrets",
+    ] {
+        eventually(kind, || {
+            state
+                .path()
+                .join("objects")
+                .join(kind)
+                .join(".label")
+                .exists()
+        });
     }
     plane.kill_api_server();
     gateway.kill_worker();
@@ -134,7 +186,8 @@ fn generation(gateway: &Gateway) -> Result<u64, String> {
     let status = gateway.admin_json("/api/v1/status");
     match status["generations"].as_array().map(Vec::as_slice) {
         Some([only])
-            if only["state"] == "serving" && status["pending_restart"] == Value::Array(Vec::new()) =>
+            if only["state"] == "serving"
+                && status["pending_restart"] == Value::Array(Vec::new()) =>
         {
             only["generation"].as_u64().ok_or(status.to_string())
         }
@@ -155,17 +208,32 @@ fn restarts_once_for_a_changed_setting() {
     let plane = ControlPlane::shared();
     plane.namespace("restarts");
     set(plane, "restarts", "pem-namespace: one, log-level: debug");
-    let flags = ["--watch-namespace=restarts", "--configmap=restarts/settings"];
+    let flags = [
+        "--watch-namespace=restarts",
+        "--configmap=restarts/settings",
+    ];
     let gateway = Gateway::start(&plane.kubeconfig(), &flags);
     expect_generation(&gateway, 1);
-    assert!(!gateway.log().contains("setting changed"), "it has started with them: {}", gateway.log());
+    assert!(
+        !gateway.log().contains("setting changed"),
+        "it has started with them: {}",
+        gateway.log()
+    );
 
     set(plane, "restarts", "pem-namespace: two, log-level: debug");
     expect_generation(&gateway, 2);
     // Another change, so that an unnecessary restart would be detected.
-    set(plane, "restarts", "pem-namespace: two, log-level: debug, hsts-max-age: '7'");
+    set(
+        plane,
+        "restarts",
+        "pem-namespace: two, log-level: debug, hsts-max-age: '7'",
+    );
     eventually("the next change does not arrive", || {
-        if gateway.log().contains("hsts-max-age") { Ok(()) } else { Err(gateway.log()) }
+        if gateway.log().contains("hsts-max-age") {
+            Ok(())
+        } else {
+            Err(gateway.log())
+        }
     });
     expect_generation(&gateway, 2);
     plane.delete("restarts", "configmap", "settings");
@@ -180,14 +248,18 @@ fn reports_unenforced_restrictions() {
     set(plane, "refused", "http-snippet: evil");
     let flags = ["--watch-namespace=refused", "--configmap=refused/settings"];
     let gateway = Gateway::start(&plane.kubeconfig(), &flags);
-    eventually("it is not reported", || match gateway.reasons("refused", "settings") {
-        reasons if reasons == ["UnenforcedRestriction"] => Ok(()),
-        reasons => Err(reasons.join(" ")),
+    eventually("it is not reported", || {
+        match gateway.reasons("refused", "settings") {
+            reasons if reasons == ["UnenforcedRestriction"] => Ok(()),
+            reasons => Err(reasons.join(" ")),
+        }
     });
     set(plane, "refused", "log-level: debug");
-    eventually("it is still reported", || match gateway.reasons("refused", "settings") {
-        reasons if reasons.is_empty() => Ok(()),
-        reasons => Err(reasons.join(" ")),
+    eventually("it is still reported", || {
+        match gateway.reasons("refused", "settings") {
+            reasons if reasons.is_empty() => Ok(()),
+            reasons => Err(reasons.join(" ")),
+        }
     });
     expect_generation(&gateway, 1);
 }

@@ -48,7 +48,10 @@ pub fn shared_plane() -> &'static ControlPlane {
     plane.apply(NAMESPACE);
     for kind in ["ServiceMonitor", "PrometheusRule"] {
         plane.apply(&operator_kind(kind));
-        plane.expect_kind(&format!("{}s.monitoring.coreos.com", kind.to_lowercase()), "v1");
+        plane.expect_kind(
+            &format!("{}s.monitoring.coreos.com", kind.to_lowercase()),
+            "v1",
+        );
     }
     plane
 }
@@ -62,8 +65,18 @@ fn private_plane() -> ControlPlane {
 
 /// Returns the resulting objects. Unknown fields are errors.
 fn dry_run(plane: &ControlPlane, manifest: &str) -> Vec<Value> {
-    let arguments = ["apply", "--dry-run=server", "--validate=strict", "-o", "json", "-f", "-"];
-    let text = plane.try_kubectl(&arguments, manifest).unwrap_or_else(|error| panic!("{error}\n{manifest}"));
+    let arguments = [
+        "apply",
+        "--dry-run=server",
+        "--validate=strict",
+        "-o",
+        "json",
+        "-f",
+        "-",
+    ];
+    let text = plane
+        .try_kubectl(&arguments, manifest)
+        .unwrap_or_else(|error| panic!("{error}\n{manifest}"));
     let objects: Value = serde_json::from_str(&text).unwrap();
     match objects["items"].as_array() {
         Some(items) => items.clone(),
@@ -72,11 +85,16 @@ fn dry_run(plane: &ControlPlane, manifest: &str) -> Vec<Value> {
 }
 
 fn of_kind<'a>(objects: &'a [Value], kind: &str) -> Vec<&'a Value> {
-    objects.iter().filter(|object| object["kind"] == kind).collect()
+    objects
+        .iter()
+        .filter(|object| object["kind"] == kind)
+        .collect()
 }
 
 fn named<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
-    let found = of_kind(objects, kind).into_iter().find(|object| object["metadata"]["name"] == name);
+    let found = of_kind(objects, kind)
+        .into_iter()
+        .find(|object| object["metadata"]["name"] == name);
     found.unwrap_or_else(|| panic!("no {kind} {name}"))
 }
 
@@ -87,10 +105,13 @@ pub fn expect_restricted(plane: &ControlPlane, template: &Value) {
         "metadata": { "namespace": "portcullis", "name": "of-template", "labels": template["metadata"]["labels"] },
         "spec": template["spec"],
     });
-    plane.dry_run(&pod.to_string()).unwrap_or_else(|error| panic!("{error}\n{pod}"));
+    plane
+        .dry_run(&pod.to_string())
+        .unwrap_or_else(|error| panic!("{error}\n{pod}"));
     // Checks that the check can fail.
     let mut root = pod;
-    root["spec"]["containers"][0]["securityContext"]["capabilities"]["drop"] = serde_json::json!([]);
+    root["spec"]["containers"][0]["securityContext"]["capabilities"]["drop"] =
+        serde_json::json!([]);
     let refused = plane.dry_run(&root.to_string()).unwrap_err();
     assert!(refused.contains("PodSecurity"), "{refused}");
 }
@@ -101,7 +122,9 @@ pub fn expanded(text: &str) -> String {
 }
 
 fn arguments(workload: &Value) -> Vec<&str> {
-    let arguments = workload["spec"]["template"]["spec"]["containers"][0]["args"].as_array().unwrap();
+    let arguments = workload["spec"]["template"]["spec"]["containers"][0]["args"]
+        .as_array()
+        .unwrap();
     let mut arguments = arguments.iter().map(|argument| argument.as_str().unwrap());
     assert_eq!(arguments.next(), Some("serve"));
     arguments.collect()
@@ -109,7 +132,12 @@ fn arguments(workload: &Value) -> Vec<&str> {
 
 /// Runs a gateway with the arguments and ServiceAccount of a workload, and checks that it becomes ready. `unwatched`
 /// are kinds without permission.
-fn run_as_shipped(plane: &ControlPlane, workload: &Value, ports: [u16; 3], unwatched: &[&str]) -> Gateway {
+fn run_as_shipped(
+    plane: &ControlPlane,
+    workload: &Value,
+    ports: [u16; 3],
+    unwatched: &[&str],
+) -> Gateway {
     let state = tempfile::tempdir().unwrap();
     // Adjusted for this machine.
     let replace = |argument: &str| match argument.split_once('=') {
@@ -118,7 +146,10 @@ fn run_as_shipped(plane: &ControlPlane, workload: &Value, ports: [u16; 3], unwat
         _ => expanded(argument),
     };
     let mut all: Vec<_> = arguments(workload).into_iter().map(replace).collect();
-    for (key, port) in ["--http-port", "--https-port", "--admin-port"].into_iter().zip(ports) {
+    for (key, port) in ["--http-port", "--https-port", "--admin-port"]
+        .into_iter()
+        .zip(ports)
+    {
         if !all.iter().any(|argument| argument.starts_with(key)) {
             all.push(format!("{key}={port}"));
         }
@@ -132,7 +163,10 @@ fn run_as_shipped(plane: &ControlPlane, workload: &Value, ports: [u16; 3], unwat
     for diagnostic in diagnostics["diagnostics"].as_array().unwrap() {
         let message = diagnostic["message"].as_str().unwrap();
         let expected = unwatched.iter().any(|kind| message.contains(kind));
-        assert!(diagnostic["reason"] != "NotWatched" || expected, "{diagnostics}");
+        assert!(
+            diagnostic["reason"] != "NotWatched" || expected,
+            "{diagnostics}"
+        );
     }
     gateway
 }
@@ -140,9 +174,15 @@ fn run_as_shipped(plane: &ControlPlane, workload: &Value, ports: [u16; 3], unwat
 /// Waits until the gateway has loaded `count` session ticket keys, one after the other. Returns the keys.
 fn expect_ticket_keys(plane: &ControlPlane, gateway: &Gateway, count: usize) -> Value {
     eventually("the keys are not used", || {
-        gateway.log().matches("using the session ticket keys").count() >= count
+        gateway
+            .log()
+            .matches("using the session ticket keys")
+            .count()
+            >= count
     });
-    eventually("the Secret has a problem", || gateway.reasons("portcullis", TICKETS).is_empty());
+    eventually("the Secret has a problem", || {
+        gateway.reasons("portcullis", TICKETS).is_empty()
+    });
 
     let keys = plane.get("portcullis", "secret", TICKETS).unwrap()["data"].take();
     assert_eq!(keys.as_object().unwrap().len(), count);
@@ -156,7 +196,10 @@ fn rotate_as_shipped(plane: &ControlPlane, job: &Value) {
     let arguments = pod["containers"][0]["args"].as_array().unwrap().iter();
     let output = Command::new(env!("CARGO_BIN_EXE_portcullis"))
         .args(arguments.map(|argument| expanded(argument.as_str().unwrap())))
-        .arg(format!("--kubeconfig={}", kubeconfig_of(plane, "portcullis", account).display()))
+        .arg(format!(
+            "--kubeconfig={}",
+            kubeconfig_of(plane, "portcullis", account).display()
+        ))
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
@@ -186,9 +229,15 @@ fn the_kustomization_is_accepted_and_its_arguments_run() {
     let deployment = named(&objects, "Deployment", "portcullis");
     expect_restricted(&plane, &deployment["spec"]["template"]);
     let selector = &deployment["spec"]["selector"]["matchLabels"];
-    for (kind, path) in [("Service", "/spec/selector"), ("PodDisruptionBudget", "/spec/selector/matchLabels")]
-    {
-        assert_eq!(named(&objects, kind, "portcullis").pointer(path), Some(selector), "{kind}");
+    for (kind, path) in [
+        ("Service", "/spec/selector"),
+        ("PodDisruptionBudget", "/spec/selector/matchLabels"),
+    ] {
+        assert_eq!(
+            named(&objects, kind, "portcullis").pointer(path),
+            Some(selector),
+            "{kind}"
+        );
     }
 
     plane.kubectl(&["apply", "-k", &format!("{ROOT}/config/kubernetes")]);
@@ -201,9 +250,17 @@ fn the_kustomization_is_accepted_and_its_arguments_run() {
         "ssl-session-ticket-secret": format!("portcullis/{TICKETS}"),
         "create-session-ticket-secret": "true",
     }});
-    plane.patch("portcullis", "configmap", "portcullis", &settings.to_string());
+    plane.patch(
+        "portcullis",
+        "configmap",
+        "portcullis",
+        &settings.to_string(),
+    );
     expect_ticket_keys(&plane, &gateway, 1);
-    rotate_as_shipped(&plane, named(&dry_run(&plane, optional), "CronJob", TICKETS));
+    rotate_as_shipped(
+        &plane,
+        named(&dry_run(&plane, optional), "CronJob", TICKETS),
+    );
     expect_ticket_keys(&plane, &gateway, 2);
 }
 
@@ -213,16 +270,32 @@ fn the_optional_manifests_are_accepted() {
     let plane = shared_plane();
     let folder = Path::new(ROOT).join("config/kubernetes/optional");
     let mut seen = Vec::new();
-    for file in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-        if file.extension().is_some_and(|extension| extension == "yaml") {
+    for file in fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+    {
+        if file
+            .extension()
+            .is_some_and(|extension| extension == "yaml")
+        {
             let objects = dry_run(plane, &fs::read_to_string(&file).unwrap());
             for job in of_kind(&objects, "CronJob") {
                 expect_restricted(plane, &job["spec"]["jobTemplate"]["spec"]["template"]);
             }
-            seen.extend(objects.iter().map(|object| object["kind"].as_str().unwrap().to_owned()));
+            seen.extend(
+                objects
+                    .iter()
+                    .map(|object| object["kind"].as_str().unwrap().to_owned()),
+            );
         }
     }
-    for kind in ["HorizontalPodAutoscaler", "CronJob", "NetworkPolicy", "ServiceMonitor", "PrometheusRule"] {
+    for kind in [
+        "HorizontalPodAutoscaler",
+        "CronJob",
+        "NetworkPolicy",
+        "ServiceMonitor",
+        "PrometheusRule",
+    ] {
         assert!(seen.iter().any(|it| it == kind), "{kind} of {seen:?}");
     }
 }
@@ -265,7 +338,11 @@ fn the_chart_is_accepted_with_the_values_of_ingress_nginx() {
     let (helm, plane) = (helm(), shared_plane());
     for values in VALUES {
         let objects = dry_run(plane, &rendered(&helm, values));
-        let kind = if values.contains("DaemonSet") { "DaemonSet" } else { "Deployment" };
+        let kind = if values.contains("DaemonSet") {
+            "DaemonSet"
+        } else {
+            "Deployment"
+        };
         let pods = &named(&objects, kind, "portcullis")["spec"]["template"];
         // Host ports violate the strictest standard.
         if !values.contains("host") {
@@ -273,22 +350,37 @@ fn the_chart_is_accepted_with_the_values_of_ingress_nginx() {
         }
     }
     let all = dry_run(plane, &rendered(&helm, VALUES[5]));
-    for kind in ["HorizontalPodAutoscaler", "NetworkPolicy", "ServiceMonitor", "CronJob"] {
+    for kind in [
+        "HorizontalPodAutoscaler",
+        "NetworkPolicy",
+        "ServiceMonitor",
+        "CronJob",
+    ] {
         assert_eq!(of_kind(&all, kind).len(), 1, "{kind}");
     }
     for job in of_kind(&all, "CronJob") {
         expect_restricted(plane, &job["spec"]["jobTemplate"]["spec"]["template"]);
     }
     let with_ca = rendered(&helm, "ca: { enabled: true, namespace: default }");
-    expect_restricted(plane, &of_kind(&dry_run(plane, &with_ca), "Job")[0]["spec"]["template"]);
+    expect_restricted(
+        plane,
+        &of_kind(&dry_run(plane, &with_ca), "Job")[0]["spec"]["template"],
+    );
     let data = &named(&all, "ConfigMap", "portcullis")["data"];
     assert_eq!(data["hsts-max-age"], "63072000");
-    assert_eq!(data["ssl-session-ticket-secret"], "portcullis/portcullis-session-tickets");
+    assert_eq!(
+        data["ssl-session-ticket-secret"],
+        "portcullis/portcullis-session-tickets"
+    );
     let rules = &named(&all, "PrometheusRule", "portcullis")["spec"]["groups"][0]["rules"];
     assert!(rules.as_array().unwrap().len() > 5, "{rules}");
     let low = dry_run(plane, &rendered(&helm, VALUES[2]));
-    let container = &named(&low, "Deployment", "portcullis")["spec"]["template"]["spec"]["containers"][0];
-    assert_eq!(container["securityContext"]["capabilities"]["add"], serde_json::json!(["NET_BIND_SERVICE"]));
+    let container =
+        &named(&low, "Deployment", "portcullis")["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!(
+        container["securityContext"]["capabilities"]["add"],
+        serde_json::json!(["NET_BIND_SERVICE"])
+    );
 }
 
 #[test]
@@ -298,23 +390,43 @@ fn an_upgrade_warns_of_merged_ports_and_the_named_flag_repairs_them() {
     let warned = |flag, values| {
         let output = deployed(&helm, &plane.kubeconfig(), flag, values);
         let (_, warning) = output.split_once("WARNING").unwrap_or_default();
-        warning.lines().filter_map(|line| line.strip_prefix("- ")).collect::<Vec<_>>().join("; ")
+        warning
+            .lines()
+            .filter_map(|line| line.strip_prefix("- "))
+            .collect::<Vec<_>>()
+            .join("; ")
     };
-    let served = || plane.fields("portcullis", "service", "portcullis", "spec/ports/port=443/protocol");
+    let served = || {
+        plane.fields(
+            "portcullis",
+            "service",
+            "portcullis",
+            "spec/ports/port=443/protocol",
+        )
+    };
     let (client_side, server_side) = ("--server-side=false", "--server-side=true");
     let http3 = "controller: {config: {use-http3: true}}";
     assert_eq!(warned(client_side, "{}"), "");
-    assert_eq!(warned(client_side, http3), "Service ports: 443; Container ports: 8443");
+    assert_eq!(
+        warned(client_side, http3),
+        "Service ports: 443; Container ports: 8443"
+    );
     assert_eq!(served(), "UDP");
     warned(server_side, http3);
     assert_eq!(served(), "TCP UDP");
     assert_eq!(warned(server_side, http3), "");
 
     let dns = "{tcp: {5353: default/dns:53}, udp: {5353: default/dns:53}}";
-    assert_eq!(warned(server_side, dns), "Service ports: 443; Container ports: 8443");
+    assert_eq!(
+        warned(server_side, dns),
+        "Service ports: 443; Container ports: 8443"
+    );
     assert_eq!(served(), "TCP");
     let without_udp = "tcp: {5353: default/dns:53}";
-    assert_eq!(warned(server_side, without_udp), "Service ports: 5353; Container ports: 5353");
+    assert_eq!(
+        warned(server_side, without_udp),
+        "Service ports: 5353; Container ports: 5353"
+    );
 }
 
 #[test]
@@ -322,9 +434,13 @@ fn an_upgrade_warns_of_merged_ports_and_the_named_flag_repairs_them() {
 fn the_chart_and_the_kustomization_agree() {
     let (helm, plane) = (helm(), shared_plane());
     let chart = dry_run(plane, &rendered(&helm, "{}"));
-    let base = dry_run(plane, &plane.kubectl(&["kustomize", &format!("{ROOT}/config/kubernetes")]));
+    let base = dry_run(
+        plane,
+        &plane.kubectl(&["kustomize", &format!("{ROOT}/config/kubernetes")]),
+    );
     for kind in ["ClusterRole", "Role"] {
-        let [ours, theirs] = [&base, &chart].map(|objects| &named(objects, kind, "portcullis")["rules"]);
+        let [ours, theirs] =
+            [&base, &chart].map(|objects| &named(objects, kind, "portcullis")["rules"]);
         assert!(ours.as_array().is_some_and(|rules| !rules.is_empty()));
         assert_eq!(ours, theirs, "{kind}");
     }
@@ -343,10 +459,15 @@ fn the_chart_and_the_kustomization_agree() {
         assert!(ours.pointer(path).is_some(), "{path}");
         assert_eq!(ours.pointer(path), theirs.pointer(path), "{path}");
     }
-    let ports = |objects: &[Value]| named(objects, "Service", "portcullis")["spec"]["ports"].clone();
+    let ports =
+        |objects: &[Value]| named(objects, "Service", "portcullis")["spec"]["ports"].clone();
     let plain = |mut ports: Value| {
         // Node ports are random.
-        ports.as_array_mut().unwrap().iter_mut().for_each(|port| drop(port["nodePort"].take()));
+        ports
+            .as_array_mut()
+            .unwrap()
+            .iter_mut()
+            .for_each(|port| drop(port["nodePort"].take()));
         ports
     };
     assert_eq!(plain(ports(&base)), plain(ports(&chart)));
@@ -358,7 +479,10 @@ fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
     let (helm, plane) = (helm(), private_plane());
     plane.namespace("only");
     let everywhere = ("{ enabled: false }", &[][..]);
-    let one_namespace = ("{ enabled: true, namespace: only }", &["ingressclasses", "namespaces"][..]);
+    let one_namespace = (
+        "{ enabled: true, namespace: only }",
+        &["ingressclasses", "namespaces"][..],
+    );
     for (scope, unwatched) in [everywhere, one_namespace] {
         let ports @ [http, https, admin] = ports::free();
         let values = format!(
@@ -371,10 +495,17 @@ fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
         let objects = dry_run(&plane, &manifest);
         let deployment = named(&objects, "Deployment", "portcullis");
         let arguments = arguments(deployment);
-        assert!(arguments.contains(&"--ingress-class=nginx"), "{arguments:?}");
+        assert!(
+            arguments.contains(&"--ingress-class=nginx"),
+            "{arguments:?}"
+        );
         if !unwatched.is_empty() {
             plane.delete("", "clusterrolebinding", "portcullis");
-            expect_denied(&plane, "portcullis", serde_json::json!({ "verb": "list", "resource": "secrets" }));
+            expect_denied(
+                &plane,
+                "portcullis",
+                serde_json::json!({ "verb": "list", "resource": "secrets" }),
+            );
         }
         let mut gateway = run_as_shipped(&plane, deployment, ports, unwatched);
         expect_ticket_keys(&plane, &gateway, 1);
@@ -424,7 +555,12 @@ fn webhook_and_status_work_in_a_single_namespace() {
     let _gateway = run_as_shipped(&plane, deployment, [http, https, admin], &unwatched);
     eventually("no caBundle", || {
         !plane
-            .fields("", "validatingwebhookconfiguration", "portcullis", "webhooks/*/clientConfig/caBundle")
+            .fields(
+                "",
+                "validatingwebhookconfiguration",
+                "portcullis",
+                "webhooks/*/clientConfig/caBundle",
+            )
             .is_empty()
     });
     expect_addresses(&plane, "only", "web", "203.0.113.30");
@@ -448,9 +584,13 @@ fn a_single_namespace_can_use_the_objects_that_settings_name() {
     let manifest = rendered(&helm, &values);
     plane.kubectl_apply(&manifest).unwrap();
     let objects = dry_run(&plane, &manifest);
-    let gateway = run_as_shipped(&plane, named(&objects, "Deployment", "portcullis"), ports, &["namespaces"]);
+    let gateway = run_as_shipped(
+        &plane,
+        named(&objects, "Deployment", "portcullis"),
+        ports,
+        &["namespaces"],
+    );
     assert_eq!(gateway.reasons("shared", "wildcard"), [""; 0]);
-    let other =
-        serde_json::json!({ "verb": "list", "resource": "secrets", "namespace": "shared", "name": "other" });
+    let other = serde_json::json!({ "verb": "list", "resource": "secrets", "namespace": "shared", "name": "other" });
     expect_denied(&plane, "portcullis", other);
 }

@@ -10,8 +10,14 @@ use super::secrets::ingress;
 
 pub fn addresses(plane: &ControlPlane, namespace: &str, name: &str) -> String {
     let ingress = plane.get(namespace, "ingress", name).unwrap();
-    let entries = ingress["status"]["loadBalancer"]["ingress"].as_array().into_iter().flatten();
-    entries.map(|entry| select(entry, "ip hostname")).collect::<Vec<_>>().join(" ")
+    let entries = ingress["status"]["loadBalancer"]["ingress"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    entries
+        .map(|entry| select(entry, "ip hostname"))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[track_caller]
@@ -33,19 +39,41 @@ fn one_replica_writes_the_status_and_another_takes_over() {
     plane.apply(&foreign.replace("ingressClassName: portcullis", "ingressClassName: other"));
     let flags = ["--publish-status-address=lb.example.com,203.0.113.9,203.0.113.7"];
     let mut first = Gateway::start_in(&plane.kubeconfig(), "status", &flags);
-    expect_addresses(plane, "status", "web", "203.0.113.7 203.0.113.9 lb.example.com");
+    expect_addresses(
+        plane,
+        "status",
+        "web",
+        "203.0.113.7 203.0.113.9 lb.example.com",
+    );
     eventually("no leader", || first.is_leader());
-    assert_eq!(addresses(plane, "status", "foreign"), "", "the Ingress belongs to another controller");
-    let manager =
-        plane.fields("status", "ingress", "web", "metadata/managedFields/subresource=status/manager");
+    assert_eq!(
+        addresses(plane, "status", "foreign"),
+        "",
+        "the Ingress belongs to another controller"
+    );
+    let manager = plane.fields(
+        "status",
+        "ingress",
+        "web",
+        "metadata/managedFields/subresource=status/manager",
+    );
     assert_eq!(manager, "portcullis");
 
     // Changes by others are overwritten.
     let patch = r#"{"status":{"loadBalancer":{"ingress":[{"ip":"198.51.100.1"}]}}}"#;
     plane.patch_status("status", "ingress", "web", patch);
-    expect_addresses(plane, "status", "web", "203.0.113.7 203.0.113.9 lb.example.com");
+    expect_addresses(
+        plane,
+        "status",
+        "web",
+        "203.0.113.7 203.0.113.9 lb.example.com",
+    );
 
-    let second = Gateway::start_in(&plane.kubeconfig(), "status", &["--publish-status-address=203.0.113.50"]);
+    let second = Gateway::start_in(
+        &plane.kubeconfig(),
+        "status",
+        &["--publish-status-address=203.0.113.50"],
+    );
     assert!(!second.is_leader(), "there is one already");
     first.end();
     eventually("no leader", || second.is_leader());
@@ -62,7 +90,11 @@ fn the_addresses_of_a_service_are_published() {
          spec: { type: LoadBalancer, ports: [{ port: 443 }] }\n",
     );
     plane.apply(&ingress("publish", "web", "publish.example.com", "tls"));
-    let _gateway = Gateway::start_in(&plane.kubeconfig(), "publish", &["--publish-service=publish/edge"]);
+    let _gateway = Gateway::start_in(
+        &plane.kubeconfig(),
+        "publish",
+        &["--publish-service=publish/edge"],
+    );
     let patch = r#"{"status":{"loadBalancer":{"ingress":[{"ip":"203.0.113.30"}]}}}"#;
     plane.patch_status("publish", "service", "edge", patch);
     expect_addresses(plane, "publish", "web", "203.0.113.30");
@@ -70,7 +102,9 @@ fn the_addresses_of_a_service_are_published() {
 
 fn pod_on_node(plane: &ControlPlane, namespace: &str, pod: &str, last: u8) {
     let node = format!("{namespace}-{last}");
-    plane.apply(&format!("apiVersion: v1\nkind: Node\nmetadata: {{ name: {node} }}\n"));
+    plane.apply(&format!(
+        "apiVersion: v1\nkind: Node\nmetadata: {{ name: {node} }}\n"
+    ));
     let status = format!(
         r#"{{"status":{{"addresses":[{{"type":"InternalIP","address":"10.0.0.{last}"}},{{"type":"ExternalIP","address":"203.0.113.{last}"}}]}}}}"#
     );
@@ -92,13 +126,20 @@ fn publishes_node_addresses_by_default() {
     pod_on_node(plane, "nodes", "gateway-1", 1);
     pod_on_node(plane, "nodes", "gateway-2", 2);
     plane.apply(&ingress("nodes", "web", "nodes.example.com", "tls"));
-    let mut gateway =
-        Gateway::start_in_pod(&plane.kubeconfig(), "nodes", "gateway-1", &["--watch-namespace=nodes"]);
+    let mut gateway = Gateway::start_in_pod(
+        &plane.kubeconfig(),
+        "nodes",
+        "gateway-1",
+        &["--watch-namespace=nodes"],
+    );
     expect_addresses(plane, "nodes", "web", "203.0.113.1 203.0.113.2");
     plane.delete("nodes", "pod", "gateway-2");
     expect_addresses(plane, "nodes", "web", "203.0.113.1");
     gateway.end();
-    let flags = ["--watch-namespace=nodes", "--report-node-internal-ip-address"];
+    let flags = [
+        "--watch-namespace=nodes",
+        "--report-node-internal-ip-address",
+    ];
     let _gateway = Gateway::start_in_pod(&plane.kubeconfig(), "nodes", "gateway-1", &flags);
     expect_addresses(plane, "nodes", "web", "10.0.0.1");
 }
@@ -112,7 +153,14 @@ fn the_last_replica_can_clear_the_status() {
     pod_on_node(plane, "last", "gateway-2", 2);
     plane.apply(&ingress("last", "web", "last.example.com", "tls"));
     let start = |flags: &[&str]| {
-        let all = [&["--watch-namespace=last", "--publish-status-address=203.0.113.7"], flags].concat();
+        let all = [
+            &[
+                "--watch-namespace=last",
+                "--publish-status-address=203.0.113.7",
+            ],
+            flags,
+        ]
+        .concat();
         let gateway = Gateway::start_in_pod(&plane.kubeconfig(), "last", "gateway-1", &all);
         eventually("no leader", || gateway.is_leader());
         expect_addresses(plane, "last", "web", "203.0.113.7");
@@ -121,10 +169,18 @@ fn the_last_replica_can_clear_the_status() {
     start(&[]).end();
     assert_eq!(addresses(plane, "last", "web"), "203.0.113.7");
     start(&["--update-status-on-shutdown"]).end();
-    assert_eq!(addresses(plane, "last", "web"), "203.0.113.7", "another replica is left");
+    assert_eq!(
+        addresses(plane, "last", "web"),
+        "203.0.113.7",
+        "another replica is left"
+    );
     plane.delete("last", "pod", "gateway-2");
     start(&[]).end();
-    assert_eq!(addresses(plane, "last", "web"), "203.0.113.7", "not enabled");
+    assert_eq!(
+        addresses(plane, "last", "web"),
+        "203.0.113.7",
+        "not enabled"
+    );
     start(&["--update-status-on-shutdown"]).end();
     assert_eq!(addresses(plane, "last", "web"), "");
 }
@@ -136,8 +192,16 @@ fn a_diagnostic_causes_one_event() {
     plane.namespace("events");
     plane.apply(&ingress("events", "web", "events.example.com", "nowhere"));
     let count = || {
-        let found = plane.fields("events", "event", "", "items/reason=SecretNotFound/involvedObject/name");
-        found.split_whitespace().filter(|name| *name == "web").count()
+        let found = plane.fields(
+            "events",
+            "event",
+            "",
+            "items/reason=SecretNotFound/involvedObject/name",
+        );
+        found
+            .split_whitespace()
+            .filter(|name| *name == "web")
+            .count()
     };
     let mut gateway = Gateway::start_in(&plane.kubeconfig(), "events", &[]);
     eventually("no Event", || count() > 0);
@@ -161,7 +225,11 @@ fn recreated_objects_have_their_own_events() {
     for _ in 0..2 {
         plane.apply(&manifest);
         plane.expect_event("recreated", "ingress", "web", "SecretNotFound");
-        assert!(plane.kubectl(&["-n", "recreated", "describe", "ingress", "web"]).contains("SecretNotFound"));
+        assert!(
+            plane
+                .kubectl(&["-n", "recreated", "describe", "ingress", "web"])
+                .contains("SecretNotFound")
+        );
         plane.delete("recreated", "ingress", "web");
     }
 }

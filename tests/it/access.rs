@@ -9,16 +9,29 @@ use crate::gateway::{Gateway, Setup};
 use crate::manifests::{Ingress, service};
 
 /// Trusts the addresses in `X-Forwarded-For`.
-const TRUST: [&str; 2] = ["use-forwarded-headers: true", "proxy-real-ip-cidr: [127.0.0.0/8]"];
+const TRUST: [&str; 2] = [
+    "use-forwarded-headers: true",
+    "proxy-real-ip-cidr: [127.0.0.0/8]",
+];
 
 fn start(setup: Setup, settings: &[&str]) -> Gateway {
-    settings.iter().fold(setup, |setup, line| setup.setting(line)).start()
+    settings
+        .iter()
+        .fold(setup, |setup, line| setup.setting(line))
+        .start()
 }
 
 /// Returns the status of `/` on `host`. `X-Forwarded-For` contains `client` unless it is empty.
 fn status(gateway: &Gateway, host: &str, client: &str) -> u16 {
-    let claim = if client.is_empty() { String::new() } else { format!("X-Forwarded-For: {client}\r\n") };
-    gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{claim}\r\n")).status
+    let claim = if client.is_empty() {
+        String::new()
+    } else {
+        format!("X-Forwarded-For: {client}\r\n")
+    };
+    gateway
+        .client()
+        .ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{claim}\r\n"))
+        .status
 }
 
 fn ingress(name: &str) -> Ingress {
@@ -42,25 +55,61 @@ fn allows_and_denies_by_address() {
         .ingress(&ingress("nothing").annotation("whitelist-source-range", ""))
         .ingress(&ingress("open"));
     let gateway = start(setup, &TRUST);
-    for client in ["10.1.2.3", "::ffff:10.1.2.3", "2001:db8::9", "192.0.2.7", "192.0.2.8", "2001:db9::", ""] {
+    for client in [
+        "10.1.2.3",
+        "::ffff:10.1.2.3",
+        "2001:db8::9",
+        "192.0.2.7",
+        "192.0.2.8",
+        "2001:db9::",
+        "",
+    ] {
         let listed = !matches!(client, "192.0.2.8" | "2001:db9::" | "");
         let status = |host: &str| status(&gateway, host, client);
-        assert_eq!(status("white.example"), if listed { 200 } else { 403 }, "{client}");
-        assert_eq!(status("allow.example"), if listed { 200 } else { 403 }, "{client}");
-        assert_eq!(status("deny.example"), if listed { 403 } else { 200 }, "{client}");
+        assert_eq!(
+            status("white.example"),
+            if listed { 200 } else { 403 },
+            "{client}"
+        );
+        assert_eq!(
+            status("allow.example"),
+            if listed { 200 } else { 403 },
+            "{client}"
+        );
+        assert_eq!(
+            status("deny.example"),
+            if listed { 403 } else { 200 },
+            "{client}"
+        );
         let both = listed && !client.contains("10.1");
-        assert_eq!(status("both.example"), if both { 200 } else { 403 }, "{client}");
-        assert_eq!((status("open.example"), status("nothing.example")), (200, 200), "{client}");
+        assert_eq!(
+            status("both.example"),
+            if both { 200 } else { 403 },
+            "{client}"
+        );
+        assert_eq!(
+            (status("open.example"), status("nothing.example")),
+            (200, 200),
+            "{client}"
+        );
     }
     let answer = gateway.client().get("white.example", "/");
-    assert_eq!(answer.text(), "403 Forbidden: access denied for your address\n");
+    assert_eq!(
+        answer.text(),
+        "403 Forbidden: access denied for your address\n"
+    );
     eventually("the log", || gateway.log().contains("reason=source_denied"));
     let grpc = gateway.client().ask(
         "POST / HTTP/1.1\r\nHost: white.example\r\nContent-Type: application/grpc\r\nContent-Length: 0\r\n\r\n",
     );
     assert_eq!((grpc.status, grpc.field("grpc-status")), (200, Some("7")));
-    assert!(backend.requests().iter().all(|request| request.field("host") != Some("white.example")
-        || request.field("x-real-ip") != Some("127.0.0.1")));
+    assert!(
+        backend
+            .requests()
+            .iter()
+            .all(|request| request.field("host") != Some("white.example")
+                || request.field("x-real-ip") != Some("127.0.0.1"))
+    );
 }
 
 #[test]
@@ -75,17 +124,31 @@ fn uses_the_address_from_trusted_peers_only() {
     // Addresses from untrusted peers are ignored.
     let gateway = setup().start();
     for claim in ["192.0.2.1", "192.0.2.1, 127.0.0.1", ""] {
-        assert_eq!((status(&gateway, "a.example", claim), status(&gateway, "b.example", claim)), (403, 403));
+        assert_eq!(
+            (
+                status(&gateway, "a.example", claim),
+                status(&gateway, "b.example", claim)
+            ),
+            (403, 403)
+        );
     }
     // Addresses to the left of an untrusted one are ignored.
     let gateway = start(setup(), &TRUST);
     assert_eq!(status(&gateway, "a.example", "192.0.2.1"), 200);
-    assert_eq!(status(&gateway, "a.example", "192.0.2.1, 198.51.100.1"), 403);
+    assert_eq!(
+        status(&gateway, "a.example", "192.0.2.1, 198.51.100.1"),
+        403
+    );
     assert_eq!(status(&gateway, "b.example", "192.0.2.1"), 200);
 
     let gateway = start(setup(), &["use-proxy-protocol: true"]);
     let status = |header: &str| {
-        gateway.client().ask(format!("{header}\r\nGET / HTTP/1.1\r\nHost: a.example\r\n\r\n")).status
+        gateway
+            .client()
+            .ask(format!(
+                "{header}\r\nGET / HTTP/1.1\r\nHost: a.example\r\n\r\n"
+            ))
+            .status
     };
     assert_eq!(status("PROXY TCP4 192.0.2.1 198.51.100.2 4096 80"), 200);
     assert_eq!(status("PROXY TCP6 ::ffff:192.0.2.1 ::1 4096 80"), 200);
@@ -100,7 +163,11 @@ async fn applies_to_every_protocol_and_after_redirects() {
     let setup = Setup::new()
         .service("web", &[backend.address()])
         .secret("tls", &pair)
-        .ingress(&ingress("a").tls("tls").annotation("whitelist-source-range", "192.0.2.0/24"))
+        .ingress(
+            &ingress("a")
+                .tls("tls")
+                .annotation("whitelist-source-range", "192.0.2.0/24"),
+        )
         .ingress(
             &ingress("b")
                 .annotation("permanent-redirect", "https://c.example")
@@ -109,10 +176,14 @@ async fn applies_to_every_protocol_and_after_redirects() {
     let gateway = setup.start();
     assert_eq!(gateway.client().get("a.example", "/").status, 308);
     assert_eq!(gateway.client().get("b.example", "/").status, 301);
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 403);
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").status,
+        403
+    );
     let mut http2 = gateway.http2("a.example").await;
     assert_eq!(http2.get("a.example", "/").await.unwrap().status, 403);
-    let upgrade = "GET / HTTP/1.1\r\nHost: a.example\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
+    let upgrade =
+        "GET / HTTP/1.1\r\nHost: a.example\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
     assert_eq!(gateway.tls_client("a.example").ask(upgrade).status, 403);
     assert_eq!(backend.connections(), 0);
 }
@@ -120,8 +191,14 @@ async fn applies_to_every_protocol_and_after_redirects() {
 #[test]
 fn an_invalid_list_denies_all_clients() {
     let backend = Backend::echo();
-    let lists =
-        ["10.0.0.0/33", "127.0.0.1; deny all", "127.0.0.1|10.0.0.0/8", "localhost", ",", "127.0.0.0/8, x"];
+    let lists = [
+        "10.0.0.0/33",
+        "127.0.0.1; deny all",
+        "127.0.0.1|10.0.0.0/8",
+        "localhost",
+        ",",
+        "127.0.0.0/8, x",
+    ];
     let mut setup = Setup::new().service("web", &[backend.address()]);
     for (number, list) in lists.iter().enumerate() {
         setup = setup
@@ -131,19 +208,31 @@ fn an_invalid_list_denies_all_clients() {
     let gateway = setup.ingress(&ingress("open")).start();
     for number in 0..lists.len() {
         for kind in ["white", "deny"] {
-            assert_eq!(status(&gateway, &format!("{kind}{number}.example"), ""), 503, "{kind} {number}");
+            assert_eq!(
+                status(&gateway, &format!("{kind}{number}.example"), ""),
+                503,
+                "{kind} {number}"
+            );
         }
     }
     assert_eq!(status(&gateway, "open.example", ""), 200);
     let diagnostics = gateway.admin("/api/v1/diagnostics");
-    assert_eq!(diagnostics.matches("Requests get 503 until this is corrected.").count(), 12);
+    assert_eq!(
+        diagnostics
+            .matches("Requests get 503 until this is corrected.")
+            .count(),
+        12
+    );
 }
 
 #[test]
 fn changes_apply_without_a_restart() {
     let backend = Backend::echo();
     let solver = ingress("solver").annotation("whitelist-source-range", "0.0.0.0/0,::/0");
-    let setup = Setup::new().service("web", &[backend.address()]).ingress(&ingress("a")).ingress(&solver);
+    let setup = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&ingress("a"))
+        .ingress(&solver);
     let gateway = setup.start();
     let mut client = gateway.client();
     let mut now = |host: &str| client.get(host, "/").status;
@@ -152,9 +241,19 @@ fn changes_apply_without_a_restart() {
     gateway.set("whitelist-source-range: [192.0.2.0/24]");
     eventually("the setting applies", || now("a.example") == 403);
     assert_eq!(now("solver.example"), 200);
-    gateway.write("2.yaml", &ingress("a").annotation("whitelist-source-range", "127.0.0.1").yaml());
+    gateway.write(
+        "2.yaml",
+        &ingress("a")
+            .annotation("whitelist-source-range", "127.0.0.1")
+            .yaml(),
+    );
     eventually("the annotation applies", || now("a.example") == 200);
-    gateway.write("2.yaml", &ingress("a").annotation("whitelist-source-range", "127.0.0.2").yaml());
+    gateway.write(
+        "2.yaml",
+        &ingress("a")
+            .annotation("whitelist-source-range", "127.0.0.2")
+            .yaml(),
+    );
     eventually("the annotation applies", || now("a.example") == 403);
     // Blocked clients are rejected before routing.
     assert_eq!(now("nobody.example"), 404);
@@ -166,11 +265,16 @@ fn changes_apply_without_a_restart() {
 #[test]
 fn an_escape_does_not_lead_past_the_rules_of_a_path() {
     let backend = Backend::echo();
-    let admin =
-        Ingress::new("admin", "a.example").path("Prefix", "/admin", "web").path("Exact", "/@me", "web");
+    let admin = Ingress::new("admin", "a.example")
+        .path("Prefix", "/admin", "web")
+        .path("Exact", "/@me", "web");
     let gateway = Setup::new()
         .service("web", &[backend.address()])
-        .ingress(&Ingress::new("web", "a.example").path("Prefix", "/", "web").path("Prefix", "/open", "web"))
+        .ingress(
+            &Ingress::new("web", "a.example")
+                .path("Prefix", "/", "web")
+                .path("Prefix", "/open", "web"),
+        )
         .ingress(&admin.annotation("whitelist-source-range", "192.0.2.0/24"))
         .start();
     for (path, status) in [
@@ -181,7 +285,11 @@ fn an_escape_does_not_lead_past_the_rules_of_a_path() {
         ("/open%2Fa", 200),
         ("/a%2Fadmin", 200),
     ] {
-        assert_eq!(gateway.client().get("a.example", path).status, status, "{path}");
+        assert_eq!(
+            gateway.client().get("a.example", path).status,
+            status,
+            "{path}"
+        );
     }
 }
 
@@ -190,20 +298,44 @@ fn a_guard_that_is_lost_with_its_object_or_its_value_is_logged() {
     let backend = Backend::echo();
     let guarded = |name, host| {
         let ingress = Ingress::new(name, host).path("Prefix", "/admin", "web");
-        ingress.annotation("denylist-source-range", "127.0.0.1").yaml()
+        ingress
+            .annotation("denylist-source-range", "127.0.0.1")
+            .yaml()
     };
-    let public = Ingress::new("web", "a.example").path("Prefix", "/", "web").yaml();
-    let all = [public.clone(), guarded("alone", "b.example"), guarded("beside", "a.example")].concat();
-    let gateway = Setup::new().service("web", &[backend.address()]).named("site.yaml", &all).start();
-    let warnings =
-        || Vec::from_iter(gateway.log().lines().filter(|it| it.contains("GuardRemoved")).map(String::from));
+    let public = Ingress::new("web", "a.example")
+        .path("Prefix", "/", "web")
+        .yaml();
+    let all = [
+        public.clone(),
+        guarded("alone", "b.example"),
+        guarded("beside", "a.example"),
+    ]
+    .concat();
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .named("site.yaml", &all)
+        .start();
+    let warnings = || {
+        Vec::from_iter(
+            gateway
+                .log()
+                .lines()
+                .filter(|it| it.contains("GuardRemoved"))
+                .map(String::from),
+        )
+    };
     gateway.write("site.yaml", &public);
     gateway.apply("whitelist-source-range: 192.0.2.0/24");
-    eventually("the list applies", || gateway.client().get("a.example", "/").status == 403);
+    eventually("the list applies", || {
+        gateway.client().get("a.example", "/").status == 403
+    });
     gateway.set("whitelist-source-range: []");
     eventually("both warnings", || warnings().len() == 2);
     let all = warnings().concat();
-    assert!(all.contains("default/beside") && all.contains("whitelist-source-range"), "{all}");
+    assert!(
+        all.contains("default/beside") && all.contains("whitelist-source-range"),
+        "{all}"
+    );
 }
 
 #[test]
@@ -214,20 +346,44 @@ fn a_missing_semicolon_does_not_swallow_a_guard() {
         ("proxy_buffering off return 403;", 503),
         ("add_header X-Frame-Options deny always;", 200),
     ] {
-        let gateway = Gateway::in_front_of(backend.address(), &[("configuration-snippet", snippet)], &[]);
-        assert_eq!(gateway.client().get("a.example", "/").status, status, "{snippet}");
+        let gateway = Gateway::in_front_of(
+            backend.address(),
+            &[("configuration-snippet", snippet)],
+            &[],
+        );
+        assert_eq!(
+            gateway.client().get("a.example", "/").status,
+            status,
+            "{snippet}"
+        );
     }
 }
 
 #[test]
 fn a_client_cannot_invalidate_the_address_that_a_trusted_proxy_appends() {
     let backend = Backend::echo();
-    let gateway =
-        Gateway::in_front_of(backend.address(), &[("whitelist-source-range", "127.0.0.0/8")], &TRUST);
-    for chain in [&b"\xc3\xa9, 198.51.100.1"[..], b"\xff, 198.51.100.1", b"198.51.100.1,"] {
-        let request =
-            [b"GET / HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: ", chain, b"\r\n\r\n"].concat();
-        assert_eq!(gateway.client().ask(request).status, 403, "{}", chain.escape_ascii());
+    let gateway = Gateway::in_front_of(
+        backend.address(),
+        &[("whitelist-source-range", "127.0.0.0/8")],
+        &TRUST,
+    );
+    for chain in [
+        &b"\xc3\xa9, 198.51.100.1"[..],
+        b"\xff, 198.51.100.1",
+        b"198.51.100.1,",
+    ] {
+        let request = [
+            b"GET / HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: ",
+            chain,
+            b"\r\n\r\n",
+        ]
+        .concat();
+        assert_eq!(
+            gateway.client().ask(request).status,
+            403,
+            "{}",
+            chain.escape_ascii()
+        );
     }
 }
 
@@ -237,8 +393,12 @@ fn a_restriction_that_is_written_as_a_list_closes_its_routes() {
     let ingress = "apiVersion: networking.k8s.io/v1\nkind: Ingress\n\
         metadata: {name: web, annotations: {portcullis.dev/whitelist-source-range: [192.0.2.1]}}\n\
         spec: {rules: [{host: a.example}], defaultBackend: {service: {name: web, port: {number: 80}}}}";
-    let gateway =
-        Setup::new().manifest(format!("{}\n---\n{ingress}", service("web", &[backend.address()]))).start();
+    let gateway = Setup::new()
+        .manifest(format!(
+            "{}\n---\n{ingress}",
+            service("web", &[backend.address()])
+        ))
+        .start();
     assert_eq!(gateway.client().get("a.example", "/").status, 503);
 }
 
@@ -264,12 +424,27 @@ fn a_mistake_in_the_yaml_of_annotations_opens_no_route() {
     for (host, (annotations, _)) in cases.iter().enumerate() {
         setup = setup.manifest(ingress(host, annotations));
     }
-    let gateway = setup.named("edited.yaml", &ingress(9, &format!("{{{KEY}: 192.0.2.1}}"))).start();
+    let gateway = setup
+        .named("edited.yaml", &ingress(9, &format!("{{{KEY}: 192.0.2.1}}")))
+        .start();
     for (host, (annotations, status)) in cases.iter().enumerate() {
-        assert_eq!(gateway.client().get(&format!("h{host}.example"), "/").status, *status, "{annotations}");
+        assert_eq!(
+            gateway
+                .client()
+                .get(&format!("h{host}.example"), "/")
+                .status,
+            *status,
+            "{annotations}"
+        );
     }
-    assert!(gateway.admin("/api/v1/diagnostics").contains("EmptyAnnotation"));
+    assert!(
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("EmptyAnnotation")
+    );
     gateway.write("edited.yaml", &ingress(9, &cases[0].0));
-    eventually("the error", || gateway.admin("/api/v1/diagnostics").contains("edited.yaml"));
+    eventually("the error", || {
+        gateway.admin("/api/v1/diagnostics").contains("edited.yaml")
+    });
     assert_eq!(gateway.client().get("h9.example", "/").status, 403);
 }

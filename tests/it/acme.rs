@@ -30,11 +30,15 @@ fn setup(pebble: &Pebble) -> Setup {
 }
 
 fn sharing(pebble: &Pebble, state_dir: &Path) -> Setup {
-    Setup::new().setting(&pebble.settings()).setting(&format!("state-dir: {}", state_dir.display()))
+    Setup::new()
+        .setting(&pebble.settings())
+        .setting(&format!("state-dir: {}", state_dir.display()))
 }
 
 fn ingress(host: &str) -> Ingress {
-    Ingress::new(&host.replace('*', "any"), host).path("Prefix", "/", "web").tls("null")
+    Ingress::new(&host.replace('*', "any"), host)
+        .path("Prefix", "/", "web")
+        .tls("null")
 }
 
 fn add(gateway: &Gateway, host: &str) {
@@ -43,7 +47,9 @@ fn add(gateway: &Gateway, host: &str) {
 
 /// Waits for a certificate other than `old`.
 fn replacement(gateway: &Gateway, host: &str, old: &[u8]) -> Vec<u8> {
-    eventually(host, || served(gateway.https, host).filter(|new| new != old))
+    eventually(host, || {
+        served(gateway.https, host).filter(|new| new != old)
+    })
 }
 
 fn certificate(gateway: &Gateway, host: &str) -> Vec<u8> {
@@ -59,18 +65,44 @@ fn reported(gateway: &Gateway, text: &str) {
 fn http_01_passes_access_control_and_certificates_survive_a_restart() {
     let mut pebble = pebble();
     let backend = Backend::echo();
-    let gateway =
-        setup(&pebble).setting("acme-challenges: http-01").service("web", &[backend.address()]).start();
+    let gateway = setup(&pebble)
+        .setting("acme-challenges: http-01")
+        .service("web", &[backend.address()])
+        .start();
     pebble.start(gateway.http, refusing_address(), json!({}));
     add(&gateway, "a.example");
-    gateway.write("b.yaml", &ingress("b.example").annotation("denylist-source-range", "0.0.0.0/0").yaml());
+    gateway.write(
+        "b.yaml",
+        &ingress("b.example")
+            .annotation("denylist-source-range", "0.0.0.0/0")
+            .yaml(),
+    );
     let first = certificate(&gateway, "a.example");
     certificate(&gateway, "b.example");
     fs::write(gateway.path("root"), pebble.issuing_root()).unwrap();
-    assert_eq!(curl(&gateway.path("root"), "a.example", gateway.https.port()), "200");
-    assert_eq!(curl(&gateway.path("root"), "b.example", gateway.https.port()), "403");
-    assert_eq!((pebble.issued(), pebble.log().matches("POST /sign-me-up").count()), (2, 1));
-    assert_eq!(fs::metadata(gateway.path("state/acme/state")).unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(
+        curl(&gateway.path("root"), "a.example", gateway.https.port()),
+        "200"
+    );
+    assert_eq!(
+        curl(&gateway.path("root"), "b.example", gateway.https.port()),
+        "403"
+    );
+    assert_eq!(
+        (
+            pebble.issued(),
+            pebble.log().matches("POST /sign-me-up").count()
+        ),
+        (2, 1)
+    );
+    assert_eq!(
+        fs::metadata(gateway.path("state/acme/state"))
+            .unwrap()
+            .permissions()
+            .mode()
+            & 0o777,
+        0o600
+    );
 
     pebble.stop();
     gateway.restart();
@@ -86,10 +118,15 @@ fn tls_alpn_01_follows_if_the_http_port_is_closed() {
     pebble.start(refusing_address(), gateway.https, json!({}));
     add(&gateway, "a.example");
     certificate(&gateway, "a.example");
-    reported(&gateway, "http-01 failed (the CA must reach this gateway at a.example:80)");
+    reported(
+        &gateway,
+        "http-01 failed (the CA must reach this gateway at a.example:80)",
+    );
     reported(&gateway, "connection refused");
     eventually("the end of the error", || {
-        !gateway.admin("/api/v1/diagnostics").contains("CertificateNotIssued")
+        !gateway
+            .admin("/api/v1/diagnostics")
+            .contains("CertificateNotIssued")
     });
 }
 
@@ -98,21 +135,40 @@ fn tls_alpn_01_follows_if_the_http_port_is_closed() {
 fn failures_are_explained_and_affect_no_other_host() {
     let mut pebble = pebble();
     let own = Authority::new("own").leaf(&["*.own.example"]).issue();
-    let gateway = setup(&pebble).named("own.pem", &(own.certificates_pem() + &own.key_pem)).start();
-    pebble.start(gateway.http, gateway.https, json!({ "domainBlocklist": ["blocked.example"] }));
-    gateway.write("secret.yaml", &ingress("secret.example").tls("from-cert-manager").yaml());
-    for host in ["blocked.example", "*.wild.example", "www.own.example", "z.example"] {
+    let gateway = setup(&pebble)
+        .named("own.pem", &(own.certificates_pem() + &own.key_pem))
+        .start();
+    pebble.start(
+        gateway.http,
+        gateway.https,
+        json!({ "domainBlocklist": ["blocked.example"] }),
+    );
+    gateway.write(
+        "secret.yaml",
+        &ingress("secret.example").tls("from-cert-manager").yaml(),
+    );
+    for host in [
+        "blocked.example",
+        "*.wild.example",
+        "www.own.example",
+        "z.example",
+    ] {
         add(&gateway, host);
     }
     certificate(&gateway, "z.example");
     reported(&gateway, "rejectedIdentifier); next attempt at ");
-    reported(&gateway, "no new certificate for *.wild.example: a wildcard requires DNS-01");
+    reported(
+        &gateway,
+        "no new certificate for *.wild.example: a wildcard requires DNS-01",
+    );
     let state = fs::read_to_string(gateway.path("state/acme/state")).unwrap();
     assert!(!state.contains("own.example") && !state.contains("secret.example"));
 
     let file = Authority::new("own").leaf(&["z.example"]).issue();
     gateway.write("z.pem", &(file.certificates_pem() + &file.key_pem));
-    eventually("the file", || *gateway.tls_client("z.example").wire.certificate() == *file.parse().leaf());
+    eventually("the file", || {
+        *gateway.tls_client("z.example").wire.certificate() == *file.parse().leaf()
+    });
 }
 
 #[test]
@@ -134,7 +190,11 @@ fn renewal_follows_the_window_of_the_ca() {
 fn a_certificate_is_renewed_by_its_lifetime_even_if_the_ca_lost_the_account() {
     let mut pebble = pebble();
     let gateway = setup(&pebble).start();
-    pebble.start(gateway.http, gateway.https, json!({ "profiles": { "default": { "validityPeriod": 18 } } }));
+    pebble.start(
+        gateway.http,
+        gateway.https,
+        json!({ "profiles": { "default": { "validityPeriod": 18 } } }),
+    );
     add(&gateway, "a.example");
     let first = certificate(&gateway, "a.example");
     pebble.stop();
@@ -172,7 +232,10 @@ fn a_restart_resumes_an_order_without_waiting_for_its_lease() {
 fn on_demand_orders_only_for_configured_hosts_with_a_handshake() {
     let mut pebble = pebble();
     let setup = setup(&pebble).setting("acme-on-demand: true");
-    let gateway = setup.ingress(&ingress("idle.example")).ingress(&ingress("visited.example")).start();
+    let gateway = setup
+        .ingress(&ingress("idle.example"))
+        .ingress(&ingress("visited.example"))
+        .start();
     pebble.start(gateway.http, gateway.https, json!({}));
     assert_eq!(served(gateway.https, "unknown.example"), None);
     certificate(&gateway, "visited.example");
@@ -187,11 +250,15 @@ fn a_domain_moves_to_an_account_with_external_binding() {
     let (mut public, mut private) = (pebble(), pebble());
     let gateway = setup(&public).start();
     public.start(gateway.http, gateway.https, json!({}));
-    let binding = json!({ "externalAccountBindingRequired": true, "externalAccountMACKeys": { "kid": KEY } });
+    let binding =
+        json!({ "externalAccountBindingRequired": true, "externalAccountMACKeys": { "kid": KEY } });
     private.start(gateway.http, gateway.https, binding);
     add(&gateway, "a.corp.example");
     add(&gateway, "notcorp.example");
-    let (moved, stays) = (certificate(&gateway, "a.corp.example"), certificate(&gateway, "notcorp.example"));
+    let (moved, stays) = (
+        certificate(&gateway, "a.corp.example"),
+        certificate(&gateway, "notcorp.example"),
+    );
 
     let accounts = json!([{
         "domains": ["Corp.example"], "email": "it@example.com", "directory": private.directory(),
@@ -216,15 +283,25 @@ fn the_fallback_issues_with_its_profile_what_the_first_ca_refuses() {
     }]);
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, accounts.to_string()).unwrap();
-    let settings = format!("acme-profile: unknown\nacme-accounts: {}", file.path().display());
+    let settings = format!(
+        "acme-profile: unknown\nacme-accounts: {}",
+        file.path().display()
+    );
     let gateway = setup(&first).setting(&settings).start();
-    first.start(gateway.http, gateway.https, json!({ "profiles": { "only": { "validityPeriod": 99_999 } } }));
-    let profiles = json!({ "long": { "validityPeriod": 7_776_000 }, "short": { "validityPeriod": 576_000 } });
+    first.start(
+        gateway.http,
+        gateway.https,
+        json!({ "profiles": { "only": { "validityPeriod": 99_999 } } }),
+    );
+    let profiles =
+        json!({ "long": { "validityPeriod": 7_776_000 }, "short": { "validityPeriod": 576_000 } });
     second.start(gateway.http, gateway.https, json!({ "profiles": profiles }));
     add(&gateway, "a.example");
     let der = certificate(&gateway, "a.example");
     let (_, leaf) = x509_parser::parse_x509_certificate(&der).unwrap();
-    assert!(leaf.validity().not_after.timestamp() - leaf.validity().not_before.timestamp() <= 576_000);
+    assert!(
+        leaf.validity().not_after.timestamp() - leaf.validity().not_before.timestamp() <= 576_000
+    );
     assert_eq!((first.issued(), second.issued()), (0, 1));
     reported(
         &gateway,
@@ -241,7 +318,9 @@ fn a_damaged_state_is_reported_without_its_content_and_not_overwritten() {
     let file = state.path().join("acme/state");
     fs::create_dir(state.path().join("acme")).unwrap();
     fs::write(&file, DAMAGED).unwrap();
-    let gateway = sharing(&pebble, state.path()).ingress(&ingress("a.example")).start();
+    let gateway = sharing(&pebble, state.path())
+        .ingress(&ingress("a.example"))
+        .start();
     pebble.start(gateway.http, gateway.https, json!({}));
     reported(&gateway, "is damaged: restore or delete it");
     assert!(!gateway.log().contains("confidential"));
@@ -253,9 +332,17 @@ fn a_damaged_state_is_reported_without_its_content_and_not_overwritten() {
 #[test]
 fn a_ca_with_an_untrusted_certificate_gets_no_request() {
     let server = Backend::secured_echo(&Authority::new("unknown").leaf(&["localhost"]).issue());
-    let directory = format!("acme-directory: https://localhost:{}/dir", server.address().port());
-    let setup = Setup::new().setting(&directory).setting("acme-email: ops@example.com\nstate-dir: state");
-    reported(&setup.ingress(&ingress("a.example")).start(), "unknown authority");
+    let directory = format!(
+        "acme-directory: https://localhost:{}/dir",
+        server.address().port()
+    );
+    let setup = Setup::new()
+        .setting(&directory)
+        .setting("acme-email: ops@example.com\nstate-dir: state");
+    reported(
+        &setup.ingress(&ingress("a.example")).start(),
+        "unknown authority",
+    );
     assert!(server.requests().is_empty());
 }
 
@@ -263,30 +350,47 @@ fn a_ca_with_an_untrusted_certificate_gets_no_request() {
 fn errors_of_the_ca_cost_neither_a_certificate_nor_the_exemption_of_a_renewal() {
     let ca = ScriptedCa::start();
     ca.state.lock().unwrap().errors = vec![("/certificate", 503, "serverInternal")];
-    let setup = Setup::new().setting(&ca.settings()).setting("state-dir: state");
+    let setup = Setup::new()
+        .setting(&ca.settings())
+        .setting("state-dir: state");
     let gateway = setup.ingress(&ingress("a.example")).start();
     reported(&gateway, "as scripted");
     ca.wait_until_served(&gateway, "a.example", 0);
 
-    ca.state.lock().unwrap().errors =
-        vec![("/new-order", 500, "serverInternal"), ("/new-order", 409, "alreadyReplaced")];
+    ca.state.lock().unwrap().errors = vec![
+        ("/new-order", 500, "serverInternal"),
+        ("/new-order", 409, "alreadyReplaced"),
+    ];
     gateway.restart();
     ca.wait_until_served(&gateway, "a.example", 1);
-    assert_eq!(ca.state.lock().unwrap().replaces, [false, true, true, false]);
+    assert_eq!(
+        ca.state.lock().unwrap().replaces,
+        [false, true, true, false]
+    );
 }
 
 #[test]
 fn a_certificate_of_the_gateway_is_replaced_when_its_crl_lists_it() {
     let ca = ScriptedCa::start();
     let list = ca.state.lock().unwrap().issuer.revocation_list(&[1]);
-    let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{list}", list.len());
+    let response = format!(
+        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{list}",
+        list.len()
+    );
     let lists = Backend::answering(response, After::Close);
     ca.state.lock().unwrap().crl_url = Some(format!("http://{}/1.crl", lists.address()));
     let settings = "state-dir: state\nocsp-allowed-cidrs: [127.0.0.0/8]";
-    let gateway =
-        Setup::new().setting(&ca.settings()).setting(settings).ingress(&ingress("a.example")).start();
+    let gateway = Setup::new()
+        .setting(&ca.settings())
+        .setting(settings)
+        .ingress(&ingress("a.example"))
+        .start();
     ca.wait_until_served(&gateway, "a.example", 1);
-    eventually("the verdict", || gateway.admin("/api/v1/certificates").contains(r#""verdict":"good""#));
+    eventually("the verdict", || {
+        gateway
+            .admin("/api/v1/certificates")
+            .contains(r#""verdict":"good""#)
+    });
     assert_eq!(ca.state.lock().unwrap().issued.len(), 2);
 }
 
@@ -294,14 +398,23 @@ fn a_certificate_of_the_gateway_is_replaced_when_its_crl_lists_it() {
 fn deactivated_accounts_and_invalid_certificates_are_replaced() {
     let ca = ScriptedCa::start();
     let start = |host| {
-        Setup::new().setting(&ca.settings()).setting("state-dir: state").ingress(&ingress(host)).start()
+        Setup::new()
+            .setting(&ca.settings())
+            .setting("state-dir: state")
+            .ingress(&ingress(host))
+            .start()
     };
-    ca.state.lock().unwrap().errors = vec![("/new-order", 403, "unauthorized: Account is deactivated")];
+    ca.state.lock().unwrap().errors =
+        vec![("/new-order", 403, "unauthorized: Account is deactivated")];
     ca.wait_until_served(&start("a.example"), "a.example", 0);
     assert_eq!(ca.state.lock().unwrap().registrations, 2);
 
     ca.state.lock().unwrap().validities = vec![(-90, -1)];
     let gateway = start("b.example");
     ca.wait_until_served(&gateway, "b.example", 2);
-    assert!(gateway.log().contains("the CA issued a certificate that has expired"));
+    assert!(
+        gateway
+            .log()
+            .contains("the CA issued a certificate that has expired")
+    );
 }

@@ -25,10 +25,18 @@ use crate::launcher::portcullis;
 fn start() -> SocketAddr {
     let settings = Arc::new(Settings::default());
     let tickets = Tickets::new(Duration::from_secs(60)).unwrap();
-    let snapshot = Compiled::empty(&settings, &tickets, now()).unwrap().snapshot;
-    let pending =
-        vec![PendingRestart { key: "http-port", reason: "listeners are opened before workers start" }];
-    let view = View { ready: true, pending_restart: pending, ..View::default() };
+    let snapshot = Compiled::empty(&settings, &tickets, now())
+        .unwrap()
+        .snapshot;
+    let pending = vec![PendingRestart {
+        key: "http-port",
+        reason: "listeners are opened before workers start",
+    }];
+    let view = View {
+        ready: true,
+        pending_restart: pending,
+        ..View::default()
+    };
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -48,7 +56,10 @@ fn start() -> SocketAddr {
             monitor,
             view,
         });
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
         let (_stop, stopped) = tokio::sync::watch::channel(false);
         runtime.block_on(async { serve(vec![listener], state, stopped).unwrap().await });
     });
@@ -82,10 +93,14 @@ fn prints_certificates_as_table_and_json() {
     assert_eq!(rows.len(), 2, "{table}");
     assert!(rows[0].starts_with("NAMES"), "{table}");
     assert!(rows[1].starts_with("ingress.local  (generated)"), "{table}");
-    assert!(rows[1].contains("(364d)  no_responder  (all other names)"), "{table}");
+    assert!(
+        rows[1].contains("(364d)  no_responder  (all other names)"),
+        "{table}"
+    );
     assert!(!table.contains('\x1b'), "no colors without a terminal");
 
-    let json: Value = serde_json::from_str(&answer(&["certs", "--admin", &admin, "--output=json"])).unwrap();
+    let json: Value =
+        serde_json::from_str(&answer(&["certs", "--admin", &admin, "--output=json"])).unwrap();
     assert_eq!(json["certificates"][0]["names"], json!(["ingress.local"]));
 }
 
@@ -95,11 +110,23 @@ fn prints_the_status_as_table_and_json() {
     // A host name is resolved before it is used in the Host header.
     let table = answer(&["status", "--admin", &format!("http://localhost:{port}/")]);
     assert!(table.contains("ready         yes\n"), "{table}");
-    assert!(table.contains("http-port        listeners are opened before workers start\n"), "{table}");
+    assert!(
+        table.contains("http-port        listeners are opened before workers start\n"),
+        "{table}"
+    );
 
-    let json = answer(&["status", "--admin", &format!("127.0.0.1:{port}"), "--output", "json"]);
+    let json = answer(&[
+        "status",
+        "--admin",
+        &format!("127.0.0.1:{port}"),
+        "--output",
+        "json",
+    ]);
     let json: Value = serde_json::from_str(&json).unwrap();
-    assert_eq!((&json["ready"], &json["generation"]), (&json!(true), &json!(0)));
+    assert_eq!(
+        (&json["ready"], &json["generation"]),
+        (&json!(true), &json!(0))
+    );
 }
 
 #[test]
@@ -109,14 +136,24 @@ fn explains_a_refused_connection() {
         let output = output_of(&[command, "--admin", &address]);
         assert_eq!((output.status.code(), text(&output.stdout)), (Some(1), ""));
         let error = text(&output.stderr);
-        assert!(error.contains(&format!("cannot connect to the admin port at {address}: ")), "{error}");
-        assert!(error.contains("Start a gateway with portcullis serve, proxy or demo"), "{error}");
+        assert!(
+            error.contains(&format!("cannot connect to the admin port at {address}: ")),
+            "{error}"
+        );
+        assert!(
+            error.contains("Start a gateway with portcullis serve, proxy or demo"),
+            "{error}"
+        );
     }
 }
 
 #[test]
 fn explains_an_unexpected_response() {
-    for reply in ["HTTP/1.1 404 Not Found\r\nContent-Length: 5\r\n\r\nn\x1b[2J", "SSH-2.0-x\r\n", ""] {
+    for reply in [
+        "HTTP/1.1 404 Not Found\r\nContent-Length: 5\r\n\r\nn\x1b[2J",
+        "SSH-2.0-x\r\n",
+        "",
+    ] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         thread::spawn(move || {

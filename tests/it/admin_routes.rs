@@ -11,10 +11,17 @@ const STATUS: &str = "/api/v1/status";
 /// Adds the Service `admin` to a gateway, for the requests to all hosts.
 fn start(setup: Setup, annotations: &[(&str, &str)]) -> Gateway {
     let ingress = Ingress::hostless("admin").path("Prefix", "/", "admin");
-    let ingress = annotations.iter().fold(ingress, |it, (name, value)| it.annotation(name, value));
-    let gateway = setup.setting("admin-hosts: admin.example").ingress(&ingress).start();
+    let ingress = annotations
+        .iter()
+        .fold(ingress, |it, (name, value)| it.annotation(name, value));
+    let gateway = setup
+        .setting("admin-hosts: admin.example")
+        .ingress(&ingress)
+        .start();
     gateway.write("admin.yaml", &service("admin", &[gateway.admin]));
-    eventually("the route", || gateway.client().get("admin.example", STATUS).status == 200);
+    eventually("the route", || {
+        gateway.client().get("admin.example", STATUS).status == 200
+    });
     gateway
 }
 
@@ -23,12 +30,24 @@ fn proxied_requests_need_a_name_in_admin_hosts() {
     let gateway = start(Setup::new(), &[]);
     for host in ["localhost", "127.0.0.1"] {
         assert_eq!(gateway.client().get(host, STATUS).status, 403, "{host}");
-        assert_eq!(Client::plain(gateway.admin).get(host, STATUS).status, 200, "{host}");
+        assert_eq!(
+            Client::plain(gateway.admin).get(host, STATUS).status,
+            200,
+            "{host}"
+        );
     }
     let with = |field: &str| format!("GET {STATUS} HTTP/1.1\r\nHost: localhost\r\n{field}\r\n\r\n");
     let direct = |field| Client::plain(gateway.admin).ask(with(field)).status;
-    assert_eq!(direct("X-Forwarded-Scheme: http"), 403, "through another replica");
-    assert_eq!(direct("X-Forwarded-For: 192.0.2.1"), 200, "through the API server");
+    assert_eq!(
+        direct("X-Forwarded-Scheme: http"),
+        403,
+        "through another replica"
+    );
+    assert_eq!(
+        direct("X-Forwarded-For: 192.0.2.1"),
+        200,
+        "through the API server"
+    );
 }
 
 #[test]
@@ -38,7 +57,9 @@ fn a_route_cannot_hide_that_it_proxies() {
     let relay = format!(
         "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: tcp}}, data: {{'{port}': 'default/admin:80'}}}}"
     );
-    let setup = Setup::new().setting("tcp-services-configmap: default/tcp").manifest(relay);
+    let setup = Setup::new()
+        .setting("tcp-services-configmap: default/tcp")
+        .manifest(relay);
     let gateway = start(setup, &[("configuration-snippet", snippet)]);
     assert_eq!(gateway.client().get("localhost", STATUS).status, 403);
     let relayed = || Client::plain(([127, 0, 0, 1], port).into());

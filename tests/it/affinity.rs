@@ -15,15 +15,24 @@ use crate::manifests::{Ingress, endpoint_slice, service};
 /// Responds with its name.
 fn named(name: &str) -> Backend {
     Backend::answering(
-        format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}", name.len()),
+        format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}",
+            name.len()
+        ),
         After::KeepAlive,
     )
 }
 
 fn ingress(annotations: &[(&str, &str)]) -> Ingress {
-    let plain = Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("a-tls");
-    let plain = plain.annotation("affinity", "cookie").annotation("ssl-redirect", "false");
-    annotations.iter().fold(plain, |ingress, (name, value)| ingress.annotation(name, value))
+    let plain = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .tls("a-tls");
+    let plain = plain
+        .annotation("affinity", "cookie")
+        .annotation("ssl-redirect", "false");
+    annotations.iter().fold(plain, |ingress, (name, value)| {
+        ingress.annotation(name, value)
+    })
 }
 
 fn setup(ingress: &Ingress) -> Setup {
@@ -33,12 +42,16 @@ fn setup(ingress: &Ingress) -> Setup {
 
 fn start(ingress: &Ingress) -> (Gateway, [Backend; 3]) {
     let backends = ["one", "two", "three"].map(named);
-    let gateway = setup(ingress).service("web", &backends.each_ref().map(Backend::address)).start();
+    let gateway = setup(ingress)
+        .service("web", &backends.each_ref().map(Backend::address))
+        .start();
     (gateway, backends)
 }
 
 fn ask(gateway: &Gateway, cookie: &str) -> Response {
-    gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\nCookie: {cookie}\r\n\r\n"))
+    gateway.client().ask(format!(
+        "GET / HTTP/1.1\r\nHost: a.example\r\nCookie: {cookie}\r\n\r\n"
+    ))
 }
 
 /// Returns the cookie as a client sends it, and its attributes.
@@ -77,14 +90,21 @@ fn sets_one_cookie_and_keeps_the_endpoint() {
     // The cookie contains neither address nor port.
     let (cookie, _) = begin(&gateway);
     let value = cookie.strip_prefix("INGRESSCOOKIE=").unwrap();
-    assert!(value.len() == 24 && value.bytes().all(|byte| byte.is_ascii_hexdigit()), "{value}");
+    assert!(
+        value.len() == 24 && value.bytes().all(|byte| byte.is_ascii_hexdigit()),
+        "{value}"
+    );
     // The cookie is forwarded to backends.
-    let seen =
-        backends.iter().flat_map(Backend::requests).any(|request| request.field("cookie") == Some(&cookie));
+    let seen = backends
+        .iter()
+        .flat_map(Backend::requests)
+        .any(|request| request.field("cookie") == Some(&cookie));
     assert!(!seen);
     ask(&gateway, &cookie);
-    let seen =
-        backends.iter().flat_map(Backend::requests).any(|request| request.field("cookie") == Some(&cookie));
+    let seen = backends
+        .iter()
+        .flat_map(Backend::requests)
+        .any(|request| request.field("cookie") == Some(&cookie));
     assert!(seen);
 }
 
@@ -95,18 +115,36 @@ async fn sessions_over_http_2() {
     let (cookie, name) = begin(&gateway);
     let mut client = gateway.http2("a.example").await;
     for _ in 0..5 {
-        let request = Request::get("https://a.example/").header("cookie", "x=y").header("cookie", &cookie);
-        let answer = client.ask(request.body(()).unwrap(), "", None).await.unwrap();
+        let request = Request::get("https://a.example/")
+            .header("cookie", "x=y")
+            .header("cookie", &cookie);
+        let answer = client
+            .ask(request.body(()).unwrap(), "", None)
+            .await
+            .unwrap();
         assert_eq!((answer.text(), set_cookie(&answer)), (name.clone(), None));
     }
-    let answer = client.ask(Request::get("https://a.example/").body(()).unwrap(), "", None).await.unwrap();
-    assert!(set_cookie(&answer).unwrap().1.contains("Secure"), "{:?}", answer.fields);
+    let answer = client
+        .ask(
+            Request::get("https://a.example/").body(()).unwrap(),
+            "",
+            None,
+        )
+        .await
+        .unwrap();
+    assert!(
+        set_cookie(&answer).unwrap().1.contains("Secure"),
+        "{:?}",
+        answer.fields
+    );
 }
 
 #[test]
 fn replicas_accept_the_same_cookies() {
     let (first, backends) = start(&ingress(&[]));
-    let second = setup(&ingress(&[])).service("web", &backends.each_ref().map(Backend::address)).start();
+    let second = setup(&ingress(&[]))
+        .service("web", &backends.each_ref().map(Backend::address))
+        .start();
     for _ in 0..10 {
         let (cookie, name) = begin(&first);
         assert_eq!(ask(&second, &cookie).text(), name);
@@ -120,10 +158,13 @@ fn only_sessions_of_removed_endpoints_move() {
         let sessions: Vec<_> = (0..60).map(|_| begin(&gateway)).collect();
         // An endpoint that is not ready counts as removed.
         let [one, two, three] = backends.each_ref().map(Backend::address);
-        let unready = service("web", &[one, two]) + &endpoint_slice("web", 2, three, "{ready: false}");
+        let unready =
+            service("web", &[one, two]) + &endpoint_slice("web", 2, three, "{ready: false}");
         gateway.write("3.yaml", &unready);
         let probe = sessions.iter().find(|(_, name)| name == "three").unwrap();
-        eventually("another endpoint", || ask(&gateway, &probe.0).text() != "three");
+        eventually("another endpoint", || {
+            ask(&gateway, &probe.0).text() != "three"
+        });
         let mut moved = Vec::new();
         for (cookie, name) in &sessions {
             let response = ask(&gateway, cookie);
@@ -133,37 +174,61 @@ fn only_sessions_of_removed_endpoints_move() {
                 continue;
             }
             assert_eq!(new_cookie.is_some(), mode == "persistent");
-            moved.push((new_cookie.unwrap_or_else(|| cookie.clone()), response.text()));
+            moved.push((
+                new_cookie.unwrap_or_else(|| cookie.clone()),
+                response.text(),
+            ));
         }
         for (cookie, name) in &moved {
             assert_eq!(&ask(&gateway, cookie).text(), name);
         }
-        let before = sessions.iter().filter(|(_, name)| name != "three").chain(&moved);
+        let before = sessions
+            .iter()
+            .filter(|(_, name)| name != "three")
+            .chain(&moved);
         gateway.write("3.yaml", &service("web", &[one, two, three]));
-        eventually("the third endpoint", || (0..10).any(|_| begin(&gateway).1 == "three"));
+        eventually("the third endpoint", || {
+            (0..10).any(|_| begin(&gateway).1 == "three")
+        });
         for (cookie, name) in before {
             if mode == "persistent" {
                 assert_eq!(&ask(&gateway, cookie).text(), name);
             }
         }
         if mode == "balanced" {
-            assert!(sessions.iter().all(|(cookie, name)| ask(&gateway, cookie).text() == *name));
+            assert!(
+                sessions
+                    .iter()
+                    .all(|(cookie, name)| ask(&gateway, cookie).text() == *name)
+            );
         }
     }
 }
 
 #[test]
 fn another_endpoint_responds_if_one_is_unreachable() {
-    for (change, mode) in
-        [("false", "balanced"), ("false", "persistent"), ("true", "balanced"), ("true", "persistent")]
-    {
+    for (change, mode) in [
+        ("false", "balanced"),
+        ("false", "persistent"),
+        ("true", "balanced"),
+        ("true", "persistent"),
+    ] {
         let alive = [named("one"), named("two")];
-        let dying = Backend::answering("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\ndying", After::Close);
+        let dying = Backend::answering(
+            "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\ndying",
+            After::Close,
+        );
         let addresses = [alive[0].address(), alive[1].address(), dying.address()];
-        let annotations = [("affinity-mode", mode), ("session-cookie-change-on-failure", change)];
-        let gateway = setup(&ingress(&annotations)).service("web", &addresses).start();
-        let (cookie, _) =
-            std::iter::repeat_with(|| begin(&gateway)).find(|(_, name)| name == "dying").unwrap();
+        let annotations = [
+            ("affinity-mode", mode),
+            ("session-cookie-change-on-failure", change),
+        ];
+        let gateway = setup(&ingress(&annotations))
+            .service("web", &addresses)
+            .start();
+        let (cookie, _) = std::iter::repeat_with(|| begin(&gateway))
+            .find(|(_, name)| name == "dying")
+            .unwrap();
         drop(dying);
         eventually("its end", || TcpStream::connect(addresses[2]).is_err());
         let response = ask(&gateway, &cookie);
@@ -174,7 +239,11 @@ fn another_endpoint_responds_if_one_is_unreachable() {
         let cookie = new_cookie.map_or(cookie, |(cookie, _)| cookie);
         for _ in 0..5 {
             let again = ask(&gateway, &cookie);
-            assert_eq!((again.text(), set_cookie(&again)), (name.clone(), None), "{mode} {change}");
+            assert_eq!(
+                (again.text(), set_cookie(&again)),
+                (name.clone(), None),
+                "{mode} {change}"
+            );
         }
     }
 }
@@ -185,7 +254,9 @@ fn a_new_session_uses_the_endpoint_that_responded() {
     let alive = [named("one"), named("two")];
     let addresses = [alive[0].address(), refusing_address(), alive[1].address()];
     for mode in ["balanced", "persistent"] {
-        let gateway = setup(&ingress(&[("affinity-mode", mode)])).service("web", &addresses).start();
+        let gateway = setup(&ingress(&[("affinity-mode", mode)]))
+            .service("web", &addresses)
+            .start();
         for _ in 0..20 {
             let (cookie, name) = begin(&gateway);
             let again = ask(&gateway, &cookie);
@@ -212,7 +283,11 @@ fn invalid_cookies_start_a_new_session() {
         let response = ask(&gateway, cookie);
         assert_eq!(response.status, 200, "{cookie}");
         let (new_cookie, attributes) = set_cookie(&response).unwrap_or_else(|| panic!("{cookie}"));
-        assert_eq!((new_cookie.len(), attributes.as_str()), (38, "Path=/; HttpOnly"), "{cookie}");
+        assert_eq!(
+            (new_cookie.len(), attributes.as_str()),
+            (38, "Path=/; HttpOnly"),
+            "{cookie}"
+        );
     }
 }
 
@@ -231,22 +306,43 @@ fn cookie_attributes_follow_the_annotations() {
     let (gateway, _backends) = start(&ingress(&annotations));
     let (cookie, attributes) = set_cookie(&ask(&gateway, "")).unwrap();
     assert!(cookie.starts_with("route="), "{cookie}");
-    let rest = attributes.strip_prefix("Expires=").unwrap().split_once("; ").unwrap();
+    let rest = attributes
+        .strip_prefix("Expires=")
+        .unwrap()
+        .split_once("; ")
+        .unwrap();
     assert!(rest.0.ends_with(" GMT"), "{attributes}");
-    assert_eq!(rest.1, "Max-Age=3600; Domain=example.com; Path=/shop; Secure; HttpOnly; SameSite=None");
-    let old =
-        "GET / HTTP/1.1\r\nHost: a.example\r\nUser-Agent: Mozilla/5.0 Chrome/60.0.3112 Safari/537.36\r\n\r\n";
-    assert!(!gateway.client().ask(old).field("set-cookie").unwrap().contains("SameSite"));
+    assert_eq!(
+        rest.1,
+        "Max-Age=3600; Domain=example.com; Path=/shop; Secure; HttpOnly; SameSite=None"
+    );
+    let old = "GET / HTTP/1.1\r\nHost: a.example\r\nUser-Agent: Mozilla/5.0 Chrome/60.0.3112 Safari/537.36\r\n\r\n";
+    assert!(
+        !gateway
+            .client()
+            .ask(old)
+            .field("set-cookie")
+            .unwrap()
+            .contains("SameSite")
+    );
 
     let plain = ingress(&[]).path("Prefix", "/app/", "web");
     gateway.write("2.yaml", &plain.yaml());
     eventually("the cookie of the new Ingress", || {
         let response = ask(&gateway, &cookie);
-        response.field("set-cookie").is_some_and(|line| line.starts_with("INGRESSCOOKIE="))
+        response
+            .field("set-cookie")
+            .is_some_and(|line| line.starts_with("INGRESSCOOKIE="))
     });
-    assert_eq!(set_cookie(&gateway.client().get("a.example", "/app/x")).unwrap().1, "Path=/app; HttpOnly");
-    let other =
-        Ingress::new("b", "a.example").path("Prefix", "/other", "web").annotation("ssl-redirect", "false");
+    assert_eq!(
+        set_cookie(&gateway.client().get("a.example", "/app/x"))
+            .unwrap()
+            .1,
+        "Path=/app; HttpOnly"
+    );
+    let other = Ingress::new("b", "a.example")
+        .path("Prefix", "/other", "web")
+        .annotation("ssl-redirect", "false");
     gateway.write("other.yaml", &other.yaml());
     eventually("the path of another Ingress", || {
         set_cookie(&gateway.client().get("a.example", "/other")).is_none()
@@ -254,8 +350,9 @@ fn cookie_attributes_follow_the_annotations() {
     let over_tls = gateway.tls_client("a.example").get("a.example", "/");
     assert_eq!(set_cookie(&over_tls).unwrap().1, "Path=/; Secure; HttpOnly");
 
-    let without =
-        Ingress::new("a", "a.example").path("Prefix", "/", "web").annotation("ssl-redirect", "false");
+    let without = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .annotation("ssl-redirect", "false");
     gateway.write("2.yaml", &without.yaml());
     eventually("no cookie", || set_cookie(&ask(&gateway, "")).is_none());
 }
@@ -271,14 +368,23 @@ fn hashes_requests_to_endpoints() {
         .start();
     let tenants: Vec<_> = (0..12).map(|number| format!("tenant-{number}")).collect();
     for tenant in tenants.iter().cycle().take(3 * tenants.len()) {
-        let request = format!("GET /{tenant} HTTP/1.1\r\nHost: a.example\r\nX-Tenant: {tenant}\r\n\r\n");
+        let request =
+            format!("GET /{tenant} HTTP/1.1\r\nHost: a.example\r\nX-Tenant: {tenant}\r\n\r\n");
         assert_eq!(gateway.client().ask(request).status, 200);
     }
     let lines = backends.each_ref().map(Backend::lines);
     for tenant in &tenants {
         let line = format!("GET /{tenant}");
-        let mut counts = lines.iter().map(|lines| lines.iter().filter(|known| **known == line).count());
-        assert!(counts.all(|count| count == 0 || count == 3), "{tenant} has one endpoint: {lines:?}");
+        let mut counts = lines
+            .iter()
+            .map(|lines| lines.iter().filter(|known| **known == line).count());
+        assert!(
+            counts.all(|count| count == 0 || count == 3),
+            "{tenant} has one endpoint: {lines:?}"
+        );
     }
-    assert!(lines.iter().filter(|lines| !lines.is_empty()).count() > 1, "tenants are spread: {lines:?}");
+    assert!(
+        lines.iter().filter(|lines| !lines.is_empty()).count() > 1,
+        "tenants are spread: {lines:?}"
+    );
 }

@@ -33,8 +33,18 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// Modules of `proxy`, and the others that they must not import.
 const PROXY_LAYERS: &[(&str, &[&str])] = &[
-    ("http2", &["client", "exchange", "http3", "layer4", "pipeline", "upstream", "worker"]),
-    ("http3", &["client", "exchange", "layer4", "pipeline", "upstream", "worker"]),
+    (
+        "http2",
+        &[
+            "client", "exchange", "http3", "layer4", "pipeline", "upstream", "worker",
+        ],
+    ),
+    (
+        "http3",
+        &[
+            "client", "exchange", "layer4", "pipeline", "upstream", "worker",
+        ],
+    ),
     ("exchange", &["client", "pipeline", "upstream", "worker"]),
     ("client", &["pipeline", "upstream", "worker"]),
     ("upstream", &["client", "pipeline", "worker"]),
@@ -55,18 +65,27 @@ fn check(rule: impl Fn(&Workspace) -> Vec<String>, changes: &[fn(&mut Workspace)
 }
 
 fn may_import(name: &str, other: &str) -> bool {
-    let row = LAYERS.iter().filter(|(known, _)| *known == name).flat_map(|(_, lower)| *lower);
-    row.into_iter().any(|lower| *lower == other || may_import(lower, other))
+    let row = LAYERS
+        .iter()
+        .filter(|(known, _)| *known == name)
+        .flat_map(|(_, lower)| *lower);
+    row.into_iter()
+        .any(|lower| *lower == other || may_import(lower, other))
 }
 
 #[test]
 fn crates_import_only_those_below_them() {
     let is_upward = |name: &str, dependency: &str| {
-        dependency.strip_prefix("portcullis-").is_some_and(|other| !may_import(name, other))
+        dependency
+            .strip_prefix("portcullis-")
+            .is_some_and(|other| !may_import(name, other))
     };
     check(
         |workspace| workspace.dependencies_where(is_upward),
-        &[|it| it.depend("proxy", "portcullis-store"), |it| it.depend("admin", "portcullis-ca")],
+        &[
+            |it| it.depend("proxy", "portcullis-store"),
+            |it| it.depend("admin", "portcullis-ca"),
+        ],
     );
 }
 
@@ -80,7 +99,11 @@ fn outside_crates_stay_in_their_layer() {
     };
     check(
         |workspace| workspace.dependencies_where(is_misplaced),
-        &[|it| it.depend("proxy", "rustls"), |it| it.depend("tls", "h2"), |it| it.depend("compile", "tokio")],
+        &[
+            |it| it.depend("proxy", "rustls"),
+            |it| it.depend("tls", "h2"),
+            |it| it.depend("compile", "tokio"),
+        ],
     );
 }
 
@@ -90,23 +113,41 @@ fn the_modules_of_the_proxy_import_only_those_below_them() {
         let mut found = Vec::new();
         for (module, imported) in imports::of(workspace) {
             let within = |module: &str, part: &str| is_within(module, &format!("proxy::{part}"));
-            let rows = PROXY_LAYERS.iter().filter(|(part, _)| within(&module, part));
+            let rows = PROXY_LAYERS
+                .iter()
+                .filter(|(part, _)| within(&module, part));
             let forbidden: Vec<_> = rows.flat_map(|(_, forbidden)| *forbidden).collect();
-            let upward = imported.iter().filter(|other| forbidden.iter().any(|part| within(other, part)));
+            let upward = imported
+                .iter()
+                .filter(|other| forbidden.iter().any(|part| within(other, part)));
             found.extend(upward.map(|other| format!("{module} imports {other}")));
         }
         found
     };
-    check(rule, &[|it| it.add("proxy::upstream::pool", "use crate::pipeline::Pipeline;")]);
+    check(
+        rule,
+        &[|it| it.add("proxy::upstream::pool", "use crate::pipeline::Pipeline;")],
+    );
 }
 
 #[test]
 fn the_http_servers_know_neither_routes_nor_tls() {
     let rule = |workspace: &Workspace| {
-        let names_them = |code: &str| code.contains("portcullis_snapshot") || code.contains("portcullis_tls");
-        ["proxy::http2", "proxy::http3"].map(|part| workspace.modules_where(part, names_them)).concat()
+        let names_them =
+            |code: &str| code.contains("portcullis_snapshot") || code.contains("portcullis_tls");
+        ["proxy::http2", "proxy::http3"]
+            .map(|part| workspace.modules_where(part, names_them))
+            .concat()
     };
-    check(rule, &[|it| it.add("proxy::http3::qpack", "use portcullis_tls::policy::TlsPolicy;")]);
+    check(
+        rule,
+        &[|it| {
+            it.add(
+                "proxy::http3::qpack",
+                "use portcullis_tls::policy::TlsPolicy;",
+            )
+        }],
+    );
 }
 
 /// Only a file may use what its parent modules define.
@@ -119,7 +160,10 @@ fn no_modules_import_each_other() {
         }
         imports::cycles(&imports)
     };
-    check(rule, &[|it| it.add("certs::keys", "use crate::map::CertificateMap;")]);
+    check(
+        rule,
+        &[|it| it.add("certs::keys", "use crate::map::CertificateMap;")],
+    );
 }
 
 #[test]
@@ -127,21 +171,37 @@ fn no_parts_of_the_program_import_each_other() {
     let rule = |workspace: &Workspace| {
         let part_of = |module: &String| module.split("::").nth(1).unwrap_or_default().to_owned();
         let mut parts = imports::Imports::new();
-        for (module, named) in imports::of(workspace).iter().filter(|(it, _)| is_within(it, "program")) {
-            let others = named.iter().map(part_of).filter(|part| *part != part_of(module));
+        for (module, named) in imports::of(workspace)
+            .iter()
+            .filter(|(it, _)| is_within(it, "program"))
+        {
+            let others = named
+                .iter()
+                .map(part_of)
+                .filter(|part| *part != part_of(module));
             parts.entry(part_of(module)).or_default().extend(others);
         }
         imports::cycles(&parts)
     };
-    check(rule, &[|it| it.add("program::supervisor", "use crate::cli::serve::Serve;")]);
+    check(
+        rule,
+        &[|it| it.add("program::supervisor", "use crate::cli::serve::Serve;")],
+    );
 }
 
 #[test]
 fn the_workload_ca_shares_only_objects_and_their_parsers_with_the_store() {
-    let is_shared = |path: &str| ["annotations", "manifest", "objects"].iter().any(|it| is_within(path, it));
+    let is_shared = |path: &str| {
+        ["annotations", "manifest", "objects"]
+            .iter()
+            .any(|it| is_within(path, it))
+    };
     let names_more = |code: &str| {
         let paths = imports::paths(code);
-        paths.iter().filter_map(|path| path.strip_prefix("portcullis_store::")).any(|path| !is_shared(path))
+        paths
+            .iter()
+            .filter_map(|path| path.strip_prefix("portcullis_store::"))
+            .any(|path| !is_shared(path))
     };
     check(
         |workspace| workspace.modules_where("ca", names_more),
@@ -152,11 +212,19 @@ fn the_workload_ca_shares_only_objects_and_their_parsers_with_the_store() {
 /// `routes` translates all kinds of objects with routes, so that `compile` needs no code for each of them.
 #[test]
 fn compile_does_not_import_ingresses() {
-    let imports_ingress =
-        |code: &str| imports::paths(code).iter().any(|path| path == "portcullis_store::objects::Ingress");
+    let imports_ingress = |code: &str| {
+        imports::paths(code)
+            .iter()
+            .any(|path| path == "portcullis_store::objects::Ingress")
+    };
     check(
         |workspace| workspace.modules_where("compile", imports_ingress),
-        &[|it| it.add("compile::hosts", "use portcullis_store::objects::{Ingress, Kind};")],
+        &[|it| {
+            it.add(
+                "compile::hosts",
+                "use portcullis_store::objects::{Ingress, Kind};",
+            )
+        }],
     );
 }
 
@@ -165,26 +233,43 @@ fn only_net_and_pss_signatures_may_be_unsafe() {
     let rule = |workspace: &Workspace| {
         let mut found = workspace.modules_where("", |code| code.contains("unsafe_code"));
         found.retain(|module| !is_within(module, "net") && module != "tls::path::pss");
-        let unlinted = workspace.manifests.iter().filter(|(_, it)| !it.contains("[lints]\nworkspace = true"));
+        let unlinted = workspace
+            .manifests
+            .iter()
+            .filter(|(_, it)| !it.contains("[lints]\nworkspace = true"));
         found.extend(unlinted.map(|(name, _)| format!("{name} lacks the lints of the workspace")));
         found
     };
     check(
         rule,
-        &[|it| it.add("proxy", "#![allow(unsafe_code)]"), |it| it.manifests.get_mut("ca").unwrap().clear()],
+        &[
+            |it| it.add("proxy", "#![allow(unsafe_code)]"),
+            |it| it.manifests.get_mut("ca").unwrap().clear(),
+        ],
     );
 }
 
 /// `cli::output` and the logs escape control characters. The demo draws its own status line.
 #[test]
 fn only_the_modules_for_output_print() {
-    const ALLOWED: [&str; 4] =
-        ["program::cli::output", "program::demo::terminal", "program::app::workers", "telemetry"];
+    const ALLOWED: [&str; 4] = [
+        "program::cli::output",
+        "program::demo::terminal",
+        "program::app::workers",
+        "telemetry",
+    ];
     let rule = |workspace: &Workspace| {
         let prints = |code: &str| {
-            ["print!", "println!", "io::stdout", "io::stderr", " stdout()", " stderr()"]
-                .iter()
-                .any(|it| code.contains(it))
+            [
+                "print!",
+                "println!",
+                "io::stdout",
+                "io::stderr",
+                " stdout()",
+                " stderr()",
+            ]
+            .iter()
+            .any(|it| code.contains(it))
         };
         let mut found = workspace.modules_where("", prints);
         found.retain(|module| {
@@ -192,7 +277,10 @@ fn only_the_modules_for_output_print() {
         });
         found
     };
-    check(rule, &[|it| it.add("program::cli::check", "eprintln!(\"{name}\");")]);
+    check(
+        rule,
+        &[|it| it.add("program::cli::check", "eprintln!(\"{name}\");")],
+    );
 }
 
 #[test]
@@ -207,10 +295,20 @@ fn every_setting_is_used() {
         });
         let after_dots = users.flat_map(|(_, code)| code.split('.').skip(1));
         let fields: BTreeSet<_> = after_dots
-            .filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next())
+            .filter_map(|rest| {
+                rest.split(|c: char| !c.is_alphanumeric() && c != '_')
+                    .next()
+            })
             .collect();
-        let unread = FIELDS.iter().filter(|field| !fields.contains(&*field.key.replace('-', "_")));
-        unread.map(|field| format!("{} has no effect", field.key)).collect()
+        let unread = FIELDS
+            .iter()
+            .filter(|field| !fields.contains(&*field.key.replace('-', "_")));
+        unread
+            .map(|field| format!("{} has no effect", field.key))
+            .collect()
     };
-    check(rule, &[|it| it.modules.retain(|_, code| !code.contains(".ocsp_timeout"))]);
+    check(
+        rule,
+        &[|it| it.modules.retain(|_, code| !code.contains(".ocsp_timeout"))],
+    );
 }

@@ -13,7 +13,8 @@ fn secret(name: &str, pair: Option<&PemPair>, authorities: Option<&str>) -> Stri
     );
     let mut add = |key: &str, pem: &str| {
         yaml += &format!("  {key}: |\n");
-        pem.lines().for_each(|line| yaml += &format!("    {line}\n"));
+        pem.lines()
+            .for_each(|line| yaml += &format!("    {line}\n"));
     };
     if let Some(pair) = pair {
         add("tls.crt", &pair.certificates_pem());
@@ -29,8 +30,12 @@ fn secret(name: &str, pair: Option<&PemPair>, authorities: Option<&str>) -> Stri
 fn ingress(name: &str, service: &str, annotations: &[(&str, &str)]) -> Ingress {
     let ingress = Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", service);
     let ingress = ingress.annotation("backend-protocol", "HTTPS");
-    let named = annotations.iter().map(|(name, value)| (format!("proxy-ssl-{name}"), value));
-    named.fold(ingress, |ingress, (name, value)| ingress.annotation(&name, value))
+    let named = annotations
+        .iter()
+        .map(|(name, value)| (format!("proxy-ssl-{name}"), value));
+    named.fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(&name, value)
+    })
 }
 
 /// Returns the status and the body, or the reason of an error.
@@ -54,26 +59,50 @@ fn verifies_backends_by_ca_and_name() {
         .service("deep", &[below.address()])
         .manifest(secret("ca", None, Some(&authority.pem())))
         .manifest(secret("other-ca", None, Some(&stranger.pem())))
-        .manifest(secret("no-ca", Some(&authority.leaf(&["x.example"]).issue()), None))
+        .manifest(secret(
+            "no-ca",
+            Some(&authority.leaf(&["x.example"]).issue()),
+            None,
+        ))
         .ingress(&ingress("good", "web", &verified("default/ca")))
-        .ingress(&ingress("name", "web", &[("verify", "on"), ("secret", "ca")]))
+        .ingress(&ingress(
+            "name",
+            "web",
+            &[("verify", "on"), ("secret", "ca")],
+        ))
         .ingress(&ingress("ca", "web", &verified("other-ca")))
         .ingress(&ingress("public", "web", &[("verify", "on"), name]))
         .ingress(&ingress("typo", "web", &[("verify", "yes"), name]))
-        .ingress(&ingress("lax", "web", &[("verify", "off"), ("secret", "other-ca")]))
+        .ingress(&ingress(
+            "lax",
+            "web",
+            &[("verify", "off"), ("secret", "other-ca")],
+        ))
         .ingress(&ingress("deep", "deep", &verified("ca")))
         .ingress(&ingress(
             "deeper",
             "deep",
-            &[("verify", "on"), ("secret", "ca"), name, ("verify-depth", "2")],
+            &[
+                ("verify", "on"),
+                ("secret", "ca"),
+                name,
+                ("verify-depth", "2"),
+            ],
         ))
         .ingress(&ingress("missing", "web", &verified("missing")))
         .ingress(&ingress("foreign", "web", &verified("other/ca")))
         .ingress(&ingress("empty", "web", &verified("no-ca")))
         .start();
-    for (host, sni) in [("good", "backend.example"), ("lax", "lax.example"), ("deeper", "backend.example")] {
+    for (host, sni) in [
+        ("good", "backend.example"),
+        ("lax", "lax.example"),
+        ("deeper", "backend.example"),
+    ] {
         let (status, text) = get(&gateway, host);
-        assert!(status == 200 && text.starts_with(&format!("{sni} TLS13_")), "{host}: {text}");
+        assert!(
+            status == 200 && text.starts_with(&format!("{sni} TLS13_")),
+            "{host}: {text}"
+        );
     }
     for (host, reason) in [
         ("name", "upstream_cert_wrong_name"),
@@ -97,7 +126,8 @@ fn verifies_backends_by_ca_and_name() {
 fn presents_a_client_certificate_that_can_be_rotated() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let server = old.leaf(&["backend.example"]).issue();
-    let [before, after] = [&old, &new].map(|authority| Backend::describing_tls(&server, Some(authority)));
+    let [before, after] =
+        [&old, &new].map(|authority| Backend::describing_tls(&server, Some(authority)));
     let pair = |authority: &Authority| authority.leaf(&["gateway.example"]).for_clients().issue();
     let gateway = Setup::new()
         .service("before", &[before.address()])
@@ -114,12 +144,25 @@ fn presents_a_client_certificate_that_can_be_rotated() {
 
     gateway.write("secret.yaml", &secret("own", Some(&pair(&new)), None));
     eventually("the new certificate", || status("b") == 200);
-    assert_eq!(status("a"), 502, "not over a connection with the old certificate");
+    assert_eq!(
+        status("a"),
+        502,
+        "not over a connection with the old certificate"
+    );
 
-    let is_reported = || gateway.admin("/api/v1/diagnostics").contains("lacks clientAuth");
+    let is_reported = || {
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("lacks clientAuth")
+    };
     assert!(!is_reported());
-    gateway.write("secret.yaml", &secret("own", Some(&new.leaf(&["gateway.example"]).issue()), None));
-    eventually("a warning about the usage", || is_reported() && status("b") == 502);
+    gateway.write(
+        "secret.yaml",
+        &secret("own", Some(&new.leaf(&["gateway.example"]).issue()), None),
+    );
+    eventually("a warning about the usage", || {
+        is_reported() && status("b") == 502
+    });
 
     std::fs::remove_file(gateway.path("manifests/secret.yaml")).unwrap();
     eventually("a closed route", || status("b") == 503);
@@ -127,12 +170,21 @@ fn presents_a_client_certificate_that_can_be_rotated() {
 
 #[test]
 fn applies_name_versions_and_cipher_suites() {
-    let pair = Authority::new("backends").leaf(&["backend.example"]).issue();
+    let pair = Authority::new("backends")
+        .leaf(&["backend.example"])
+        .issue();
     let backend = Backend::describing_tls(&pair, None);
-    let suites = [("protocols", "TLSv1.1 TLSv1.2"), ("ciphers", "AES128-SHA:ECDHE-ECDSA-CHACHA20-POLY1305")];
+    let suites = [
+        ("protocols", "TLSv1.1 TLSv1.2"),
+        ("ciphers", "AES128-SHA:ECDHE-ECDSA-CHACHA20-POLY1305"),
+    ];
     let gateway = Setup::new()
         .service("web", &[backend.address()])
-        .ingress(&ingress("hidden", "web", &[("server-name", "off"), ("protocols", "TLSv1.3")]))
+        .ingress(&ingress(
+            "hidden",
+            "web",
+            &[("server-name", "off"), ("protocols", "TLSv1.3")],
+        ))
         .ingress(&ingress("old", "web", &suites))
         .start();
     let (_, text) = get(&gateway, "hidden");

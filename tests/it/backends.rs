@@ -13,7 +13,11 @@ use crate::manifests::{Ingress, endpoint_slice, service};
 
 fn grpc(path: &str) -> Request<()> {
     let request = Request::post(format!("https://a.example{path}"));
-    request.header("content-type", "application/grpc").header("te", "trailers").body(()).unwrap()
+    request
+        .header("content-type", "application/grpc")
+        .header("te", "trailers")
+        .body(())
+        .unwrap()
 }
 
 async fn grpc_gateway(backend: &Grpc, protocol: &str) -> (Gateway, Http2) {
@@ -27,15 +31,32 @@ async fn forwards_grpc_with_and_without_tls() {
     let pair = Authority::new("backends").leaf(&["a.example"]).issue();
     for (backend, protocol) in [(Grpc::plain(), "GRPC"), (Grpc::secured(&pair), "GRPCS")] {
         let (_gateway, mut client) = grpc_gateway(&backend, protocol).await;
-        let answer = client.ask(grpc("/echo.Echo/Unary"), message_of(b"hello"), None).await.unwrap();
-        assert_eq!((answer.status, answer.body), (200, message_of(b"hello").to_vec()), "{protocol}");
+        let answer = client
+            .ask(grpc("/echo.Echo/Unary"), message_of(b"hello"), None)
+            .await
+            .unwrap();
+        assert_eq!(
+            (answer.status, answer.body),
+            (200, message_of(b"hello").to_vec()),
+            "{protocol}"
+        );
         assert_eq!(answer.trailers.get("grpc-status"), Some("0"));
         // A response with trailers only.
-        let answer = client.ask(grpc("/echo.Echo/Fail"), message_of(b""), None).await.unwrap();
-        let fields = if answer.trailers.0.is_empty() { &answer.fields } else { &answer.trailers };
+        let answer = client
+            .ask(grpc("/echo.Echo/Fail"), message_of(b""), None)
+            .await
+            .unwrap();
+        let fields = if answer.trailers.0.is_empty() {
+            &answer.fields
+        } else {
+            &answer.trailers
+        };
         assert_eq!((answer.status, fields.get("grpc-status")), (200, Some("5")));
         assert_eq!(fields.get("grpc-message"), Some("no such thing"));
-        let answer = client.ask(grpc("/echo.Echo/Many"), message_of(b"1000"), None).await.unwrap();
+        let answer = client
+            .ask(grpc("/echo.Echo/Many"), message_of(b"1000"), None)
+            .await
+            .unwrap();
         assert!(answer.body.ends_with(b"message 999"));
         assert_eq!(answer.trailers.get("grpc-status"), Some("0"));
         let seen = &backend.requests()[0];
@@ -51,7 +72,10 @@ async fn a_slow_client_receives_all_grpc_messages() {
     let backend = Grpc::plain();
     let gateway = Gateway::in_front_of(backend.address(), &[("backend-protocol", "GRPC")], &[]);
     let mut client = Http2::with_window(gateway.https, "a.example", 1024).await;
-    let answer = client.ask(grpc("/echo.Echo/Many"), message_of(b"20000"), None).await.unwrap();
+    let answer = client
+        .ask(grpc("/echo.Echo/Many"), message_of(b"20000"), None)
+        .await
+        .unwrap();
     assert!(answer.body.ends_with(b"message 19999"));
     assert_eq!(answer.trailers.get("grpc-status"), Some("0"));
 }
@@ -81,20 +105,35 @@ async fn forwards_bidirectional_grpc_streams() {
 #[tokio::test]
 async fn failing_grpc_backends_result_in_a_grpc_status() {
     let backend = Grpc::plain();
-    for (path, body, timeout, status) in
-        [("/e.E/Die", 1, "600", "14"), ("/e.E/Hang", 1, "1", "4"), ("/e.E/Unary", 5000, "600", "8")]
-    {
-        let annotations =
-            [("backend-protocol", "GRPC"), ("proxy-read-timeout", timeout), ("proxy-body-size", "1k")];
+    for (path, body, timeout, status) in [
+        ("/e.E/Die", 1, "600", "14"),
+        ("/e.E/Hang", 1, "1", "4"),
+        ("/e.E/Unary", 5000, "600", "8"),
+    ] {
+        let annotations = [
+            ("backend-protocol", "GRPC"),
+            ("proxy-read-timeout", timeout),
+            ("proxy-body-size", "1k"),
+        ];
         let gateway = Gateway::in_front_of(backend.address(), &annotations, &[]);
         let mut client = gateway.http2("a.example").await;
-        let answer = client.ask(grpc(path), message_of(&vec![b'x'; body]), None).await.unwrap();
-        assert_eq!((answer.status, answer.field("grpc-status")), (200, Some(status)), "{path}");
+        let answer = client
+            .ask(grpc(path), message_of(&vec![b'x'; body]), None)
+            .await
+            .unwrap();
+        assert_eq!(
+            (answer.status, answer.field("grpc-status")),
+            (200, Some(status)),
+            "{path}"
+        );
         assert_eq!(answer.field("content-type"), Some("application/grpc"));
     }
     let gateway = Gateway::in_front_of(refusing_address(), &[("backend-protocol", "GRPC")], &[]);
     let mut client = gateway.http2("a.example").await;
-    let answer = client.ask(grpc("/e.E/Unary"), message_of(b""), None).await.unwrap();
+    let answer = client
+        .ask(grpc("/e.E/Unary"), message_of(b""), None)
+        .await
+        .unwrap();
     assert_eq!(answer.field("grpc-status"), Some("14"));
 }
 
@@ -107,14 +146,24 @@ async fn http_1_clients_can_use_http_2_backends() {
         &[],
     );
     let mut client = gateway.client();
-    let response = client.ask("POST /echo HTTP/1.1\r\nHost: a.example\r\nContent-Length: 5\r\n\r\nhello");
+    let response =
+        client.ask("POST /echo HTTP/1.1\r\nHost: a.example\r\nContent-Length: 5\r\n\r\nhello");
     assert_eq!((response.status, response.text().as_str()), (200, "hello"));
     let request = "POST /echo HTTP/1.1\r\nHost: a.example\r\nTE: trailers\r\nTransfer-Encoding: chunked\r\n\r\n\
                    3\r\nabc\r\n0\r\nX-Sum: 1\r\n\r\n";
     let response = client.ask(request);
-    assert_eq!((response.text().as_str(), response.trailers.get("grpc-status")), ("abc", Some("0")));
+    assert_eq!(
+        (
+            response.text().as_str(),
+            response.trailers.get("grpc-status")
+        ),
+        ("abc", Some("0"))
+    );
     let seen = &backend.requests()[1];
-    assert_eq!((seen.trailers.get("x-sum"), seen.complete), (Some("1"), true));
+    assert_eq!(
+        (seen.trailers.get("x-sum"), seen.complete),
+        (Some("1"), true)
+    );
     assert_eq!(seen.target, "http://a.example/echo");
     // Too large, without Content-Length.
     let large = "x".repeat(3000);
@@ -128,7 +177,10 @@ fn sends_the_sni_to_https_backends() {
     let gateway = Gateway::in_front_of(backend.address(), &[("backend-protocol", "HTTPS")], &[]);
     let mut client = gateway.tls_client("a.example");
     for n in 0..3 {
-        assert_eq!(client.get("a.example", &format!("/{n}")).text(), format!("GET /{n}"));
+        assert_eq!(
+            client.get("a.example", &format!("/{n}")).text(),
+            format!("GET /{n}")
+        );
     }
     assert_eq!(backend.requests()[0].sni.as_deref(), Some("a.example"));
     assert_eq!(backend.connections(), 1);
@@ -136,7 +188,11 @@ fn sends_the_sni_to_https_backends() {
     let gateway = Gateway::in_front_of(plain.address(), &[("backend-protocol", "HTTPS")], &[]);
     let response = gateway.client().get("a.example", "/");
     assert_eq!(response.status, 502);
-    assert!(response.text().contains("upstream_tls"), "{}", response.text());
+    assert!(
+        response.text().contains("upstream_tls"),
+        "{}",
+        response.text()
+    );
 }
 
 #[test]
@@ -153,18 +209,21 @@ fn resolves_external_names() {
     let gateway = Setup::new()
         .manifest(external("outside", "localhost", port))
         .manifest(external("nowhere", "nowhere.invalid", 80))
-        .ingress(&Ingress::new("a", "a.example").path_to("Prefix", "/", "outside", &to(port)).path_to(
-            "Prefix",
-            "/nowhere",
-            "nowhere",
-            &to(80),
-        ))
+        .ingress(
+            &Ingress::new("a", "a.example")
+                .path_to("Prefix", "/", "outside", &to(port))
+                .path_to("Prefix", "/nowhere", "nowhere", &to(80)),
+        )
         .start();
     let mut client = gateway.client();
     assert_eq!(client.get("a.example", "/x").text(), "GET /x");
     let response = client.get("a.example", "/nowhere");
     assert_eq!(response.status, 502);
-    assert!(response.text().contains("upstream_name_not_found"), "{}", response.text());
+    assert!(
+        response.text().contains("upstream_name_not_found"),
+        "{}",
+        response.text()
+    );
 }
 
 #[test]
@@ -173,37 +232,58 @@ fn skips_endpoints_that_refuse_connections() {
     let gateway = Setup::new()
         .service("web", &[refusing_address(), backend.address()])
         .service("down", &[refusing_address()])
-        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web").path("Prefix", "/down", "down"))
+        .ingress(
+            &Ingress::new("a", "a.example")
+                .path("Prefix", "/", "web")
+                .path("Prefix", "/down", "down"),
+        )
         .start();
     let mut client = gateway.client();
     for n in 0..20 {
-        let request = format!("POST /{n} HTTP/1.1\r\nHost: a.example\r\nContent-Length: 5\r\n\r\nhello");
+        let request =
+            format!("POST /{n} HTTP/1.1\r\nHost: a.example\r\nContent-Length: 5\r\n\r\nhello");
         assert_eq!(client.ask(request).text(), "hello");
     }
     let response = client.get("a.example", "/down");
     assert_eq!(response.status, 502);
-    assert!(response.text().contains("upstream_connect_refused"), "{}", response.text());
+    assert!(
+        response.text().contains("upstream_connect_refused"),
+        "{}",
+        response.text()
+    );
 }
 
 #[test]
 fn terminating_endpoints_are_used_last() {
     let (old, new) = (Backend::echo(), Backend::echo());
-    let gateway = Setup::new().ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web")).start();
+    let gateway = Setup::new()
+        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web"))
+        .start();
     gateway.write("web.yaml", &service("web", &[old.address()]));
     let mut client = gateway.client();
     portcullis::testing::eventually("the service", || client.get("a.example", "/").status == 200);
-    let terminating =
-        endpoint_slice("web", 0, old.address(), "{ready: false, serving: true, terminating: true}");
+    let terminating = endpoint_slice(
+        "web",
+        0,
+        old.address(),
+        "{ready: false, serving: true, terminating: true}",
+    );
     gateway.write("web.yaml", &(service("web", &[]) + &terminating));
     for _ in 0..20 {
         assert_eq!(client.get("a.example", "/").status, 200);
     }
     gateway.write(
         "web.yaml",
-        &(service("web", &[]) + &terminating + &endpoint_slice("web", 1, new.address(), "{ready: true}")),
+        &(service("web", &[])
+            + &terminating
+            + &endpoint_slice("web", 1, new.address(), "{ready: true}")),
     );
     portcullis::testing::eventually("the new endpoint", || {
-        assert_eq!(client.get("a.example", "/").status, 200, "no request is lost on the way");
+        assert_eq!(
+            client.get("a.example", "/").status,
+            200,
+            "no request is lost on the way"
+        );
         !new.requests().is_empty()
     });
     gateway.write("web.yaml", &service("web", &[]));
@@ -228,11 +308,26 @@ fn retries_idempotent_requests_on_stale_connections() {
     let gateway = Gateway::before(&backend);
     let mut client = gateway.client();
     assert_eq!(client.get("a.example", "/first").status, 200);
-    assert_eq!(client.get("a.example", "/stale").status, 200, "sent again over a new connection");
+    assert_eq!(
+        client.get("a.example", "/stale").status,
+        200,
+        "sent again over a new connection"
+    );
     assert_eq!(backend.lines(), ["GET /first", "GET /stale", "GET /stale"]);
-    let response = client.ask("POST /stale HTTP/1.1\r\nHost: a.example\r\nContent-Length: 1\r\n\r\nx");
-    assert_eq!(response.status, 502, "nothing proves that the backend did not act on it");
-    assert_eq!(backend.lines().iter().filter(|line| line.starts_with("POST")).count(), 1);
+    let response =
+        client.ask("POST /stale HTTP/1.1\r\nHost: a.example\r\nContent-Length: 1\r\n\r\nx");
+    assert_eq!(
+        response.status, 502,
+        "nothing proves that the backend did not act on it"
+    );
+    assert_eq!(
+        backend
+            .lines()
+            .iter()
+            .filter(|line| line.starts_with("POST"))
+            .count(),
+        1
+    );
 }
 
 #[test]
@@ -264,7 +359,9 @@ fn the_idle_connection_limit_is_dynamic() {
     ask();
     assert_eq!((backend.connections(), backend.open_connections()), (1, 1));
     gateway.set("upstream-keepalive-connections: 0");
-    portcullis::testing::eventually("the end of the idle connection", || backend.open_connections() == 0);
+    portcullis::testing::eventually("the end of the idle connection", || {
+        backend.open_connections() == 0
+    });
     ask();
     ask();
     assert_eq!(backend.connections(), 3);
@@ -276,7 +373,10 @@ async fn forwards_trailers_over_http_2() {
     let (_gateway, mut client) = grpc_gateway(&backend, "GRPC").await;
     let mut trailers = HeaderMap::new();
     trailers.insert("x-sum", HeaderValue::from_static("1"));
-    let (response, mut stream) = client.begin(post("a.example", "/echo"), false).await.unwrap();
+    let (response, mut stream) = client
+        .begin(post("a.example", "/echo"), false)
+        .await
+        .unwrap();
     stream.send_data("abc".into(), false).unwrap();
     stream.send_trailers(trailers).unwrap();
     assert_eq!(receive(response).await.unwrap().text(), "abc");
@@ -294,15 +394,25 @@ async fn grpc_clients_get_a_grpc_status() {
             "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/grpc\r\nContent-Length: {length}\r\n\r\n"
         );
         let response = gateway.client().ask(request);
-        (response.status, response.field("grpc-status").map(str::to_owned))
+        (
+            response.status,
+            response.field("grpc-status").map(str::to_owned),
+        )
     };
     assert_eq!(ask("nobody.example", "/", 0), (200, Some("12".into())));
     assert_eq!(ask("a.example", "/a%00b", 0), (200, Some("13".into())));
     assert_eq!(ask("a.example", "/", 11), (200, Some("8".into())));
     // Except 421, which makes the client open a new connection.
     let mut client = gateway.http2("a.example").await;
-    let request = Request::post("https://nobody.example/nowhere").header("content-type", "application/grpc");
-    let response = client.ask(request.body(()).unwrap(), "", None).await.unwrap();
-    assert_eq!((response.status, response.field("grpc-status")), (421, None));
+    let request =
+        Request::post("https://nobody.example/nowhere").header("content-type", "application/grpc");
+    let response = client
+        .ask(request.body(()).unwrap(), "", None)
+        .await
+        .unwrap();
+    assert_eq!(
+        (response.status, response.field("grpc-status")),
+        (421, None)
+    );
     assert!(backend.requests().is_empty());
 }

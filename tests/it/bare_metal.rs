@@ -17,7 +17,9 @@ use crate::network::Network;
 const A: &str = "a.example";
 
 fn connect(address: SocketAddr) -> Client {
-    Client { wire: Wire::plain(TcpStream::connect(address).unwrap()) }
+    Client {
+        wire: Wire::plain(TcpStream::connect(address).unwrap()),
+    }
 }
 
 /// Answers `/long` when it gets a message, and other paths at once.
@@ -51,10 +53,18 @@ fn a_stopping_gateway_serves_and_follows_changes_until_its_long_requests_end() {
     // Without the long request, the ports would close after 3.5 s.
     eventually("requests for a while", || {
         assert_eq!(gateway.client().get(A, "/").status, 200);
-        gateway.api("status")["uptime_seconds"].as_u64() > status["uptime_seconds"].as_u64().map(|it| it + 5)
+        gateway.api("status")["uptime_seconds"].as_u64()
+            > status["uptime_seconds"].as_u64().map(|it| it + 5)
     });
-    gateway.write("b.yaml", &Ingress::new("b", "b.example").path("Prefix", "/", "web").yaml());
-    eventually("the new host", || gateway.client().get("b.example", "/").status == 200);
+    gateway.write(
+        "b.yaml",
+        &Ingress::new("b", "b.example")
+            .path("Prefix", "/", "web")
+            .yaml(),
+    );
+    eventually("the new host", || {
+        gateway.client().get("b.example", "/").status == 200
+    });
 
     open.send(()).unwrap();
     assert_eq!(long.response().text(), "done");
@@ -64,8 +74,10 @@ fn a_stopping_gateway_serves_and_follows_changes_until_its_long_requests_end() {
 #[test]
 fn the_timeout_also_ends_a_gateway_that_still_accepts() {
     let (backend, _closed) = gated();
-    let mut gateway =
-        Gateway::with(&backend, &["accept-while-draining: true", "worker-shutdown-timeout: 4s"]);
+    let mut gateway = Gateway::with(
+        &backend,
+        &["accept-while-draining: true", "worker-shutdown-timeout: 4s"],
+    );
     let _long = start_long_request(&gateway, &backend);
     gateway.terminate();
     assert_eq!(gateway.wait().code(), Some(0));
@@ -76,17 +88,32 @@ fn the_timeout_also_ends_a_gateway_that_still_accepts() {
 fn two_gateways_share_ports_only_if_they_are_set_to() {
     let (backend, ports) = (Backend::echo(), ports::free_addresses());
     let start = |pod: &str, settings: &str| {
-        let launcher = Launcher { ports, ..Launcher::new(Folder::new(settings)) };
+        let launcher = Launcher {
+            ports,
+            ..Launcher::new(Folder::new(settings))
+        };
         let ingress = Ingress::new("a", A).path("Prefix", "/", "web").yaml();
-        launcher.folder.write("manifests/a.yaml", &(service("web", &[backend.address()]) + &ingress));
+        launcher.folder.write(
+            "manifests/a.yaml",
+            &(service("web", &[backend.address()]) + &ingress),
+        );
         let mut command = launcher.command(portcullis());
-        command.args(["--bind-address", "127.0.0.1"]).envs([("POD_NAME", pod), ("POD_NAMESPACE", "edge")]);
+        command
+            .args(["--bind-address", "127.0.0.1"])
+            .envs([("POD_NAME", pod), ("POD_NAMESPACE", "edge")]);
         launcher.spawn(command)
     };
     let is_ready = |pod: &str| {
         let mut probe: Command = portcullis();
-        probe.args(["status", "--ready"]).env("PORTCULLIS_ADMIN_PORT", ports[2].port().to_string());
-        probe.envs([("POD_NAME", pod), ("POD_NAMESPACE", "edge")]).output().unwrap().status.success()
+        probe
+            .args(["status", "--ready"])
+            .env("PORTCULLIS_ADMIN_PORT", ports[2].port().to_string());
+        probe
+            .envs([("POD_NAME", pod), ("POD_NAMESPACE", "edge")])
+            .output()
+            .unwrap()
+            .status
+            .success()
     };
     let mut old = start("old", "share-ports: true");
     eventually("the old pod", || is_ready("old"));
@@ -105,14 +132,21 @@ fn two_gateways_share_ports_only_if_they_are_set_to() {
 #[ignore = "requires root and iproute2: cargo xtask test it"]
 fn other_machines_get_only_probes_and_metrics() {
     let network = Network::new(&["gateway", "other"]);
-    let setup = Setup::new().setting("admin-bind-address: '::'").setting("admin-local-only: true");
+    let setup = Setup::new()
+        .setting("admin-bind-address: '::'")
+        .setting("admin-local-only: true");
     let gateway = network.on("gateway", || setup.start());
     let address = SocketAddr::from(([10, 77, 0, 1], gateway.admin.port()));
     let statuses = |machine| {
         let paths = ["/healthz", "/readyz", "/metrics", "/", "/api/v1/hosts"];
-        network.on(machine, || paths.map(|path| connect(address).get("localhost", path).status))
+        network.on(machine, || {
+            paths.map(|path| connect(address).get("localhost", path).status)
+        })
     };
-    assert_eq!([statuses("gateway"), statuses("other")], [[200; 5], [200, 200, 200, 403, 403]]);
+    assert_eq!(
+        [statuses("gateway"), statuses("other")],
+        [[200; 5], [200, 200, 200, 403, 403]]
+    );
     network.on("gateway", || gateway.apply("admin-hosts: admin.example"));
     assert_eq!(statuses("other"), [200; 5]);
 }
@@ -121,19 +155,29 @@ fn other_machines_get_only_probes_and_metrics() {
 fn the_redirect_port_reaches_no_backend() {
     let (backend, [address]) = (Backend::echo(), ports::free_addresses());
     let port = address.port();
-    let snippet =
-        format!("http-snippet: 'server {{ listen {port}; return 301 https://$host$request_uri; }}'");
+    let snippet = format!(
+        "http-snippet: 'server {{ listen {port}; return 301 https://$host$request_uri; }}'"
+    );
     for (setting, status) in [(format!("redirect-port: {port}"), 308), (snippet, 301)] {
         let mut gateway = Gateway::with(&backend, &[&setting]);
         for host in [A, "unknown.example"] {
-            let request = format!("GET /a?b HTTP/1.1\r\nHost: {host}:80\r\nX-Forwarded-Proto: https\r\n\r\n");
+            let request =
+                format!("GET /a?b HTTP/1.1\r\nHost: {host}:80\r\nX-Forwarded-Proto: https\r\n\r\n");
             let response = connect(address).ask(request);
             let location = format!("https://{host}/a?b");
-            assert_eq!((response.status, response.field("location")), (status, Some(&*location)));
+            assert_eq!(
+                (response.status, response.field("location")),
+                (status, Some(&*location))
+            );
         }
         assert!(!gateway.reasons().contains(&"UnsupportedSetting".to_owned()));
-        let explained = gateway.api(&format!("explain?url=http://{A}:{port}/")).to_string();
-        assert!(explained.contains(&status.to_string()) && explained.contains("https://"), "{explained}");
+        let explained = gateway
+            .api(&format!("explain?url=http://{A}:{port}/"))
+            .to_string();
+        assert!(
+            explained.contains(&status.to_string()) && explained.contains("https://"),
+            "{explained}"
+        );
         gateway.terminate();
         gateway.wait();
     }

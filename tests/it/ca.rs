@@ -24,7 +24,9 @@ struct State {
 
 impl State {
     fn new() -> Self {
-        Self { folder: tempfile::tempdir().unwrap() }
+        Self {
+            folder: tempfile::tempdir().unwrap(),
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -33,14 +35,21 @@ impl State {
 
     fn run(&self, arguments: &[&str]) -> Output {
         let mut command = portcullis();
-        command.args(["ca", "--state-dir"]).arg(self.path("state")).args(arguments);
+        command
+            .args(["ca", "--state-dir"])
+            .arg(self.path("state"))
+            .args(arguments);
         command.current_dir(self.folder.path()).output().unwrap()
     }
 
     /// Runs a command that must succeed and returns its JSON output.
     fn json(&self, arguments: &[&str]) -> Value {
         let output = self.run(&[arguments, &["--output", "json"]].concat());
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
@@ -52,15 +61,29 @@ impl State {
     fn export_roots(&self) -> PathBuf {
         let path = self.path("state/configmaps/istio-system/istio-security.json");
         eventually("the file", || path.exists());
-        self.json(&["issue", "--spiffe", "spiffe://cluster.local/ns/a/sa/b", "--out", "export"]);
+        self.json(&[
+            "issue",
+            "--spiffe",
+            "spiffe://cluster.local/ns/a/sa/b",
+            "--out",
+            "export",
+        ]);
         self.path("export/root-cert.pem")
     }
 }
 
 fn openssl_verifies(roots: &Path, chain: &Path) -> bool {
     let mut command = Command::new("openssl");
-    command.args(["verify", "-x509_strict", "-CAfile"]).arg(roots).arg("-untrusted").args([chain, chain]);
-    command.output().expect("openssl is required by this test").status.success()
+    command
+        .args(["verify", "-x509_strict", "-CAfile"])
+        .arg(roots)
+        .arg("-untrusted")
+        .args([chain, chain]);
+    command
+        .output()
+        .expect("openssl is required by this test")
+        .status
+        .success()
 }
 
 #[test]
@@ -70,23 +93,42 @@ fn init_issue_verify_and_rotate() {
     let first = state.json(&["init"]);
     assert_eq!(first["mode"], "self-signed");
     assert_eq!(first["secret"], "istio-system/istio-ca-secret");
-    assert_eq!(state.json(&["init"])["signing"]["serial"], first["signing"]["serial"]);
+    assert_eq!(
+        state.json(&["init"])["signing"]["serial"],
+        first["signing"]["serial"]
+    );
 
     let web = "spiffe://cluster.local/ns/shop/sa/web";
-    let issued = state.json(&["issue", "--spiffe", web, "--dns", "web.shop", "--out", "web"]);
+    let issued = state.json(&[
+        "issue", "--spiffe", web, "--dns", "web.shop", "--out", "web",
+    ]);
     assert_eq!(issued["certificate"]["uris"][0], web);
-    assert!(issued["key"].is_null(), "a key that was written to a file is not printed");
+    assert!(
+        issued["key"].is_null(),
+        "a key that was written to a file is not printed"
+    );
     let old = ["verify", "web/cert-chain.pem"];
     assert_eq!(state.code(&old), 0);
-    assert!(openssl_verifies(&state.path("web/root-cert.pem"), &state.path("web/cert-chain.pem")));
+    assert!(openssl_verifies(
+        &state.path("web/root-cert.pem"),
+        &state.path("web/cert-chain.pem")
+    ));
 
     let rotated = state.json(&["rotate"]);
     assert_ne!(rotated["signing"]["serial"], first["signing"]["serial"]);
     assert_eq!(rotated["roots"].as_array().unwrap().len(), 2);
-    assert_eq!(state.json(&["rotate", "--if-due"])["signing"]["serial"], rotated["signing"]["serial"]);
+    assert_eq!(
+        state.json(&["rotate", "--if-due"])["signing"]["serial"],
+        rotated["signing"]["serial"]
+    );
     state.json(&["issue", "--spiffe", web, "--out", "new"]);
     assert_eq!(state.code(&old), 0, "old certificate, new bundle");
-    let new_with_old = ["verify", "new/cert-chain.pem", "--roots", "web/root-cert.pem"];
+    let new_with_old = [
+        "verify",
+        "new/cert-chain.pem",
+        "--roots",
+        "web/root-cert.pem",
+    ];
     assert_eq!(state.code(&new_with_old), 0, "new certificate, old root");
 }
 
@@ -94,18 +136,34 @@ fn init_issue_verify_and_rotate() {
 fn rotate_key_runs_through_its_phases() {
     let state = State::new();
     state.json(&["init"]);
-    state.json(&["issue", "--spiffe", "spiffe://cluster.local/ns/a/sa/b", "--out", "old"]);
+    state.json(&[
+        "issue",
+        "--spiffe",
+        "spiffe://cluster.local/ns/a/sa/b",
+        "--out",
+        "old",
+    ]);
     assert_eq!(state.json(&["rotate-key"])["rollover"]["phase"], "trust");
     let shown = state.json(&["show"]);
     assert_eq!(shown["rollover"]["phase"], "trust");
-    assert_eq!(shown["rollover"]["waiting_for"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        shown["rollover"]["waiting_for"].as_array().unwrap().len(),
+        1
+    );
     let refused = state.run(&["rotate-key"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("is not complete"));
-    assert_eq!(state.json(&["rotate-key", "--settle", "0s"])["rollover"]["phase"], "sign");
+    assert_eq!(
+        state.json(&["rotate-key", "--settle", "0s"])["rollover"]["phase"],
+        "sign"
+    );
     assert_eq!(state.code(&["verify", "old/cert-chain.pem"]), 0);
     assert!(state.json(&["rotate-key", "--settle", "0s"])["rollover"].is_null());
-    assert_eq!(state.code(&["verify", "old/cert-chain.pem"]), 1, "the old key is no longer trusted");
+    assert_eq!(
+        state.code(&["verify", "old/cert-chain.pem"]),
+        1,
+        "the old key is no longer trusted"
+    );
 }
 
 #[test]
@@ -118,7 +176,10 @@ fn wrong_usage_and_invalid_input_have_exit_codes_and_messages() {
     let output = state.run(&["issue", "--spiffe", "spiffe://cluster.local/ns/a,b/sa/c"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("a,b"));
-    assert_eq!(state.code(&["issue", "--spiffe", "spiffe://td/ns/a/sa/b", "--ttl", "91d"]), 1);
+    assert_eq!(
+        state.code(&["issue", "--spiffe", "spiffe://td/ns/a/sa/b", "--ttl", "91d"]),
+        1
+    );
     assert_eq!(state.code(&["verify", "missing.pem"]), 1);
 }
 
@@ -134,7 +195,10 @@ fn an_invalid_secret_is_reported_and_not_changed() {
         let output = state.run(&[command]);
         assert_eq!(output.status.code(), Some(1), "{command}");
         let message = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(message.contains("istio-ca-secret") && message.contains("ca-key.pem"), "{message}");
+        assert!(
+            message.contains("istio-ca-secret") && message.contains("ca-key.pem"),
+            "{message}"
+        );
     }
     assert_eq!(std::fs::read_to_string(&path).unwrap(), secret.to_string());
 }
@@ -158,9 +222,14 @@ impl Service {
             .stderr(Stdio::null());
         let mut process = Process::spawn(&mut command);
         let mut line = String::new();
-        BufReader::new(process.child.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        BufReader::new(process.child.stdout.take().unwrap())
+            .read_line(&mut line)
+            .unwrap();
         let port = line.trim().rsplit(':').next().unwrap().to_owned();
-        Self { _process: process, address: format!("localhost:{port}") }
+        Self {
+            _process: process,
+            address: format!("localhost:{port}"),
+        }
     }
 }
 
@@ -168,12 +237,17 @@ impl Service {
 fn serve_updates_secrets_after_changes_of_accounts_and_root() {
     let state = State::new();
     std::fs::create_dir(state.path("manifests")).unwrap();
-    let account = |name: &str| format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: shop}}\n");
+    let account =
+        |name: &str| format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: shop}}\n");
     std::fs::write(state.path("manifests/web.yaml"), account("web")).unwrap();
     let _service = Service::start(&state, &["--manifests", "manifests"]);
     let secret = |name: &str| state.path(&format!("state/secrets/shop/istio.{name}.json"));
     eventually("the Secret", || secret("web").exists());
-    eventually("the ConfigMap", || state.path("state/configmaps/shop/istio-ca-root-cert.json").exists());
+    eventually("the ConfigMap", || {
+        state
+            .path("state/configmaps/shop/istio-ca-root-cert.json")
+            .exists()
+    });
 
     std::fs::write(state.path("manifests/db.yaml"), account("db")).unwrap();
     eventually("the Secret of a new account", || secret("db").exists());
@@ -182,31 +256,39 @@ fn serve_updates_secrets_after_changes_of_accounts_and_root() {
 
     let before = std::fs::read(secret("web")).unwrap();
     state.json(&["rotate"]);
-    eventually("the rotation", || std::fs::read(secret("web")).is_ok_and(|now| now != before));
+    eventually("the rotation", || {
+        std::fs::read(secret("web")).is_ok_and(|now| now != before)
+    });
 }
 
 #[test]
 fn an_invalid_file_does_not_affect_others() {
     let state = State::new();
     std::fs::create_dir(state.path("manifests")).unwrap();
-    let account = |name: &str| format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: shop}}\n");
+    let account =
+        |name: &str| format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: shop}}\n");
     for name in ["web", "db"] {
         std::fs::write(state.path(&format!("manifests/{name}.yaml")), account(name)).unwrap();
     }
     let secret = |name: &str| state.path(&format!("state/secrets/shop/istio.{name}.json"));
     let map = state.path("state/configmaps/shop/istio-ca-root-cert.json");
     let good = |path: &Path| {
-        std::fs::read(path)
-            .is_ok_and(|text| serde_json::from_slice::<Value>(&text).is_ok_and(|it| it["data"].is_object()))
+        std::fs::read(path).is_ok_and(|text| {
+            serde_json::from_slice::<Value>(&text).is_ok_and(|it| it["data"].is_object())
+        })
     };
     let service = Service::start(&state, &["--manifests", "manifests"]);
-    eventually("all files", || good(&secret("web")) && good(&secret("db")) && good(&map));
+    eventually("all files", || {
+        good(&secret("web")) && good(&secret("db")) && good(&map)
+    });
 
     // The CA re-creates its own files.
     for path in [secret("web"), map.clone()] {
         std::fs::write(path, "{").unwrap();
     }
-    eventually("the re-created files", || good(&secret("web")) && good(&map));
+    eventually("the re-created files", || {
+        good(&secret("web")) && good(&map)
+    });
 
     // An invalid manifest keeps its last valid content.
     // Renamed, because a file that was just truncated is valid and has no account.
@@ -214,7 +296,9 @@ fn an_invalid_file_does_not_affect_others() {
     std::fs::rename(state.path("staged"), state.path("manifests/db.yaml")).unwrap();
     std::fs::write(state.path("manifests/api.yaml"), account("api")).unwrap();
     std::fs::remove_file(secret("web")).unwrap();
-    eventually("the other Secrets", || good(&secret("web")) && good(&secret("api")));
+    eventually("the other Secrets", || {
+        good(&secret("web")) && good(&secret("api"))
+    });
     assert!(good(&secret("db")));
 
     // After a restart with an invalid manifest, its account does not count as deleted.
@@ -236,8 +320,15 @@ fn a_missing_plugged_in_ca_is_not_replaced_by_a_self_signed_root() {
         let output = state.run(&arguments);
         assert_eq!(output.status.code(), Some(1), "{folder}");
         let message = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(message.contains(&format!("{folder}: no plugged-in CA found")), "{message}");
-        assert!(!state.path("state/secrets/istio-system/istio-ca-secret.json").exists());
+        assert!(
+            message.contains(&format!("{folder}: no plugged-in CA found")),
+            "{message}"
+        );
+        assert!(
+            !state
+                .path("state/secrets/istio-system/istio-ca-secret.json")
+                .exists()
+        );
     }
 }
 
@@ -246,16 +337,42 @@ fn a_missing_plugged_in_ca_is_not_replaced_by_a_self_signed_root() {
 fn the_csr_command_requests_and_renews_a_certificate() {
     let state = State::new();
     let _python = Python::run(&["issuer"], state.folder.path(), &[]);
-    let service = Service::start(&state, &["--jwt-issuer", "https://issuer.test", "--jwks", "jwks.json"]);
+    let service = Service::start(
+        &state,
+        &["--jwt-issuer", "https://issuer.test", "--jwks", "jwks.json"],
+    );
     let token = Python::run(&["token"], state.folder.path(), &[]);
     std::fs::write(state.path("token"), token).unwrap();
     state.export_roots();
-    let got = state.json(&["csr", "--address", &service.address, "--token", "token", "--out", "one"]);
-    assert_eq!(got["certificate"]["uris"][0], "spiffe://cluster.local/ns/shop/sa/web");
+    let got = state.json(&[
+        "csr",
+        "--address",
+        &service.address,
+        "--token",
+        "token",
+        "--out",
+        "one",
+    ]);
+    assert_eq!(
+        got["certificate"]["uris"][0],
+        "spiffe://cluster.local/ns/shop/sa/web"
+    );
     assert_eq!(state.code(&["verify", "one/cert-chain.pem"]), 0);
-    let identity = ["--client-cert", "one/cert-chain.pem", "--client-key", "one/key.pem"];
-    let renew = [&["csr", "--address", &service.address, "--out", "two"][..], &identity].concat();
-    assert_eq!(state.json(&renew)["certificate"]["uris"], got["certificate"]["uris"]);
+    let identity = [
+        "--client-cert",
+        "one/cert-chain.pem",
+        "--client-key",
+        "one/key.pem",
+    ];
+    let renew = [
+        &["csr", "--address", &service.address, "--out", "two"][..],
+        &identity,
+    ]
+    .concat();
+    assert_eq!(
+        state.json(&renew)["certificate"]["uris"],
+        got["certificate"]["uris"]
+    );
     std::fs::write(state.path("token"), "no.such.token").unwrap();
     let refused = state.run(&["csr", "--address", &service.address, "--token", "token"]);
     assert_eq!(refused.status.code(), Some(1));
@@ -267,35 +384,75 @@ fn the_csr_command_requests_and_renews_a_certificate() {
 fn a_generated_python_client_gets_certificates() {
     let state = State::new();
     Python::run(&["issuer"], state.folder.path(), &[]);
-    let service = Service::start(&state, &["--jwt-issuer", "https://issuer.test", "--jwks", "jwks.json"]);
+    let service = Service::start(
+        &state,
+        &["--jwt-issuer", "https://issuer.test", "--jwks", "jwks.json"],
+    );
     let roots = state.export_roots();
-    let answer = Python::run(&["run"], state.folder.path(), &[&service.address, roots.to_str().unwrap()]);
+    let answer = Python::run(
+        &["run"],
+        state.folder.path(),
+        &[&service.address, roots.to_str().unwrap()],
+    );
     let answer: Value = serde_json::from_str(&answer).unwrap();
 
-    for (scenario, life) in
-        [("token", 86_400), ("rsa", 86_400), ("hour", 3600), ("renewal", 86_400), ("longest", 90 * 86_400)]
-    {
+    for (scenario, life) in [
+        ("token", 86_400),
+        ("rsa", 86_400),
+        ("hour", 3600),
+        ("renewal", 86_400),
+        ("longest", 90 * 86_400),
+    ] {
         let got = &answer[scenario];
-        assert_eq!(got["uris"], serde_json::json!(["spiffe://cluster.local/ns/shop/sa/web"]), "{scenario}");
+        assert_eq!(
+            got["uris"],
+            serde_json::json!(["spiffe://cluster.local/ns/shop/sa/web"]),
+            "{scenario}"
+        );
         assert_eq!(got["dns"], serde_json::json!([]), "{scenario}");
-        assert_eq!((&got["ca"], &got["subject"]), (&Value::Bool(false), &Value::from("")), "{scenario}");
-        assert_eq!((&got["same_key"], &got["san_critical"]), (&Value::Bool(true), &Value::Bool(true)));
-        assert_eq!(got["elements"], 2, "{scenario}: the certificate and the bundle, without intermediates");
+        assert_eq!(
+            (&got["ca"], &got["subject"]),
+            (&Value::Bool(false), &Value::from("")),
+            "{scenario}"
+        );
+        assert_eq!(
+            (&got["same_key"], &got["san_critical"]),
+            (&Value::Bool(true), &Value::Bool(true))
+        );
+        assert_eq!(
+            got["elements"], 2,
+            "{scenario}: the certificate and the bundle, without intermediates"
+        );
         assert_eq!(got["life"], life + 120, "{scenario}");
         let file = |name: &str, text: &Value| {
             let path = state.path(name);
             std::fs::write(&path, text.as_str().unwrap()).unwrap();
             path
         };
-        let (chain, roots) = (file("chain.pem", &got["certificate"]), file("bundle.pem", &got["roots"]));
+        let (chain, roots) = (
+            file("chain.pem", &got["certificate"]),
+            file("bundle.pem", &got["roots"]),
+        );
         assert!(openssl_verifies(&roots, &chain), "{scenario}");
     }
-    for scenario in ["no_credentials", "wrong_audience", "expired", "user", "garbage_token"] {
+    for scenario in [
+        "no_credentials",
+        "wrong_audience",
+        "expired",
+        "user",
+        "garbage_token",
+    ] {
         assert_eq!(answer[scenario]["code"], "UNAUTHENTICATED", "{scenario}");
-        assert_eq!(answer[scenario]["details"], "request authenticate failure", "{scenario}");
+        assert_eq!(
+            answer[scenario]["details"], "request authenticate failure",
+            "{scenario}"
+        );
     }
     assert_eq!(answer["impersonation"]["code"], "UNAUTHENTICATED");
-    assert_eq!(answer["impersonation"]["details"], "request impersonation authentication failure");
+    assert_eq!(
+        answer["impersonation"]["details"],
+        "request impersonation authentication failure"
+    );
     for (scenario, words) in [
         ("too_long", "max allowed TTL"),
         ("garbage_csr", "not properly encoded"),
@@ -317,12 +474,20 @@ fn the_admin_port_serves_metrics_that_follow_a_rotation() {
     command
         .args(["ca", "--state-dir"])
         .arg(state.path("state"))
-        .args(["serve", "--grpc-address", "127.0.0.1:0", "--admin-address", "127.0.0.1:0"])
+        .args([
+            "serve",
+            "--grpc-address",
+            "127.0.0.1:0",
+            "--admin-address",
+            "127.0.0.1:0",
+        ])
         .stdout(Stdio::piped())
         .stderr(Stdio::null());
     let mut process = Process::spawn(&mut command);
     let mut line = String::new();
-    BufReader::new(process.child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    BufReader::new(process.child.stdout.as_mut().unwrap())
+        .read_line(&mut line)
+        .unwrap();
     let address = line.trim().rsplit(' ').next().unwrap().to_owned();
     let get = |path: &str| {
         let mut client = Client::plain(address.parse().unwrap());
@@ -332,17 +497,24 @@ fn the_admin_port_serves_metrics_that_follow_a_rotation() {
     let end = || -> u64 {
         let (status, text) = get("/metrics");
         assert_eq!(status, 200);
-        let line = text.lines().find_map(|it| it.strip_prefix("citadel_server_root_cert_expiry_timestamp "));
+        let line = text
+            .lines()
+            .find_map(|it| it.strip_prefix("citadel_server_root_cert_expiry_timestamp "));
         line.unwrap().parse().unwrap()
     };
     let before = end();
     state.json(&["rotate", "--ca-ttl", "200d"]);
-    eventually("the expiry of the new root", || end() > before + 90 * 86_400);
+    eventually("the expiry of the new root", || {
+        end() > before + 90 * 86_400
+    });
     assert_eq!(get("/healthz"), (200, "ok\n".to_owned()));
     assert_eq!(get("/elsewhere").0, 404);
-    let refused =
-        Client::plain(address.parse().unwrap()).ask("POST /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    assert_eq!((refused.status, refused.fields.get("allow")), (405, Some("GET, HEAD")));
+    let refused = Client::plain(address.parse().unwrap())
+        .ask("POST /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    assert_eq!(
+        (refused.status, refused.fields.get("allow")),
+        (405, Some("GET, HEAD"))
+    );
 }
 
 /// The client in `e2e/ca`, in a virtual environment below `target`.
@@ -352,9 +524,17 @@ impl Python {
     fn run(command: &[&str], folder: &Path, more: &[&str]) -> String {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut process = Command::new(Self::environment(root));
-        process.arg(root.join("e2e/ca/client.py")).args(command).arg(folder).args(more);
+        process
+            .arg(root.join("e2e/ca/client.py"))
+            .args(command)
+            .arg(folder)
+            .args(more);
         let output = process.output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -367,14 +547,24 @@ impl Python {
             let python = crate::required::program("python3", "python3 python3-venv");
             Self::must(Command::new(python).args(["-m", "venv"]).arg(&folder));
             let mut install = Command::new(folder.join("bin/pip"));
-            Self::must(install.args(["install", "--quiet", "--requirement"]).arg(requirements));
+            Self::must(
+                install
+                    .args(["install", "--quiet", "--requirement"])
+                    .arg(requirements),
+            );
             folder.join("bin/python")
         })
         .clone()
     }
 
     fn must(command: &mut Command) {
-        let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+        let output = command
+            .output()
+            .unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        assert!(
+            output.status.success(),
+            "{command:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
 }

@@ -12,45 +12,68 @@ use crate::manifests::{Ingress, endpoint_slice, service};
 /// Responds with its name.
 fn named(name: &str) -> Backend {
     Backend::answering(
-        format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}", name.len()),
+        format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}",
+            name.len()
+        ),
         After::KeepAlive,
     )
 }
 
 fn main_ingress(annotations: &[(&str, &str)]) -> Ingress {
-    let plain = Ingress::new("main", "a.example").path("Prefix", "/", "main").tls("a-tls");
-    annotations
-        .iter()
-        .fold(plain.annotation("ssl-redirect", "false"), |it, (name, value)| it.annotation(name, value))
+    let plain = Ingress::new("main", "a.example")
+        .path("Prefix", "/", "main")
+        .tls("a-tls");
+    annotations.iter().fold(
+        plain.annotation("ssl-redirect", "false"),
+        |it, (name, value)| it.annotation(name, value),
+    )
 }
 
 fn canary(annotations: &[(&str, &str)]) -> Ingress {
-    let plain = Ingress::new("canary", "a.example").path("Prefix", "/", "new").annotation("canary", "true");
-    annotations.iter().fold(plain, |it, (name, value)| it.annotation(name, value))
+    let plain = Ingress::new("canary", "a.example")
+        .path("Prefix", "/", "new")
+        .annotation("canary", "true");
+    annotations
+        .iter()
+        .fold(plain, |it, (name, value)| it.annotation(name, value))
 }
 
 /// Creates the Ingresses `main` in file 2 and `canary` in file 3. The endpoints of the canary are in file 5.
 fn start(main: &Ingress, canary: &Ingress) -> (Gateway, [Backend; 2]) {
     let backends = ["main", "new"].map(named);
     let pair = Authority::new("test").leaf(&["a.example"]).issue();
-    let setup = Setup::new().secret("a-tls", &pair).ingress(main).ingress(canary);
-    let setup = setup.service("main", &[backends[0].address()]).service("new", &[backends[1].address()]);
+    let setup = Setup::new()
+        .secret("a-tls", &pair)
+        .ingress(main)
+        .ingress(canary);
+    let setup = setup
+        .service("main", &[backends[0].address()])
+        .service("new", &[backends[1].address()]);
     (setup.start(), backends)
 }
 
 fn ask(gateway: &Gateway, fields: &str) -> Response {
-    gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n"))
+    gateway
+        .client()
+        .ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n"))
 }
 
 /// Number of requests out of 100 that the canary receives.
 fn share(gateway: &Gateway) -> usize {
     let mut client = gateway.client();
-    (0..100).filter(|_| client.get("a.example", "/").text() == "new").count()
+    (0..100)
+        .filter(|_| client.get("a.example", "/").text() == "new")
+        .count()
 }
 
 #[test]
 fn selects_by_header_then_cookie_then_weight() {
-    let rules = [("canary-by-header", "X-Canary"), ("canary-by-cookie", "canary"), ("canary-weight", "100")];
+    let rules = [
+        ("canary-by-header", "X-Canary"),
+        ("canary-by-cookie", "canary"),
+        ("canary-weight", "100"),
+    ];
     let (gateway, _backends) = start(&main_ingress(&[]), &canary(&rules));
     for (fields, expected) in [
         ("X-Canary: always\r\nCookie: canary=never\r\n", "new"),
@@ -62,12 +85,18 @@ fn selects_by_header_then_cookie_then_weight() {
     ] {
         assert_eq!(ask(&gateway, fields).text(), expected, "{fields}");
     }
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").text(), "new");
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").text(),
+        "new"
+    );
 }
 
 #[tokio::test]
 async fn selects_over_http_2() {
-    let rules = [("canary-by-header", "X-Canary"), ("canary-by-cookie", "canary")];
+    let rules = [
+        ("canary-by-header", "X-Canary"),
+        ("canary-by-cookie", "canary"),
+    ];
     let (gateway, _backends) = start(&main_ingress(&[]), &canary(&rules));
     let mut client = gateway.http2("a.example").await;
     for (name, value, expected) in [
@@ -77,8 +106,13 @@ async fn selects_over_http_2() {
         ("cookie", "canary=never", "main"),
         ("x-other", "always", "main"),
     ] {
-        let request = Request::get("https://a.example/").header("cookie", "x=y").header(name, value);
-        let answer = client.ask(request.body(()).unwrap(), "", None).await.unwrap();
+        let request = Request::get("https://a.example/")
+            .header("cookie", "x=y")
+            .header(name, value);
+        let answer = client
+            .ask(request.body(()).unwrap(), "", None)
+            .await
+            .unwrap();
         assert_eq!(answer.text(), expected, "{name}: {value}");
     }
 }
@@ -90,13 +124,28 @@ fn matches_header_values_and_patterns() {
     let (gateway, _backends) = start(&main_ingress(&[]), &canary(&[by, pattern]));
     let check = |cases: &[(&str, &str)]| {
         for (value, expected) in cases {
-            assert_eq!(ask(&gateway, &format!("X-Canary: {value}\r\n")).text(), *expected, "{value}");
+            assert_eq!(
+                ask(&gateway, &format!("X-Canary: {value}\r\n")).text(),
+                *expected,
+                "{value}"
+            );
         }
     };
     let long = format!("beta-{}", "1".repeat(8000));
-    check(&[("beta-12", "new"), ("beta-", "main"), ("always", "main"), ("\u{ff}", "main"), (&long, "new")]);
-    gateway.write("3.yaml", &canary(&[by, ("canary-by-header-value", "gamma")]).yaml());
-    eventually("the new rule", || ask(&gateway, "X-Canary: gamma\r\n").text() == "new");
+    check(&[
+        ("beta-12", "new"),
+        ("beta-", "main"),
+        ("always", "main"),
+        ("\u{ff}", "main"),
+        (&long, "new"),
+    ]);
+    gateway.write(
+        "3.yaml",
+        &canary(&[by, ("canary-by-header-value", "gamma")]).yaml(),
+    );
+    eventually("the new rule", || {
+        ask(&gateway, "X-Canary: gamma\r\n").text() == "new"
+    });
     check(&[("beta-12", "main"), ("Gamma", "main"), ("gamma", "new")]);
 }
 
@@ -104,8 +153,13 @@ fn matches_header_values_and_patterns() {
 fn weights_are_dynamic_and_need_endpoints() {
     let (gateway, backends) = start(&main_ingress(&[]), &canary(&[("canary-weight", "0")]));
     assert_eq!(share(&gateway), 0);
-    gateway.write("3.yaml", &canary(&[("canary-weight", "500"), ("canary-weight-total", "1000")]).yaml());
-    eventually("half of the requests", || (20..80).contains(&share(&gateway)));
+    gateway.write(
+        "3.yaml",
+        &canary(&[("canary-weight", "500"), ("canary-weight-total", "1000")]).yaml(),
+    );
+    eventually("half of the requests", || {
+        (20..80).contains(&share(&gateway))
+    });
     gateway.write("3.yaml", &canary(&[("canary-weight", "100")]).yaml());
     eventually("all requests", || share(&gateway) == 100);
     gateway.write(
@@ -115,7 +169,12 @@ fn weights_are_dynamic_and_need_endpoints() {
     eventually("no requests", || share(&gateway) == 0);
     gateway.write("5.yaml", &service("new", &[backends[1].address()]));
     eventually("all requests again", || share(&gateway) == 100);
-    gateway.write("3.yaml", &Ingress::new("canary", "b.example").path("Prefix", "/", "new").yaml());
+    gateway.write(
+        "3.yaml",
+        &Ingress::new("canary", "b.example")
+            .path("Prefix", "/", "new")
+            .yaml(),
+    );
     eventually("no canary", || share(&gateway) == 0);
 }
 
@@ -124,7 +183,9 @@ fn an_unreachable_canary_gets_no_requests() {
     let (gateway, _backends) = start(&main_ingress(&[]), &canary(&[("canary-weight", "100")]));
     assert_eq!(share(&gateway), 100);
     gateway.write("5.yaml", &service("new", &[refusing_address()]));
-    eventually("a request that fails", || gateway.client().get("a.example", "/").status == 502);
+    eventually("a request that fails", || {
+        gateway.client().get("a.example", "/").status == 502
+    });
     for _ in 0..10 {
         assert_eq!(ask(&gateway, "").text(), "main");
     }
@@ -138,9 +199,17 @@ fn a_canary_requires_a_main_ingress() {
     let (gateway, _backends) = start(&main_ingress(&[]), &first);
     let later = second.yaml().replace("name: canary", "name: later");
     gateway.write("later.yaml", &later);
-    eventually("a diagnostic", || gateway.admin("/api/v1/diagnostics").contains("CanaryConflict"));
+    eventually("a diagnostic", || {
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("CanaryConflict")
+    });
     assert_eq!(share(&gateway), 0);
-    assert!(gateway.admin("/api/v1/diagnostics").contains("CanaryWithoutMain"));
+    assert!(
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("CanaryWithoutMain")
+    );
     assert_eq!(gateway.client().get("a.example", "/only").text(), "main");
 }
 
@@ -151,7 +220,13 @@ fn sessions_stay_at_canary_or_main() {
     let (gateway, _backends) = start(&main_ingress(&affinity), &canary(&rules));
     let begin = |fields: &str| {
         let response = ask(&gateway, fields);
-        let cookie = response.field("set-cookie").unwrap().split(';').next().unwrap().to_owned();
+        let cookie = response
+            .field("set-cookie")
+            .unwrap()
+            .split(';')
+            .next()
+            .unwrap()
+            .to_owned();
         (format!("Cookie: {cookie}\r\n"), response.text())
     };
     let mut seen = Vec::new();
@@ -159,11 +234,17 @@ fn sessions_stay_at_canary_or_main() {
         let (cookie, name) = begin("");
         for field in ["", "X-Canary: always\r\n", "X-Canary: never\r\n"] {
             let again = ask(&gateway, &format!("{cookie}{field}"));
-            assert_eq!((again.text(), again.field("set-cookie")), (name.clone(), None));
+            assert_eq!(
+                (again.text(), again.field("set-cookie")),
+                (name.clone(), None)
+            );
         }
         seen.push(name);
     }
-    assert!(seen.contains(&"main".into()) && seen.contains(&"new".into()), "{seen:?}");
+    assert!(
+        seen.contains(&"main".into()) && seen.contains(&"new".into()),
+        "{seen:?}"
+    );
     let (of_canary, name) = begin("X-Canary: always\r\n");
     assert_eq!(name, "new");
     // With `legacy`, each request is assigned again, and the canary has no affinity.
@@ -173,14 +254,23 @@ fn sessions_stay_at_canary_or_main() {
         ask(&gateway, &format!("{of_canary}X-Canary: never\r\n")).text() == "main"
     });
     let response = ask(&gateway, "X-Canary: always\r\n");
-    assert_eq!((response.text(), response.field("set-cookie")), ("new".into(), None));
+    assert_eq!(
+        (response.text(), response.field("set-cookie")),
+        ("new".into(), None)
+    );
 }
 
 /// The canary has the access control of the main Ingress and ignores its own annotations.
 #[test]
 fn a_canary_has_the_protections_of_the_main_ingress() {
-    let redirected = Ingress::new("main", "a.example").path("Prefix", "/", "main").tls("a-tls");
-    let rules = [("canary-weight", "100"), ("ssl-redirect", "false"), ("proxy-body-size", "1k")];
+    let redirected = Ingress::new("main", "a.example")
+        .path("Prefix", "/", "main")
+        .tls("a-tls");
+    let rules = [
+        ("canary-weight", "100"),
+        ("ssl-redirect", "false"),
+        ("proxy-body-size", "1k"),
+    ];
     let (gateway, _backends) = start(&redirected, &canary(&rules));
     assert_eq!(ask(&gateway, "").status, 308);
     let mut client = gateway.tls_client("a.example");
@@ -192,19 +282,24 @@ fn a_canary_has_the_protections_of_the_main_ingress() {
 
 #[test]
 fn canaries_have_their_own_metrics() {
-    let (gateway, _backends) = start(&main_ingress(&[]), &canary(&[("canary-by-header", "X-Canary")]));
+    let (gateway, _backends) = start(
+        &main_ingress(&[]),
+        &canary(&[("canary-by-header", "X-Canary")]),
+    );
     for fields in ["", "X-Canary: always\r\n", "X-Canary: always\r\n"] {
         ask(&gateway, fields);
     }
     let count = |canary: &str, service: &str| {
         let text = gateway.admin("/metrics");
         let labels = format!("ingress=\"main\",service=\"{service}\",canary=\"{canary}\"");
-        let line = text
-            .lines()
-            .find(|line| line.starts_with("nginx_ingress_controller_requests{") && line.contains(&labels));
+        let line = text.lines().find(|line| {
+            line.starts_with("nginx_ingress_controller_requests{") && line.contains(&labels)
+        });
         line.map(|line| line.rsplit(' ').next().unwrap().to_owned())
     };
-    eventually("the counts", || count("default-new-80", "new").as_deref() == Some("2"));
+    eventually("the counts", || {
+        count("default-new-80", "new").as_deref() == Some("2")
+    });
     assert_eq!(count("", "main").as_deref(), Some("1"));
     let hosts = gateway.admin("/api/v1/hosts");
     assert!(hosts.contains("\"canary\":true"), "{hosts}");

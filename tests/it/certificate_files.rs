@@ -12,7 +12,10 @@ use crate::launcher::portcullis;
 use crate::manifests::Ingress;
 
 fn pair(name: &str) -> PemPair {
-    Authority::new("root").intermediate("issuer").leaf(&[name]).issue()
+    Authority::new("root")
+        .intermediate("issuer")
+        .leaf(&[name])
+        .issue()
 }
 
 fn serves(gateway: &Gateway, host: &str, pair: &PemPair) -> bool {
@@ -26,9 +29,20 @@ fn reports(gateway: &Gateway, text: &str) -> bool {
 /// Output of `portcullis check` for `paths` in a folder with `files`.
 pub fn check(files: &[(&str, &str)], paths: &[&str]) -> String {
     let folder = tempfile::tempdir().unwrap();
-    files.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
+    files
+        .iter()
+        .for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
     let mut command = portcullis();
-    String::from_utf8(command.arg("check").args(paths).current_dir(&folder).output().unwrap().stdout).unwrap()
+    String::from_utf8(
+        command
+            .arg("check")
+            .args(paths)
+            .current_dir(&folder)
+            .output()
+            .unwrap()
+            .stdout,
+    )
+    .unwrap()
 }
 
 #[test]
@@ -39,17 +53,27 @@ fn clients_without_a_server_name_get_the_file_for_the_local_address() {
     let gateway = Setup::new()
         .named("other.pem", &pem(&other))
         .secret("tenant", &of_ingress)
-        .ingress(&Ingress::new("tenant", "10.0.0.0").path("Prefix", "/", "web").tls("tenant"))
+        .ingress(
+            &Ingress::new("tenant", "10.0.0.0")
+                .path("Prefix", "/", "web")
+                .tls("tenant"),
+        )
         .ingress(&Ingress::hostless("all").path("Prefix", "/", "web"))
         .service("web", &[backend.address()])
         .start();
-    let presents =
-        |pair: &PemPair| *Client::tls(gateway.https, None).wire.certificate() == *pair.parse().leaf();
+    let presents = |pair: &PemPair| {
+        *Client::tls(gateway.https, None).wire.certificate() == *pair.parse().leaf()
+    };
     assert!(presents(&other), "as behind NAT");
     assert!(!serves(&gateway, "unknown.example", &other));
     gateway.write("own.pem", &pem(&own));
     eventually("the file", || presents(&own));
-    assert_eq!(Client::tls(gateway.https, None).get("127.0.0.1", "/").status, 200);
+    assert_eq!(
+        Client::tls(gateway.https, None)
+            .get("127.0.0.1", "/")
+            .status,
+        200
+    );
 }
 
 #[test]
@@ -62,31 +86,45 @@ fn files_are_paired_whatever_their_names() {
     ];
     let pairs = names.map(|(host, ..)| pair(host));
     let add = |setup: Setup, ((_, certificate, key), pair): (&(&str, &str, &str), &PemPair)| {
-        setup.named(certificate, &pair.certificates_pem()).named(key, &pair.key_pem)
+        setup
+            .named(certificate, &pair.certificates_pem())
+            .named(key, &pair.key_pem)
     };
     let gateway = names.iter().zip(&pairs).fold(Setup::new(), add).start();
     for ((host, ..), pair) in names.iter().zip(&pairs) {
         assert!(serves(&gateway, host, pair), "{host}");
     }
-    assert!(!reports(&gateway, "severity"), "{}", gateway.admin("/api/v1/diagnostics"));
+    assert!(
+        !reports(&gateway, "severity"),
+        "{}",
+        gateway.admin("/api/v1/diagnostics")
+    );
 }
 
 #[test]
 fn a_pair_is_rotated_in_either_order() {
     let [first, second, third] = ["a.example"; 3].map(pair);
-    let gateway =
-        Setup::new().named("a.cer", &first.certificates_pem()).named("z.key", &first.key_pem).start();
+    let gateway = Setup::new()
+        .named("a.cer", &first.certificates_pem())
+        .named("z.key", &first.key_pem)
+        .start();
     gateway.write("a.cer", &second.certificates_pem());
     eventually("the missing key", || reports(&gateway, "KeyMissing"));
     assert!(serves(&gateway, "a.example", &first));
     gateway.write("z.key", &second.key_pem);
-    eventually("the second pair", || serves(&gateway, "a.example", &second) && !reports(&gateway, "Missing"));
+    eventually("the second pair", || {
+        serves(&gateway, "a.example", &second) && !reports(&gateway, "Missing")
+    });
 
     gateway.write("z.key", &third.key_pem);
-    eventually("the missing certificate", || reports(&gateway, "CertificateMissing"));
+    eventually("the missing certificate", || {
+        reports(&gateway, "CertificateMissing")
+    });
     assert!(serves(&gateway, "a.example", &second));
     gateway.write("a.cer", &third.certificates_pem());
-    eventually("the third pair", || serves(&gateway, "a.example", &third) && !reports(&gateway, "Missing"));
+    eventually("the third pair", || {
+        serves(&gateway, "a.example", &third) && !reports(&gateway, "Missing")
+    });
 
     fs::remove_file(gateway.path("manifests/a.cer")).unwrap();
     eventually("the unused key", || reports(&gateway, "CertificateMissing"));
@@ -96,10 +134,17 @@ fn a_pair_is_rotated_in_either_order() {
 fn the_longest_chain_is_used_and_unused_files_are_listed() {
     let (a, b) = (pair("a.example"), pair("b.example"));
     let chain = a.certificates_pem();
-    let files =
-        [("a.cer", &*a.leaf_pem), ("a.key", &a.key_pem), ("fullchain.cer", &chain), ("b.pem", &b.leaf_pem)];
+    let files = [
+        ("a.cer", &*a.leaf_pem),
+        ("a.key", &a.key_pem),
+        ("fullchain.cer", &chain),
+        ("b.pem", &b.leaf_pem),
+    ];
     let output = check(&files, &["."]);
-    assert!(output.contains("not used: ./fullchain.cer has the same certificate"), "{output}");
+    assert!(
+        output.contains("not used: ./fullchain.cer has the same certificate"),
+        "{output}"
+    );
     assert!(output.contains("not used: no private key"), "{output}");
     assert!(output.contains("1 object"), "{output}");
 }
@@ -107,27 +152,41 @@ fn the_longest_chain_is_used_and_unused_files_are_listed() {
 #[test]
 fn swapped_files_are_called_swapped() {
     let pair = pair("a.example");
-    let output = check(&[("a.crt", &pair.key_pem), ("a.key", &pair.leaf_pem)], &["."]);
+    let output = check(
+        &[("a.crt", &pair.key_pem), ("a.key", &pair.leaf_pem)],
+        &["."],
+    );
     assert!(output.contains("are swapped"), "{output}");
 }
 
 #[test]
 fn both_halves_as_arguments_are_one_pair() {
     let pair = pair("a.example");
-    let output = check(&[("a.crt", &pair.leaf_pem), ("a.key", &pair.key_pem)], &["a.crt", "a.key"]);
-    assert!(output.contains("1 object") && !output.contains("Duplicate"), "{output}");
+    let output = check(
+        &[("a.crt", &pair.leaf_pem), ("a.key", &pair.key_pem)],
+        &["a.crt", "a.key"],
+    );
+    assert!(
+        output.contains("1 object") && !output.contains("Duplicate"),
+        "{output}"
+    );
 }
 
 #[test]
 fn a_host_keeps_its_certificate_if_the_file_is_overwritten_for_another_name() {
     let combined = |pair: &PemPair| pair.certificates_pem() + &pair.key_pem;
     for name in ["www.a.example", "*.a.example"] {
-        let (backend, old, other, new) = (Backend::echo(), pair(name), pair("b.example"), pair(name));
+        let (backend, old, other, new) =
+            (Backend::echo(), pair(name), pair("b.example"), pair(name));
         let ingress = Ingress::new("a", "www.a.example").path("Prefix", "/", "web");
-        let setup = Setup::new().service("web", &[backend.address()]).ingress(&ingress);
+        let setup = Setup::new()
+            .service("web", &[backend.address()])
+            .ingress(&ingress);
         let gateway = setup.named("site.pem", &combined(&old)).start();
         gateway.write("site.pem", &combined(&other));
-        eventually("the warning", || reports(&gateway, &format!("does not cover {name}")));
+        eventually("the warning", || {
+            reports(&gateway, &format!("does not cover {name}"))
+        });
         gateway.restart();
         assert!(serves(&gateway, "www.a.example", &old) && serves(&gateway, "b.example", &other));
         gateway.write("new.pem", &combined(&new));

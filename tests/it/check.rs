@@ -14,23 +14,41 @@ fn golden() -> PathBuf {
 
 fn check(folder: &Path, more: &[&str]) -> Output {
     let manifests = folder.join("manifests");
-    portcullis().arg("check").arg(manifests).args(more).output().unwrap()
+    portcullis()
+        .arg("check")
+        .arg(manifests)
+        .args(more)
+        .output()
+        .unwrap()
 }
 
 #[test]
 fn output_matches_the_golden_files() {
-    let cases: Vec<_> = fs::read_dir(golden()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let cases: Vec<_> = fs::read_dir(golden())
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     assert!(cases.len() >= 3);
     for case in cases {
-        for (file, arguments) in [("expected.txt", &[][..]), ("expected.json", &["--output", "json"])] {
+        for (file, arguments) in [
+            ("expected.txt", &[][..]),
+            ("expected.json", &["--output", "json"]),
+        ] {
             let output = check(&case, arguments);
             assert!(output.stderr.is_empty(), "{}: {output:?}", case.display());
             // The location of the repository varies.
             let folder = case.join("manifests").display().to_string();
-            let found = String::from_utf8(output.stdout).unwrap().replace(&folder, "DIR");
+            let found = String::from_utf8(output.stdout)
+                .unwrap()
+                .replace(&folder, "DIR");
             assert_golden(case.join(file), &found);
             let failed = found.contains("error  ") || found.contains("\"severity\": \"error\"");
-            assert_eq!(output.status.code(), Some(i32::from(failed)), "{}", case.display());
+            assert_eq!(
+                output.status.code(),
+                Some(i32::from(failed)),
+                "{}",
+                case.display()
+            );
         }
     }
 }
@@ -38,8 +56,14 @@ fn output_matches_the_golden_files() {
 #[test]
 fn classes_of_another_controller_are_served_on_request() {
     let case = golden().join("classes");
-    let nginx =
-        ["--ingress-class", "nginx", "--controller-class", "k8s.io/ingress-nginx", "--output", "json"];
+    let nginx = [
+        "--ingress-class",
+        "nginx",
+        "--controller-class",
+        "k8s.io/ingress-nginx",
+        "--output",
+        "json",
+    ];
     let text = String::from_utf8(check(&case, &nginx).stdout).unwrap();
     assert!(!text.contains("OtherIngressClass"), "{text}");
     assert!(text.contains("ServiceNotFound"), "{text}");
@@ -49,7 +73,13 @@ fn classes_of_another_controller_are_served_on_request() {
 fn invalid_settings_are_an_error() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), "no-such-setting: 1\n").unwrap();
-    let output = check(&golden().join("classes"), &["--settings", file.path().to_str().unwrap()]);
+    let output = check(
+        &golden().join("classes"),
+        &["--settings", file.path().to_str().unwrap()],
+    );
     assert_eq!(output.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("no-such-setting"), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("no-such-setting"),
+        "{output:?}"
+    );
 }

@@ -46,14 +46,21 @@ fn selects_an_accepted_encoding() {
         ("zstd;q=0.1, gzip;q=0.9, br;q=0", "gzip"),
     ] {
         let response = client.ask(request(accepted));
-        assert_eq!(response.field("content-encoding"), Some(expected), "{accepted}");
+        assert_eq!(
+            response.field("content-encoding"),
+            Some(expected),
+            "{accepted}"
+        );
         assert_eq!(response.field("vary"), Some("Accept-Encoding"));
         assert_eq!(response.field("etag"), Some("W/\"1\""));
         assert!(response.complete && response.body.len() < page.len() / 10);
         assert_eq!(decoded(expected, &response.body), page);
     }
     let response = client.ask(request("identity"));
-    assert_eq!((response.field("content-encoding"), response.text()), (None, page.clone()));
+    assert_eq!(
+        (response.field("content-encoding"), response.text()),
+        (None, page.clone())
+    );
     assert_eq!(response.field("vary"), Some("Accept-Encoding"));
 }
 
@@ -65,7 +72,9 @@ async fn over_http2() {
     let backend = Backend::answering(answer, After::KeepAlive);
     let gateway = Gateway::with(&backend, &ALL);
     let mut request = get("a.example", "/");
-    request.headers_mut().insert("accept-encoding", HeaderValue::from_static("gzip"));
+    request
+        .headers_mut()
+        .insert("accept-encoding", HeaderValue::from_static("gzip"));
     let mut client = gateway.http2("a.example").await;
     let response = client.ask(request, "", None).await.unwrap();
     assert_eq!(response.field("content-encoding"), Some("gzip"));
@@ -82,8 +91,13 @@ fn nothing_is_compressed_by_default_or_twice() {
     let image = plain.replace("text/html", "image/png");
     for (answer, settings) in [(plain, &[][..]), (encoded, &ALL[..]), (image, &ALL[..])] {
         let backend = Backend::answering(answer, After::KeepAlive);
-        let response = Gateway::with(&backend, settings).client().ask(request("gzip, br"));
-        assert_eq!((response.field("content-length"), response.text()), (Some("1000"), body.clone()));
+        let response = Gateway::with(&backend, settings)
+            .client()
+            .ask(request("gzip, br"));
+        assert_eq!(
+            (response.field("content-length"), response.text()),
+            (Some("1000"), body.clone())
+        );
     }
 }
 
@@ -97,7 +111,10 @@ fn server_sent_events_are_flushed() {
         }
         After::Close
     });
-    let gateway = Gateway::with(&backend, &["use-gzip: true", "gzip-types: [text/event-stream]"]);
+    let gateway = Gateway::with(
+        &backend,
+        &["use-gzip: true", "gzip-types: [text/event-stream]"],
+    );
     let mut client = std::net::TcpStream::connect(gateway.http).unwrap();
     client.write_all(request("gzip").as_bytes()).unwrap();
     let mut received = Vec::new();

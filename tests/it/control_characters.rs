@@ -16,8 +16,14 @@ const RAW: &str = "x\x1b[2J\x7f\u{9b}\u{202e}\r\nFORGED";
 
 #[track_caller]
 fn assert_escaped(what: &str, text: &str) {
-    assert!(text.contains("FORGED"), "{what} does not print the text: {text}");
-    assert!(!text.contains(|char| char != '\n' && is_unprintable(char)), "{what}: {text:?}");
+    assert!(
+        text.contains("FORGED"),
+        "{what} does not print the text: {text}"
+    );
+    assert!(
+        !text.contains(|char| char != '\n' && is_unprintable(char)),
+        "{what}: {text:?}"
+    );
     let is_forged = |line: &str| line.starts_with("FORGED") || line.contains(": FORGED");
     assert!(!text.lines().any(is_forged), "{what}: {text:?}");
 }
@@ -26,9 +32,17 @@ fn assert_escaped(what: &str, text: &str) {
 #[track_caller]
 fn run(folder: &Path, line: &str) -> String {
     let mut command = portcullis();
-    command.env_clear().env("HOME", folder).current_dir(folder).stdin(Stdio::null());
-    let output = command.args(line.split(' ').map(|word| word.replace('@', RAW))).output().unwrap();
-    let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    command
+        .env_clear()
+        .env("HOME", folder)
+        .current_dir(folder)
+        .stdin(Stdio::null());
+    let output = command
+        .args(line.split(' ').map(|word| word.replace('@', RAW)))
+        .output()
+        .unwrap();
+    let [stdout, stderr] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
     assert_escaped(line, &format!("{stdout}{stderr}"));
     stdout
 }
@@ -41,9 +55,21 @@ fn quoted() -> String {
 #[test]
 fn arguments_and_file_names_are_escaped() {
     let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("settings"), format!("{}: 1\nother: 2\n", quoted())).unwrap();
+    fs::write(
+        folder.path().join("settings"),
+        format!("{}: 1\nother: 2\n", quoted()),
+    )
+    .unwrap();
     let mut init = portcullis();
-    assert!(init.env_clear().args(["ca", "init"]).current_dir(&folder).output().unwrap().status.success());
+    assert!(
+        init.env_clear()
+            .args(["ca", "init"])
+            .current_dir(&folder)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
     for line in [
         "@",
         "check . --@",
@@ -77,10 +103,14 @@ fn arguments_and_file_names_are_escaped() {
 fn manifests_and_certificates_are_escaped() {
     let (folder, raw) = (tempfile::tempdir().unwrap(), quoted());
     let write = |name: &str, text: String| fs::write(folder.path().join(name), text).unwrap();
-    ["old", "new"].iter().for_each(|name| fs::create_dir(folder.path().join(name)).unwrap());
+    ["old", "new"]
+        .iter()
+        .for_each(|name| fs::create_dir(folder.path().join(name)).unwrap());
     write(
         "new/a.yaml",
-        format!("apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {{name: {raw}}}\nspec: {{}}\n"),
+        format!(
+            "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {{name: {raw}}}\nspec: {{}}\n"
+        ),
     );
     write(
         "policy.yaml",
@@ -90,8 +120,16 @@ fn manifests_and_certificates_are_escaped() {
         ),
     );
     let mut parameters = rcgen::CertificateParams::default();
-    parameters.distinguished_name.push(rcgen::DnType::CommonName, RAW);
-    write("a.pem", parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem());
+    parameters
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, RAW);
+    write(
+        "a.pem",
+        parameters
+            .self_signed(&rcgen::KeyPair::generate().unwrap())
+            .unwrap()
+            .pem(),
+    );
     for line in [
         "check new",
         "diff old new",
@@ -102,8 +140,12 @@ fn manifests_and_certificates_are_escaped() {
     ] {
         run(folder.path(), line);
     }
-    let json: Value = serde_json::from_str(&run(folder.path(), "diff old new --output json")).unwrap();
-    assert!(json.to_string().contains(&json!(RAW).to_string()), "JSON keeps the value: {json}");
+    let json: Value =
+        serde_json::from_str(&run(folder.path(), "diff old new --output json")).unwrap();
+    assert!(
+        json.to_string().contains(&json!(RAW).to_string()),
+        "JSON keeps the value: {json}"
+    );
 }
 
 #[test]
@@ -117,13 +159,26 @@ fn responses_of_servers_are_escaped() {
     let (body, folder) = (body.to_string(), tempfile::tempdir().unwrap());
     let server = |status| {
         Backend::answering(
-            format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
+            format!(
+                "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            ),
             After::Close,
         )
     };
     for server in [server(200), server(500)] {
-        for command in ["problems", "hosts", "status", "certs", "explain a.test", "problems --output json"] {
-            run(folder.path(), &format!("{command} --admin {}", server.address()));
+        for command in [
+            "problems",
+            "hosts",
+            "status",
+            "certs",
+            "explain a.test",
+            "problems --output json",
+        ] {
+            run(
+                folder.path(),
+                &format!("{command} --admin {}", server.address()),
+            );
         }
     }
 }

@@ -35,16 +35,25 @@ fn probes_succeed_across_a_restart_and_silent_clients_do_not_prevent_it() {
     let gateway = Setup::new().start();
     let mut silent = Client::plain(gateway.admin);
     let requests = ["/healthz", "/readyz"].map(get);
-    let probes = requests.each_ref().map(|request| probes(gateway.admin, request));
+    let probes = requests
+        .each_ref()
+        .map(|request| probes(gateway.admin, request));
     gateway.hang_up();
     // A generation logs its drain before its admin port knows, and reports its connections after that.
-    eventually("the drain", || gateway.api("status")["generations"][0]["connections"].is_number());
+    eventually("the drain", || {
+        gateway.api("status")["generations"][0]["connections"].is_number()
+    });
     for (mut client, rest) in probes.into_iter().flatten() {
         let response = client.ask(rest);
-        assert_eq!((response.status, response.fields.get("connection")), (200, Some("close")));
+        assert_eq!(
+            (response.status, response.fields.get("connection")),
+            (200, Some("close"))
+        );
     }
     silent.assert_closed();
-    eventually("the exit of the old generation", || gateway.log().contains("drained"));
+    eventually("the exit of the old generation", || {
+        gateway.log().contains("drained")
+    });
 }
 
 #[test]
@@ -56,7 +65,10 @@ fn probes_are_answered_after_sigterm() {
     eventually("the drain", || TcpStream::connect(gateway.admin).is_err());
     for (mut client, rest) in probes {
         let response = client.ask(rest);
-        assert_eq!((response.status, response.text().as_str()), (503, "draining\n"));
+        assert_eq!(
+            (response.status, response.text().as_str()),
+            (503, "draining\n")
+        );
     }
     assert!(gateway.wait().success());
 }
@@ -73,7 +85,10 @@ impl Callers {
         let mut idle = Frames::connect(address, "localhost", &[]);
         idle.get(1, "localhost", "/none");
         assert!(idle.find(|frame| frame.kind == HEADERS).is_some());
-        Self { before_handshake, idle }
+        Self {
+            before_handshake,
+            idle,
+        }
     }
 
     fn assert_answered(self) {
@@ -84,15 +99,24 @@ impl Callers {
         late.find(|frame| frame.kind == SETTINGS).unwrap();
         for (mut client, stream) in [(self.idle, 3), (late, 1)] {
             client.get(stream, "localhost", "/none");
-            let kinds: Vec<_> = std::iter::from_fn(|| client.read()).map(|frame| frame.kind).collect();
-            assert!(kinds.contains(&HEADERS) && kinds.contains(&GOAWAY), "{kinds:?}");
+            let kinds: Vec<_> = std::iter::from_fn(|| client.read())
+                .map(|frame| frame.kind)
+                .collect();
+            assert!(
+                kinds.contains(&HEADERS) && kinds.contains(&GOAWAY),
+                "{kinds:?}"
+            );
         }
     }
 }
 
 fn ca(state: &TempDir) -> Command {
     let mut command = portcullis();
-    command.args(["ca", "--state-dir"]).arg(state.path()).stdout(Stdio::null()).stderr(Stdio::null());
+    command
+        .args(["ca", "--state-dir"])
+        .arg(state.path())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
     command
 }
 
@@ -101,11 +125,17 @@ fn calls_to_the_ca_of_a_gateway_are_answered_during_a_drain() {
     for signal in [Gateway::hang_up, Gateway::terminate] {
         let (state, [address]) = (TempDir::new().unwrap(), ports::free_addresses());
         assert!(ca(&state).arg("init").status().unwrap().success());
-        let setup = Setup::new().setting("ca: true").setting(&format!("ca-port: {}", address.port()));
-        let gateway = setup.setting(&format!("state-dir: {}", state.path().display())).start();
+        let setup = Setup::new()
+            .setting("ca: true")
+            .setting(&format!("ca-port: {}", address.port()));
+        let gateway = setup
+            .setting(&format!("state-dir: {}", state.path().display()))
+            .start();
         let callers = Callers::connect(address);
         signal(&gateway);
-        eventually("the drain", || gateway.log().contains("draining connections"));
+        eventually("the drain", || {
+            gateway.log().contains("draining connections")
+        });
         callers.assert_answered();
     }
 }
@@ -114,7 +144,11 @@ fn calls_to_the_ca_of_a_gateway_are_answered_during_a_drain() {
 fn ca_serve_answers_on_both_ports_after_sigterm() {
     let (state, [grpc, admin]) = (TempDir::new().unwrap(), ports::free_addresses());
     assert!(ca(&state).arg("init").status().unwrap().success());
-    let arguments = ["serve".into(), format!("--grpc-address={grpc}"), format!("--admin-address={admin}")];
+    let arguments = [
+        "serve".into(),
+        format!("--grpc-address={grpc}"),
+        format!("--admin-address={admin}"),
+    ];
     let mut service = Process::spawn(ca(&state).args(arguments));
     eventually("the admin port", || TcpStream::connect(admin).is_ok());
     let request = get("/healthz");

@@ -14,7 +14,8 @@ const FIELDS: &str = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: fie
 #[test]
 fn objects_of_other_namespaces_need_the_setting() {
     let (web, clients) = (Backend::echo(), Authority::new("clients"));
-    let objects = (format!("{USERS}{FIELDS}") + &ca("ca", &clients.pem(), None)).replace("default", "shared");
+    let objects =
+        (format!("{USERS}{FIELDS}") + &ca("ca", &clients.pem(), None)).replace("default", "shared");
     let site = |host| Ingress::new(host, host).path("Prefix", "/", "web");
     for (is_allowed, expected) in [(false, [503, 503, 403]), (true, [401, 200, 200])] {
         let gateway = Setup::new()
@@ -22,21 +23,40 @@ fn objects_of_other_namespaces_need_the_setting() {
             .service("web", &[web.address()])
             .named("shared.yaml", &objects)
             .ingress(
-                &site("password").annotation("auth-type", "basic").annotation("auth-secret", "shared/users"),
+                &site("password")
+                    .annotation("auth-type", "basic")
+                    .annotation("auth-secret", "shared/users"),
             )
             .ingress(&site("mutual.example").annotation("auth-tls-secret", "shared/ca"))
             .ingress(&site("fields").annotation("custom-headers", "shared/fields"))
             .start();
         let edge = Edge { gateway };
         let ask = |host, fields| {
-            edge.gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n"))
+            edge.gateway
+                .client()
+                .ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n"))
         };
-        let mutual = edge.show("mutual.example", &client(&clients, "web")).get("mutual.example", "/");
-        assert_eq!([ask("password", "").status, ask("password", PASSWORD).status, mutual.status], expected);
-        assert_eq!(ask("fields", "").field("x-shared"), is_allowed.then_some("a"));
+        let mutual = edge
+            .show("mutual.example", &client(&clients, "web"))
+            .get("mutual.example", "/");
+        assert_eq!(
+            [
+                ask("password", "").status,
+                ask("password", PASSWORD).status,
+                mutual.status
+            ],
+            expected
+        );
+        assert_eq!(
+            ask("fields", "").field("x-shared"),
+            is_allowed.then_some("a")
+        );
         if is_allowed {
-            edge.gateway.write("shared.yaml", &objects.replace("'ann:", "'bob:"));
-            eventually("the changed Secret", || ask("password", PASSWORD).status == 401);
+            edge.gateway
+                .write("shared.yaml", &objects.replace("'ann:", "'bob:"));
+            eventually("the changed Secret", || {
+                ask("password", PASSWORD).status == 401
+            });
         }
     }
 }

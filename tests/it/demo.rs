@@ -14,10 +14,18 @@ fn printed_commands_work_during_rotations() {
     let state_dir = tempfile::tempdir().unwrap();
     let mut command = portcullis();
     command.args(["demo", "--rotate-every", "1", "--duration", "600"]);
-    command.env("PORTCULLIS_STATE_DIR", state_dir.path()).stdin(Stdio::null()).stdout(Stdio::piped());
+    command
+        .env("PORTCULLIS_STATE_DIR", state_dir.path())
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped());
     let mut demo = Process::spawn(&mut command).stopped_by(Signal::INT);
-    let mut lines = BufReader::new(demo.child.stdout.take().unwrap()).lines().map(Result::unwrap);
-    let printed: Vec<_> = lines.by_ref().take_while(|line| !line.starts_with("Replacing")).collect();
+    let mut lines = BufReader::new(demo.child.stdout.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    let printed: Vec<_> = lines
+        .by_ref()
+        .take_while(|line| !line.starts_with("Replacing"))
+        .collect();
     let commands: Vec<_> = printed
         .iter()
         .map(|line| line.trim())
@@ -26,9 +34,15 @@ fn printed_commands_work_during_rotations() {
     assert!(commands.len() >= 8, "{printed:#?}");
     let mut answers = String::new();
     for command in &commands {
-        let output = Command::new("bash").args(["-o", "pipefail", "-c", command]).output().expect("bash");
+        let output = Command::new("bash")
+            .args(["-o", "pipefail", "-c", command])
+            .output()
+            .expect("bash");
         let text = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && !text.is_empty(), "{command}\n{output:?}");
+        assert!(
+            output.status.success() && !text.is_empty(),
+            "{command}\n{output:?}"
+        );
         answers += &text;
     }
     for expected in [
@@ -40,25 +54,41 @@ fn printed_commands_work_during_rotations() {
         "rsaEncryption",
         "id-ecPublicKey",
     ] {
-        assert!(answers.contains(expected), "{expected} is not in\n{answers}");
+        assert!(
+            answers.contains(expected),
+            "{expected} is not in\n{answers}"
+        );
     }
 
     let hosts = portcullis()
         .arg("hosts")
         .env("PORTCULLIS_STATE_DIR", state_dir.path())
-        .env("PORTCULLIS_ADMIN_PORT", refusing_address().port().to_string())
+        .env(
+            "PORTCULLIS_ADMIN_PORT",
+            refusing_address().port().to_string(),
+        )
         .output()
         .unwrap();
-    assert!(String::from_utf8_lossy(&hosts.stdout).contains("shop.demo.test"), "{hosts:?}");
-    assert!(String::from_utf8_lossy(&hosts.stderr).contains("showing portcullis demo"), "{hosts:?}");
+    assert!(
+        String::from_utf8_lossy(&hosts.stdout).contains("shop.demo.test"),
+        "{hosts:?}"
+    );
+    assert!(
+        String::from_utf8_lossy(&hosts.stderr).contains("showing portcullis demo"),
+        "{hosts:?}"
+    );
 
     // Each rotation is printed with a new serial number.
     let serial = |line: &String| {
-        let after = line.split_once(" -> ").unwrap_or_else(|| panic!("{line}")).1;
+        let after = line
+            .split_once(" -> ")
+            .unwrap_or_else(|| panic!("{line}"))
+            .1;
         u64::from_str_radix(after.split(' ').next().unwrap(), 16).unwrap()
     };
     let progress = lines.by_ref().filter(|line| !line.is_empty()).take(12);
-    let (rotation_lines, accidents): (Vec<_>, Vec<_>) = progress.partition(|line| line.contains("serial "));
+    let (rotation_lines, accidents): (Vec<_>, Vec<_>) =
+        progress.partition(|line| line.contains("serial "));
     let reasons = [
         "CandidateExpired",
         "StagingCertificate",
@@ -67,20 +97,33 @@ fn printed_commands_work_during_rotations() {
         "CandidateNotYetValid",
         "ServerAuthUsageMissing",
     ];
-    let outcomes: Vec<_> = accidents.iter().map(|line| line.split_once(": ").unwrap().1).collect();
+    let outcomes: Vec<_> = accidents
+        .iter()
+        .map(|line| line.split_once(": ").unwrap().1)
+        .collect();
     assert_eq!(outcomes, reasons.map(|reason| format!("held ({reason})")));
     let serials: Vec<_> = rotation_lines.iter().map(serial).collect();
-    assert!(serials.windows(2).all(|pair| pair[0] < pair[1]), "{rotation_lines:#?}");
+    assert!(
+        serials.windows(2).all(|pair| pair[0] < pair[1]),
+        "{rotation_lines:#?}"
+    );
 
     // Like Ctrl-C, but only for this process.
     demo.signal(Signal::INT);
     let rest: Vec<_> = lines.collect();
     assert!(demo.wait().success(), "{rest:#?}");
     let summary = rest.join("\n");
-    assert!(summary.contains("Done in") && summary.contains(", 0 failed;"), "{summary}");
+    assert!(
+        summary.contains("Done in") && summary.contains(", 0 failed;"),
+        "{summary}"
+    );
     assert!(summary.contains("connections  0 lost"), "{summary}");
     assert!(!summary.contains('\x1b'), "no colors without a terminal");
-    let folder = printed.iter().find_map(|line| line.trim().strip_prefix("Log")).unwrap().trim();
+    let folder = printed
+        .iter()
+        .find_map(|line| line.trim().strip_prefix("Log"))
+        .unwrap()
+        .trim();
     let folder = std::path::Path::new(folder).parent().unwrap();
     assert!(!folder.exists(), "{} is left behind", folder.display());
 }
@@ -96,8 +139,18 @@ fn reports_a_port_in_use() {
         .spawn()
         .unwrap();
     let mut error = String::new();
-    demo.stderr.take().unwrap().read_to_string(&mut error).unwrap();
+    demo.stderr
+        .take()
+        .unwrap()
+        .read_to_string(&mut error)
+        .unwrap();
     assert_eq!(demo.wait().unwrap().code(), Some(1));
-    assert!(error.contains(&format!("127.0.0.1:{port}")) && error.contains("https-port"), "{error}");
-    assert!(error.contains("choose another port with --https-port"), "{error}");
+    assert!(
+        error.contains(&format!("127.0.0.1:{port}")) && error.contains("https-port"),
+        "{error}"
+    );
+    assert!(
+        error.contains("choose another port with --https-port"),
+        "{error}"
+    );
 }

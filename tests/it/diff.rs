@@ -41,7 +41,11 @@ impl Versions {
     }
 
     fn diff(&self, old: &str, new: &str, more: &[&str]) -> Answer {
-        let command = portcullis().current_dir(self.0.path()).args(["diff", old, new]).args(more).output();
+        let command = portcullis()
+            .current_dir(self.0.path())
+            .args(["diff", old, new])
+            .args(more)
+            .output();
         Answer(command.unwrap())
     }
 
@@ -76,29 +80,45 @@ impl Answer {
 
 #[test]
 fn a_settings_file_equals_its_config_map() {
-    let manifest =
-        "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: settings }\ndata:\n  http-port: \"80\"\n";
+    let manifest = "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: settings }\ndata:\n  http-port: \"80\"\n";
     let answer = Versions::new()
         .old("settings.yaml", "http-port: 80\n")
         .new_version("settings.yaml", manifest)
         .diff_settings(&[]);
-    assert_eq!((answer.code(), answer.out()), (Some(0), "No differences.\n"), "{}", answer.error());
+    assert_eq!(
+        (answer.code(), answer.out()),
+        (Some(0), "No differences.\n"),
+        "{}",
+        answer.error()
+    );
 }
 
 #[test]
 fn settings_that_do_not_differ() {
     let answer = Versions::new()
         .old("settings.yaml", "http-port: 80")
-        .new_version("settings.yaml", "# a comment\nhttp-port: \"80\"\nhsts: true")
+        .new_version(
+            "settings.yaml",
+            "# a comment\nhttp-port: \"80\"\nhsts: true",
+        )
         .diff_settings(&[]);
-    assert_eq!((answer.code(), answer.out(), answer.error()), (Some(0), "No differences.\n", ""));
+    assert_eq!(
+        (answer.code(), answer.out(), answer.error()),
+        (Some(0), "No differences.\n", "")
+    );
 }
 
 #[test]
 fn settings_with_changes_of_both_classes() {
     let versions = Versions::new()
-        .old("settings.yaml", "http-port: 80\nssl-protocols: [TLSv1.2, TLSv1.3]\nstate-dir: /state")
-        .new_version("settings.yaml", "log-level: debug\nssl-protocols: TLSv1.3\nkeep-alive: 500ms");
+        .old(
+            "settings.yaml",
+            "http-port: 80\nssl-protocols: [TLSv1.2, TLSv1.3]\nstate-dir: /state",
+        )
+        .new_version(
+            "settings.yaml",
+            "log-level: debug\nssl-protocols: TLSv1.3\nkeep-alive: 500ms",
+        );
     let answer = versions.diff_settings(&[]);
     assert_eq!(answer.code(), Some(3), "{}", answer.error());
     insta::assert_snapshot!(answer.out(), @r"
@@ -143,8 +163,9 @@ fn bad_settings_are_an_error_with_file_and_line() {
 
 #[test]
 fn ignores_environment_variables() {
-    let versions =
-        Versions::new().old("settings.yaml", "http-port: 80").new_version("settings.yaml", "http-port: 81");
+    let versions = Versions::new()
+        .old("settings.yaml", "http-port: 80")
+        .new_version("settings.yaml", "http-port: 81");
     let status = portcullis()
         .current_dir(versions.0.path())
         .env("PORTCULLIS_HTTP_PORT", "82")
@@ -158,13 +179,28 @@ fn ignores_environment_variables() {
 #[test]
 fn wrong_usage() {
     let versions = Versions::new();
-    assert_eq!(versions.diff("old", "new", &["--output", "xml"]).code(), Some(2));
+    assert_eq!(
+        versions.diff("old", "new", &["--output", "xml"]).code(),
+        Some(2)
+    );
     let missing = versions.diff("old", "nowhere", &[]);
     assert_eq!(missing.code(), Some(1));
-    assert!(missing.error().starts_with("error: cannot read nowhere: "), "{}", missing.error());
-    let unlike = versions.new_version("settings.yaml", "").diff("old", "new/settings.yaml", &[]);
+    assert!(
+        missing.error().starts_with("error: cannot read nowhere: "),
+        "{}",
+        missing.error()
+    );
+    let unlike = versions
+        .new_version("settings.yaml", "")
+        .diff("old", "new/settings.yaml", &[]);
     assert_eq!(unlike.code(), Some(1));
-    assert!(unlike.error().contains("cannot compare a folder with a file"), "{}", unlike.error());
+    assert!(
+        unlike
+            .error()
+            .contains("cannot compare a folder with a file"),
+        "{}",
+        unlike.error()
+    );
 }
 
 const INGRESS: &str = "\
@@ -195,7 +231,10 @@ fn folders_of_manifests() {
         )
         .old("tls.yaml", &secret("b2xk"))
         .new_version("tls.yaml", &secret("bmV3"))
-        .old("gone.json", r#"{"kind": "List", "items": [{"kind": "Service", "metadata": {"name": "gone"}}]}"#)
+        .old(
+            "gone.json",
+            r#"{"kind": "List", "items": [{"kind": "Service", "metadata": {"name": "gone"}}]}"#,
+        )
         .old("pair/www.crt", "old certificate")
         .new_version("pair/www.crt", "new certificate")
         .both("pair/www.key", "same key")
@@ -237,39 +276,66 @@ fn never_prints_secret_values() {
 #[test]
 fn never_quotes_invalid_secrets() {
     let answer = Versions::new()
-        .new_version("tls.yaml", "kind: Secret\ndata: {tls.key: k3y-bytes\nmore: [")
+        .new_version(
+            "tls.yaml",
+            "kind: Secret\ndata: {tls.key: k3y-bytes\nmore: [",
+        )
         .diff_folders();
     assert_eq!((answer.code(), answer.out()), (Some(1), ""));
-    assert!(answer.error().contains("new/tls.yaml:"), "{}", answer.error());
+    assert!(
+        answer.error().contains("new/tls.yaml:"),
+        "{}",
+        answer.error()
+    );
     assert!(!answer.error().contains("k3y-bytes"), "{}", answer.error());
 }
 
 #[test]
 fn names_invalid_documents() {
-    let answer = Versions::new().new_version("odd.yaml", "kind: Ingress\nspec: {}").diff_folders();
+    let answer = Versions::new()
+        .new_version("odd.yaml", "kind: Ingress\nspec: {}")
+        .diff_folders();
     assert_eq!(answer.code(), Some(1));
-    assert_eq!(answer.error(), "error: new/odd.yaml: a document has no metadata.name\n");
+    assert_eq!(
+        answer.error(),
+        "error: new/odd.yaml: a document has no metadata.name\n"
+    );
 }
 
 #[test]
 fn compares_compiled_policies() {
     let answer = Versions::new()
         .old("a.yaml", "name: callers\nnamespace: shop\naction: DENY\n")
-        .new_version("a.yaml", "name: callers\nnamespace: shop\n---\nname: more\nkind: Authorization\n")
+        .new_version(
+            "a.yaml",
+            "name: callers\nnamespace: shop\n---\nname: more\nkind: Authorization\n",
+        )
         .diff("old", "new", &["--output=json"]);
     assert_eq!(answer.code(), Some(0), "{}", answer.error());
     let changes = answer.json()["changes"].clone();
     let summary = |row: &serde_json::Value| format!("{} {}", row["object"]["name"], row["change"]);
     let summary: Vec<_> = changes.as_array().unwrap().iter().map(summary).collect();
-    assert_eq!(summary, [r#""more" "added""#, r#""callers" "changed""#], "{changes}");
+    assert_eq!(
+        summary,
+        [r#""more" "added""#, r#""callers" "changed""#],
+        "{changes}"
+    );
 }
 
 #[test]
 fn ignores_fields_of_the_api_server() {
-    let exported = format!("{INGRESS}status: {{loadBalancer: {{}}}}\n")
-        .replace("namespace: shop", "namespace: shop, uid: 1, resourceVersion: \"7\", generation: 3");
-    let answer = Versions::new().old("a.yaml", INGRESS).new_version("a.yaml", &exported).diff_folders();
-    assert_eq!((answer.code(), answer.out()), (Some(0), "No differences.\n"));
+    let exported = format!("{INGRESS}status: {{loadBalancer: {{}}}}\n").replace(
+        "namespace: shop",
+        "namespace: shop, uid: 1, resourceVersion: \"7\", generation: 3",
+    );
+    let answer = Versions::new()
+        .old("a.yaml", INGRESS)
+        .new_version("a.yaml", &exported)
+        .diff_folders();
+    assert_eq!(
+        (answer.code(), answer.out()),
+        (Some(0), "No differences.\n")
+    );
 }
 
 #[test]
@@ -285,7 +351,11 @@ fn includes_the_config_map_of_the_settings() {
         .new_version("config.yaml", &config_map("true"))
         .diff_folders();
     assert_eq!(answer.code(), Some(3), "{}", answer.error());
-    assert!(answer.out().contains("use-proxy-protocol"), "{}", answer.out());
+    assert!(
+        answer.out().contains("use-proxy-protocol"),
+        "{}",
+        answer.out()
+    );
 }
 
 /// The files are symlinks into a hidden folder.
@@ -300,7 +370,13 @@ fn reads_mounted_config_maps() {
     let versions = versions.new_version("..1/web.yaml", &INGRESS.replace("shop.ex", "www.ex"));
     let answer = versions.diff_folders();
     assert_eq!(answer.code(), Some(0));
-    assert!(answer.out().contains("Ingress shop/web  spec.rules[0].host  dynamic"), "{}", answer.out());
+    assert!(
+        answer
+            .out()
+            .contains("Ingress shop/web  spec.rules[0].host  dynamic"),
+        "{}",
+        answer.out()
+    );
 }
 
 #[test]
@@ -316,17 +392,26 @@ fn a_loop_of_links_is_read_once() {
 fn shows_the_certificates_that_the_gate_would_hold() {
     let (ca, staging) = (Authority::new("root"), Authority::new("(STAGING) root"));
     let site = |name: &str| {
-        Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web").tls(name).yaml()
+        Ingress::new(name, &format!("{name}.example"))
+            .path("Prefix", "/", "web")
+            .tls(name)
+            .yaml()
     };
-    let tls =
-        |name: &str, ca: &Authority| manifests::secret(name, &ca.leaf(&[&format!("{name}.example")]).issue());
+    let tls = |name: &str, ca: &Authority| {
+        manifests::secret(name, &ca.leaf(&[&format!("{name}.example")]).issue())
+    };
     let versions = Versions::new()
         .both("sites.yaml", &(site("good") + &site("bad")))
         .old("tls.yaml", &(tls("good", &ca) + &tls("bad", &ca)))
         .new_version("tls.yaml", &(tls("good", &ca) + &tls("bad", &staging)));
     let answer = versions.diff_folders();
     let text = String::from_utf8_lossy(&answer.0.stdout);
-    let (_, gate) = text.split_once("Certificates after the change:").unwrap_or_else(|| panic!("{text}"));
-    assert!(gate.contains("Secret default/bad is from a staging CA") && !gate.contains("good"), "{text}");
+    let (_, gate) = text
+        .split_once("Certificates after the change:")
+        .unwrap_or_else(|| panic!("{text}"));
+    assert!(
+        gate.contains("Secret default/bad is from a staging CA") && !gate.contains("good"),
+        "{text}"
+    );
     assert_eq!(answer.code(), Some(0));
 }

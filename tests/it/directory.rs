@@ -34,25 +34,39 @@ fn watches_relative_paths() {
 fn a_missing_first_folder_is_an_error() {
     let mut gateway = Setup::new().manifests_at("manifets").spawn();
     assert_eq!(gateway.wait().code(), Some(1));
-    assert!(gateway.log().contains("manifets does not exist"), "{}", gateway.log());
+    assert!(
+        gateway.log().contains("manifets does not exist"),
+        "{}",
+        gateway.log()
+    );
 }
 
 #[test]
 fn waits_for_further_missing_folders() {
     let (backend, first) = (Backend::echo(), tempfile::tempdir().unwrap());
     let folders = format!("{},later", first.path().display());
-    let gateway = setup(&backend).manifest(route("a.example")).manifests_at(folders).start();
+    let gateway = setup(&backend)
+        .manifest(route("a.example"))
+        .manifests_at(folders)
+        .start();
     let last_error = || {
         let status = gateway.api("status");
-        status["sources"][0]["last_error"].as_str().map(str::to_owned)
+        status["sources"][0]["last_error"]
+            .as_str()
+            .map(str::to_owned)
     };
     let warnings = || {
         let log = gateway.log();
-        log.lines().filter(|line| line.contains("WARN") && line.contains("/later")).count()
+        log.lines()
+            .filter(|line| line.contains("WARN") && line.contains("/later"))
+            .count()
     };
     assert_eq!(gateway.admin("/readyz").trim(), "ready");
     let error = last_error().unwrap();
-    assert!(error.starts_with(gateway.path("later").to_str().unwrap()), "{error}");
+    assert!(
+        error.starts_with(gateway.path("later").to_str().unwrap()),
+        "{error}"
+    );
     fs::rename(gateway.path("manifests"), gateway.path("later")).unwrap();
     eventually("the routes", || is_served(&gateway, "a.example"));
     eventually("the end of the error", || last_error().is_none());
@@ -64,13 +78,22 @@ fn a_replaced_folder_keeps_its_routes() {
     let backend = Backend::echo();
     let gateway = setup(&backend).manifest(route("a.example")).start();
     fs::rename(gateway.path("manifests"), gateway.path("old")).unwrap();
-    eventually("the diagnostic", || gateway.admin("/api/v1/diagnostics").contains("Unreadable"));
+    eventually("the diagnostic", || {
+        gateway.admin("/api/v1/diagnostics").contains("Unreadable")
+    });
     assert!(is_served(&gateway, "a.example"));
     fs::rename(gateway.path("old"), gateway.path("manifests")).unwrap();
-    gateway.write("b.yaml", &Ingress::new("b", "b.example").path("Prefix", "/", "web").yaml());
+    gateway.write(
+        "b.yaml",
+        &Ingress::new("b", "b.example")
+            .path("Prefix", "/", "web")
+            .yaml(),
+    );
     eventually("the new route", || is_served(&gateway, "b.example"));
     assert!(is_served(&gateway, "a.example"));
-    eventually("the end of the diagnostic", || !gateway.admin("/api/v1/diagnostics").contains("Unreadable"));
+    eventually("the end of the diagnostic", || {
+        !gateway.admin("/api/v1/diagnostics").contains("Unreadable")
+    });
 }
 
 /// An invalid manifest and a restart must not cause an outage.
@@ -78,15 +101,30 @@ fn a_replaced_folder_keeps_its_routes() {
 fn the_last_good_manifest_survives_a_restart() {
     let backend = Backend::echo();
     let gateway = setup(&backend).manifest(route("a.example")).start();
-    gateway.write("b.yaml", &Ingress::new("b", "b.example").path("Prefix", "/", "web").yaml());
+    gateway.write(
+        "b.yaml",
+        &Ingress::new("b", "b.example")
+            .path("Prefix", "/", "web")
+            .yaml(),
+    );
     eventually("the second route", || is_served(&gateway, "b.example"));
-    gateway.write("b.yaml", "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {name: b\n");
-    eventually("the diagnostic", || gateway.admin("/api/v1/diagnostics").contains("b.yaml"));
+    gateway.write(
+        "b.yaml",
+        "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {name: b\n",
+    );
+    eventually("the diagnostic", || {
+        gateway.admin("/api/v1/diagnostics").contains("b.yaml")
+    });
     for _ in 0..2 {
         gateway.restart();
         assert!(is_served(&gateway, "a.example") && is_served(&gateway, "b.example"));
     }
-    gateway.write("b.yaml", &Ingress::new("b", "c.example").path("Prefix", "/", "web").yaml());
+    gateway.write(
+        "b.yaml",
+        &Ingress::new("b", "c.example")
+            .path("Prefix", "/", "web")
+            .yaml(),
+    );
     eventually("the repaired file", || is_served(&gateway, "c.example"));
     assert!(!is_served(&gateway, "b.example"));
     fs::remove_file(gateway.path("manifests/b.yaml")).unwrap();

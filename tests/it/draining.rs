@@ -41,10 +41,15 @@ fn finishes_in_flight_requests() {
     eventually("the request", || backend.requests().len() == 2);
     gateway.terminate();
     idle.assert_closed();
-    eventually("no new connections", || TcpStream::connect(gateway.http).is_err());
+    eventually("no new connections", || {
+        TcpStream::connect(gateway.http).is_err()
+    });
     open.send(()).unwrap();
     let response = busy.response();
-    assert_eq!((response.text().as_str(), response.field("connection")), ("done", Some("close")));
+    assert_eq!(
+        (response.text().as_str(), response.field("connection")),
+        ("done", Some("close"))
+    );
     busy.assert_closed();
     assert_eq!(gateway.wait().code(), Some(0));
 }
@@ -60,7 +65,9 @@ fn a_restart_keeps_idle_connections_longer_than_a_shutdown() {
             client.get("a.example", "/");
         }
         gateway.hang_up();
-        eventually("the drain", || gateway.log().contains("draining connections"));
+        eventually("the drain", || {
+            gateway.log().contains("draining connections")
+        });
         thread::sleep(Duration::from_secs(3));
         used.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
         assert_eq!(used.next_response()?.field("connection"), Some("close"));
@@ -76,7 +83,13 @@ async fn sends_goaway_and_finishes_streams() {
     let mut client = gateway.http2("a.example").await;
     let mut answers = Vec::new();
     for n in 0..10 {
-        answers.push(client.begin(get("a.example", &format!("/{n}")), true).await.unwrap().0);
+        answers.push(
+            client
+                .begin(get("a.example", &format!("/{n}")), true)
+                .await
+                .unwrap()
+                .0,
+        );
     }
     eventually_async("the requests", async || backend.requests().len() == 10).await;
     gateway.terminate();
@@ -99,17 +112,30 @@ fn sends_goaway_twice() {
     eventually("the request", || backend.requests().len() == 1);
     gateway.terminate();
     let first = client.find(|frame| frame.kind == frames::GOAWAY).unwrap();
-    assert_eq!((last_stream(&first), first.error_code()), (0x7fff_ffff, frames::NO_ERROR));
+    assert_eq!(
+        (last_stream(&first), first.error_code()),
+        (0x7fff_ffff, frames::NO_ERROR)
+    );
     // Requests sent before the first GOAWAY arrived are still served.
     client.get(3, "a.example", "/late");
     open.send(()).unwrap();
     open.send(()).unwrap();
     let rest: Vec<_> = std::iter::from_fn(|| client.read()).collect();
     for stream in [1, 3] {
-        assert!(rest.iter().any(|frame| frame.kind == HEADERS && frame.stream == stream), "{rest:?}");
+        assert!(
+            rest.iter()
+                .any(|frame| frame.kind == HEADERS && frame.stream == stream),
+            "{rest:?}"
+        );
     }
-    let second = rest.iter().find(|frame| frame.kind == frames::GOAWAY).unwrap();
-    assert_eq!((last_stream(second), second.error_code()), (3, frames::NO_ERROR));
+    let second = rest
+        .iter()
+        .find(|frame| frame.kind == frames::GOAWAY)
+        .unwrap();
+    assert_eq!(
+        (last_stream(second), second.error_code()),
+        (3, frames::NO_ERROR)
+    );
     assert_eq!(gateway.wait().code(), Some(0));
 }
 
@@ -121,7 +147,9 @@ fn slow_clients_get_complete_responses() {
     let gate = Mutex::new(gate);
     let backend = Backend::on_request(move |_, wire| {
         let _: Result<(), _> = gate.lock().unwrap().recv();
-        let _ = wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: {LENGTH}\r\n\r\n"));
+        let _ = wire.send(format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {LENGTH}\r\n\r\n"
+        ));
         let _ = wire.send([b'x'; LENGTH]);
         After::KeepAlive
     });
@@ -133,7 +161,9 @@ fn slow_clients_get_complete_responses() {
     http1.send("GET /http1 HTTP/1.1\r\nHost: a.example\r\n\r\n");
     eventually("the requests", || backend.requests().len() == 2);
     gateway.terminate();
-    http2.find(|frame| frame.kind == frames::GOAWAY && last_stream(frame) == 1).unwrap();
+    http2
+        .find(|frame| frame.kind == frames::GOAWAY && last_stream(frame) == 1)
+        .unwrap();
     open.send(()).unwrap();
     open.send(()).unwrap();
     http2.find(|frame| frame.kind == frames::HEADERS).unwrap();
@@ -143,8 +173,16 @@ fn slow_clients_get_complete_responses() {
         http1.send("GET /next HTTP/1.1\r\nHost: a.example\r\n\r\n");
         thread::sleep(Duration::from_millis(10));
     }
-    let frames: Vec<_> = std::iter::from_fn(|| http2.read()).filter(|frame| frame.kind == DATA).collect();
-    assert_eq!(frames.iter().map(|frame| frame.payload.len()).sum::<usize>(), LENGTH);
+    let frames: Vec<_> = std::iter::from_fn(|| http2.read())
+        .filter(|frame| frame.kind == DATA)
+        .collect();
+    assert_eq!(
+        frames
+            .iter()
+            .map(|frame| frame.payload.len())
+            .sum::<usize>(),
+        LENGTH
+    );
     assert_eq!(frames.last().unwrap().flags, END_STREAM);
     let response = http1.response();
     assert_eq!((response.complete, response.body.len()), (true, LENGTH));
@@ -189,6 +227,13 @@ fn a_second_signal_or_the_timeout_ends_draining() {
     busy.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
     eventually("the request", || backend.requests().len() == 1);
     gateway.terminate();
-    assert_eq!(gateway.wait().code(), Some(0), "ends at the deadline although a request is open");
-    assert!(gateway.log().contains("GET http://a.example/ HTTP/1.1"), "an aborted request is logged");
+    assert_eq!(
+        gateway.wait().code(),
+        Some(0),
+        "ends at the deadline although a request is open"
+    );
+    assert!(
+        gateway.log().contains("GET http://a.example/ HTTP/1.1"),
+        "an aborted request is logged"
+    );
 }

@@ -9,9 +9,18 @@ use crate::manifests::Ingress;
 /// Responds with the status in the path, and a body that must not reach the client.
 fn failing() -> Backend {
     Backend::on_request(|request, wire| {
-        let status = request.target.trim_start_matches('/').split('?').next().unwrap_or_default();
+        let status = request
+            .target
+            .trim_start_matches('/')
+            .split('?')
+            .next()
+            .unwrap_or_default();
         let fields = "X-Debug: trace\r\nWWW-Authenticate: Basic\r\nContent-Length: 6\r\n";
-        let body = if request.method == "HEAD" { "" } else { "secret" };
+        let body = if request.method == "HEAD" {
+            ""
+        } else {
+            "secret"
+        };
         let _ = wire.send(format!("HTTP/1.1 {status} Status\r\n{fields}\r\n{body}"));
         After::KeepAlive
     })
@@ -21,8 +30,13 @@ fn failing() -> Backend {
 fn pages() -> Backend {
     Backend::on_request(|request, wire| {
         let status = request.field("x-code").unwrap_or("404").to_owned();
-        let body = if request.method == "HEAD" { "" } else { "sorry" };
-        let head = format!("HTTP/1.1 {status} Sorry\r\nX-Page: {status}\r\nContent-Length: 5\r\n\r\n");
+        let body = if request.method == "HEAD" {
+            ""
+        } else {
+            "sorry"
+        };
+        let head =
+            format!("HTTP/1.1 {status} Sorry\r\nX-Page: {status}\r\nContent-Length: 5\r\n\r\n");
         let _ = wire.send(head + body);
         After::KeepAlive
     })
@@ -30,7 +44,9 @@ fn pages() -> Backend {
 
 fn ingress(name: &str, annotations: &[(&str, &str)]) -> Ingress {
     let ingress = Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web");
-    annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value))
+    annotations.iter().fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(name, value)
+    })
 }
 
 fn get(gateway: &Gateway, host: &str, target: &str) -> (u16, String) {
@@ -45,7 +61,10 @@ fn page(status: u16) -> (u16, String) {
 #[test]
 fn the_default_backend_replaces_error_responses() {
     let (backend, pages) = (failing(), pages());
-    let annotations = [("custom-http-errors", "404, 401,503"), ("default-backend", "pages")];
+    let annotations = [
+        ("custom-http-errors", "404, 401,503"),
+        ("default-backend", "pages"),
+    ];
     let gateway = Setup::new()
         .service("web", &[backend.address()])
         .service("pages", &[pages.address()])
@@ -57,9 +76,19 @@ fn the_default_backend_replaces_error_responses() {
                 X-Code: 200\r\nX-Service-Name: forged\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nhi";
     let response = ask(sent);
     assert_eq!((response.status, response.text().as_str()), (404, "sorry"));
-    assert_eq!((response.field("x-page"), response.field("x-debug")), (Some("404"), None));
+    assert_eq!(
+        (response.field("x-page"), response.field("x-debug")),
+        (Some("404"), None)
+    );
     let subrequest = pages.only_request();
-    assert_eq!((&*subrequest.method, &*subrequest.target, subrequest.body.len()), ("POST", "/?a=b", 0));
+    assert_eq!(
+        (
+            &*subrequest.method,
+            &*subrequest.target,
+            subrequest.body.len()
+        ),
+        ("POST", "/?a=b", 0)
+    );
     for (name, value) in [
         ("x-code", "404"),
         ("x-format", "application/json"),
@@ -80,20 +109,35 @@ fn the_default_backend_replaces_error_responses() {
     assert_eq!((head.status, head.field("x-page")), (503, Some("503")));
     let unauthorized = ask("GET /401 HTTP/1.1\r\nHost: a.example\r\n\r\n");
     assert_eq!(
-        (unauthorized.field("x-page"), unauthorized.field("www-authenticate")),
+        (
+            unauthorized.field("x-page"),
+            unauthorized.field("www-authenticate")
+        ),
         (Some("401"), Some("Basic"))
     );
     let other = ask("GET /500 HTTP/1.1\r\nHost: a.example\r\n\r\n");
     assert_eq!((other.status, other.text().as_str()), (500, "secret"));
-    assert_eq!((backend.connections(), pages.connections()), (1, 1), "connections are reused");
+    assert_eq!(
+        (backend.connections(), pages.connections()),
+        (1, 1),
+        "connections are reused"
+    );
 }
 
 #[test]
 fn the_default_backend_replaces_errors_of_the_gateway() {
     let (backend, pages) = (failing(), pages());
     let errors = ("custom-http-errors", "403,404,413,502");
-    let own = [errors, ("default-backend", "pages"), ("disable-proxy-intercept-errors", "true")];
-    let denied = [errors, ("default-backend", "pages"), ("denylist-source-range", "127.0.0.1")];
+    let own = [
+        errors,
+        ("default-backend", "pages"),
+        ("disable-proxy-intercept-errors", "true"),
+    ];
+    let denied = [
+        errors,
+        ("default-backend", "pages"),
+        ("denylist-source-range", "127.0.0.1"),
+    ];
     let gateway = Setup::new()
         .service("web", &[backend.address()])
         .service("down", &[refusing_address()])
@@ -118,24 +162,46 @@ fn the_default_backend_replaces_errors_of_the_gateway() {
 #[test]
 fn responds_itself_without_a_default_backend() {
     let backend = failing();
-    let protected =
-        [("custom-http-errors", "403"), ("default-backend", "web"), ("denylist-source-range", "127.0.0.1")];
+    let protected = [
+        ("custom-http-errors", "403"),
+        ("default-backend", "web"),
+        ("denylist-source-range", "127.0.0.1"),
+    ];
     let gateway = Setup::new()
         .service("web", &[backend.address()])
         .service("down", &[refusing_address()])
         .ingress(&ingress("a", &[("custom-http-errors", "404")]))
-        .ingress(&ingress("b", &[("custom-http-errors", "404"), ("default-backend", "down")]))
-        .ingress(&ingress("c", &[("custom-http-errors", "503"), ("denylist-source-range", "nowhere")]))
+        .ingress(&ingress(
+            "b",
+            &[("custom-http-errors", "404"), ("default-backend", "down")],
+        ))
+        .ingress(&ingress(
+            "c",
+            &[
+                ("custom-http-errors", "503"),
+                ("denylist-source-range", "nowhere"),
+            ],
+        ))
         .ingress(&ingress("d", &protected))
         .start();
     for host in ["a.example", "b.example"] {
         let (status, text) = get(&gateway, host, "/404");
-        assert_eq!((status, &*text), (404, "404 Not Found: the backend responded with an error\n"), "{host}");
+        assert_eq!(
+            (status, &*text),
+            (404, "404 Not Found: the backend responded with an error\n"),
+            "{host}"
+        );
     }
     let (status, text) = get(&gateway, "c.example", "/");
-    assert!(status == 503 && text.contains("denylist-source-range"), "{text}");
+    assert!(
+        status == 503 && text.contains("denylist-source-range"),
+        "{text}"
+    );
     assert_eq!(get(&gateway, "d.example", "/").0, 403);
-    assert!(!backend.lines().contains(&"GET /".to_owned()), "denied requests do not reach the backend");
+    assert!(
+        !backend.lines().contains(&"GET /".to_owned()),
+        "denied requests do not reach the backend"
+    );
 }
 
 #[test]
@@ -147,7 +213,9 @@ fn a_protected_application_renders_no_page_for_a_client_that_it_is_hidden_from()
     let by_app = [errors, ("default-backend", "web")];
     let of_api = |name: &str, host: &str, annotations: &[(&str, &str)]| {
         let ingress = Ingress::new(name, host).path("Prefix", "/404", "api");
-        annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value))
+        annotations.iter().fold(ingress, |ingress, (name, value)| {
+            ingress.annotation(name, value)
+        })
     };
     let two_hosts = ingress("hosts", &[&by_app[..], &[office]].concat()).yaml()
         + "  - {host: other.example, http: {paths: [{pathType: Prefix, path: /, \
@@ -156,34 +224,58 @@ fn a_protected_application_renders_no_page_for_a_client_that_it_is_hidden_from()
         .service("web", &[app.address()])
         .service("api", &[api.address()])
         .service("pages", &[pages.address()])
-        .ingress(&ingress("paths", &[&by_app[..], &[office]].concat()).path("Prefix", "/404", "api"))
+        .ingress(
+            &ingress("paths", &[&by_app[..], &[office]].concat()).path("Prefix", "/404", "api"),
+        )
         .ingress(&ingress("closed", &[&by_app[..], &[closed]].concat()))
         .manifest(two_hosts)
         .ingress(&ingress("sibling", &[office]))
         .ingress(&of_api("sibling-api", "sibling.example", &by_app))
         .ingress(&ingress("snippet", &[("server-snippet", "deny all;")]))
         .ingress(&of_api("snippet-api", "snippet.example", &by_app))
-        .ingress(&ingress("apart", &[errors, ("default-backend", "pages"), closed]))
+        .ingress(&ingress(
+            "apart",
+            &[errors, ("default-backend", "pages"), closed],
+        ))
         .ingress(&ingress(
             "public",
-            &[("configuration-snippet", "deny 192.0.2.1; if ($arg_a) { return 403; }")],
+            &[(
+                "configuration-snippet",
+                "deny 192.0.2.1; if ($arg_a) { return 403; }",
+            )],
         ))
-        .ingress(&of_api("public-api", "public.example", &[&by_app[..], &[office]].concat()))
+        .ingress(&of_api(
+            "public-api",
+            "public.example",
+            &[&by_app[..], &[office]].concat(),
+        ))
         .start();
-    for (name, status) in
-        [("paths", 403), ("closed", 503), ("other", 403), ("sibling", 404), ("snippet", 403)]
-    {
-        assert_eq!(get(&gateway, &format!("{name}.example"), "/404").0, status, "{name}");
+    for (name, status) in [
+        ("paths", 403),
+        ("closed", 503),
+        ("other", 403),
+        ("sibling", 404),
+        ("snippet", 403),
+    ] {
+        assert_eq!(
+            get(&gateway, &format!("{name}.example"), "/404").0,
+            status,
+            "{name}"
+        );
     }
     assert_eq!(app.connections(), 0);
     assert_eq!(get(&gateway, "apart.example", "/"), page(503));
-    assert_eq!(get(&gateway, "public.example", "/404"), (200, "GET /".into()));
+    assert_eq!(
+        get(&gateway, "public.example", "/404"),
+        (200, "GET /".into())
+    );
 }
 
 #[test]
 fn discards_large_error_responses() {
     let endless = Backend::on_request(|request, wire| {
-        let _ = wire.send("HTTP/1.1 500 Error\r\nTransfer-Encoding: chunked\r\n\r\n6\r\nsecret\r\n");
+        let _ =
+            wire.send("HTTP/1.1 500 Error\r\nTransfer-Encoding: chunked\r\n\r\n6\r\nsecret\r\n");
         if request.target == "/large" {
             let chunk = format!("10000\r\n{}\r\n", "x".repeat(0x10000));
             while wire.send(&chunk).is_ok() {}
@@ -215,7 +307,10 @@ fn the_default_backend_can_be_a_setting() {
         .service("other", &[other.address()])
         .ingress(&ingress("a", &[("default-backend", "other")]))
         .ingress(&Ingress::new("b", "b.example").path("Prefix", "/b", "web"))
-        .ingress(&ingress("c", &[("custom-http-errors", "500"), ("default-backend", "other")]))
+        .ingress(&ingress(
+            "c",
+            &[("custom-http-errors", "500"), ("default-backend", "other")],
+        ))
         .start();
     assert_eq!(get(&gateway, "a.example", "/404"), page(404));
     assert_eq!(get(&gateway, "a.example", "/500"), (500, "secret".into()));
@@ -225,9 +320,15 @@ fn the_default_backend_can_be_a_setting() {
         "the annotation overrides the setting"
     );
     assert_eq!(get(&gateway, "c.example", "/500"), (200, "GET /".into()));
-    pages.requests().iter().for_each(|request| assert_eq!(request.target, "/"));
+    pages
+        .requests()
+        .iter()
+        .for_each(|request| assert_eq!(request.target, "/"));
     for (host, path) in [("unknown.example", "/x"), ("b.example", "/x")] {
         assert_eq!(get(&gateway, host, path), page(404));
-        assert!(pages.lines().contains(&"GET /x".to_owned()), "it gets the request itself");
+        assert!(
+            pages.lines().contains(&"GET /x".to_owned()),
+            "it gets the request itself"
+        );
     }
 }

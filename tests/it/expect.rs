@@ -24,10 +24,15 @@ fn forwards_an_error_instead_of_100_continue() {
     let backend = refusing();
     let gateway = Gateway::before(&backend);
     let mut client = gateway.client();
-    client.send("POST / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n");
+    client.send(
+        "POST / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n",
+    );
     assert_eq!(client.response().status, 401);
     client.assert_closed();
-    assert_eq!(backend.requests()[0].fields.get("expect"), Some("100-continue"));
+    assert_eq!(
+        backend.requests()[0].fields.get("expect"),
+        Some("100-continue")
+    );
 }
 
 #[tokio::test]
@@ -39,7 +44,10 @@ async fn forwards_an_error_instead_of_100_continue_over_http_2() {
     let request = request.header("content-length", "5").body(()).unwrap();
     let (response, _upload) = client.begin(request, false).await.unwrap();
     assert_eq!(receive(response).await.unwrap().status, 401);
-    assert_eq!(backend.requests()[0].fields.get("expect"), Some("100-continue"));
+    assert_eq!(
+        backend.requests()[0].fields.get("expect"),
+        Some("100-continue")
+    );
 }
 
 #[test]
@@ -47,7 +55,10 @@ fn forwards_100_continue_of_the_backend() {
     let backend = Backend::on_head(|request, wire| {
         let _ = wire.send("HTTP/1.1 100 Continue\r\n\r\n");
         request.read_body(wire);
-        let _ = wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", request.body.len()));
+        let _ = wire.send(format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n",
+            request.body.len()
+        ));
         let _ = wire.send(&request.body);
         After::KeepAlive
     });
@@ -61,7 +72,12 @@ fn forwards_100_continue_of_the_backend() {
         assert_eq!(client.response().text(), "hello");
     }
     assert_eq!(backend.connections(), 1);
-    assert!(backend.requests().iter().all(|request| request.fields.get("expect") == Some("100-continue")));
+    assert!(
+        backend
+            .requests()
+            .iter()
+            .all(|request| request.fields.get("expect") == Some("100-continue"))
+    );
 }
 
 /// The backends send the head of their 200 first, then read the body and return its length.
@@ -70,7 +86,9 @@ async fn an_upload_reaches_a_backend_that_responds_first() {
     const LENGTH: &str = "200000";
     let http1 = |interim: &'static str| {
         Backend::on_head(move |request, wire| {
-            let _ = wire.send(format!("{interim}HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n"));
+            let _ = wire.send(format!(
+                "{interim}HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n"
+            ));
             request.read_body(wire);
             let _ = wire.send(format!("{:06}", request.body.len()));
             After::KeepAlive
@@ -87,8 +105,16 @@ async fn an_upload_reaches_a_backend_that_responds_first() {
         answer.send_data(length.to_string().into(), true).unwrap();
     });
     let body = vec![b'x'; LENGTH.parse().unwrap()];
-    for (address, protocol) in [(silent.address(), "HTTP"), (continuing.address(), "HTTP"), (http2, "GRPC")] {
-        let gateway = Gateway::in_front_of(address, &[("backend-protocol", protocol)], &["use-http3: true"]);
+    for (address, protocol) in [
+        (silent.address(), "HTTP"),
+        (continuing.address(), "HTTP"),
+        (http2, "GRPC"),
+    ] {
+        let gateway = Gateway::in_front_of(
+            address,
+            &[("backend-protocol", protocol)],
+            &["use-http3: true"],
+        );
         let mut client = gateway.client();
         client.send(format!(
             "POST / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: {LENGTH}\r\n\r\n"
@@ -98,24 +124,51 @@ async fn an_upload_reaches_a_backend_that_responds_first() {
         assert_eq!(client.response().text(), LENGTH, "{protocol}");
 
         let mut client = gateway.http2("a.example").await;
-        let request = Request::post("https://a.example/").header("expect", "100-continue").body(()).unwrap();
+        let request = Request::post("https://a.example/")
+            .header("expect", "100-continue")
+            .body(())
+            .unwrap();
         let (mut response, mut upload) = client.begin(request, false).await.unwrap();
         let interim = soon(poll_fn(|cx| response.poll_informational(cx))).await;
-        assert_eq!(interim.expect("an interim response").unwrap().status(), 100, "{protocol}");
+        assert_eq!(
+            interim.expect("an interim response").unwrap().status(),
+            100,
+            "{protocol}"
+        );
         upload.send_data(body.clone().into(), true).unwrap();
-        assert_eq!(soon(receive(response)).await.unwrap().text(), LENGTH, "{protocol}");
+        assert_eq!(
+            soon(receive(response)).await.unwrap().text(),
+            LENGTH,
+            "{protocol}"
+        );
 
         let client = Http3::connect(gateway.https, "a.example").await;
-        let (mut upload, mut response) =
-            client.begin(&head("POST", "a.example", "/", &[("expect", "100-continue")])).await;
+        let (mut upload, mut response) = client
+            .begin(&head(
+                "POST",
+                "a.example",
+                "/",
+                &[("expect", "100-continue")],
+            ))
+            .await;
         let mut received = Vec::new();
         while parse(&received).status == 0 {
-            received.extend(soon(response.read_chunk(1, true)).await.unwrap().unwrap().bytes);
+            received.extend(
+                soon(response.read_chunk(1, true))
+                    .await
+                    .unwrap()
+                    .unwrap()
+                    .bytes,
+            );
         }
         assert_eq!(parse(&received).status, 100, "{protocol}");
         soon(upload.write_all(&frame(DATA, &body))).await.unwrap();
         drop(upload);
-        assert_eq!(parse(&soon(response.read_to_end(1000)).await.unwrap()).text(), LENGTH, "{protocol}");
+        assert_eq!(
+            parse(&soon(response.read_to_end(1000)).await.unwrap()).text(),
+            LENGTH,
+            "{protocol}"
+        );
     }
 }
 
@@ -158,7 +211,8 @@ fn an_error_with_a_slow_body_avoids_the_upload() {
         After::Close
     });
     let (http2, _) = http2_backends::backend(&Builder::new(), |_request, mut respond| async move {
-        let _answer = respond.send_response(Response::builder().status(413).body(()).unwrap(), false);
+        let _answer =
+            respond.send_response(Response::builder().status(413).body(()).unwrap(), false);
         std::future::pending().await
     });
     for (address, protocol) in [(http1.address(), "HTTP"), (http2, "GRPC")] {
@@ -181,7 +235,10 @@ async fn forwards_early_hints_to_http_2_clients() {
     let mut client = gateway.http2("a.example").await;
     let request = Request::get("https://a.example/").body(()).unwrap();
     let (mut response, _) = client.begin(request, true).await.unwrap();
-    let hints = poll_fn(|cx| response.poll_informational(cx)).await.unwrap().unwrap();
+    let hints = poll_fn(|cx| response.poll_informational(cx))
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(
         (hints.status().as_u16(), &hints.headers()["link"]),
         (103, &"</a.css>; rel=preload".parse().unwrap())

@@ -13,7 +13,11 @@ use crate::manifests::Ingress;
 const DAY: i64 = 24 * 3600;
 
 fn object(kind: &str, name: &str, data: Value) -> String {
-    let field = if kind == "Secret" { "stringData" } else { "data" };
+    let field = if kind == "Secret" {
+        "stringData"
+    } else {
+        "data"
+    };
     format!(
         "---\n{}\n",
         json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name }, field: data })
@@ -24,10 +28,16 @@ fn object(kind: &str, name: &str, data: Value) -> String {
 fn cas_lists_and_credentials_are_listed_and_reported_in_advance() {
     let (root, web) = (Authority::new("root"), Backend::echo());
     let ending = |name| root.intermediate_valid(name, now() - 90 * DAY, now() + DAY);
-    let own = root.leaf(&["gateway"]).for_clients().valid(now() - 9 * DAY, now() - DAY).issue();
-    let ingress = |name: &str| Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web");
-    let backend =
-        ingress("backend").annotation("backend-protocol", "HTTPS").annotation("proxy-ssl-verify", "on");
+    let own = root
+        .leaf(&["gateway"])
+        .for_clients()
+        .valid(now() - 9 * DAY, now() - DAY)
+        .issue();
+    let ingress =
+        |name: &str| Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web");
+    let backend = ingress("backend")
+        .annotation("backend-protocol", "HTTPS")
+        .annotation("proxy-ssl-verify", "on");
     let api = "---\napiVersion: gateway.networking.k8s.io/v1\nkind:";
     let of_gateway = format!(
         "{api} GatewayClass\nmetadata: {{name: own}}\nspec: {{controllerName: portcullis.dev/gateway-controller}}\n\
@@ -57,31 +67,59 @@ fn cas_lists_and_credentials_are_listed_and_reported_in_advance() {
         .manifest(of_gateway)
         .start();
 
-    let output =
-        portcullis().args(["certs", "--expiry", "--admin", &gateway.admin.to_string()]).output().unwrap();
+    let output = portcullis()
+        .args(["certs", "--expiry", "--admin", &gateway.admin.to_string()])
+        .output()
+        .unwrap();
     let table = String::from_utf8(output.stdout).unwrap();
-    let kinds = table
-        .lines()
-        .skip(1)
-        .map(|line| line.split_once(")  ").unwrap().1.split_whitespace().next().unwrap());
+    let kinds = table.lines().skip(1).map(|line| {
+        line.split_once(")  ")
+            .unwrap()
+            .1
+            .split_whitespace()
+            .next()
+            .unwrap()
+    });
     let mut kinds = Vec::from_iter(kinds);
     assert_eq!(kinds[0], "backend_credential", "{table}");
     kinds.sort_unstable();
     assert_eq!(
         kinds,
-        ["backend_ca", "backend_credential", "client_ca", "client_ca", "client_crl", "mesh_root", "server"]
+        [
+            "backend_ca",
+            "backend_credential",
+            "client_ca",
+            "client_ca",
+            "client_crl",
+            "mesh_root",
+            "server"
+        ]
     );
     assert!(
-        table.lines().any(|it| it.contains("server") && it.contains("issuing") && it.contains("h)")),
+        table
+            .lines()
+            .any(|it| it.contains("server") && it.contains("issuing") && it.contains("h)")),
         "{table}"
     );
-    assert_eq!(gateway.admin("/metrics").matches("portcullis_expiry_time_seconds{").count(), kinds.len());
+    assert_eq!(
+        gateway
+            .admin("/metrics")
+            .matches("portcullis_expiry_time_seconds{")
+            .count(),
+        kinds.len()
+    );
 
     let reported = || {
-        let all = gateway.api("diagnostics")["diagnostics"].as_array().unwrap().clone();
-        let expiring = all.iter().filter(|it| it["reason"].as_str().unwrap().contains("Expir"));
+        let all = gateway.api("diagnostics")["diagnostics"]
+            .as_array()
+            .unwrap()
+            .clone();
+        let expiring = all
+            .iter()
+            .filter(|it| it["reason"].as_str().unwrap().contains("Expir"));
         let mut all = Vec::from_iter(
-            expiring.map(|it| format!("{} {}", it["object"]["name"], it["reason"]).replace('"', "")),
+            expiring
+                .map(|it| format!("{} {}", it["object"]["name"], it["reason"]).replace('"', "")),
         );
         all.sort();
         all
@@ -96,5 +134,7 @@ fn cas_lists_and_credentials_are_listed_and_reported_in_advance() {
         ]
     );
     gateway.write("backend.yaml", &ingress("backend").yaml());
-    eventually("what is no longer used is not reported", || reported().len() == 2);
+    eventually("what is no longer used is not reported", || {
+        reported().len() == 2
+    });
 }

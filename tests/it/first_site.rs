@@ -11,18 +11,35 @@ use crate::manifests::Ingress;
 #[test]
 fn the_start_is_logged_with_addresses_hosts_and_the_page() {
     let gateway = Gateway::before(&Backend::echo());
-    let line =
-        format!("http={} https={} hosts=1 page=http://{}/", gateway.http, gateway.https, gateway.admin);
+    let line = format!(
+        "http={} https={} hosts=1 page=http://{}/",
+        gateway.http, gateway.https, gateway.admin
+    );
     eventually("the line", || gateway.log().contains(&line));
 }
 
 #[test]
 fn redirects_name_the_https_port_if_the_client_named_the_http_port() {
-    let gateway =
-        Setup::new().ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("a")).start();
-    let location = |host: &str| gateway.client().get(host, "/x").field("location").unwrap().to_owned();
+    let gateway = Setup::new()
+        .ingress(
+            &Ingress::new("a", "a.example")
+                .path("Prefix", "/", "web")
+                .tls("a"),
+        )
+        .start();
+    let location = |host: &str| {
+        gateway
+            .client()
+            .get(host, "/x")
+            .field("location")
+            .unwrap()
+            .to_owned()
+    };
     let direct = location(&format!("a.example:{}", gateway.http.port()));
-    assert_eq!(direct, format!("https://a.example:{}/x", gateway.https.port()));
+    assert_eq!(
+        direct,
+        format!("https://a.example:{}/x", gateway.https.port())
+    );
     assert_eq!(location("a.example"), "https://a.example/x");
     assert_eq!(location("a.example:81"), "https://a.example/x");
 }
@@ -33,7 +50,10 @@ fn plain_http_on_the_https_port_gets_the_right_url() {
     let gateway = Gateway::before(&backend);
     let host = format!("a.example:{}", gateway.https.port());
     let body = "a".repeat(100_000);
-    let upload = format!("OST /a?b HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let upload = format!(
+        "OST /a?b HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
     let endless = format!("UT /a?b HTTP/1.1\r\nHost: {host}\r\nCookie: {body}");
     for rest in [upload, endless] {
         let mut client = Client::plain(gateway.https);
@@ -47,7 +67,10 @@ fn plain_http_on_the_https_port_gets_the_right_url() {
         client.assert_closed();
     }
     assert!(backend.requests().is_empty());
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 200);
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").status,
+        200
+    );
 }
 
 #[test]
@@ -62,14 +85,31 @@ fn plain_http_on_the_https_port_has_the_timeout_of_a_handshake() {
 fn hsts_is_not_sent_for_development_names_and_addresses() {
     const HSTS: &str = "strict-transport-security";
     let gateway = Setup::new().start();
-    let has_hsts = |host| Client::tls(gateway.https, None).get(host, "/").field(HSTS).is_some();
-    for host in ["localhost:8443", "App.Localhost", "a.b.test.", "127.0.0.1", "[::1]:8443"] {
+    let has_hsts = |host| {
+        Client::tls(gateway.https, None)
+            .get(host, "/")
+            .field(HSTS)
+            .is_some()
+    };
+    for host in [
+        "localhost:8443",
+        "App.Localhost",
+        "a.b.test.",
+        "127.0.0.1",
+        "[::1]:8443",
+    ] {
         assert!(!has_hsts(host), "{host}");
     }
     for host in ["a.example", "a.contest", "localhost.example", "web1"] {
         assert!(has_hsts(host), "{host}");
     }
-    let with_invalid_host = |sni| gateway.tls_client(sni).get("a..b", "/").field(HSTS).is_some();
+    let with_invalid_host = |sni| {
+        gateway
+            .tls_client(sni)
+            .get("a..b", "/")
+            .field(HSTS)
+            .is_some()
+    };
     assert!(with_invalid_host("a.example") && !with_invalid_host("localhost"));
 }
 
@@ -77,10 +117,24 @@ fn hsts_is_not_sent_for_development_names_and_addresses() {
 fn common_mistakes_are_named() {
     let ingress = |host| Ingress::new("a", host).path("Prefix", "/", "web");
     for (manifest, message) in [
-        ("kind: Service\nmetadata:\n\tname: a\n".to_owned(), "line 3: the line is indented with a tab"),
-        ("metadata:\n  name: a\n\tnamespace: b\n".to_owned(), "line 3: the line is indented with a tab"),
-        (ingress("http://a.example").yaml(), "write only the host name"),
-        (ingress("a.example").annotation("backend-protocol", "HTPS").yaml(), "\"HTPS\" is invalid"),
+        (
+            "kind: Service\nmetadata:\n\tname: a\n".to_owned(),
+            "line 3: the line is indented with a tab",
+        ),
+        (
+            "metadata:\n  name: a\n\tnamespace: b\n".to_owned(),
+            "line 3: the line is indented with a tab",
+        ),
+        (
+            ingress("http://a.example").yaml(),
+            "write only the host name",
+        ),
+        (
+            ingress("a.example")
+                .annotation("backend-protocol", "HTPS")
+                .yaml(),
+            "\"HTPS\" is invalid",
+        ),
     ] {
         let output = check(&[("a.yaml", &manifest)], &["."]);
         assert!(output.contains(message), "{output}");
@@ -89,6 +143,12 @@ fn common_mistakes_are_named() {
 
 #[test]
 fn a_wrong_value_of_a_supported_key_is_called_invalid() {
-    let output = check(&[("config", "disable-access-log: maybe")], &[".", "--settings", "config"]);
-    assert!(output.contains("invalid value and is ignored: expected true or false"), "{output}");
+    let output = check(
+        &[("config", "disable-access-log: maybe")],
+        &[".", "--settings", "config"],
+    );
+    assert!(
+        output.contains("invalid value and is ignored: expected true or false"),
+        "{output}"
+    );
 }

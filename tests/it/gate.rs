@@ -30,14 +30,20 @@ fn renewed(
     let old = SOURCES.map(|source| pki.first.leaf(&[&source.host()]).issue());
     let gateway = sites::start(&old, settings);
     let new = SOURCES.map(|source| renewal(&source.host()));
-    SOURCES.iter().zip(&new).for_each(|(source, pair)| source.write(&gateway.folder, pair));
+    SOURCES
+        .iter()
+        .zip(&new)
+        .for_each(|(source, pair)| source.write(&gateway.folder, pair));
     (gateway, old, new)
 }
 
 #[track_caller]
 fn assert_serves(gateway: &Gateway, pki: &Pki, pairs: &[PemPair; 5], when: &str) {
     for (source, pair) in SOURCES.iter().zip(pairs) {
-        assert!(verified(gateway, &pki.root.pem(), &source.host()) == Ok(leaf_of(pair)), "{source:?} {when}");
+        assert!(
+            verified(gateway, &pki.root.pem(), &source.host()) == Ok(leaf_of(pair)),
+            "{source:?} {when}"
+        );
     }
 }
 
@@ -45,7 +51,9 @@ fn until_served(gateway: &Gateway, root: &Authority, pairs: &[PemPair; 5]) {
     for (source, pair) in SOURCES.iter().zip(pairs) {
         eventually(&format!("{source:?} is renewed"), || {
             let leaf = verified(gateway, &root.pem(), &source.host())?;
-            (leaf == leaf_of(pair)).then_some(()).ok_or_else(|| "another certificate".to_owned())
+            (leaf == leaf_of(pair))
+                .then_some(())
+                .ok_or_else(|| "another certificate".to_owned())
         });
     }
 }
@@ -57,12 +65,18 @@ fn has_keys(gateway: &Gateway) -> bool {
 fn until_held(gateway: &Gateway, reason: &str) {
     eventually(reason, || {
         let text = gateway.admin("/metrics");
-        let held: Vec<_> = text.lines().filter(|it| it.starts_with("portcullis_certificate_held{")).collect();
+        let held: Vec<_> = text
+            .lines()
+            .filter(|it| it.starts_with("portcullis_certificate_held{"))
+            .collect();
         // The folder keeps the last good version of an invalid certificate file.
-        let is_expected =
-            |it: &&&str| it.contains(reason) || reason == "KeyMismatch" && it.contains("Unreadable");
+        let is_expected = |it: &&&str| {
+            it.contains(reason) || reason == "KeyMismatch" && it.contains("Unreadable")
+        };
         let is_done = held.iter().filter(is_expected).count() == SOURCES.len();
-        is_done.then_some(()).ok_or_else(|| format!("{held:#?}\n{:#}", gateway.api("diagnostics")))
+        is_done
+            .then_some(())
+            .ok_or_else(|| format!("{held:#?}\n{:#}", gateway.api("diagnostics")))
     });
 }
 
@@ -72,16 +86,35 @@ fn assert_held(pki: &Pki, settings: &str, reason: &str, renewal: impl Fn(&str) -
         until_held(gateway, reason);
         assert_serves(gateway, pki, &old, when);
         let problems = gateway.api("problems").to_string();
-        assert!(SOURCES.iter().all(|source| problems.contains(&source.host())), "{when}: {problems}");
+        assert!(
+            SOURCES
+                .iter()
+                .all(|source| problems.contains(&source.host())),
+            "{when}: {problems}"
+        );
     });
-    assert_eq!(fs::metadata(gateway.path(HELD)).unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(
+        fs::metadata(gateway.path(HELD))
+            .unwrap()
+            .permissions()
+            .mode()
+            & 0o777,
+        0o600
+    );
 
     let good = SOURCES.map(|source| pki.second.leaf(&[&source.host()]).issue());
-    SOURCES.iter().zip(&good).for_each(|(source, pair)| source.write(&gateway.folder, pair));
+    SOURCES
+        .iter()
+        .zip(&good)
+        .for_each(|(source, pair)| source.write(&gateway.folder, pair));
     until_served(&gateway, &pki.root, &good);
     eventually("the keys are deleted", || !has_keys(&gateway));
     eventually("no problem is left", || {
-        gateway.reasons().is_empty().then_some(()).ok_or(format!("{:?}", gateway.reasons()))
+        gateway
+            .reasons()
+            .is_empty()
+            .then_some(())
+            .ok_or(format!("{:?}", gateway.reasons()))
     });
 }
 
@@ -132,7 +165,10 @@ held! {
 fn crl_server(issuer: &Authority, serials: &[u64]) -> (Backend, String) {
     let list = issuer.revocation_list(serials);
     let server = Backend::answering(
-        format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{list}", list.len()),
+        format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{list}",
+            list.len()
+        ),
         After::Close,
     );
     let url = format!("http://{}/1.crl", server.address());
@@ -144,7 +180,12 @@ fn a_revoked_renewal_is_held() {
     let pki = Pki::new();
     let (_server, url) = crl_server(&pki.first, &[7]);
     let renewal = |host: &str| pki.first.leaf(&[host]).serial(7).crl_urls(&[&url]).issue();
-    assert_held(&pki, "ocsp-allowed-cidrs: [127.0.0.0/8]", "CandidateRevoked", renewal);
+    assert_held(
+        &pki,
+        "ocsp-allowed-cidrs: [127.0.0.0/8]",
+        "CandidateRevoked",
+        renewal,
+    );
 }
 
 #[test]
@@ -160,16 +201,26 @@ fn a_file_that_is_cut_off_keeps_its_certificate() {
         until_held(gateway, "Unreadable");
         assert_serves(gateway, &pki, &old, when);
     });
-    SOURCES.iter().zip(&old).for_each(|(source, pair)| source.write(&gateway.folder, pair));
+    SOURCES
+        .iter()
+        .zip(&old)
+        .for_each(|(source, pair)| source.write(&gateway.folder, pair));
     eventually("the keys are deleted", || !has_keys(&gateway));
 }
 
 #[test]
 fn a_new_private_ca_is_served_with_a_warning_until_it_is_accepted() {
     let (pki, other) = (Pki::new(), Authority::new("other"));
-    let (gateway, _, new) =
-        renewed(&pki, "", |host| other.intermediate("new").leaf(&[host]).serial(0xab).issue());
-    let warnings = |gateway: &Gateway| gateway.reasons().iter().filter(|it| *it == "RootChanged").count();
+    let (gateway, _, new) = renewed(&pki, "", |host| {
+        other.intermediate("new").leaf(&[host]).serial(0xab).issue()
+    });
+    let warnings = |gateway: &Gateway| {
+        gateway
+            .reasons()
+            .iter()
+            .filter(|it| *it == "RootChanged")
+            .count()
+    };
     let gateway = through_interruptions(gateway, |gateway, when| {
         until_served(gateway, &other, &new);
         eventually(when, || warnings(gateway) == SOURCES.len());
@@ -182,9 +233,14 @@ fn a_new_private_ca_is_served_with_a_warning_until_it_is_accepted() {
 #[test]
 fn the_return_to_the_previous_ca_is_no_change_of_the_root() {
     let (pki, other) = (Pki::new(), Authority::new("other"));
-    let (gateway, old, new) = renewed(&pki, "", |host| other.intermediate("new").leaf(&[host]).issue());
+    let (gateway, old, new) = renewed(&pki, "", |host| {
+        other.intermediate("new").leaf(&[host]).issue()
+    });
     until_served(&gateway, &other, &new);
-    SOURCES.iter().zip(&old).for_each(|(source, pair)| source.write(&gateway.folder, pair));
+    SOURCES
+        .iter()
+        .zip(&old)
+        .for_each(|(source, pair)| source.write(&gateway.folder, pair));
     until_served(&gateway, &pki.root, &old);
     eventually("no warning", || gateway.reasons().is_empty());
 }
@@ -194,13 +250,20 @@ fn the_operator_ends_a_hold_with_an_annotation_or_a_setting() {
     let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
     let (gateway, old, new) = renewed(&pki, "", |host| staging.leaf(&[host]).serial(0x1f).issue());
     until_held(&gateway, "StagingCertificate");
-    assert!(gateway.api("diagnostics").to_string().contains(r#"portcullis.dev/accept-certificate: \"1f\""#));
+    assert!(
+        gateway
+            .api("diagnostics")
+            .to_string()
+            .contains(r#"portcullis.dev/accept-certificate: \"1f\""#)
+    );
     let accepted = "namespace: default, annotations: {portcullis.dev/accept-certificate: 1f}";
     gateway.write(
         "ingress.yaml",
         &crate::manifests::secret("ingress", &new[0]).replace("namespace: default", accepted),
     );
-    eventually("the annotation", || verified(&gateway, &staging.pem(), &Source::Ingress.host()).is_ok());
+    eventually("the annotation", || {
+        verified(&gateway, &staging.pem(), &Source::Ingress.host()).is_ok()
+    });
     assert!(verified(&gateway, &pki.root.pem(), &Source::Listener.host()) == Ok(leaf_of(&old[1])));
     gateway.apply("accept-certificates: [1f]");
     until_served(&gateway, &staging, &new);
@@ -210,7 +273,9 @@ fn the_operator_ends_a_hold_with_an_annotation_or_a_setting() {
 #[test]
 fn keep_objects_false_writes_no_key_and_ends_holds_with_a_stop() {
     let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
-    let (gateway, old, new) = renewed(&pki, "keep-objects: false", |host| staging.leaf(&[host]).issue());
+    let (gateway, old, new) = renewed(&pki, "keep-objects: false", |host| {
+        staging.leaf(&[host]).issue()
+    });
     until_held(&gateway, "StagingCertificate");
     gateway.restart();
     assert_serves(&gateway, &pki, &old, "after a restart");

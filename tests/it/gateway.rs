@@ -40,7 +40,13 @@ pub struct Setup {
 impl Setup {
     pub fn new() -> Self {
         let launcher = Launcher::new(Folder::new(SETTINGS));
-        Self { launcher, files: 0, address: "127.0.0.1", wrapper: None, standard_output: None }
+        Self {
+            launcher,
+            files: 0,
+            address: "127.0.0.1",
+            wrapper: None,
+            standard_output: None,
+        }
     }
 
     /// Value of `--manifests`. Default: `manifests` in the working directory.
@@ -62,7 +68,11 @@ impl Setup {
 
     pub fn open_files(mut self, limit: u64) -> Self {
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!(r#"ulimit -n {limit} && exec "$0" "$@""#), PROGRAM]);
+        shell.args([
+            "-c",
+            &format!(r#"ulimit -n {limit} && exec "$0" "$@""#),
+            PROGRAM,
+        ]);
         self.wrapper = Some(shell);
         self
     }
@@ -76,7 +86,10 @@ impl Setup {
     pub fn resolver(mut self, configuration: &str) -> Self {
         self.launcher.folder.write("resolv.conf", configuration);
         let file = self.launcher.folder.path("resolv.conf");
-        let script = format!(r#"mount --bind '{}' /etc/resolv.conf && exec "$0" "$@""#, file.display());
+        let script = format!(
+            r#"mount --bind '{}' /etc/resolv.conf && exec "$0" "$@""#,
+            file.display()
+        );
         let mut unshare = Command::new("unshare");
         unshare.args(["--mount", "sh", "-c", &script, PROGRAM]);
         self.wrapper = Some(unshare);
@@ -101,7 +114,9 @@ impl Setup {
 
     /// Adds a manifest with a name, so that it can be replaced.
     pub fn named(self, name: &str, yaml: &str) -> Self {
-        self.launcher.folder.write(&format!("manifests/{name}"), yaml);
+        self.launcher
+            .folder
+            .write(&format!("manifests/{name}"), yaml);
         self
     }
 
@@ -123,7 +138,9 @@ impl Setup {
     }
 
     pub fn spawn(self) -> Gateway {
-        let mut command = self.launcher.command(self.wrapper.unwrap_or_else(portcullis));
+        let mut command = self
+            .launcher
+            .command(self.wrapper.unwrap_or_else(portcullis));
         command.args(["--bind-address", self.address]);
         if let Some(out) = self.standard_output {
             command.stdout(out);
@@ -142,15 +159,27 @@ impl Gateway {
         Self::in_front_of(backend.address(), &[], settings)
     }
 
-    pub fn in_front_of(address: SocketAddr, annotations: &[(&str, &str)], settings: &[&str]) -> Self {
-        let mut ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("a-tls");
+    pub fn in_front_of(
+        address: SocketAddr,
+        annotations: &[(&str, &str)],
+        settings: &[&str],
+    ) -> Self {
+        let mut ingress = Ingress::new("a", "a.example")
+            .path("Prefix", "/", "web")
+            .tls("a-tls");
         ingress = ingress.annotation("ssl-redirect", "false");
         for (name, value) in annotations {
             ingress = ingress.annotation(name, value);
         }
         let pair = Authority::new("test").leaf(&["a.example"]).issue();
-        let setup = Setup::new().service("web", &[address]).secret("a-tls", &pair).ingress(&ingress);
-        settings.iter().fold(setup, |setup, line| setup.setting(line)).start()
+        let setup = Setup::new()
+            .service("web", &[address])
+            .secret("a-tls", &pair)
+            .ingress(&ingress);
+        settings
+            .iter()
+            .fold(setup, |setup, line| setup.setting(line))
+            .start()
     }
 
     pub fn client(&self) -> Client {
@@ -173,7 +202,9 @@ impl Gateway {
     /// Starts another generation and waits until it has replaced the old one.
     pub fn restart(&self) {
         self.hand_over();
-        eventually("the old generation to end", || self.serving().is_some_and(|(_, all)| all == 1));
+        eventually("the old generation to end", || {
+            self.serving().is_some_and(|(_, all)| all == 1)
+        });
     }
 
     /// Kills the generation, and waits until another one serves.
@@ -181,7 +212,8 @@ impl Gateway {
         let (before, _) = eventually("a generation", || self.serving());
         rustix::process::kill_process(self.processes()[1], rustix::process::Signal::KILL).unwrap();
         eventually("another generation", || {
-            self.serving().is_some_and(|(now, all)| now > before && all == 1)
+            self.serving()
+                .is_some_and(|(now, all)| now > before && all == 1)
         });
     }
 
@@ -189,14 +221,20 @@ impl Gateway {
     pub fn stop_and_start(mut self) -> Self {
         self.terminate();
         self.wait();
-        Setup { launcher: Launcher::new(self.folder), ..Setup::new() }.start()
+        Setup {
+            launcher: Launcher::new(self.folder),
+            ..Setup::new()
+        }
+        .start()
     }
 
     /// Starts another generation and waits until it serves. Older ones may still drain.
     pub fn hand_over(&self) {
         let (before, _) = eventually("a generation", || self.serving());
         self.hang_up();
-        eventually("another generation", || self.serving().is_some_and(|(now, _)| now > before));
+        eventually("another generation", || {
+            self.serving().is_some_and(|(now, _)| now > before)
+        });
     }
 
     /// Returns the number of the generation that serves, and how many there are.
@@ -204,7 +242,9 @@ impl Gateway {
         let status = self.status()?;
         let all = status["generations"].as_array()?;
         assert!(!all.is_empty() || status["ready"] != true, "{status}");
-        let serving = all.iter().rfind(|generation| generation["state"] == "serving")?;
+        let serving = all
+            .iter()
+            .rfind(|generation| generation["state"] == "serving")?;
         Some((serving["generation"].as_u64()?, all.len()))
     }
 
@@ -230,13 +270,17 @@ impl Gateway {
     pub fn forbid_new_files(&self) -> bool {
         let [_, generation] = self.processes();
         let open = fs::read_dir(format!("/proc/{}/fd", generation.as_raw_nonzero())).unwrap();
-        let open: Vec<u64> =
-            open.map(|fd| fd.unwrap().file_name().to_string_lossy().parse().unwrap()).collect();
+        let open: Vec<u64> = open
+            .map(|fd| fd.unwrap().file_name().to_string_lossy().parse().unwrap())
+            .collect();
         let limit = open.len() as u64;
         if open.iter().any(|fd| *fd >= limit) {
             return false;
         }
-        let limit = Rlimit { current: Some(limit), maximum: Some(limit) };
+        let limit = Rlimit {
+            current: Some(limit),
+            maximum: Some(limit),
+        };
         prlimit(Some(generation), Resource::Nofile, limit).unwrap();
         true
     }
@@ -247,11 +291,17 @@ impl Gateway {
         let threads = fs::read_dir(format!("/proc/{}/task", generation.as_raw_nonzero())).unwrap();
         let threads = threads.map(|thread| thread.unwrap().path());
         let read = |path: PathBuf| fs::read_to_string(path).unwrap();
-        let workers: Vec<_> =
-            threads.filter(|thread| read(thread.join("comm")).starts_with("worker-")).collect();
-        let [worker] = &workers[..] else { panic!("{workers:?}") };
+        let workers: Vec<_> = threads
+            .filter(|thread| read(thread.join("comm")).starts_with("worker-"))
+            .collect();
+        let [worker] = &workers[..] else {
+            panic!("{workers:?}")
+        };
         let status = read(worker.join("status"));
-        let line = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:")).unwrap();
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))
+            .unwrap();
         line.trim().parse().unwrap()
     }
 }

@@ -61,13 +61,24 @@ fn object(kind: &str, metadata: &str, spec: &str) -> String {
 
 /// Gateway `edge` with its class.
 fn edge(spec: &str) -> String {
-    object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller")
-        + &object("Gateway", "edge", &format!("gatewayClassName: portcullis, {spec}"))
+    object(
+        "GatewayClass",
+        "portcullis",
+        "controllerName: portcullis.dev/gateway-controller",
+    ) + &object(
+        "Gateway",
+        "edge",
+        &format!("gatewayClassName: portcullis, {spec}"),
+    )
 }
 
 /// An HTTPRoute of Gateway `edge` for all hosts.
 fn http_route(metadata: &str, rules: &str) -> String {
-    object("HTTPRoute", metadata, &format!("parentRefs: [{{name: edge}}], rules: [{rules}]"))
+    object(
+        "HTTPRoute",
+        metadata,
+        &format!("parentRefs: [{{name: edge}}], rules: [{rules}]"),
+    )
 }
 
 const TO_WEB: &str = "backendRefs: [{name: web, port: 80}]";
@@ -80,12 +91,18 @@ const CREDENTIALS: &str = "Authorization: Basic YW5uOnNlY3JldA==\r\n";
 /// [`GATEWAY`] with its certificate, and Service `web`.
 fn setup(web: &Backend) -> Setup {
     let pair = Authority::new("test").leaf(&["a.example"]).issue();
-    Setup::new().service("web", &[web.address()]).secret("edge-tls", &pair).named("gateway.yaml", GATEWAY)
+    Setup::new()
+        .service("web", &[web.address()])
+        .secret("edge-tls", &pair)
+        .named("gateway.yaml", GATEWAY)
 }
 
 fn backend(name: &str) -> Backend {
     Backend::answering(
-        format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}", name.len()),
+        format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}",
+            name.len()
+        ),
         After::KeepAlive,
     )
 }
@@ -98,9 +115,19 @@ fn get(client: &mut Client, host: &str, path: &str) -> String {
 /// Reason and message of each diagnostic about an object.
 fn diagnostics(gateway: &Gateway, object: &str) -> Vec<String> {
     let found = gateway.api("diagnostics");
-    let found = found["diagnostics"].as_array().unwrap().iter().filter(|it| it["object"]["name"] == object);
+    let found = found["diagnostics"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|it| it["object"]["name"] == object);
     found
-        .map(|it| format!("{}: {}", it["reason"].as_str().unwrap(), it["message"].as_str().unwrap()))
+        .map(|it| {
+            format!(
+                "{}: {}",
+                it["reason"].as_str().unwrap(),
+                it["message"].as_str().unwrap()
+            )
+        })
         .collect()
 }
 
@@ -121,7 +148,10 @@ fn gateways_share_the_ports_of_ingresses() {
     assert_eq!(get(&mut client, "new.example", "/"), "200 new");
     assert!(get(&mut client, "other.example", "/").starts_with("404"));
     let mut client = gateway.tls_client("new.example");
-    assert_eq!(client.wire.certificate(), CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap());
+    assert_eq!(
+        client.wire.certificate(),
+        CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap()
+    );
     assert_eq!(get(&mut client, "new.example", "/"), "200 new");
     assert_eq!(diagnostics(&gateway, "edge"), [""; 0]);
 }
@@ -130,7 +160,9 @@ fn gateways_share_the_ports_of_ingresses() {
 fn the_older_object_keeps_a_host_until_it_is_deleted() {
     let (old, new) = (backend("old"), backend("new"));
     let pair = Authority::new("test").leaf(&["a.example"]).issue();
-    let ingress = Ingress::new("old", "a.example").path("Prefix", "/", "old").created("2025-01-01T00:00:00Z");
+    let ingress = Ingress::new("old", "a.example")
+        .path("Prefix", "/", "old")
+        .created("2025-01-01T00:00:00Z");
     let gateway = Setup::new()
         .service("old", &[old.address()])
         .service("new", &[new.address()])
@@ -148,12 +180,23 @@ fn the_older_object_keeps_a_host_until_it_is_deleted() {
     // A younger Ingress takes nothing but the path of a challenge.
     let path = "/.well-known/acme-challenge/token";
     let solver = Ingress::new("solver", "a.example").path("ImplementationSpecific", path, "old");
-    let solver = solver.path("Prefix", "/other", "old").created("2026-02-01T00:00:00Z");
+    let solver = solver
+        .path("Prefix", "/other", "old")
+        .created("2026-02-01T00:00:00Z");
     gateway.write("ingress.yaml", &solver.yaml());
-    eventually("the route has the host", || get(&mut client, "a.example", "/") == "200 new");
+    eventually("the route has the host", || {
+        get(&mut client, "a.example", "/") == "200 new"
+    });
     assert_eq!(get(&mut client, "a.example", "/other"), "200 new");
     assert_eq!(get(&mut client, "a.example", path), "200 old");
-    assert_eq!(get(&mut client, "a.example", "/.well-known/acme-challenge/other"), "200 new");
+    assert_eq!(
+        get(
+            &mut client,
+            "a.example",
+            "/.well-known/acme-challenge/other"
+        ),
+        "200 new"
+    );
     assert_eq!(diagnostics(&gateway, "new"), [""; 0]);
 }
 
@@ -187,7 +230,9 @@ fn a_gateway_with_its_own_address_has_any_port() {
 #[test]
 fn an_annotation_moves_a_host_and_back_on_open_connections() {
     let (old, new) = (backend("old"), backend("new"));
-    let ingress = Ingress::new("old", "a.example").path("Prefix", "/", "old").tls("edge-tls");
+    let ingress = Ingress::new("old", "a.example")
+        .path("Prefix", "/", "old")
+        .tls("edge-tls");
     let gateway = setup(&new)
         .service("old", &[old.address()])
         .named("ingress.yaml", &ingress.yaml())
@@ -200,7 +245,13 @@ fn an_annotation_moves_a_host_and_back_on_open_connections() {
     let mut client = gateway.tls_client("a.example");
     assert_eq!(get(&mut client, "a.example", "/"), "200 old");
     for (prefers, expected) in [("true", "200 new"), ("false", "200 old")] {
-        gateway.write("ingress.yaml", &ingress.clone().own_annotation("prefer-gateway-api", prefers).yaml());
+        gateway.write(
+            "ingress.yaml",
+            &ingress
+                .clone()
+                .own_annotation("prefer-gateway-api", prefers)
+                .yaml(),
+        );
         eventually("the host moves", || {
             let response = get(&mut client, "a.example", "/");
             assert!(response.starts_with("200"), "{response}");
@@ -213,20 +264,28 @@ fn an_annotation_moves_a_host_and_back_on_open_connections() {
 fn explain_tells_an_ingress_from_a_route_of_the_same_name() {
     let backend = Backend::echo();
     let ingress = Ingress::new("site", "a.example").path("Prefix", "/", "web");
-    let spec = format!("hostnames: [a.example], parentRefs: [{{name: edge}}], rules: [{{{TO_WEB}}}]");
+    let spec =
+        format!("hostnames: [a.example], parentRefs: [{{name: edge}}], rules: [{{{TO_WEB}}}]");
     let gateway = setup(&backend)
         .manifest(ingress.own_annotation("prefer-gateway-api", "true").yaml())
         .manifest(object("HTTPRoute", "site", &spec))
         .start();
     let steps = gateway.admin("/api/v1/explain?url=http://a.example/");
-    assert!(steps.contains("HTTPRoute") && !steps.contains("Ingress"), "{steps}");
+    assert!(
+        steps.contains("HTTPRoute") && !steps.contains("Ingress"),
+        "{steps}"
+    );
 }
 
 #[test]
 fn a_solver_takes_only_its_challenge_from_a_route_without_hostnames() {
     let (web, acme) = (backend("web"), backend("acme"));
     let path = "/.well-known/acme-challenge/token";
-    let solver = |host| Ingress::new("solver", host).path("Exact", path, "acme").yaml();
+    let solver = |host| {
+        Ingress::new("solver", host)
+            .path("Exact", path, "acme")
+            .yaml()
+    };
     let gateway = setup(&web)
         .service("acme", &[acme.address()])
         .manifest(http_route("web", &format!("{{{TO_WEB}}}")))
@@ -236,17 +295,29 @@ fn a_solver_takes_only_its_challenge_from_a_route_without_hostnames() {
     let mut client = gateway.client();
     assert_eq!(get(&mut client, "a.example", path), "200 acme");
     assert_eq!(get(&mut client, "a.example", "/"), "200 web");
-    assert_eq!(get(&mut gateway.tls_client("a.example"), "a.example", "/"), "200 web");
-    assert_eq!(get(&mut client, "b.example", path), "200 web", "the listener does not allow the namespace");
+    assert_eq!(
+        get(&mut gateway.tls_client("a.example"), "a.example", "/"),
+        "200 web"
+    );
+    assert_eq!(
+        get(&mut client, "b.example", path),
+        "200 web",
+        "the listener does not allow the namespace"
+    );
     gateway.write("solver.yaml", &solver("c.example"));
-    eventually("the challenge is removed", || get(&mut client, "a.example", path) == "200 web");
+    eventually("the challenge is removed", || {
+        get(&mut client, "a.example", path) == "200 web"
+    });
 }
 
 #[test]
 fn the_documentation_lists_the_supported_features() {
     use portcullis::compile::gateways::features::SUPPORTED;
     const MARKER: &str = "<!-- Generated: cargo xtask generate pages -->\n\n";
-    assert!(SUPPORTED.is_sorted() && SUPPORTED.len() <= 64, "the API requires both");
+    assert!(
+        SUPPORTED.is_sorted() && SUPPORTED.len() <= 64,
+        "the API requires both"
+    );
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/gateway-api.md");
     let written = std::fs::read_to_string(path).unwrap();
     let mut expected = written.split_inclusive(MARKER).next().unwrap().to_owned();
@@ -268,9 +339,21 @@ fn a_wildcard_passthrough_does_not_take_the_host_of_a_route() {
     let gateway = setup(&web)
         .setting("enable-ssl-passthrough: true")
         .ingress(&wildcard.annotation("ssl-passthrough", "true"))
-        .manifest(route("pay", "pay.shop.example", "2024-01-01T00:00:00Z", "web"))
+        .manifest(route(
+            "pay",
+            "pay.shop.example",
+            "2024-01-01T00:00:00Z",
+            "web",
+        ))
         .start();
-    assert_eq!(get(&mut gateway.tls_client("pay.shop.example"), "pay.shop.example", "/"), "200 web");
+    assert_eq!(
+        get(
+            &mut gateway.tls_client("pay.shop.example"),
+            "pay.shop.example",
+            "/"
+        ),
+        "200 web"
+    );
 }
 
 #[test]
@@ -279,20 +362,32 @@ fn a_url_as_rewrite_target_redirects_with_several_backends() {
     let metadata = "old, annotations: {portcullis.dev/rewrite-target: 'https://new.example/'}";
     let rule = "{backendRefs: [{name: web, port: 80}, {name: web, port: 80}]}";
     let gateway = setup(&web).manifest(http_route(metadata, rule)).start();
-    assert_eq!(gateway.client().get("a.example", "/").field("location"), Some("https://new.example/"));
+    assert_eq!(
+        gateway.client().get("a.example", "/").field("location"),
+        Some("https://new.example/")
+    );
 }
 
 #[test]
 fn address_rules_of_a_global_snippet_close_tls_routes() {
     let web = Backend::secured_echo(&Authority::new("test").leaf(&["a.example"]).issue());
-    let spec = format!("parentRefs: [{{name: edge}}], hostnames: [a.example], rules: [{{{TO_WEB}}}]");
+    let spec =
+        format!("parentRefs: [{{name: edge}}], hostnames: [a.example], rules: [{{{TO_WEB}}}]");
     let gateway = Setup::new()
         .service("web", &[web.address()])
-        .manifest(edge("listeners: [{name: tls, protocol: TLS, port: 443, tls: {mode: Passthrough}}]"))
+        .manifest(edge(
+            "listeners: [{name: tls, protocol: TLS, port: 443, tls: {mode: Passthrough}}]",
+        ))
         .manifest(object("TLSRoute", "a", &spec))
         .start();
-    let connects =
-        || Wire::client(TcpStream::connect(gateway.https).unwrap(), Some("a.example"), &[]).is_ok();
+    let connects = || {
+        Wire::client(
+            TcpStream::connect(gateway.https).unwrap(),
+            Some("a.example"),
+            &[],
+        )
+        .is_ok()
+    };
     assert!(connects());
     gateway.set("server-snippet: deny all;");
     eventually("the closed route", || !connects());

@@ -8,11 +8,15 @@ use crate::manifests::Ingress;
 
 fn ingress(name: &str, annotation: &str, value: &str) -> Ingress {
     let value = value.replace('"', "\\\"");
-    Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web").annotation(annotation, &value)
+    Ingress::new(name, &format!("{name}.example"))
+        .path("Prefix", "/", "web")
+        .annotation(annotation, &value)
 }
 
 fn request(gateway: &Gateway, host: &str) -> Response {
-    gateway.client().ask(format!("GET /a?b=c HTTP/1.1\r\nHost: {host}\r\nX-Old: 1\r\n\r\n"))
+    gateway.client().ask(format!(
+        "GET /a?b=c HTTP/1.1\r\nHost: {host}\r\nX-Old: 1\r\n\r\n"
+    ))
 }
 
 #[test]
@@ -28,7 +32,11 @@ fn a_snippet_can_set_header_fields() {
         .service("web", &[backend.address()])
         .ingress(&ingress("a", "configuration-snippet", snippet))
         .ingress(&ingress("b", "configuration-snippet", "auth_basic x;"))
-        .ingress(&ingress("c", "configuration-snippet", "return 301 https://new.example$request_uri;"))
+        .ingress(&ingress(
+            "c",
+            "configuration-snippet",
+            "return 301 https://new.example$request_uri;",
+        ))
         .start();
     let response = request(&gateway, "a.example");
     assert_eq!(response.status, 200);
@@ -41,7 +49,10 @@ fn a_snippet_can_set_header_fields() {
         assert_eq!(response.field(name), value, "{name}");
     }
     let seen = backend.only_request();
-    assert_eq!((seen.field("x-tenant"), seen.field("x-old")), (Some("blue"), None));
+    assert_eq!(
+        (seen.field("x-tenant"), seen.field("x-old")),
+        (Some("blue"), None)
+    );
     assert_eq!(seen.field("x-forwarded-proto"), Some("https"));
 
     assert_eq!(request(&gateway, "b.example").status, 503);
@@ -51,7 +62,10 @@ fn a_snippet_can_set_header_fields() {
             .contains("the directive \\\"auth_basic\\\" is not supported: use the annotations")
     );
     let moved = request(&gateway, "c.example");
-    assert_eq!((moved.status, moved.field("location")), (301, Some("https://new.example/a?b=c")));
+    assert_eq!(
+        (moved.status, moved.field("location")),
+        (301, Some("https://new.example/a?b=c"))
+    );
 }
 
 #[test]
@@ -64,9 +78,19 @@ fn fields_of_a_config_map_are_in_every_response() {
         .ingress(&ingress("b", "custom-headers", "missing"))
         .start();
     let response = request(&gateway, "a.example");
-    assert_eq!((response.status, response.field("x-content-type-options")), (503, Some("nosniff")));
-    assert_eq!(request(&gateway, "b.example").field("x-content-type-options"), None);
-    assert!(gateway.admin("/api/v1/diagnostics").contains("ConfigMapNotFound"));
+    assert_eq!(
+        (response.status, response.field("x-content-type-options")),
+        (503, Some("nosniff"))
+    );
+    assert_eq!(
+        request(&gateway, "b.example").field("x-content-type-options"),
+        None
+    );
+    assert!(
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("ConfigMapNotFound")
+    );
 }
 
 /// Fields that the settings name for all routes.
@@ -85,7 +109,11 @@ fn fields_for_all_routes_come_from_config_maps() {
         .setting("add-headers: ingress/added")
         .setting("proxy-set-headers: ingress/sent")
         .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web"))
-        .ingress(&ingress("b", "configuration-snippet", "more_set_headers 'X-Frame-Options: SAMEORIGIN';"))
+        .ingress(&ingress(
+            "b",
+            "configuration-snippet",
+            "more_set_headers 'X-Frame-Options: SAMEORIGIN';",
+        ))
         .start();
     for (host, options) in [("a.example", "DENY"), ("b.example", "SAMEORIGIN")] {
         let response = request(&gateway, host);
@@ -93,5 +121,8 @@ fn fields_for_all_routes_come_from_config_maps() {
         assert_eq!(response.field("x-host"), Some(host));
     }
     let seen = &backend.requests()[0];
-    assert_eq!((seen.field("x-gateway"), seen.field("x-old")), (Some("edge"), None));
+    assert_eq!(
+        (seen.field("x-gateway"), seen.field("x-old")),
+        (Some("edge"), None)
+    );
 }

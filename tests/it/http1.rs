@@ -22,7 +22,10 @@ fn reuses_connections() {
     let gateway = Gateway::before(&backend);
     let mut client = gateway.client();
     for n in 0..10 {
-        assert_eq!(client.get("a.example", &format!("/{n}")).text(), format!("GET /{n}"));
+        assert_eq!(
+            client.get("a.example", &format!("/{n}")).text(),
+            format!("GET /{n}")
+        );
     }
     assert_eq!(backend.connections(), 1);
 }
@@ -30,25 +33,41 @@ fn reuses_connections() {
 #[test]
 fn http_1_0() {
     let backend = Backend::on_request(|_, wire| {
-        let _ = wire.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n");
+        let _ = wire
+            .send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n");
         After::KeepAlive
     });
     let gateway = Gateway::before(&backend);
     // HTTP/1.0 has no chunked encoding: the body ends with the connection.
     let mut client = gateway.client();
-    let response = client.ask("GET / HTTP/1.0\r\nHost: a.example\r\nConnection: keep-alive\r\n\r\n");
-    assert_eq!((response.text().as_str(), response.field("transfer-encoding")), ("hello", None));
+    let response =
+        client.ask("GET / HTTP/1.0\r\nHost: a.example\r\nConnection: keep-alive\r\n\r\n");
+    assert_eq!(
+        (
+            response.text().as_str(),
+            response.field("transfer-encoding")
+        ),
+        ("hello", None)
+    );
     assert_eq!(response.field("connection"), Some("close"));
 
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
     let mut client = gateway.client();
-    let response = client.ask("GET /a HTTP/1.0\r\nHost: a.example\r\nConnection: keep-alive\r\n\r\n");
+    let response =
+        client.ask("GET /a HTTP/1.0\r\nHost: a.example\r\nConnection: keep-alive\r\n\r\n");
     assert_eq!(response.field("connection"), Some("keep-alive"));
     let response = client.ask("GET /b HTTP/1.0\r\nHost: a.example\r\n\r\n");
-    assert_eq!((response.text().as_str(), response.field("connection")), ("GET /b", Some("close")));
+    assert_eq!(
+        (response.text().as_str(), response.field("connection")),
+        ("GET /b", Some("close"))
+    );
     client.assert_closed();
-    assert_eq!(backend.requests()[0].version, "HTTP/1.1", "the gateway sends its own HTTP version");
+    assert_eq!(
+        backend.requests()[0].version,
+        "HTTP/1.1",
+        "the gateway sends its own HTTP version"
+    );
     // Without Host, only rules without a host match.
     assert_eq!(gateway.client().ask("GET / HTTP/1.0\r\n\r\n").status, 404);
 }
@@ -69,18 +88,31 @@ fn forwards_responses_without_a_body() {
     let mut client = gateway.client();
     let head = client.ask("HEAD /head HTTP/1.1\r\nHost: a.example\r\n\r\n");
     assert_eq!(
-        (head.status, head.field("content-length"), head.field("x-backend")),
+        (
+            head.status,
+            head.field("content-length"),
+            head.field("x-backend")
+        ),
         (200, Some("1000"), Some("here"))
     );
     let empty = client.get("a.example", "/204");
     assert_eq!(
-        (empty.status, empty.field("content-length"), empty.field("transfer-encoding")),
+        (
+            empty.status,
+            empty.field("content-length"),
+            empty.field("transfer-encoding")
+        ),
         (204, None, None)
     );
     assert_eq!(client.get("a.example", "/304").field("etag"), Some("\"x\""));
     assert_eq!(client.get("a.example", "/205").status, 205);
     // On one connection, so that leftover data would be detected.
-    assert_eq!(client.ask("HEAD /head HTTP/1.1\r\nHost: a.example\r\n\r\n").status, 200);
+    assert_eq!(
+        client
+            .ask("HEAD /head HTTP/1.1\r\nHost: a.example\r\n\r\n")
+            .status,
+        200
+    );
     assert_eq!(backend.connections(), 1);
 }
 
@@ -97,21 +129,29 @@ fn forwards_safe_trailers() {
                    Authorization: x\r\nX-Real-IP: 10.0.0.1\r\nX-Forwarded-For: 10.0.0.1\r\nX.Real.IP: 10.0.0.1\r\n\
                    X-Scheme: https\r\nX-Original-Forwarded-For: 10.0.0.1\r\n\r\n";
     let response = client.ask(request);
-    assert_eq!((response.text().as_str(), response.trailers.get("x-sum")), ("hello", Some("2")));
+    assert_eq!(
+        (response.text().as_str(), response.trailers.get("x-sum")),
+        ("hello", Some("2"))
+    );
     for name in ["content-length", "transfer-encoding", "set-cookie"] {
         assert_eq!(response.trailers.get(name), None, "{name}");
     }
     let seen = backend.only_request();
-    assert_eq!((&*seen.body, seen.trailers.get("x-sum")), (&b"abc"[..], Some("1")));
+    assert_eq!(
+        (&*seen.body, seen.trailers.get("x-sum")),
+        (&b"abc"[..], Some("1"))
+    );
     assert_eq!(seen.trailers.0.len(), 1, "{:?}", seen.trailers);
     assert_eq!(seen.field("te"), Some("trailers"));
     assert_eq!(seen.field("x-real-ip"), Some("127.0.0.1"));
     // `TE: trailers` alone is sufficient.
-    let request =
-        "GET / HTTP/1.1\r\nHost: a.example\r\nTE: deflate\r\nTE: trailers, x\r\nConnection: TE\r\n\r\n";
+    let request = "GET / HTTP/1.1\r\nHost: a.example\r\nTE: deflate\r\nTE: trailers, x\r\nConnection: TE\r\n\r\n";
     assert_eq!(client.ask(request).trailers.get("x-sum"), Some("2"));
     let response = client.get("a.example", "/");
-    assert_eq!((response.text().as_str(), response.trailers.0.len()), ("hello", 0));
+    assert_eq!(
+        (response.text().as_str(), response.trailers.0.len()),
+        ("hello", 0)
+    );
 }
 
 #[test]
@@ -119,10 +159,14 @@ fn removes_trailers_that_connection_names() {
     let rest = "Connection: x-hop, te\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nX-Hop: 1\r\nX-Sum: 2\r\n\r\n";
     let backend = answering(&format!("HTTP/1.1 200 OK\r\n{rest}"));
     let gateway = Gateway::before(&backend);
-    let response =
-        gateway.client().ask(format!("POST / HTTP/1.1\r\nHost: a.example\r\nTE: trailers\r\n{rest}"));
+    let response = gateway.client().ask(format!(
+        "POST / HTTP/1.1\r\nHost: a.example\r\nTE: trailers\r\n{rest}"
+    ));
     for trailers in [&backend.only_request().trailers, &response.trailers] {
-        assert_eq!((trailers.get("x-hop"), trailers.get("x-sum")), (None, Some("2")));
+        assert_eq!(
+            (trailers.get("x-hop"), trailers.get("x-sum")),
+            (None, Some("2"))
+        );
     }
 }
 
@@ -131,7 +175,9 @@ fn responds_with_100_continue() {
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
     let mut client = gateway.client();
-    client.send("POST / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n");
+    client.send(
+        "POST / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n",
+    );
     assert_eq!(client.response().status, 100);
     client.send("hello");
     assert_eq!(client.response().text(), "hello");
@@ -139,7 +185,10 @@ fn responds_with_100_continue() {
     client
         .send("POST / HTTP/1.1\r\nHost: nobody.example\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n");
     let response = client.response();
-    assert_eq!((response.status, response.field("connection")), (404, Some("close")));
+    assert_eq!(
+        (response.status, response.field("connection")),
+        (404, Some("close"))
+    );
     client.assert_closed();
 }
 
@@ -200,9 +249,18 @@ fn forwards_websockets_over_tls() {
     let gateway = Gateway::before(&backend);
     let mut client = gateway.tls_client("a.example");
     let response = client.ask(WEBSOCKET);
-    assert_eq!((response.status, response.field("upgrade")), (101, Some("websocket")));
+    assert_eq!(
+        (response.status, response.field("upgrade")),
+        (101, Some("websocket"))
+    );
     assert_eq!(response.field("sec-websocket-accept"), Some("x"));
-    assert_eq!(response.field("connection").map(str::to_ascii_lowercase).as_deref(), Some("upgrade"));
+    assert_eq!(
+        response
+            .field("connection")
+            .map(str::to_ascii_lowercase)
+            .as_deref(),
+        Some("upgrade")
+    );
     assert_eq!(client.wire.take(8), b"WELCOME ");
     client.send("hello");
     assert_eq!(client.wire.take(5), b"HELLO");
@@ -253,13 +311,22 @@ fn handles_rejected_and_unsolicited_upgrades() {
     let gateway = Gateway::before(&refused);
     let mut client = gateway.client();
     assert_eq!(client.ask(WEBSOCKET).text(), "no");
-    assert_eq!(client.ask(WEBSOCKET).text(), "no", "the connection stays open");
+    assert_eq!(
+        client.ask(WEBSOCKET).text(),
+        "no",
+        "the connection stays open"
+    );
 
-    let unasked = answering("HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n");
+    let unasked =
+        answering("HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n");
     let gateway = Gateway::before(&unasked);
     let response = gateway.client().get("a.example", "/");
     assert_eq!(response.status, 502);
-    assert!(response.text().contains("unexpected 101"), "{}", response.text());
+    assert!(
+        response.text().contains("unexpected 101"),
+        "{}",
+        response.text()
+    );
 }
 
 /// Waits until a transfer has started, and `sent` stays the same while the worker answers other requests.
@@ -282,15 +349,20 @@ fn uploads_have_backpressure() {
         request.read_body(wire);
         let length = request.body.len();
         request.body.clear();
-        let _ = wire.send(format!("HTTP/1.1 200 OK\r\nX-Length: {length}\r\nContent-Length: 0\r\n\r\n"));
+        let _ = wire.send(format!(
+            "HTTP/1.1 200 OK\r\nX-Length: {length}\r\nContent-Length: 0\r\n\r\n"
+        ));
         After::KeepAlive
     });
     let gateway = Gateway::in_front_of(backend.address(), &[("proxy-body-size", "0")], &[]);
     let before = gateway.resident();
     const SIZE: usize = 64 * 1024 * 1024;
     let mut client = gateway.client();
-    client.send("POST / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
-    head_arrived.recv_timeout(TEST_TIMEOUT).expect("the head goes ahead of the body");
+    client
+        .send("POST / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
+    head_arrived
+        .recv_timeout(TEST_TIMEOUT)
+        .expect("the head goes ahead of the body");
     let piece = vec![b'x'; 64 * 1024];
     let mut sender = client.wire.tcp().try_clone().unwrap();
     let sent = Arc::new(AtomicUsize::new(0));
@@ -304,11 +376,17 @@ fn uploads_have_backpressure() {
         }
         sender.write_all(b"0\r\n\r\n").unwrap();
     });
-    assert!(until_stalled(&gateway, &sent) < SIZE, "64 MiB are held back while the backend reads nothing");
+    assert!(
+        until_stalled(&gateway, &sent) < SIZE,
+        "64 MiB are held back while the backend reads nothing"
+    );
     let held = gateway.resident().saturating_sub(before);
     assert!(held < 8 * 1024, "{held} KiB more than before");
     go_on.send(()).unwrap();
-    assert_eq!(client.response().field("x-length"), Some(&*(SIZE + 1).to_string()));
+    assert_eq!(
+        client.response().field("x-length"),
+        Some(&*(SIZE + 1).to_string())
+    );
     upload.join().unwrap();
     let held = gateway.resident().saturating_sub(before);
     assert!(held < 8 * 1024, "{held} KiB more than before");
@@ -333,7 +411,9 @@ fn uploads_continue_while_the_response_is_not_read() {
     });
     let gateway = Gateway::in_front_of(backend.address(), &[("proxy-body-size", "0")], &[]);
     let mut client = gateway.client();
-    client.send(format!("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {SIZE}\r\n\r\n"));
+    client.send(format!(
+        "POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {SIZE}\r\n\r\n"
+    ));
     client.send(vec![b'y'; SIZE]);
     assert_eq!(client.response().body.len(), SIZE);
 }
@@ -356,7 +436,10 @@ fn downloads_have_backpressure() {
     let before = gateway.resident();
     let mut client = gateway.tls_client("a.example");
     client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
-    assert!(until_stalled(&gateway, &sent) < SIZE, "64 MiB are held back");
+    assert!(
+        until_stalled(&gateway, &sent) < SIZE,
+        "64 MiB are held back"
+    );
     let held = gateway.resident().saturating_sub(before);
     assert!(held < 8 * 1024, "{held} KiB more than before");
     assert_eq!(client.response().body.len(), SIZE);
@@ -395,7 +478,9 @@ fn detects_closed_connections_during_a_response() {
         drop(client);
         eventually("the end of the request", || backend.open_connections() == 0);
     }
-    eventually("both in the log", || gateway.log().matches(r#""reason":"client_closed""#).count() == 2);
+    eventually("both in the log", || {
+        gateway.log().matches(r#""reason":"client_closed""#).count() == 2
+    });
     assert_eq!(gateway.metric("portcullis_responses_broken_total"), 2.0);
 }
 
@@ -418,12 +503,30 @@ fn incomplete_responses_reset_http_1_0_connections() {
     // Complete responses are not counted.
     let backend = Backend::echo();
     let gateway = Gateway::with(&backend, &["log-format: json"]);
-    for request in ["GET / HTTP/1.1", "HEAD / HTTP/1.1", "HEAD /nowhere HTTP/1.1", "POST / HTTP/1.0"] {
-        let host = if request.contains("nowhere") { "nobody.example" } else { "a.example" };
-        gateway.client().ask(format!("{request}\r\nHost: {host}\r\n\r\n"));
+    for request in [
+        "GET / HTTP/1.1",
+        "HEAD / HTTP/1.1",
+        "HEAD /nowhere HTTP/1.1",
+        "POST / HTTP/1.0",
+    ] {
+        let host = if request.contains("nowhere") {
+            "nobody.example"
+        } else {
+            "a.example"
+        };
+        gateway
+            .client()
+            .ask(format!("{request}\r\nHost: {host}\r\n\r\n"));
     }
-    eventually("all in the log", || gateway.log().matches(r#""path":"/"#).count() >= 4);
-    assert_eq!(gateway.metric("portcullis_responses_broken_total"), 0.0, "{}", gateway.log());
+    eventually("all in the log", || {
+        gateway.log().matches(r#""path":"/"#).count() >= 4
+    });
+    assert_eq!(
+        gateway.metric("portcullis_responses_broken_total"),
+        0.0,
+        "{}",
+        gateway.log()
+    );
 }
 
 #[test]
@@ -431,20 +534,52 @@ fn logs_and_counts_malformed_requests() {
     let backend = Backend::echo();
     let gateway = Gateway::with(&backend, &["log-format: json"]);
     for (request, status, reason) in [
-        ("GET / HTTP/1.1\r\nHost : a.example\r\n\r\n", 400, "malformed_head"),
+        (
+            "GET / HTTP/1.1\r\nHost : a.example\r\n\r\n",
+            400,
+            "malformed_head",
+        ),
         ("GET / HTTP/1.1\r\n\r\n", 400, "bad_host"),
-        ("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: -1\r\n\r\n", 400, "bad_framing"),
-        ("GET / HTTP/1.1\r\nHost: a.example\r\nExpect: x\r\n\r\n", 417, "bad_expectation"),
-        ("GET / HTTP/3.0\r\nHost: a.example\r\n\r\n", 505, "bad_version"),
-        (&format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(40_000)), 414, "target_too_long"),
-        (&format!("GET / HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(70_000)), 431, "head_too_large"),
-        (&format!("GET / HTTP/1.1\r\n{}\r\n", "X: 1\r\n".repeat(101)), 431, "too_many_fields"),
+        (
+            "POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: -1\r\n\r\n",
+            400,
+            "bad_framing",
+        ),
+        (
+            "GET / HTTP/1.1\r\nHost: a.example\r\nExpect: x\r\n\r\n",
+            417,
+            "bad_expectation",
+        ),
+        (
+            "GET / HTTP/3.0\r\nHost: a.example\r\n\r\n",
+            505,
+            "bad_version",
+        ),
+        (
+            &format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(40_000)),
+            414,
+            "target_too_long",
+        ),
+        (
+            &format!("GET / HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(70_000)),
+            431,
+            "head_too_large",
+        ),
+        (
+            &format!("GET / HTTP/1.1\r\n{}\r\n", "X: 1\r\n".repeat(101)),
+            431,
+            "too_many_fields",
+        ),
     ] {
         assert_eq!(gateway.client().ask(request).status, status, "{reason}");
         let line = format!(r#""status":{status},"#);
         let reason = format!(r#""reason":"{reason}""#);
-        let is_logged =
-            || gateway.log().lines().any(|logged| logged.contains(&line) && logged.contains(&reason));
+        let is_logged = || {
+            gateway
+                .log()
+                .lines()
+                .any(|logged| logged.contains(&line) && logged.contains(&reason))
+        };
         eventually(&reason, is_logged);
     }
     assert_eq!(gateway.metric("portcullis_responses_broken_total"), 0.0);
@@ -454,7 +589,10 @@ fn logs_and_counts_malformed_requests() {
         line.starts_with("nginx_ingress_controller_requests{") && is_refusal
     });
     let counted = counted.unwrap_or_else(|| panic!("{metrics}"));
-    assert!(counted.contains(r#"host="_unknown""#) && counted.ends_with(" 3"), "{counted}");
+    assert!(
+        counted.contains(r#"host="_unknown""#) && counted.ends_with(" 3"),
+        "{counted}"
+    );
 }
 
 #[test]
@@ -464,20 +602,30 @@ fn rejects_large_bodies() {
     let body = "x".repeat(10 * 1024);
     let mut client = gateway.client();
     let post = |body: &str| {
-        format!("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+        format!(
+            "POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
     };
     assert_eq!(client.ask(post(&body)).status, 200);
     // With Content-Length: rejected before the body is read.
     let large = "x".repeat(3_000_000);
     let response = client.ask(post(&large));
-    assert_eq!((response.status, response.field("connection")), (413, Some("close")));
+    assert_eq!(
+        (response.status, response.field("connection")),
+        (413, Some("close"))
+    );
     // Chunked: aborted at the limit.
     let mut client = gateway.client();
     client.send("POST / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n");
     client.send(format!("{:x}\r\n{body}\r\n", body.len()));
     client.send("1\r\nx\r\n0\r\n\r\n");
     assert_eq!(client.response().status, 413);
-    assert_eq!(backend.lines(), ["POST /"], "only the body within the limit is complete");
+    assert_eq!(
+        backend.lines(),
+        ["POST /"],
+        "only the body within the limit is complete"
+    );
 }
 
 #[test]
@@ -487,9 +635,19 @@ fn counts_all_request_bodies() {
         let gateway = Gateway::in_front_of(backend.address(), &[("proxy-body-size", limit)], &[]);
         let mut client = gateway.client();
         let head = "POST / HTTP/1.1\r\nHost: a.example\r\n";
-        assert_eq!(client.ask(format!("{head}Content-Length: 3\r\n\r\nabc")).status, 200);
+        assert_eq!(
+            client
+                .ask(format!("{head}Content-Length: 3\r\n\r\nabc"))
+                .status,
+            200
+        );
         let chunks = "4\r\ndefg\r\n3\r\nhij\r\n0\r\n\r\n";
-        assert_eq!(client.ask(format!("{head}Transfer-Encoding: chunked\r\n\r\n{chunks}")).status, 200);
+        assert_eq!(
+            client
+                .ask(format!("{head}Transfer-Encoding: chunked\r\n\r\n{chunks}"))
+                .status,
+            200
+        );
         let counted = || gateway.metric("nginx_ingress_controller_request_size_sum");
         eventually("the bytes of both", || counted() == 10.0);
     }
@@ -503,7 +661,8 @@ fn error_responses_keep_the_connection_open() {
     assert_eq!(client.get("nobody.example", "/").status, 404);
     assert_eq!(client.get("a.example", "/").status, 200);
     let body = "x".repeat(2000);
-    let post = format!("POST / HTTP/1.1\r\nHost: nobody.example\r\nContent-Length: 2000\r\n\r\n{body}");
+    let post =
+        format!("POST / HTTP/1.1\r\nHost: nobody.example\r\nContent-Length: 2000\r\n\r\n{body}");
     assert_eq!(client.ask(post).status, 404);
     assert_eq!(client.get("a.example", "/").status, 200);
 }

@@ -6,7 +6,9 @@ use std::net::TcpStream;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request};
 use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::frames::{self, ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, Frame, Frames};
+use portcullis::testing::frames::{
+    self, ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, Frame, Frames,
+};
 use portcullis::testing::frames::{HEADERS, PING, RST_STREAM, StreamOutcome, WINDOW_UPDATE};
 use portcullis::testing::http2::{Http2, get, post, receive};
 use portcullis::testing::wire::Wire;
@@ -32,14 +34,20 @@ async fn forwards_bodies_and_trailers() {
     trailers.insert("x-sum", HeaderValue::from_static("1"));
     trailers.insert("content-length", HeaderValue::from_static("7"));
     trailers.insert("x-real-ip", HeaderValue::from_static("10.0.0.1"));
-    let response = client.ask(post("a.example", "/a?b=c"), "hello", Some(trailers)).await.unwrap();
+    let response = client
+        .ask(post("a.example", "/a?b=c"), "hello", Some(trailers))
+        .await
+        .unwrap();
     assert_eq!((response.status, response.text().as_str()), (200, "hello"));
     assert_eq!(response.trailers.get("x-sum"), Some("2"));
     for name in ["connection", "x-hop", "keep-alive", "transfer-encoding"] {
         assert_eq!(response.field(name), None, "{name}");
     }
     let seen = backend.only_request();
-    assert_eq!((seen.method.as_str(), seen.target.as_str(), &*seen.body), ("POST", "/a?b=c", &b"hello"[..]));
+    assert_eq!(
+        (seen.method.as_str(), seen.target.as_str(), &*seen.body),
+        ("POST", "/a?b=c", &b"hello"[..])
+    );
     assert_eq!(seen.field("host"), Some("a.example"));
     assert_eq!(seen.trailers.get("x-sum"), Some("1"));
     assert_eq!(seen.trailers.0.len(), 1, "{:?}", seen.trailers);
@@ -53,7 +61,13 @@ async fn supports_many_concurrent_streams() {
     let mut client = gateway.http2("a.example").await;
     let mut answers = Vec::new();
     for n in 0..100 {
-        answers.push(client.begin(get("a.example", &format!("/{n}")), true).await.unwrap().0);
+        answers.push(
+            client
+                .begin(get("a.example", &format!("/{n}")), true)
+                .await
+                .unwrap()
+                .0,
+        );
     }
     for (n, answer) in answers.into_iter().enumerate() {
         assert_eq!(receive(answer).await.unwrap().text(), format!("GET /{n}"));
@@ -66,7 +80,10 @@ async fn forwards_large_bodies() {
     let gateway = Gateway::in_front_of(backend.address(), &[("proxy-body-size", "0")], &[]);
     let mut client = gateway.http2("a.example").await;
     let body = Bytes::from(vec![b'x'; 8 * 1024 * 1024]);
-    let response = client.ask(post("a.example", "/"), body.clone(), None).await.unwrap();
+    let response = client
+        .ask(post("a.example", "/"), body.clone(), None)
+        .await
+        .unwrap();
     assert_eq!(response.body.len(), body.len());
 }
 
@@ -75,8 +92,13 @@ async fn joins_cookie_headers() {
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
     let mut client = gateway.http2("a.example").await;
-    let request = Request::get("https://a.example/").header("cookie", "a=1").header("cookie", "b=2");
-    client.ask(request.body(()).unwrap(), "", None).await.unwrap();
+    let request = Request::get("https://a.example/")
+        .header("cookie", "a=1")
+        .header("cookie", "b=2");
+    client
+        .ask(request.body(()).unwrap(), "", None)
+        .await
+        .unwrap();
     let seen = backend.only_request();
     assert_eq!(seen.fields.all("cookie").collect::<Vec<_>>(), ["a=1; b=2"]);
 }
@@ -90,10 +112,22 @@ fn rejects_malformed_requests() {
     let replaced = |name: &str, value: &'static str| -> Vec<(&'static str, &'static str)> {
         plain
             .iter()
-            .map(|(known, old)| if *known == name { (*known, value) } else { (*known, *old) })
+            .map(|(known, old)| {
+                if *known == name {
+                    (*known, value)
+                } else {
+                    (*known, *old)
+                }
+            })
             .collect()
     };
-    let without = |name: &str| plain.iter().filter(|(known, _)| *known != name).copied().collect::<Vec<_>>();
+    let without = |name: &str| {
+        plain
+            .iter()
+            .filter(|(known, _)| *known != name)
+            .copied()
+            .collect::<Vec<_>>()
+    };
     let mut late = without(":path");
     late.extend([("accept", "*/*"), (":path", "/")]);
     for fields in [
@@ -162,25 +196,52 @@ fn logs_each_malformed_request() {
     let gateway = Gateway::before(&backend);
     let mut client = gateway.frames();
     let large = "x".repeat(70_000);
-    let malformed = [("connection", "close"), ("x", " a"), (":path", "/"), ("x", &large)];
+    let malformed = [
+        ("connection", "close"),
+        ("x", " a"),
+        (":path", "/"),
+        ("x", &large),
+    ];
     for (field, stream) in malformed.into_iter().zip([1, 5, 9, 13]) {
         let fields = [&frames::get("a.example", "/")[..], &[field]].concat();
         let block = frames::block(&fields);
         let (first, rest) = block.split_at(block.len().min(16_000));
-        client.send(HEADERS, END_STREAM | if rest.is_empty() { END_HEADERS } else { 0 }, stream, first);
+        client.send(
+            HEADERS,
+            END_STREAM | if rest.is_empty() { END_HEADERS } else { 0 },
+            stream,
+            first,
+        );
         let mut pieces = rest.chunks(16_000).peekable();
         while let Some(piece) = pieces.next() {
-            client.send(CONTINUATION, if pieces.peek().is_none() { END_HEADERS } else { 0 }, stream, piece);
+            client.send(
+                CONTINUATION,
+                if pieces.peek().is_none() {
+                    END_HEADERS
+                } else {
+                    0
+                },
+                stream,
+                piece,
+            );
         }
         client.outcome(stream);
         client.get(stream + 2, "a.example", "/");
-        assert_eq!(client.outcome(stream + 2), StreamOutcome::Status(200), "{}", field.0);
+        assert_eq!(
+            client.outcome(stream + 2),
+            StreamOutcome::Status(200),
+            "{}",
+            field.0
+        );
     }
     let is_refusal = |line: &&str| {
         let reasons = ["reason=bad_header_block", "reason=head_too_large"];
-        line.contains("\"- https://* HTTP/2.0\"") && reasons.iter().any(|reason| line.contains(reason))
+        line.contains("\"- https://* HTTP/2.0\"")
+            && reasons.iter().any(|reason| line.contains(reason))
     };
-    eventually("a line for each", || gateway.log().lines().filter(is_refusal).count() == malformed.len());
+    eventually("a line for each", || {
+        gateway.log().lines().filter(is_refusal).count() == malformed.len()
+    });
     assert_eq!(backend.requests().len(), malformed.len());
 }
 
@@ -188,9 +249,17 @@ fn logs_each_malformed_request() {
 fn requires_settings_first() {
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
-    let wire = Wire::client(TcpStream::connect(gateway.https).unwrap(), Some("a.example"), &["h2"]).unwrap();
+    let wire = Wire::client(
+        TcpStream::connect(gateway.https).unwrap(),
+        Some("a.example"),
+        &["h2"],
+    )
+    .unwrap();
     let mut client = Frames { wire, polite: true };
-    client.wire.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
+    client
+        .wire
+        .send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        .unwrap();
     client.get(1, "a.example", "/");
     assert_eq!(client.goaway(), Some(frames::PROTOCOL_ERROR));
     assert!(backend.requests().is_empty());
@@ -200,17 +269,30 @@ fn requires_settings_first() {
 fn rejects_malformed_trailers() {
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
-    for (name, value) in [(":path", "/admin"), ("connection", "close"), ("X-Sum", "1"), ("x-sum", " 1")] {
+    for (name, value) in [
+        (":path", "/admin"),
+        ("connection", "close"),
+        ("X-Sum", "1"),
+        ("x-sum", " 1"),
+    ] {
         let mut client = gateway.frames();
         let mut fields = frames::get("a.example", "/");
         fields[0] = (":method", "POST");
         client.headers(1, &fields, 0);
         client.send(DATA, 0, 1, "hello");
         client.headers(1, &[(name, value)], END_STREAM);
-        assert_eq!(client.outcome(1), StreamOutcome::Reset(frames::PROTOCOL_ERROR), "{name}: {value}");
+        assert_eq!(
+            client.outcome(1),
+            StreamOutcome::Reset(frames::PROTOCOL_ERROR),
+            "{name}: {value}"
+        );
     }
     // The body may have been forwarded already.
-    assert!(backend.requests().iter().all(|request| !request.complete), "{:?}", backend.requests());
+    assert!(
+        backend.requests().iter().all(|request| !request.complete),
+        "{:?}",
+        backend.requests()
+    );
 }
 
 /// Scripts send quotes and angle brackets unescaped. Fragments are not allowed.
@@ -221,12 +303,25 @@ fn targets_are_forwarded_as_sent() {
     let mut client = gateway.frames();
     for (stream, target) in [(1, "/a?b=\"c\"&d=<e>"), (3, "/`a`//b"), (5, "/?")] {
         client.get(stream, "a.example", target);
-        assert_eq!(client.outcome(stream), StreamOutcome::Status(200), "{target}");
+        assert_eq!(
+            client.outcome(stream),
+            StreamOutcome::Status(200),
+            "{target}"
+        );
         assert_eq!(backend.requests().last().unwrap().target, target);
     }
-    for (stream, target) in [(7, "/a#b"), (9, "/a?b#"), (11, "https://a.example/"), (13, "/a b")] {
+    for (stream, target) in [
+        (7, "/a#b"),
+        (9, "/a?b#"),
+        (11, "https://a.example/"),
+        (13, "/a b"),
+    ] {
         client.get(stream, "a.example", target);
-        assert_eq!(client.outcome(stream), StreamOutcome::Status(400), "{target}");
+        assert_eq!(
+            client.outcome(stream),
+            StreamOutcome::Status(400),
+            "{target}"
+        );
     }
     assert_eq!(backend.requests().len(), 3);
 }
@@ -237,14 +332,26 @@ fn errors_contain_the_reason() {
     let gateway = Gateway::before(&backend);
     let mut client = gateway.frames();
     let large = "x".repeat(70_000);
-    let texts = [("x", &*large, 431, "too large"), ("connection", "close", 400, "malformed")];
+    let texts = [
+        ("x", &*large, 431, "too large"),
+        ("connection", "close", 400, "malformed"),
+    ];
     for (stream, (name, value, status, text)) in [1, 3].into_iter().zip(texts) {
         let block = frames::block(&[&frames::get("a.example", "/")[..], &[(name, value)]].concat());
         let mut pieces = block.chunks(16_000).peekable();
         let mut kind = HEADERS;
         while let Some(piece) = pieces.next() {
-            let last = if pieces.peek().is_none() { END_HEADERS } else { 0 };
-            client.send(kind, last | if kind == HEADERS { END_STREAM } else { 0 }, stream, piece);
+            let last = if pieces.peek().is_none() {
+                END_HEADERS
+            } else {
+                0
+            };
+            client.send(
+                kind,
+                last | if kind == HEADERS { END_STREAM } else { 0 },
+                stream,
+                piece,
+            );
             kind = CONTINUATION;
         }
         assert_eq!(client.outcome(stream), StreamOutcome::Status(status));
@@ -252,7 +359,10 @@ fn errors_contain_the_reason() {
         let body = String::from_utf8(body.payload).unwrap();
         assert!(body.contains(text), "{body}");
         // The log contains the reason even if the client ignores the response.
-        assert_eq!(client.outcome(stream), StreamOutcome::Reset(frames::PROTOCOL_ERROR));
+        assert_eq!(
+            client.outcome(stream),
+            StreamOutcome::Reset(frames::PROTOCOL_ERROR)
+        );
     }
 }
 
@@ -275,7 +385,13 @@ async fn accepts_uploads_in_small_frames() {
 fn rejects_bodies_with_a_wrong_length() {
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
-    for (length, data) in [("5", "hel"), ("5", "hello w"), ("0", "x"), ("5, 5", "hello"), ("+5", "hello")] {
+    for (length, data) in [
+        ("5", "hel"),
+        ("5", "hello w"),
+        ("0", "x"),
+        ("5, 5", "hello"),
+        ("+5", "hello"),
+    ] {
         let mut client = gateway.frames();
         let mut fields = frames::get("a.example", "/").to_vec();
         fields[0] = (":method", "POST");
@@ -299,7 +415,11 @@ fn rejects_connect_and_trace_over_http_2() {
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
     let mut client = gateway.frames();
-    client.headers(1, &[(":method", "CONNECT"), (":authority", "a.example:443")], 0);
+    client.headers(
+        1,
+        &[(":method", "CONNECT"), (":authority", "a.example:443")],
+        0,
+    );
     assert_eq!(client.outcome(1), StreamOutcome::Status(405));
     let mut fields = frames::get("a.example", "/");
     fields[0] = (":method", "TRACE");
@@ -328,9 +448,22 @@ fn limits_header_count_and_size() {
         client.send(HEADERS, END_STREAM, stream, first);
         let mut pieces = rest.chunks(16_000).peekable();
         while let Some(piece) = pieces.next() {
-            client.send(CONTINUATION, if pieces.peek().is_none() { END_HEADERS } else { 0 }, stream, piece);
+            client.send(
+                CONTINUATION,
+                if pieces.peek().is_none() {
+                    END_HEADERS
+                } else {
+                    0
+                },
+                stream,
+                piece,
+            );
         }
-        assert_eq!(client.outcome(stream), StreamOutcome::Status(status), "{size} KiB");
+        assert_eq!(
+            client.outcome(stream),
+            StreamOutcome::Status(status),
+            "{size} KiB"
+        );
     }
 }
 
@@ -350,7 +483,9 @@ fn clients_receive_responses_while_sending() {
     // The client has time to read the response before the stream is closed.
     client.send(DATA, 0, 1, [b'x'; 16_000]);
     client.send(PING, 0, 0, [7; 8]);
-    let next = client.find(|frame| matches!(frame.kind, PING | RST_STREAM)).unwrap();
+    let next = client
+        .find(|frame| matches!(frame.kind, PING | RST_STREAM))
+        .unwrap();
     assert_eq!(next.kind, PING);
     assert_eq!(client.outcome(1), StreamOutcome::Reset(frames::NO_ERROR));
     client.get(3, "a.example", "/");
@@ -401,10 +536,15 @@ async fn uploads_continue_while_the_response_is_not_read() {
     let gateway = Gateway::in_front_of(backend.address(), &[("proxy-body-size", "0")], &[]);
     let mut client = gateway.http2("a.example").await;
     let (response, mut upload) = client.begin(post("a.example", "/"), false).await.unwrap();
-    upload.send_data(Bytes::from(vec![b'y'; UPLOAD]), true).unwrap();
+    upload
+        .send_data(Bytes::from(vec![b'y'; UPLOAD]), true)
+        .unwrap();
     let response = response.await.unwrap();
     let length = tokio::time::timeout(TEST_TIMEOUT, taken.recv()).await;
-    assert_eq!(length.expect("the whole upload while nothing of the response is read"), Some(UPLOAD));
+    assert_eq!(
+        length.expect("the whole upload while nothing of the response is read"),
+        Some(UPLOAD)
+    );
     assert_eq!(response.status(), 200);
 }
 
@@ -422,7 +562,9 @@ fn times_out_clients_without_a_window() {
         client.get(2 * n + 1, "a.example", "/");
     }
     eventually("the requests", || backend.requests().len() == 20);
-    eventually("the streams to be reset", || backend.open_connections() == 0);
+    eventually("the streams to be reset", || {
+        backend.open_connections() == 0
+    });
     let grown = gateway.resident().saturating_sub(before);
     assert!(grown < 32 * 1024, "{grown} KiB more than before");
     // Reading one byte at a time is too slow as well.
@@ -451,12 +593,16 @@ fn times_out_incomplete_bodies() {
     client.headers(1, &fields, 0);
     client.send(DATA, 0, 1, "hello");
     assert_eq!(client.outcome(1), StreamOutcome::Status(408));
-    eventually("the backend connection to close", || backend.open_connections() == 0);
+    eventually("the backend connection to close", || {
+        backend.open_connections() == 0
+    });
     let fields = [fields.as_slice(), &[("content-length", "0")]].concat();
     client.headers(3, &fields, 0);
     assert_eq!(client.outcome(3), StreamOutcome::Status(408));
     let is_one = |line: &&str| line.contains("\" 408 ") && line.contains("reason=client_body");
-    eventually("a line in the log for both", || gateway.log().lines().filter(is_one).count() == 2);
+    eventually("a line in the log for both", || {
+        gateway.log().lines().filter(is_one).count() == 2
+    });
 }
 
 #[test]
@@ -470,11 +616,16 @@ fn refuses_excess_streams() {
     for n in 0..15u32 {
         client.get(2 * n + 1, "a.example", "/");
     }
-    assert_eq!(client.outcome(21), StreamOutcome::Reset(frames::REFUSED_STREAM));
+    assert_eq!(
+        client.outcome(21),
+        StreamOutcome::Reset(frames::REFUSED_STREAM)
+    );
     eventually("ten requests", || backend.requests().len() == 10);
     // Refused streams are not logged as malformed.
     drop(client);
-    eventually("ten lines in the log", || gateway.log().matches("HTTP/2.0\" 499 ").count() == 10);
+    eventually("ten lines in the log", || {
+        gateway.log().matches("HTTP/2.0\" 499 ").count() == 10
+    });
     assert!(!gateway.log().contains("bad_header_block"));
     // Invalid stream IDs.
     for streams in [[2, 4], [5, 3]] {
@@ -509,5 +660,8 @@ async fn cancels_requests_of_reset_streams() {
     eventually_async("the request", async || backend.open_connections() == 1).await;
     stream.send_reset(h2::Reason::CANCEL);
     drop(response);
-    eventually_async("the end of the request", async || backend.open_connections() == 0).await;
+    eventually_async("the end of the request", async || {
+        backend.open_connections() == 0
+    })
+    .await;
 }

@@ -4,7 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::mpsc::{Receiver, channel};
 
 use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::frames::{self, ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS};
+use portcullis::testing::frames::{
+    self, ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS,
+};
 use portcullis::testing::frames::{
     GOAWAY, PING, PRIORITY, RST_STREAM, SETTINGS, StreamOutcome, WINDOW_UPDATE,
 };
@@ -25,9 +27,19 @@ fn rapid_reset() {
             break;
         }
     }
-    assert!(matches!(client.goaway(), Some(frames::ENHANCE_YOUR_CALM) | None));
-    assert!(backend.requests().len() < 2_000, "{} requests got through", backend.requests().len());
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 200);
+    assert!(matches!(
+        client.goaway(),
+        Some(frames::ENHANCE_YOUR_CALM) | None
+    ));
+    assert!(
+        backend.requests().len() < 2_000,
+        "{} requests got through",
+        backend.requests().len()
+    );
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").status,
+        200
+    );
 }
 
 /// Each request reaches the backend before it is cancelled, so the accept queue is not the limit.
@@ -50,27 +62,39 @@ fn limits_cancelled_requests() {
         for stream in &streams {
             assert!(client.get(*stream, "a.example", "/"));
         }
-        eventually("the requests", || backend.requests().len() == 100 * round + 1);
+        eventually("the requests", || {
+            backend.requests().len() == 100 * round + 1
+        });
         for stream in &streams {
             client.send(RST_STREAM, 0, *stream, frames::CANCEL.to_be_bytes());
         }
-        eventually("the requests to be cancelled", || backend.open_connections() == 1);
+        eventually("the requests to be cancelled", || {
+            backend.open_connections() == 1
+        });
     }
     // New requests are refused and can be repeated. The long response continues.
     let next = streams.next().unwrap();
     client.get(next, "a.example", "/");
-    assert_eq!(client.outcome(next), StreamOutcome::Reset(frames::REFUSED_STREAM));
+    assert_eq!(
+        client.outcome(next),
+        StreamOutcome::Reset(frames::REFUSED_STREAM)
+    );
     assert_eq!(backend.open_connections(), 1);
     for stream in streams.take(1100) {
         client.get(stream, "a.example", "/");
         client.send(RST_STREAM, 0, stream, frames::CANCEL.to_be_bytes());
     }
     assert_eq!(client.goaway(), Some(frames::ENHANCE_YOUR_CALM));
-    eventually("the end of the long response", || backend.open_connections() == 0);
+    eventually("the end of the long response", || {
+        backend.open_connections() == 0
+    });
     assert_eq!(backend.requests().len(), 1101);
-    let is_long =
-        |line: &&str| line.contains("/long HTTP/2.0\" 200 ") && line.contains("reason=http2_resets");
-    eventually("its line in the log", || gateway.log().lines().any(|line| is_long(&line)));
+    let is_long = |line: &&str| {
+        line.contains("/long HTTP/2.0\" 200 ") && line.contains("reason=http2_resets")
+    };
+    eventually("its line in the log", || {
+        gateway.log().lines().any(|line| is_long(&line))
+    });
 }
 
 /// Like a map or a search field that cancels most requests during a download.
@@ -103,10 +127,14 @@ fn accepts_clients_that_cancel_many_requests() {
         }
         // After the PING, all requests have been read.
         client.send(PING, 0, 0, [7; 8]);
-        client.find(|frame| frame.kind == PING && frame.flags & ACK != 0).expect("an open connection");
+        client
+            .find(|frame| frame.kind == PING && frame.flags & ACK != 0)
+            .expect("an open connection");
     }
     finish.send(()).unwrap();
-    let end = client.find(|frame| frame.flags & END_STREAM != 0 && frame.kind == DATA).unwrap();
+    let end = client
+        .find(|frame| frame.flags & END_STREAM != 0 && frame.kind == DATA)
+        .unwrap();
     assert_eq!(end.stream, 1);
 }
 
@@ -120,7 +148,11 @@ fn made_you_reset() {
     let gateway = Gateway::before(&backend);
     let mischief: [(&str, u8, Vec<u8>); 3] = [
         ("a window update of 0", WINDOW_UPDATE, vec![0; 4]),
-        ("a window that overflows", WINDOW_UPDATE, 0x7fff_ffffu32.to_be_bytes().to_vec()),
+        (
+            "a window that overflows",
+            WINDOW_UPDATE,
+            0x7fff_ffffu32.to_be_bytes().to_vec(),
+        ),
         ("data after the end", DATA, b"x".to_vec()),
     ];
     for (what, kind, payload) in mischief {
@@ -134,8 +166,13 @@ fn made_you_reset() {
             }
         }
         let end = client.goaway();
-        assert!(sent < 5_000 || end.is_some(), "{what}: {sent} went through, {end:?}");
-        eventually("the backend connection to close", || backend.open_connections() == 0);
+        assert!(
+            sent < 5_000 || end.is_some(),
+            "{what}: {sent} went through, {end:?}"
+        );
+        eventually("the backend connection to close", || {
+            backend.open_connections() == 0
+        });
     }
 }
 
@@ -146,7 +183,12 @@ fn limits_continuation_frames() {
     let before = gateway.resident();
     for piece in [[0, 1, b'x', 1, b'y'].repeat(3000), Vec::new()] {
         let mut client = gateway.frames();
-        client.send(HEADERS, END_STREAM, 1, frames::block(&frames::get("a.example", "/")));
+        client.send(
+            HEADERS,
+            END_STREAM,
+            1,
+            frames::block(&frames::get("a.example", "/")),
+        );
         let mut closed = false;
         for _ in 0..50_000 {
             if !client.send(CONTINUATION, 0, 1, &piece) {
@@ -154,7 +196,11 @@ fn limits_continuation_frames() {
                 break;
             }
         }
-        assert!(closed || client.goaway().is_some(), "{} bytes a frame", piece.len());
+        assert!(
+            closed || client.goaway().is_some(),
+            "{} bytes a frame",
+            piece.len()
+        );
     }
     let grown = gateway.resident().saturating_sub(before);
     assert!(grown < 16 * 1024, "{grown} KiB more than before");
@@ -175,14 +221,21 @@ fn limits_hpack_expansion() {
     client.send(HEADERS, END_STREAM | END_HEADERS, 1, &seed);
     assert_eq!(client.outcome(1), StreamOutcome::Status(200));
     for n in 1..100u32 {
-        let block = [frames::block(&frames::get("a.example", "/")), mentions.clone()].concat();
+        let block = [
+            frames::block(&frames::get("a.example", "/")),
+            mentions.clone(),
+        ]
+        .concat();
         if !client.send(HEADERS, END_STREAM | END_HEADERS, 2 * n + 1, block) {
             break;
         }
     }
     let outcome = client.outcome(3);
     assert!(
-        matches!(outcome, StreamOutcome::Status(431) | StreamOutcome::GoAway(_) | StreamOutcome::Closed),
+        matches!(
+            outcome,
+            StreamOutcome::Status(431) | StreamOutcome::GoAway(_) | StreamOutcome::Closed
+        ),
         "{outcome:?}"
     );
     let grown = gateway.resident().saturating_sub(before);
@@ -198,7 +251,10 @@ fn limits_hpack_expansion() {
         let mut client = gateway.frames();
         client.send(HEADERS, END_STREAM | END_HEADERS, 1, &block);
         assert!(
-            matches!(client.goaway(), Some(frames::COMPRESSION_ERROR | frames::PROTOCOL_ERROR) | None),
+            matches!(
+                client.goaway(),
+                Some(frames::COMPRESSION_ERROR | frames::PROTOCOL_ERROR) | None
+            ),
             "{block:?}"
         );
     }
@@ -218,7 +274,10 @@ fn limits_floods_of_control_frames() {
         ("PING", frames::frame(PING, 0, 0, &[0; 8])),
         ("SETTINGS", frames::frame(SETTINGS, 0, 0, &[])),
         ("empty DATA", frames::frame(DATA, 0, 1, &[])),
-        ("window updates", frames::frame(WINDOW_UPDATE, 0, 0, &[0, 0, 0, 1])),
+        (
+            "window updates",
+            frames::frame(WINDOW_UPDATE, 0, 0, &[0, 0, 0, 1]),
+        ),
     ];
     for (what, flood) in &floods {
         let mut client = gateway.frames();
@@ -228,7 +287,9 @@ fn limits_floods_of_control_frames() {
         let flood = flood.repeat(1000);
         let _ = (0..50).any(|_| client.wire.send(&flood).is_err());
         let end = answers.join().unwrap();
-        let endless = end.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
+        let endless = end
+            .as_ref()
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
         assert!(!endless, "{what}: 50,000 frames were taken");
         let grown = gateway.resident().saturating_sub(before);
         assert!(grown < 24 * 1024, "{what}: {grown} KiB more than before");
@@ -243,11 +304,16 @@ fn limits_floods_of_control_frames() {
         assert_eq!(client.goaway(), Some(frames::ENHANCE_YOUR_CALM), "{what}");
         eventually("the end of the request", || backend.open_connections() == 0);
     }
-    let is_flood =
-        |line: &&str| line.contains("POST https://a.example/ ") && line.contains("reason=http2_flood");
-    eventually("a line for each request", || gateway.log().lines().filter(is_flood).count() >= floods.len());
+    let is_flood = |line: &&str| {
+        line.contains("POST https://a.example/ ") && line.contains("reason=http2_flood")
+    };
+    eventually("a line for each request", || {
+        gateway.log().lines().filter(is_flood).count() >= floods.len()
+    });
     let closed = || gateway.metric("portcullis_http2_connections_closed_total");
-    eventually("the connections being counted", || closed() == 2.0 * floods.len() as f64);
+    eventually("the connections being counted", || {
+        closed() == 2.0 * floods.len() as f64
+    });
     let mut client = gateway.frames();
     for _ in 0..500 {
         client.send(PRIORITY, 0, 1, [0, 0, 0, 0, 1]);
@@ -267,18 +333,23 @@ fn buffers_small_frames_for_slow_backends() {
     let mut fields = frames::get("a.example", "/").to_vec();
     fields[0] = (":method", "POST");
     client.send(PING, 0, 0, [7; 8]);
-    client.find(|frame| frame.kind == PING && frame.flags & ACK != 0).unwrap();
+    client
+        .find(|frame| frame.kind == PING && frame.flags & ACK != 0)
+        .unwrap();
     client.headers(1, &fields, 0);
     let message = frames::frame(DATA, 0, 1, b"x").repeat(1000);
     for sent in 0..BODY / 1000 {
         // The window grows when the gateway has reached the backend and starts to read.
         if sent == 65 {
-            client.find(|frame| frame.kind == WINDOW_UPDATE && frame.stream == 1).unwrap();
+            client
+                .find(|frame| frame.kind == WINDOW_UPDATE && frame.stream == 1)
+                .unwrap();
         }
         client.wire.send(&message).unwrap();
     }
     client.send(PING, 0, 0, [7; 8]);
-    let answer = client.find(|frame| frame.kind == GOAWAY || frame.kind == PING && frame.flags & ACK != 0);
+    let answer =
+        client.find(|frame| frame.kind == GOAWAY || frame.kind == PING && frame.flags & ACK != 0);
     assert_eq!(answer.map(|frame| frame.kind), Some(PING));
     go.send(()).unwrap();
     client.send(DATA, END_STREAM, 1, "");
@@ -296,7 +367,10 @@ fn accepts_small_frames_after_the_response() {
     client.headers(1, &fields, 0);
     assert_eq!(client.outcome(1), StreamOutcome::Status(413));
     for _ in 0..30 {
-        client.wire.send(frames::frame(DATA, 0, 1, b"x").repeat(1000)).unwrap();
+        client
+            .wire
+            .send(frames::frame(DATA, 0, 1, b"x").repeat(1000))
+            .unwrap();
     }
     client.get(3, "a.example", "/");
     assert_eq!(client.outcome(3), StreamOutcome::Status(200));
@@ -311,15 +385,19 @@ fn slow_http2_backend(go: tokio::sync::oneshot::Receiver<()>) -> (SocketAddr, Re
     let address = listener.local_addr().unwrap();
     let (done, received) = channel();
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
         runtime.block_on(async {
             // A client of another test can still try the port, from a server that had it before.
             let (mut connection, request, _respond) = loop {
                 let (tcp, _) = listener.accept().unwrap();
                 tcp.set_nonblocking(true).unwrap();
                 let tcp = tokio::net::TcpStream::from_std(tcp).unwrap();
-                let handshake =
-                    h2::server::Builder::new().data_frame_budget(BUDGET).handshake::<_, bytes::Bytes>(tcp);
+                let handshake = h2::server::Builder::new()
+                    .data_frame_budget(BUDGET)
+                    .handshake::<_, bytes::Bytes>(tcp);
                 if let Ok(mut connection) = handshake.await
                     && let Some(Ok((request, respond))) = connection.accept().await
                 {

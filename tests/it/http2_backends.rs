@@ -33,7 +33,10 @@ pub fn backend<F: Future<Output = ()> + Send + 'static>(
     let connections = Arc::new(AtomicUsize::new(0));
     let (count, settings) = (connections.clone(), settings.clone());
     thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
         runtime.block_on(async {
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
             while let Ok((tcp, _)) = listener.accept().await {
@@ -83,7 +86,9 @@ fn an_early_response_does_not_affect_the_next_request() {
         .service("early", &[early])
         .service("echo", &[echo.address()])
         .ingress(
-            &Ingress::new("early", "early.example").path("Prefix", "/", "early").annotation(GRPC.0, GRPC.1),
+            &Ingress::new("early", "early.example")
+                .path("Prefix", "/", "early")
+                .annotation(GRPC.0, GRPC.1),
         )
         .ingress(&Ingress::new("echo", "echo.example").path("Prefix", "/", "echo"))
         .start();
@@ -95,7 +100,9 @@ fn an_early_response_does_not_affect_the_next_request() {
     client.send("POST / HTTP/1.1\r\nHost: echo.example\r\nContent-Length: 20\r\n\r\nsecret-of-");
     eventually("the second request", || echo.requests().len() == 1);
     go.notify_one();
-    eventually("the end of the first", || received.lock().unwrap().ends_with(b"."));
+    eventually("the end of the first", || {
+        received.lock().unwrap().ends_with(b".")
+    });
     client.send("request-2!");
     assert_eq!(client.response().text(), "secret-of-request-2!");
     assert!(!received.lock().unwrap().contains(&b's'));
@@ -105,7 +112,10 @@ fn an_early_response_does_not_affect_the_next_request() {
 fn stalled_uploads_reset_their_streams() {
     let resets = Arc::new(AtomicUsize::new(0));
     let count = resets.clone();
-    let settings = Builder::new().max_concurrent_streams(3).initial_connection_window_size(1 << 20).clone();
+    let settings = Builder::new()
+        .max_concurrent_streams(3)
+        .initial_connection_window_size(1 << 20)
+        .clone();
     let (address, connections) = backend(&settings, move |request, mut respond| {
         let count = count.clone();
         async move {
@@ -133,9 +143,14 @@ fn stalled_uploads_reset_their_streams() {
         });
         for mut client in uploads {
             let response = client.response();
-            assert_eq!((response.status, response.complete, response.text().as_str()), (200, false, "part"));
+            assert_eq!(
+                (response.status, response.complete, response.text().as_str()),
+                (200, false, "part")
+            );
         }
-        eventually("the end of the streams", || resets.load(Ordering::Relaxed) == 3 * round);
+        eventually("the end of the streams", || {
+            resets.load(Ordering::Relaxed) == 3 * round
+        });
         assert_eq!(gateway.client().get("a.example", "/").text(), "ok");
     }
     assert_eq!(connections.load(Ordering::Relaxed), 1);
@@ -149,7 +164,10 @@ async fn forwards_resets_to_the_backend() {
         let end = end.clone();
         async move {
             let mut stream = respond.send_response(Response::new(()), false).unwrap();
-            if poll_fn(|cx| stream.poll_reset(cx)).await.is_ok_and(|reason| reason == h2::Reason::CANCEL) {
+            if poll_fn(|cx| stream.poll_reset(cx))
+                .await
+                .is_ok_and(|reason| reason == h2::Reason::CANCEL)
+            {
                 end.notify_one();
             }
             drop(request);
@@ -163,7 +181,9 @@ async fn forwards_resets_to_the_backend() {
     let response = response.await.unwrap();
     stream.send_reset(h2::Reason::CANCEL);
     drop(response);
-    tokio::time::timeout(TEST_TIMEOUT, ended.notified()).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, ended.notified())
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -178,7 +198,10 @@ async fn slow_clients_do_not_block_others() {
         stream.send_data(message_of(b"20000"), true).unwrap();
         unread.push(response);
     }
-    eventually_async("all of them at the backend", async || backend.requests().len() == 20).await;
+    eventually_async("all of them at the backend", async || {
+        backend.requests().len() == 20
+    })
+    .await;
     let mut client = gateway.http2("a.example").await;
     let answer = client.ask(many(), message_of(b"1000"), None).await.unwrap();
     assert!(answer.body.ends_with(b"message 999"));
@@ -188,13 +211,15 @@ async fn slow_clients_do_not_block_others() {
 
 #[test]
 fn opens_more_connections_at_the_stream_limit() {
-    let (address, connections) =
-        backend(Builder::new().max_concurrent_streams(1), |request, mut respond| async move {
+    let (address, connections) = backend(
+        Builder::new().max_concurrent_streams(1),
+        |request, mut respond| async move {
             match request.uri().path() {
                 "/hang" => std::future::pending().await,
                 _ => answer(&mut respond, "ok"),
             }
-        });
+        },
+    );
     let gateway = Gateway::in_front_of(address, &[GRPC], &[]);
     assert_eq!(gateway.client().get("a.example", "/").text(), "ok");
     let mut hanging = gateway.client();
@@ -218,7 +243,15 @@ async fn accepts_an_empty_last_frame() {
     let gateway = Gateway::in_front_of(address, &[GRPC], &[]);
     let mut client = gateway.http2("a.example").await;
     for (path, body) in [("/none", ""), ("/some", "some")] {
-        assert_eq!(client.get("a.example", path).await.unwrap().body, body.as_bytes(), "{path}");
-        assert_eq!(gateway.client().get("a.example", path).text(), body, "{path}");
+        assert_eq!(
+            client.get("a.example", path).await.unwrap().body,
+            body.as_bytes(),
+            "{path}"
+        );
+        assert_eq!(
+            gateway.client().get("a.example", path).text(),
+            body,
+            "{path}"
+        );
     }
 }

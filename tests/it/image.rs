@@ -21,7 +21,10 @@ fn yaml(file: &str) -> Value {
 
 /// Returns the arguments of each single-line `instruction`.
 fn instructions<'a>(containerfile: &'a str, instruction: &str) -> Vec<&'a str> {
-    containerfile.lines().filter_map(|line| line.strip_prefix(instruction)?.strip_prefix(' ')).collect()
+    containerfile
+        .lines()
+        .filter_map(|line| line.strip_prefix(instruction)?.strip_prefix(' '))
+        .collect()
 }
 
 /// Returns the arguments of the only `instruction` in the last stage.
@@ -37,7 +40,10 @@ fn of_image<'a>(containerfile: &'a str, instruction: &str) -> &'a str {
 fn copied_files_exist() {
     let file = text("Containerfile");
     let mut copied = 0;
-    for arguments in instructions(&file, "COPY").into_iter().filter(|all| !all.starts_with("--from=")) {
+    for arguments in instructions(&file, "COPY")
+        .into_iter()
+        .filter(|all| !all.starts_with("--from="))
+    {
         let (sources, _) = arguments.rsplit_once(' ').expect("a destination");
         for source in sources.split(' ') {
             assert!(Path::new(source).exists(), "{source}");
@@ -61,14 +67,26 @@ fn the_image_matches_the_manifests() {
 
     let exposed: Vec<_> = of_image(&file, "EXPOSE").split(' ').collect();
     let ports = pod["containers"][0]["ports"].as_array().unwrap().iter();
-    assert_eq!(exposed, ports.map(|port| port["containerPort"].to_string()).collect::<Vec<_>>());
-    let ports =
-        [&chart["containerPort"]["http"], &chart["containerPort"]["https"], &chart["metrics"]["port"]];
+    assert_eq!(
+        exposed,
+        ports
+            .map(|port| port["containerPort"].to_string())
+            .collect::<Vec<_>>()
+    );
+    let ports = [
+        &chart["containerPort"]["http"],
+        &chart["containerPort"]["https"],
+        &chart["metrics"]["port"],
+    ];
     assert_eq!(exposed, ports.map(Value::to_string));
 
     // Container arguments start with a subcommand, so the entry point must be the executable.
     assert_eq!(of_image(&file, "ENTRYPOINT"), r#"["/usr/bin/portcullis"]"#);
-    assert!(of_image(&file, "ENV").split(' ').any(|variable| variable == "PATH=/usr/bin"));
+    assert!(
+        of_image(&file, "ENV")
+            .split(' ')
+            .any(|variable| variable == "PATH=/usr/bin")
+    );
     for file in [
         "config/kubernetes/deployment.yaml",
         "config/kubernetes/optional/session-tickets.yaml",
@@ -85,10 +103,16 @@ fn the_image_matches_the_manifests() {
 #[test]
 fn the_image_is_built_with_the_oldest_supported_compiler() {
     let oldest = env!("CARGO_PKG_RUST_VERSION");
-    assert_eq!(instructions(&text("Containerfile"), "ARG")[0], format!("RUST={oldest}"));
+    assert_eq!(
+        instructions(&text("Containerfile"), "ARG")[0],
+        format!("RUST={oldest}")
+    );
 
     for readme in ["README.md", "crates/certs/README.md"] {
-        assert!(text(readme).contains(&format!("Rust {oldest} or later")), "{readme}");
+        assert!(
+            text(readme).contains(&format!("Rust {oldest} or later")),
+            "{readme}"
+        );
     }
 }
 

@@ -24,25 +24,42 @@ fn differences(config_map: &str) -> Vec<(String, String)> {
     fs::write(&settings, config_map).unwrap();
     fs::create_dir(&manifests).unwrap();
     let parsed: Value = serde_saphyr::from_str(config_map).unwrap();
-    if let Some((namespace, name)) =
-        parsed["data"]["add-headers"].as_str().and_then(|name| name.split_once('/'))
+    if let Some((namespace, name)) = parsed["data"]["add-headers"]
+        .as_str()
+        .and_then(|name| name.split_once('/'))
     {
-        let headers =
-            format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{namespace: {namespace}, name: {name}}}");
+        let headers = format!(
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {{namespace: {namespace}, name: {name}}}"
+        );
         fs::write(manifests.join("headers.yaml"), headers).unwrap();
     }
     let mut check = portcullis();
-    check.arg("check").arg(manifests).arg("--settings").arg(&settings).args(["--output", "json"]);
+    check
+        .arg("check")
+        .arg(manifests)
+        .arg("--settings")
+        .arg(&settings)
+        .args(["--output", "json"]);
     let output = check.output().unwrap();
-    let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    let found: Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     let differs = |it: &&Value| {
-        it["severity"] != "info" && it["reason"] != "UnknownSetting" && it["reason"] != "NoManifests"
+        it["severity"] != "info"
+            && it["reason"] != "UnknownSetting"
+            && it["reason"] != "NoManifests"
     };
     let line = |it: &Value| {
-        let [reason, field, message] = ["reason", "field", "message"].map(|key| it[key].as_str().unwrap());
+        let [reason, field, message] =
+            ["reason", "field", "message"].map(|key| it[key].as_str().unwrap());
         (reason.to_owned(), format!("{field}: {message}"))
     };
-    found["diagnostics"].as_array().unwrap().iter().filter(differs).map(line).collect()
+    found["diagnostics"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(differs)
+        .map(line)
+        .collect()
 }
 
 /// `cargo xtask generate outputs` rewrites the expected text.
@@ -59,9 +76,14 @@ fn config_maps_that_work_unedited() {
             continue;
         }
         warned += usize::from(found.iter().all(|(reason, _)| reason == "DoubtfulSetting"));
-        let name = config_map.lines().find_map(|line| line.strip_prefix("  name: ")).unwrap();
+        let name = config_map
+            .lines()
+            .find_map(|line| line.strip_prefix("  name: "))
+            .unwrap();
         writeln!(others, "\n{name}").unwrap();
-        found.iter().for_each(|(_, difference)| writeln!(others, "- {difference}").unwrap());
+        found
+            .iter()
+            .for_each(|(_, difference)| writeln!(others, "- {difference}").unwrap());
     }
     let found = format!(
         "All keys are supported in {} of {} ConfigMaps: {working} without a warning, {warned} with a warning about \
@@ -77,17 +99,30 @@ fn unenforceable_restrictions_close_all_but_acme_challenges() {
     let backend = Backend::echo();
     let gateway = Setup::new()
         .service("web", &[backend.address()])
-        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web").path(
-            "Exact",
-            "/.well-known/acme-challenge/token",
-            "web",
-        ))
+        .ingress(
+            &Ingress::new("a", "a.example")
+                .path("Prefix", "/", "web")
+                .path("Exact", "/.well-known/acme-challenge/token", "web"),
+        )
         .setting("modsecurity-snippet: SecRuleEngine On")
         .start();
     let status = |path: &str| gateway.client().get("a.example", path).status;
-    assert_eq!((status("/"), status("/.well-known/acme-challenge/token")), (503, 200));
-    assert!(gateway.client().get("a.example", "/").text().contains("modsecurity-snippet"));
-    assert!(gateway.admin("/api/v1/diagnostics").contains("UnenforcedRestriction"));
+    assert_eq!(
+        (status("/"), status("/.well-known/acme-challenge/token")),
+        (503, 200)
+    );
+    assert!(
+        gateway
+            .client()
+            .get("a.example", "/")
+            .text()
+            .contains("modsecurity-snippet")
+    );
+    assert!(
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("UnenforcedRestriction")
+    );
 }
 
 #[test]
@@ -100,7 +135,10 @@ fn sets_the_server_header() {
         (&[][..], None),
         (&["server-tokens: true"], Some("portcullis")),
         (&["allow-backend-server-header: true"], Some("apache")),
-        (&["allow-backend-server-header: true", "server-tokens: true"], Some("apache")),
+        (
+            &["allow-backend-server-header: true", "server-tokens: true"],
+            Some("apache"),
+        ),
     ] {
         let gateway = Gateway::with(&backend, settings);
         let response = gateway.client().get("a.example", "/");
@@ -111,10 +149,16 @@ fn sets_the_server_header() {
 #[test]
 fn blocks_user_agents_and_referers() {
     let backend = Backend::echo();
-    let lists = ["block-user-agents: \"Bad Bot/1.0, ~*^scanner\"", "block-referers: ~spam\\.example"];
+    let lists = [
+        "block-user-agents: \"Bad Bot/1.0, ~*^scanner\"",
+        "block-referers: ~spam\\.example",
+    ];
     let gateway = Gateway::with(&backend, &lists);
     for (fields, status) in [
-        ("User-Agent: curl/8.14\r\nReferer: https://a.example/\r\n", 200),
+        (
+            "User-Agent: curl/8.14\r\nReferer: https://a.example/\r\n",
+            200,
+        ),
         ("User-Agent: bad bot/1.0\r\n", 403),
         ("User-Agent: Scanner 7\r\n", 403),
         ("User-Agent: a scanner\r\n", 200),
@@ -125,7 +169,10 @@ fn blocks_user_agents_and_referers() {
         assert_eq!(gateway.client().ask(request).status, status, "{fields}");
     }
     eventually("denied requests are logged with their host", || {
-        gateway.log().lines().any(|line| line.contains("bad bot") && line.contains("a.example"))
+        gateway
+            .log()
+            .lines()
+            .any(|line| line.contains("bad bot") && line.contains("a.example"))
     });
 }
 
@@ -135,18 +182,25 @@ fn supports_custom_log_formats() {
     let form = r#"log-format-upstream: '{"uri": "$request_uri", "status": $status, "user": "$remote_user", "agent": "$http_user_agent", "backend": "$proxy_upstream_name", "chain": "$proxy_add_x_forwarded_for"}'"#;
     let gateway = Gateway::with(
         &backend,
-        &[form, "log-format-escape-json: true", "skip-access-log-urls: /healthz, ~^/static/"],
+        &[
+            form,
+            "log-format-escape-json: true",
+            "skip-access-log-urls: /healthz, ~^/static/",
+        ],
     );
     let mut client = gateway.client();
     client.get("a.example", "/healthz");
     client.get("a.example", "/static/a.png");
     // ann:secret
-    let fields =
-        "Authorization: Basic YW5uOnNlY3JldA==\r\nUser-Agent: \"x\"\r\nX-Forwarded-For: 192.0.2.1\r\n";
-    client.ask(format!("GET /a?b HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n"));
+    let fields = "Authorization: Basic YW5uOnNlY3JldA==\r\nUser-Agent: \"x\"\r\nX-Forwarded-For: 192.0.2.1\r\n";
+    client.ask(format!(
+        "GET /a?b HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n"
+    ));
     let lines = || -> Vec<Value> {
         let log = gateway.log();
-        let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let lines = log
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
         lines.filter(|line| line["uri"] != "/").collect()
     };
     eventually("a line", || !lines().is_empty());
@@ -169,7 +223,17 @@ fn redirects_can_contain_the_port() {
         .ingress(&redirecting("a"))
         .ingress(&redirecting("b").annotation("use-port-in-redirects", "true"))
         .start();
-    let location = |host| gateway.client().get(host, "/x").field("location").unwrap().to_owned();
+    let location = |host| {
+        gateway
+            .client()
+            .get(host, "/x")
+            .field("location")
+            .unwrap()
+            .to_owned()
+    };
     assert_eq!(location("a.example"), "https://a.example/x");
-    assert_eq!(location("b.example"), format!("https://b.example:{}/x", gateway.https.port()));
+    assert_eq!(
+        location("b.example"),
+        format!("https://b.example:{}/x", gateway.https.port())
+    );
 }

@@ -19,8 +19,15 @@ const PASSWORD: [(&str, &str); 2] = [("auth-type", "basic"), ("auth-secret", "us
 /// Responds with the status in the path, or 200.
 fn application() -> Backend {
     Backend::on_request(|request, wire| {
-        let status = request.target.rsplit('/').next().and_then(|it| it.parse::<u16>().ok()).unwrap_or(200);
-        let _ = wire.send(format!("HTTP/1.1 {status} Status\r\nContent-Length: 3\r\n\r\napp"));
+        let status = request
+            .target
+            .rsplit('/')
+            .next()
+            .and_then(|it| it.parse::<u16>().ok())
+            .unwrap_or(200);
+        let _ = wire.send(format!(
+            "HTTP/1.1 {status} Status\r\nContent-Length: 3\r\n\r\napp"
+        ));
         After::KeepAlive
     })
 }
@@ -29,7 +36,11 @@ fn application() -> Backend {
 fn login() -> Backend {
     Backend::on_request(|request, wire| {
         let is_known = request.field("cookie") == Some("session=good");
-        let head = if is_known { "200 OK\r\nSet-Cookie: session=new" } else { "401 Unauthorized" };
+        let head = if is_known {
+            "200 OK\r\nSet-Cookie: session=new"
+        } else {
+            "401 Unauthorized"
+        };
         let _ = wire.send(format!("HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n"));
         After::KeepAlive
     })
@@ -40,11 +51,16 @@ fn url(login: &Backend) -> String {
 }
 
 fn annotated(ingress: Ingress, annotations: &[(&str, &str)]) -> Ingress {
-    annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value))
+    annotations.iter().fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(name, value)
+    })
 }
 
 fn ingress(name: &str, annotations: &[(&str, &str)]) -> Ingress {
-    annotated(Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web"), annotations)
+    annotated(
+        Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web"),
+        annotations,
+    )
 }
 
 fn setup(application: &Backend) -> Setup {
@@ -53,9 +69,14 @@ fn setup(application: &Backend) -> Setup {
 
 /// Serves `a.example` with `/` and `/other`, and `b.example`. The options are annotations, or settings for all routes.
 fn with_login(application: &Backend, options: &[(&str, &str)], is_global: bool) -> Gateway {
-    let (annotations, settings) = if is_global { (&[][..], options) } else { (options, &[][..]) };
-    let setting =
-        |setup: Setup, (name, value): &(&str, &str)| setup.setting(&format!("global-{name}: '{value}'"));
+    let (annotations, settings) = if is_global {
+        (&[][..], options)
+    } else {
+        (options, &[][..])
+    };
+    let setting = |setup: Setup, (name, value): &(&str, &str)| {
+        setup.setting(&format!("global-{name}: '{value}'"))
+    };
     let setup = settings.iter().fold(setup(application), setting).workers(1);
     setup
         .ingress(&ingress("a", annotations).path("Prefix", "/other", "web"))
@@ -64,23 +85,39 @@ fn with_login(application: &Backend, options: &[(&str, &str)], is_global: bool) 
 }
 
 fn ask(gateway: &Gateway, host: &str, target: &str, fields: &str) -> Response {
-    gateway.client().ask(format!("GET {target} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n"))
+    gateway.client().ask(format!(
+        "GET {target} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n"
+    ))
 }
 
 #[test]
 fn a_request_for_a_password_has_cors_fields() {
     let application = application();
     let ingress = ingress("a", &PASSWORD).annotation("enable-cors", "true");
-    let gateway = setup(&application).manifest(USERS).ingress(&ingress).start();
+    let gateway = setup(&application)
+        .manifest(USERS)
+        .ingress(&ingress)
+        .start();
     let response = ask(&gateway, "a.example", "/", "Origin: https://b.example\r\n");
-    assert_eq!((response.status, response.field("access-control-allow-origin")), (401, Some("*")));
+    assert_eq!(
+        (
+            response.status,
+            response.field("access-control-allow-origin")
+        ),
+        (401, Some("*"))
+    );
 }
 
 #[test]
 fn satisfy_any_accepts_a_password_or_the_service() {
     let (application, login) = (application(), login());
-    let ingress = ingress("a", &PASSWORD).annotation("auth-url", &url(&login)).annotation("satisfy", "any");
-    let gateway = setup(&application).manifest(USERS).ingress(&ingress).start();
+    let ingress = ingress("a", &PASSWORD)
+        .annotation("auth-url", &url(&login))
+        .annotation("satisfy", "any");
+    let gateway = setup(&application)
+        .manifest(USERS)
+        .ingress(&ingress)
+        .start();
     let statuses = ["", SESSION, "Authorization: Basic YW5uOnNlY3JldA==\r\n"]
         .map(|fields| ask(&gateway, "a.example", "/", fields).status);
     assert_eq!(statuses, [401, 200, 200]);
@@ -98,12 +135,25 @@ fn login_options_apply_as_annotations_and_as_settings() {
             ("auth-signin", "https://login.example/"),
             ("auth-signin-redirect-param", "next"),
         ];
-        let response = ask(&with_login(&application, &options, is_global), "a.example", "/", "");
+        let response = ask(
+            &with_login(&application, &options, is_global),
+            "a.example",
+            "/",
+            "",
+        );
         let location = "https://login.example/?next=http://a.example%2F";
-        assert_eq!((response.status, response.field("location")), (302, Some(location)), "{is_global}");
+        assert_eq!(
+            (response.status, response.field("location")),
+            (302, Some(location)),
+            "{is_global}"
+        );
         let asked = login.only_request();
         assert_eq!(
-            (&*asked.method, asked.field("x-auth-request-redirect"), asked.field("x-tenant")),
+            (
+                &*asked.method,
+                asked.field("x-auth-request-redirect"),
+                asked.field("x-tenant")
+            ),
             ("POST", Some("/back"), Some("blue"))
         );
     }
@@ -112,12 +162,26 @@ fn login_options_apply_as_annotations_and_as_settings() {
 #[test]
 fn the_login_cookie_follows_an_error_only_on_request() {
     let (application, login, cookie) = (application(), login(), Some("session=new"));
-    for (is_global, always) in [(false, "false"), (false, "true"), (true, "false"), (true, "true")] {
-        let options = [("auth-url", &*url(&login)), ("auth-always-set-cookie", always)];
+    for (is_global, always) in [
+        (false, "false"),
+        (false, "true"),
+        (true, "false"),
+        (true, "true"),
+    ] {
+        let options = [
+            ("auth-url", &*url(&login)),
+            ("auth-always-set-cookie", always),
+        ];
         let gateway = with_login(&application, &options, is_global);
-        assert_eq!(ask(&gateway, "a.example", "/200", SESSION).field("set-cookie"), cookie);
+        assert_eq!(
+            ask(&gateway, "a.example", "/200", SESSION).field("set-cookie"),
+            cookie
+        );
         let error = ask(&gateway, "a.example", "/503", SESSION);
-        assert_eq!((error.status, error.field("set-cookie")), (503, cookie.filter(|_| always == "true")));
+        assert_eq!(
+            (error.status, error.field("set-cookie")),
+            (503, cookie.filter(|_| always == "true"))
+        );
     }
 }
 
@@ -127,17 +191,31 @@ fn a_cached_login_outlasts_the_service_only_on_its_route() {
         let (application, is_down) = (application(), Arc::new(AtomicBool::new(false)));
         let seen = is_down.clone();
         let login = Backend::on_request(move |_, wire| {
-            let status = if seen.load(Ordering::SeqCst) { 503 } else { 200 };
-            let _ = wire.send(format!("HTTP/1.1 {status} Status\r\nContent-Length: 0\r\n\r\n"));
+            let status = if seen.load(Ordering::SeqCst) {
+                503
+            } else {
+                200
+            };
+            let _ = wire.send(format!(
+                "HTTP/1.1 {status} Status\r\nContent-Length: 0\r\n\r\n"
+            ));
             After::KeepAlive
         });
-        let options = [("auth-url", &*url(&login)), ("auth-cache-key", "$cookie_session")];
+        let options = [
+            ("auth-url", &*url(&login)),
+            ("auth-cache-key", "$cookie_session"),
+        ];
         let gateway = with_login(&application, &options, is_global);
         let status = |(host, path)| ask(&gateway, host, path, SESSION).status;
         assert_eq!(status(("a.example", "/")), 200);
         is_down.store(true, Ordering::SeqCst);
         assert_eq!(
-            [("a.example", "/"), ("a.example", "/other"), ("b.example", "/")].map(status),
+            [
+                ("a.example", "/"),
+                ("a.example", "/other"),
+                ("b.example", "/")
+            ]
+            .map(status),
             [200, 500, 500]
         );
     }
@@ -146,9 +224,16 @@ fn a_cached_login_outlasts_the_service_only_on_its_route() {
 #[test]
 fn an_invalid_login_closes_only_its_own_routes() {
     let application = application();
-    let gateway = setup(&application).ingress(&ingress("a", &[("auth-url", "login..example")])).start();
-    gateway.write("b.yaml", &ingress("b", &[("auth-snippet", "proxy_set_header X-Tenant blue;")]).yaml());
-    eventually("the new Ingress is served", || ask(&gateway, "b.example", "/", "").status == 200);
+    let gateway = setup(&application)
+        .ingress(&ingress("a", &[("auth-url", "login..example")]))
+        .start();
+    gateway.write(
+        "b.yaml",
+        &ingress("b", &[("auth-snippet", "proxy_set_header X-Tenant blue;")]).yaml(),
+    );
+    eventually("the new Ingress is served", || {
+        ask(&gateway, "b.example", "/", "").status == 200
+    });
     assert_eq!(ask(&gateway, "a.example", "/", "").status, 503);
     assert_eq!(application.only_request().field("x-tenant"), None);
 }
@@ -160,12 +245,19 @@ fn the_snippet_of_the_settings_applies_while_annotations_are_forbidden() {
         .setting("allow-snippet-annotations: false")
         .setting("server-snippet: 'more_set_headers \"X-Edge: 1\";'")
         .ingress(&ingress("a", &[]))
-        .ingress(&ingress("b", &[("server-snippet", "more_set_headers 'X-Own: 1';")]))
+        .ingress(&ingress(
+            "b",
+            &[("server-snippet", "more_set_headers 'X-Own: 1';")],
+        ))
         .start();
     for (host, status) in [("a.example", 200), ("b.example", 503)] {
         let response = ask(&gateway, host, "/", "");
         assert_eq!(
-            (response.status, response.field("x-edge"), response.field("x-own")),
+            (
+                response.status,
+                response.field("x-edge"),
+                response.field("x-own")
+            ),
             (status, Some("1"), None)
         );
     }
@@ -176,23 +268,40 @@ fn error_statuses_are_dynamic_and_belong_to_their_ingress() {
     let (application, pages) = (application(), Backend::echo());
     let with = |name: &str, statuses| {
         let ingress = Ingress::new(name, "a.example").path("Prefix", &format!("/{name}"), "web");
-        annotated(ingress, &[("custom-http-errors", statuses), ("default-backend", "pages")]).yaml()
+        annotated(
+            ingress,
+            &[
+                ("custom-http-errors", statuses),
+                ("default-backend", "pages"),
+            ],
+        )
+        .yaml()
     };
     let setup = setup(&application).service("pages", &[pages.address()]);
-    let gateway = setup.named("first.yaml", &with("a", "404")).manifest(with("b", "500")).start();
+    let gateway = setup
+        .named("first.yaml", &with("a", "404"))
+        .manifest(with("b", "500"))
+        .start();
     let replaced = || {
-        ["/a/404", "/a/500", "/b/404", "/b/500"].map(|it| ask(&gateway, "a.example", it, "").text() != "app")
+        ["/a/404", "/a/500", "/b/404", "/b/500"]
+            .map(|it| ask(&gateway, "a.example", it, "").text() != "app")
     };
     assert_eq!(replaced(), [true, false, false, true]);
     gateway.write("first.yaml", &with("a", "500"));
-    eventually("the new statuses apply", || replaced() == [false, true, false, true]);
+    eventually("the new statuses apply", || {
+        replaced() == [false, true, false, true]
+    });
 }
 
 #[test]
 fn a_service_without_endpoints_falls_back_to_the_default_backend() {
     let pages = Backend::echo();
-    let setup = Setup::new().service("web", &[]).service("pages", &[pages.address()]);
-    let gateway = setup.ingress(&ingress("a", &[("default-backend", "pages")])).start();
+    let setup = Setup::new()
+        .service("web", &[])
+        .service("pages", &[pages.address()]);
+    let gateway = setup
+        .ingress(&ingress("a", &[("default-backend", "pages")]))
+        .start();
     assert_eq!(ask(&gateway, "a.example", "/cart", "").text(), "GET /cart");
 }
 
@@ -201,18 +310,28 @@ fn unmatched_requests_get_404_and_are_logged() {
     let gateway = Setup::new().setting("access-log: true").start();
     for mut client in [gateway.client(), gateway.tls_client("a.example")] {
         for line in ["GET /", "GET /unmatched", "POST /unmatched"] {
-            let request = format!("{line} HTTP/1.1\r\nHost: a.example\r\nContent-Length: 0\r\n\r\n");
+            let request =
+                format!("{line} HTTP/1.1\r\nHost: a.example\r\nContent-Length: 0\r\n\r\n");
             assert_eq!(client.ask(request).status, 404, "{line}");
         }
     }
-    eventually("the requests are logged", || gateway.log().matches("/unmatched").count() == 4);
+    eventually("the requests are logged", || {
+        gateway.log().matches("/unmatched").count() == 4
+    });
 }
 
 #[test]
 fn annotations_apply_to_the_default_backend_of_an_ingress() {
     let application = application();
-    let ingress = Ingress::new("a", "a.example").path("Prefix", "/a", "web").default_backend("web");
-    let gateway = setup(&application).ingress(&ingress.annotation("upstream-vhost", "inner.example")).start();
+    let ingress = Ingress::new("a", "a.example")
+        .path("Prefix", "/a", "web")
+        .default_backend("web");
+    let gateway = setup(&application)
+        .ingress(&ingress.annotation("upstream-vhost", "inner.example"))
+        .start();
     assert_eq!(ask(&gateway, "a.example", "/other", "").status, 200);
-    assert_eq!(application.only_request().field("host"), Some("inner.example"));
+    assert_eq!(
+        application.only_request().field("host"),
+        Some("inner.example")
+    );
 }

@@ -19,7 +19,9 @@ use portcullis::testing::{eventually, eventually_async};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned,
+};
 
 use crate::gateway::Setup;
 use crate::launcher::portcullis;
@@ -41,9 +43,16 @@ impl State {
 
     fn run(&self, arguments: &[&str]) {
         let mut command = portcullis();
-        command.args(["ca", "--state-dir"]).arg(self.path("state")).args(arguments);
+        command
+            .args(["ca", "--state-dir"])
+            .arg(self.path("state"))
+            .args(arguments);
         let output = command.current_dir(self.0.path()).output().unwrap();
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
 
     /// Writes cert-chain.pem, key.pem and root-cert.pem of an identity to `folder`.
@@ -71,12 +80,17 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 }
 
 fn certificates(path: &Path) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_file_iter(path).unwrap().map(Result::unwrap).collect()
+    CertificateDer::pem_file_iter(path)
+        .unwrap()
+        .map(Result::unwrap)
+        .collect()
 }
 
 fn roots(path: &Path) -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    certificates(path).into_iter().for_each(|root| roots.add(root).unwrap());
+    certificates(path)
+        .into_iter()
+        .for_each(|root| roots.add(root).unwrap());
     roots
 }
 
@@ -94,7 +108,11 @@ impl Strict {
     }
 
     /// One request on a new connection: status and certificate.
-    fn get(&self, address: SocketAddr, host: &'static str) -> Result<(u16, CertificateDer<'static>), String> {
+    fn get(
+        &self,
+        address: SocketAddr,
+        host: &'static str,
+    ) -> Result<(u16, CertificateDer<'static>), String> {
         let mut config = ClientConfig::clone(&self.0);
         // Each request needs a full handshake.
         config.resumption = rustls::client::Resumption::disabled();
@@ -104,13 +122,23 @@ impl Strict {
         tcp.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let mut stream = StreamOwned::new(connection, tcp);
         let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).map_err(|error| error.to_string())?;
+        stream
+            .write_all(request.as_bytes())
+            .map_err(|error| error.to_string())?;
         let mut answer = Vec::new();
         let read = stream.read_to_end(&mut answer);
         let text = String::from_utf8_lossy(&answer).into_owned();
-        let status = text.split(' ').nth(1).and_then(|status| status.parse().ok());
+        let status = text
+            .split(' ')
+            .nth(1)
+            .and_then(|status| status.parse().ok());
         let status = status.ok_or_else(|| format!("no answer: {read:?}"))?;
-        Ok((status, stream.conn.peer_certificates().unwrap()[0].clone().into_owned()))
+        Ok((
+            status,
+            stream.conn.peer_certificates().unwrap()[0]
+                .clone()
+                .into_owned(),
+        ))
     }
 }
 
@@ -123,7 +151,9 @@ struct Workload {
 impl Workload {
     fn start(identity: &Path) -> Self {
         let trusted = Arc::new(roots(&identity.join("root-cert.pem")));
-        let verifier = WebPkiClientVerifier::builder_with_provider(trusted, provider()).build().unwrap();
+        let verifier = WebPkiClientVerifier::builder_with_provider(trusted, provider())
+            .build()
+            .unwrap();
         let key = PrivateKeyDer::from_pem_file(identity.join("key.pem")).unwrap();
         let config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -131,7 +161,8 @@ impl Workload {
             .with_client_cert_verifier(verifier)
             .with_single_cert(certificates(&identity.join("cert-chain.pem")), key)
             .unwrap();
-        let (config, client_certificates) = (Arc::new(config), Arc::<Mutex<BTreeSet<_>>>::default());
+        let (config, client_certificates) =
+            (Arc::new(config), Arc::<Mutex<BTreeSet<_>>>::default());
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = listener.local_addr().unwrap();
         let seen = Arc::clone(&client_certificates);
@@ -141,7 +172,10 @@ impl Workload {
                 thread::spawn(move || answer(tcp, config, &seen));
             }
         });
-        Self { address, client_certificates }
+        Self {
+            address,
+            client_certificates,
+        }
     }
 
     fn client_certificates(&self) -> BTreeSet<Vec<u8>> {
@@ -162,16 +196,24 @@ fn answer(tcp: TcpStream, config: Arc<ServerConfig>, seen: &Mutex<BTreeSet<Vec<u
     }
     let leaf = stream.conn.peer_certificates().unwrap()[0].to_vec();
     seen.lock().unwrap().insert(leaf);
-    let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi");
+    let _ =
+        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi");
     stream.conn.send_close_notify();
     let _ = stream.flush();
 }
 
 /// An Ingress host with an issued certificate and mTLS to `workload`.
 fn host(workload: SocketAddr, state: &State, port: u16) -> Setup {
-    let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("a-tls");
-    let ingress = ingress.own_annotation("issue-certificate", "true").own_annotation("backend-mtls", "true");
-    state.setup(port).service("web", &[workload]).ingress(&ingress)
+    let ingress = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .tls("a-tls");
+    let ingress = ingress
+        .own_annotation("issue-certificate", "true")
+        .own_annotation("backend-mtls", "true");
+    state
+        .setup(port)
+        .service("web", &[workload])
+        .ingress(&ingress)
 }
 
 #[test]
@@ -181,26 +223,51 @@ fn issued_certificates_are_used_for_clients_and_backends() {
     let workload = Workload::start(&identity);
     let port = free_port();
     let account = "kind: ServiceAccount\nmetadata: {name: web, namespace: default}\n";
-    let gateway = host(workload.address, &state, port).manifest(account).start();
+    let gateway = host(workload.address, &state, port)
+        .manifest(account)
+        .start();
     let client = Strict::new(&identity.join("root-cert.pem"));
-    eventually("the host is served", || matches!(client.get(gateway.https, "a.example"), Ok((200, _))));
+    eventually("the host is served", || {
+        matches!(client.get(gateway.https, "a.example"), Ok((200, _)))
+    });
     let certificate = workload.client_certificates().pop_last().unwrap();
     let (_, certificate) = x509_parser::parse_x509_certificate(&certificate).unwrap();
-    let names = format!("{:?}", certificate.subject_alternative_name().unwrap().unwrap().value.general_names);
-    assert!(names.contains("spiffe://cluster.local/ns/ingress/sa/gateway"), "{names}");
+    let names = format!(
+        "{:?}",
+        certificate
+            .subject_alternative_name()
+            .unwrap()
+            .unwrap()
+            .value
+            .general_names
+    );
+    assert!(
+        names.contains("spiffe://cluster.local/ns/ingress/sa/gateway"),
+        "{names}"
+    );
 
     // Also: the ServiceAccount's Secret, the CSR service, and the CA metrics of the gateway.
-    eventually("a Secret", || state.path("state/secrets/default/istio.web.json").exists());
+    eventually("a Secret", || {
+        state.path("state/secrets/default/istio.web.json").exists()
+    });
     let address = format!("localhost:{port}");
-    let renew =
-        ["csr", "--address", &address, "--client-cert", "web/cert-chain.pem", "--client-key", "web/key.pem"];
+    let renew = [
+        "csr",
+        "--address",
+        &address,
+        "--client-cert",
+        "web/cert-chain.pem",
+        "--client-key",
+        "web/key.pem",
+    ];
     state.run(&[&renew[..], &["--out", "renewed"]].concat());
     state.run(&["verify", "renewed/cert-chain.pem"]);
     let metrics = Client::plain(gateway.admin).get("localhost", "/metrics");
     let metrics = String::from_utf8(metrics.body).unwrap();
-    for line in
-        ["citadel_server_success_cert_issuance_count 1", "citadel_server_root_cert_expiry_timestamp 2"]
-    {
+    for line in [
+        "citadel_server_success_cert_issuance_count 1",
+        "citadel_server_root_cert_expiry_timestamp 2",
+    ] {
         assert!(metrics.contains(&format!("\n{line}")), "{line}");
     }
 }
@@ -214,9 +281,17 @@ fn a_new_generation_has_a_client_certificate_before_its_ca_starts() {
     let client = Strict::new(&identity.join("root-cert.pem"));
     let is_served = || matches!(client.get(gateway.https, "a.example"), Ok((200, _)));
     eventually("the host is served", is_served);
-    std::fs::write(state.path("state/secrets/istio-system/istio-ca-secret.json"), "damaged").unwrap();
+    std::fs::write(
+        state.path("state/secrets/istio-system/istio-ca-secret.json"),
+        "damaged",
+    )
+    .unwrap();
     gateway.restart();
-    eventually("a CA that is down", || gateway.admin("/api/v1/diagnostics").contains("WorkloadCaDown"));
+    eventually("a CA that is down", || {
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("WorkloadCaDown")
+    });
     assert!(is_served());
 }
 
@@ -227,7 +302,9 @@ fn a_backend_without_a_certificate_of_the_ca_gets_no_request() {
     let gateway = host(stranger.address(), &state, free_port()).start();
     let identity = state.issue("spiffe://cluster.local/ns/default/sa/web", "web");
     let client = Strict::new(&identity.join("root-cert.pem"));
-    let (status, _) = eventually("the host is served", || client.get(gateway.https, "a.example"));
+    let (status, _) = eventually("the host is served", || {
+        client.get(gateway.https, "a.example")
+    });
     assert_eq!(status, 502);
     assert!(stranger.requests().is_empty());
 }
@@ -235,17 +312,32 @@ fn a_backend_without_a_certificate_of_the_ca_gets_no_request() {
 #[test]
 fn a_ca_that_cannot_start_is_reported_and_the_gateway_serves() {
     for (files, reason, cause) in [
-        (&["ca-key.pem"][..], "WorkloadCaWaiting", "missing ca-cert.pem, root-cert.pem, cert-chain.pem"),
-        (&["tls.crt", "tls.key", "ca.crt"], "WorkloadCaDown", "tls.crt: no certificate found"),
+        (
+            &["ca-key.pem"][..],
+            "WorkloadCaWaiting",
+            "missing ca-cert.pem, root-cert.pem, cert-chain.pem",
+        ),
+        (
+            &["tls.crt", "tls.key", "ca.crt"],
+            "WorkloadCaDown",
+            "tls.crt: no certificate found",
+        ),
     ] {
         let state = State::new();
         let broken = state.path("broken");
         std::fs::create_dir(&broken).unwrap();
-        files.iter().for_each(|name| std::fs::write(broken.join(name), "text").unwrap());
+        files
+            .iter()
+            .for_each(|name| std::fs::write(broken.join(name), "text").unwrap());
         let backend = Backend::echo();
         let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
-        let setup = state.setup(free_port()).service("web", &[backend.address()]).ingress(&ingress);
-        let gateway = setup.setting(&format!("ca-dir: {}", broken.display())).start();
+        let setup = state
+            .setup(free_port())
+            .service("web", &[backend.address()])
+            .ingress(&ingress);
+        let gateway = setup
+            .setting(&format!("ca-dir: {}", broken.display()))
+            .start();
         assert_eq!(gateway.client().get("a.example", "/").status, 200);
         eventually(reason, || {
             let text = gateway.admin("/api/v1/diagnostics");
@@ -263,7 +355,9 @@ fn rotations_under_load_fail_no_handshake() {
     let gateway = host(workload.address, &state, free_port()).start();
     // The first root verifies all later certificates, because its key stays the same.
     let client = Strict::new(&identity.join("root-cert.pem"));
-    eventually("the host is served", || matches!(client.get(gateway.https, "a.example"), Ok((200, _))));
+    eventually("the host is served", || {
+        matches!(client.get(gateway.https, "a.example"), Ok((200, _)))
+    });
     let (served, handshakes) = (Mutex::new(BTreeSet::new()), AtomicUsize::new(0));
     let certificates = || served.lock().unwrap().len();
     let rotate = || {
@@ -273,10 +367,16 @@ fn rotations_under_load_fail_no_handshake() {
             state.run(&["rotate"]);
             // The CA re-creates the Secret with a new key.
             let _ = std::fs::remove_file(state.path("state/secrets/default/a-tls.json"));
-            eventually("another certificate of the host", || certificates() > before);
-            eventually("enough load", || handshakes.load(Ordering::Relaxed) > 10 * round);
+            eventually("another certificate of the host", || {
+                certificates() > before
+            });
+            eventually("enough load", || {
+                handshakes.load(Ordering::Relaxed) > 10 * round
+            });
         }
-        eventually("another certificate of the gateway", || workload.client_certificates().len() > 1);
+        eventually("another certificate of the gateway", || {
+            workload.client_certificates().len() > 1
+        });
     };
     thread::scope(|scope| {
         let rotations = Arc::new(scope.spawn(rotate));
@@ -305,13 +405,21 @@ fn any_change_of_a_tls_secret_is_served() {
     std::fs::write(&root, authority.pem()).unwrap();
     let client = Strict::new(&root);
     let backend = Backend::echo();
-    let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("a-tls");
-    let gateway = Setup::new().service("web", &[backend.address()]).ingress(&ingress).start();
+    let ingress = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .tls("a-tls");
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&ingress)
+        .start();
     let bundle = |pem: &str| {
         let lines: String = pem.lines().map(|line| format!("    {line}\n")).collect();
         format!("  ca.crt: |\n{lines}")
     };
-    let (one, other) = (bundle(&authority.pem()), bundle(&Authority::new("other").pem()));
+    let (one, other) = (
+        bundle(&authority.pem()),
+        bundle(&Authority::new("other").pem()),
+    );
     // `ca.crt` stays the same, is removed, added again and replaced.
     for beside in [one.as_str(), one.as_str(), "", one.as_str(), other.as_str()] {
         let pair = authority.leaf(&["a.example"]).issue();
@@ -344,7 +452,9 @@ async fn tunnels_require_certificates_of_the_integrated_ca() {
          spec: {rules: [{from: [{source: {principals: [cluster.local/ns/batch/sa/job]}}]}]}\n"
             .to_owned(),
     ];
-    let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("a-tls");
+    let ingress = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .tls("a-tls");
     let gateway = state
         .setup(free_port())
         .setting(&format!("hbone-port: {}", hbone.port()))
@@ -362,7 +472,11 @@ async fn tunnels_require_certificates_of_the_integrated_ca() {
     tunnel.echo("through the tunnel").await.unwrap();
 
     let own = issued(&state, "ingress", "gateway").await;
-    let refused = NodeProxy::connect(hbone, Some(&own)).await.unwrap().tunnel(backend.address).await;
+    let refused = NodeProxy::connect(hbone, Some(&own))
+        .await
+        .unwrap()
+        .tunnel(backend.address)
+        .await;
     assert_eq!(refused.status, 401, "the policy allows only `job`");
     let stranger = Authority::new("elsewhere").leaf(&["job"]).issue();
     // With TLS 1.3, the client may see the rejection only after the handshake.
@@ -380,16 +494,23 @@ async fn issued(state: &State, namespace: &str, account: &str) -> PemPair {
     eventually_async("the Secret of an account", async || file.exists()).await;
     let secret: serde_json::Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     let read = |key: &str| {
-        let bytes = base64::prelude::BASE64_STANDARD.decode(secret["data"][key].as_str().unwrap()).unwrap();
+        let bytes = base64::prelude::BASE64_STANDARD
+            .decode(secret["data"][key].as_str().unwrap())
+            .unwrap();
         String::from_utf8(bytes).unwrap()
     };
-    PemPair { leaf_pem: read("cert-chain.pem"), chain_pem: String::new(), key_pem: read("key.pem") }
+    PemPair {
+        leaf_pem: read("cert-chain.pem"),
+        chain_pem: String::new(),
+        key_pem: read("key.pem"),
+    }
 }
 
 #[test]
 fn secrets_get_custom_names_and_the_root_causes_no_problem() {
     let state = State::new();
-    let account = "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: web, namespace: default}\n";
+    let account =
+        "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: web, namespace: default}\n";
     let gateway = state
         .setup(free_port())
         .setting("ca-custom-dns-names: web.default:web.example")
@@ -398,7 +519,8 @@ fn secrets_get_custom_names_and_the_root_causes_no_problem() {
     let path = state.path("state/secrets/default/istio.web.json");
     eventually("a Secret", || path.exists());
     let secret: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
-    let chain = base64::prelude::BASE64_STANDARD.decode(secret["data"]["cert-chain.pem"].as_str().unwrap());
+    let chain =
+        base64::prelude::BASE64_STANDARD.decode(secret["data"]["cert-chain.pem"].as_str().unwrap());
     let leaf = portcullis::ca::certificate::Certificate::first_from_pem(&chain.unwrap()).unwrap();
     assert_eq!(leaf.dns_names, ["web.example"]);
     let diagnostics = gateway.admin("/api/v1/diagnostics");

@@ -27,7 +27,10 @@ impl Folder {
     pub fn new(settings: &str) -> Self {
         let folder = Self(tempfile::tempdir().unwrap());
         fs::create_dir(folder.path("manifests")).unwrap();
-        folder.write("settings.yaml", &format!("bind-address: 127.0.0.1\n{settings}\n"));
+        folder.write(
+            "settings.yaml",
+            &format!("bind-address: 127.0.0.1\n{settings}\n"),
+        );
         folder
     }
 
@@ -50,12 +53,23 @@ impl Folder {
     /// Like [`Self::set`], and removes keys in the same write, so that the gateway cannot act on a part.
     pub fn edit_settings(&self, removed: &[&str], lines: &str) {
         fn key(line: &str) -> Option<&str> {
-            line.split(':').next().filter(|key| key.starts_with(char::is_alphabetic))
+            line.split(':')
+                .next()
+                .filter(|key| key.starts_with(char::is_alphabetic))
         }
-        let outdated: Vec<_> = lines.lines().filter_map(key).chain(removed.iter().copied()).collect();
+        let outdated: Vec<_> = lines
+            .lines()
+            .filter_map(key)
+            .chain(removed.iter().copied())
+            .collect();
         let before = fs::read_to_string(self.path("settings.yaml")).unwrap();
-        let kept = before.lines().filter(|line| key(line).is_none_or(|key| !outdated.contains(&key)));
-        self.write("settings.yaml", &kept.chain([lines, ""]).collect::<Vec<_>>().join("\n"));
+        let kept = before
+            .lines()
+            .filter(|line| key(line).is_none_or(|key| !outdated.contains(&key)));
+        self.write(
+            "settings.yaml",
+            &kept.chain([lines, ""]).collect::<Vec<_>>().join("\n"),
+        );
     }
 
     fn log(&self) -> String {
@@ -81,26 +95,53 @@ pub struct Launcher {
 
 impl Launcher {
     pub fn new(folder: Folder) -> Self {
-        Self { manifests: folder.path("manifests"), folder, ports: ports::free_addresses() }
+        Self {
+            manifests: folder.path("manifests"),
+            folder,
+            ports: ports::free_addresses(),
+        }
     }
 
     /// Adds `serve` and its options to `program`: [`portcullis()`], a copy of it, or a shell that executes it.
     pub fn command(&self, mut program: Command) -> Command {
         let [http, https, admin] = self.ports.map(|address| address.port().to_string());
-        let log = File::options().create(true).append(true).open(self.folder.path("log")).unwrap();
-        program.args(["serve", "--admin-port", &admin]).current_dir(&self.folder.0);
-        program.arg("--settings").arg(self.folder.path("settings.yaml"));
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.folder.path("log"))
+            .unwrap();
+        program
+            .args(["serve", "--admin-port", &admin])
+            .current_dir(&self.folder.0);
+        program
+            .arg("--settings")
+            .arg(self.folder.path("settings.yaml"));
         program.arg("--manifests").arg(&self.manifests);
         // Each generation must inherit variables as well as flags.
-        program.env("PORTCULLIS_HTTP_PORT", http).env("PORTCULLIS_HTTPS_PORT", https);
-        program.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        program
+            .env("PORTCULLIS_HTTP_PORT", http)
+            .env("PORTCULLIS_HTTPS_PORT", https);
+        program
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         program
     }
 
     /// Runs the result of [`Self::command`]. Does not wait for [`Gateway::ready`].
     pub fn spawn(self, mut command: Command) -> Gateway {
-        let Self { folder, ports: [http, https, admin], .. } = self;
-        Gateway { process: Process::spawn(&mut command), folder, http, https, admin }
+        let Self {
+            folder,
+            ports: [http, https, admin],
+            ..
+        } = self;
+        Gateway {
+            process: Process::spawn(&mut command),
+            folder,
+            http,
+            https,
+            admin,
+        }
     }
 }
 
@@ -191,24 +232,38 @@ impl Gateway {
     /// Reasons of all diagnostics.
     pub fn reasons(&self) -> Vec<String> {
         let reason = |diagnostic: &Value| diagnostic["reason"].as_str().unwrap().to_owned();
-        self.api("diagnostics")["diagnostics"].as_array().unwrap().iter().map(reason).collect()
+        self.api("diagnostics")["diagnostics"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(reason)
+            .collect()
     }
 
     /// Sum of a metric over all labels.
     pub fn metric(&self, name: &str) -> f64 {
         let text = self.admin("/metrics");
-        let samples = text.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(['{', ' ']));
-        samples.map(|sample| sample.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+        let samples = text
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.strip_prefix(['{', ' ']));
+        samples
+            .map(|sample| sample.rsplit(' ').next().unwrap().parse::<f64>().unwrap())
+            .sum()
     }
 
     /// Body of a response from the admin port.
     pub fn admin(&self, path: &str) -> String {
-        self.try_admin(path).expect("a response from the admin port")
+        self.try_admin(path)
+            .expect("a response from the admin port")
     }
 
     fn try_admin(&self, path: &str) -> Option<String> {
-        let mut client = Client { wire: Wire::plain(TcpStream::connect(self.admin).ok()?) };
-        client.send(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"));
+        let mut client = Client {
+            wire: Wire::plain(TcpStream::connect(self.admin).ok()?),
+        };
+        client.send(format!(
+            "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+        ));
         Some(client.next_response()?.text())
     }
 }

@@ -33,7 +33,9 @@ fn a_client_connection_ends_in_order_with_its_last_request() {
     let mut client = gateway.frames();
     for stream in [1, 3] {
         client.get(stream, A, "/");
-        let frame = client.find(|frame| frame.status().is_some() || frame.kind == GOAWAY).unwrap();
+        let frame = client
+            .find(|frame| frame.status().is_some() || frame.kind == GOAWAY)
+            .unwrap();
         assert_eq!(frame.status(), Some(200));
     }
     client.get(5, A, "/");
@@ -51,25 +53,31 @@ fn only_the_class_of_nginx_limits_requests_by_default() {
     for (settings, expected) in [(&[][..], None), (&[NGINX], Some(1000))] {
         let gateway = Gateway::with(&backend, settings);
         let mut client = gateway.client();
-        assert_eq!((1..=1010).find(|_| client.get(A, "/").field("connection").is_some()), expected);
+        assert_eq!(
+            (1..=1010).find(|_| client.get(A, "/").field("connection").is_some()),
+            expected
+        );
     }
 }
 
 #[test]
 fn connections_to_backends_are_replaced() {
-    for (setting, is_counted) in
-        [("upstream-keepalive-requests: 4", true), ("upstream-keepalive-time: 1s", false)]
-    {
+    for (setting, is_counted) in [
+        ("upstream-keepalive-requests: 4", true),
+        ("upstream-keepalive-time: 1s", false),
+    ] {
         let http1 = Backend::echo();
-        let (http2, connections) = http2_backends::backend(&Builder::new(), |_, mut respond| async move {
-            http2_backends::answer(&mut respond, "ok");
-        });
+        let (http2, connections) =
+            http2_backends::backend(&Builder::new(), |_, mut respond| async move {
+                http2_backends::answer(&mut respond, "ok");
+            });
         let counts: [(_, _, &dyn Fn() -> usize); 2] = [
             (http1.address(), "HTTP", &|| http1.connections()),
             (http2, "GRPC", &|| connections.load(Ordering::Relaxed)),
         ];
         for (address, protocol, count) in counts {
-            let gateway = Gateway::in_front_of(address, &[("backend-protocol", protocol)], &[setting]);
+            let gateway =
+                Gateway::in_front_of(address, &[("backend-protocol", protocol)], &[setting]);
             let (mut client, mut requests) = (gateway.client(), 0);
             eventually("a third connection", || {
                 assert_eq!(client.get(A, "/").status, 200);
@@ -85,14 +93,24 @@ fn connections_to_backends_are_replaced() {
 fn server(address: &str, name: Option<&'static str>) -> Arc<AtomicUsize> {
     let requests = Arc::<AtomicUsize>::default();
     let counted = requests.clone();
-    TcpBackend::serve(TcpListener::bind(address).unwrap(), move |mut connection| {
-        while connection.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {
-            counted.fetch_add(1, Ordering::Relaxed);
-            if let Some(name) = name {
-                let _ = write!(connection, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}", name.len());
+    TcpBackend::serve(
+        TcpListener::bind(address).unwrap(),
+        move |mut connection| {
+            while connection
+                .read(&mut [0; 4096])
+                .is_ok_and(|length| length > 0)
+            {
+                counted.fetch_add(1, Ordering::Relaxed);
+                if let Some(name) = name {
+                    let _ = write!(
+                        connection,
+                        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}",
+                        name.len()
+                    );
+                }
             }
-        }
-    });
+        },
+    );
     requests
 }
 
@@ -103,15 +121,28 @@ fn dns_server(addresses: Arc<Mutex<Vec<Ipv4Addr>>>) {
         let mut query = [0; 512];
         while let Ok((_, peer)) = socket.recv_from(&mut query) {
             let question = &query[12..17 + query[12..].iter().position(|byte| *byte == 0).unwrap()];
-            let (exists, mut found) =
-                (question.starts_with(b"\x05store\x04corp\0"), addresses.lock().unwrap().clone());
-            let code = if found.is_empty() { 2 } else { 3 * u8::from(!exists) };
+            let (exists, mut found) = (
+                question.starts_with(b"\x05store\x04corp\0"),
+                addresses.lock().unwrap().clone(),
+            );
+            let code = if found.is_empty() {
+                2
+            } else {
+                3 * u8::from(!exists)
+            };
             found.retain(|_| exists && question.ends_with(&[0, 1, 0, 1]));
-            let mut response =
-                [&query[..2], &[0x81, 0x80 | code, 0, 1, 0, found.len() as u8, 0, 0, 0, 0], question]
-                    .concat();
+            let mut response = [
+                &query[..2],
+                &[0x81, 0x80 | code, 0, 1, 0, found.len() as u8, 0, 0, 0, 0],
+                question,
+            ]
+            .concat();
             found.iter().for_each(|it| {
-                response.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4].iter().chain(&it.octets()))
+                response.extend(
+                    [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4]
+                        .iter()
+                        .chain(&it.octets()),
+                )
             });
             socket.send_to(&response, peer).unwrap();
         }
@@ -169,9 +200,15 @@ fn a_request_leaves_a_removed_endpoint_only_if_its_host_is_gone() {
         service("lost", &at(first)) + &service("draining", &at(second))
     };
     network.on("gateway", || {
-        let ingress =
-            Ingress::new("a", A).path("Prefix", "/lost", "lost").path("Prefix", "/draining", "draining");
-        let gateway = Setup::new().named("services.yaml", &services(2, 3)).ingress(&ingress).start();
+        let ingress = Ingress::new("a", A).path("Prefix", "/lost", "lost").path(
+            "Prefix",
+            "/draining",
+            "draining",
+        );
+        let gateway = Setup::new()
+            .named("services.yaml", &services(2, 3))
+            .ingress(&ingress)
+            .start();
         let [_waiting, _post, mut get] = ["GET /draining", "POST /lost", "GET /lost"].map(|line| {
             let mut client = gateway.client();
             client.send(format!("{line} HTTP/1.1\r\nHost: {A}\r\n\r\n"));
@@ -195,34 +232,60 @@ fn an_unanswered_ping_ends_a_call_only_if_the_host_is_gone() {
     let frozen = |address: &str| {
         let received = Arc::<AtomicUsize>::default();
         let counted = received.clone();
-        TcpBackend::serve(TcpListener::bind(address).unwrap(), move |mut connection| {
-            connection.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).unwrap();
-            let mut data = [0; 4096];
-            while let Ok(length @ 1..) = connection.read(&mut data) {
-                counted.fetch_add(usize::from(data[..length].ends_with(b"call")), Ordering::Relaxed);
-            }
-        });
+        TcpBackend::serve(
+            TcpListener::bind(address).unwrap(),
+            move |mut connection| {
+                connection.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).unwrap();
+                let mut data = [0; 4096];
+                while let Ok(length @ 1..) = connection.read(&mut data) {
+                    counted.fetch_add(
+                        usize::from(data[..length].ends_with(b"call")),
+                        Ordering::Relaxed,
+                    );
+                }
+            },
+        );
         received
     };
-    let calls =
-        [network.on("lost", || frozen("10.77.0.2:80")), network.on("busy", || frozen("10.77.0.3:80"))];
+    let calls = [
+        network.on("lost", || frozen("10.77.0.2:80")),
+        network.on("busy", || frozen("10.77.0.3:80")),
+    ];
     network.on("gateway", || {
-        let ingress = Ingress::new("a", A).path("Prefix", "/lost", "lost").path("Prefix", "/busy", "busy");
-        let ingress = ingress.annotation("backend-protocol", "GRPC").annotation("proxy-read-timeout", "3600");
+        let ingress = Ingress::new("a", A)
+            .path("Prefix", "/lost", "lost")
+            .path("Prefix", "/busy", "busy");
+        let ingress = ingress
+            .annotation("backend-protocol", "GRPC")
+            .annotation("proxy-read-timeout", "3600");
         let at = |number| [SocketAddr::from(([10, 77, 0, number], 80))];
-        let gateway = Setup::new().service("lost", &at(2)).service("busy", &at(3)).ingress(&ingress).start();
+        let gateway = Setup::new()
+            .service("lost", &at(2))
+            .service("busy", &at(3))
+            .ingress(&ingress)
+            .start();
         let [busy, lost] = ["/busy", "/lost"].map(|path| {
             let mut client = gateway.client();
-            client.send(format!("POST {path} HTTP/1.1\r\nHost: {A}\r\nContent-Length: 4\r\n\r\ncall"));
+            client.send(format!(
+                "POST {path} HTTP/1.1\r\nHost: {A}\r\nContent-Length: 4\r\n\r\ncall"
+            ));
             client
         });
-        eventually("the calls", || calls.iter().all(|calls| calls.load(Ordering::Relaxed) == 1));
+        eventually("the calls", || {
+            calls.iter().all(|calls| calls.load(Ordering::Relaxed) == 1)
+        });
         network.unplug("lost");
         let mut status = [0; 12];
-        lost.wire.tcp().set_read_timeout(Some(Duration::from_secs(300))).unwrap();
+        lost.wire
+            .tcp()
+            .set_read_timeout(Some(Duration::from_secs(300)))
+            .unwrap();
         lost.wire.tcp().read_exact(&mut status).unwrap();
         assert_eq!(&status, b"HTTP/1.1 502");
         busy.wire.tcp().set_nonblocking(true).unwrap();
-        assert_eq!(busy.wire.tcp().read(&mut status).unwrap_err().kind(), ErrorKind::WouldBlock);
+        assert_eq!(
+            busy.wire.tcp().read(&mut status).unwrap_err().kind(),
+            ErrorKind::WouldBlock
+        );
     });
 }

@@ -18,13 +18,18 @@ use crate::manifests::Ingress;
 
 fn ingress(name: &str, annotations: &[(&str, &str)]) -> Ingress {
     let ingress = Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web");
-    annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value))
+    annotations.iter().fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(name, value)
+    })
 }
 
 fn start(backend: &Backend, settings: &[&str], ingresses: &[Ingress]) -> Gateway {
     let setup = Setup::new().workers(2).service("web", &[backend.address()]);
     let setup = ingresses.iter().fold(setup, Setup::ingress);
-    settings.iter().fold(setup, |setup, line| setup.setting(line)).start()
+    settings
+        .iter()
+        .fold(setup, |setup, line| setup.setting(line))
+        .start()
 }
 
 /// Returns how many of `wanted` requests the backend responds to. The others must get `status`. Each uses a new
@@ -41,8 +46,15 @@ fn workers_share_rate_limits() {
     let backend = Backend::echo();
     // The rate is one request per hour, so that the duration of the test is irrelevant.
     let limited = [("limit-rpm", "1"), ("limit-burst-multiplier", "4")];
-    let exempt = [&limited[..], &[("limit-whitelist", "10.0.0.0/8, 2001:db8::/32")]].concat();
-    let settings = ["use-forwarded-headers: true", "proxy-real-ip-cidr: [127.0.0.0/8]"];
+    let exempt = [
+        &limited[..],
+        &[("limit-whitelist", "10.0.0.0/8, 2001:db8::/32")],
+    ]
+    .concat();
+    let settings = [
+        "use-forwarded-headers: true",
+        "proxy-real-ip-cidr: [127.0.0.0/8]",
+    ];
     let gateway = start(
         &backend,
         &settings,
@@ -50,7 +62,14 @@ fn workers_share_rate_limits() {
             ingress("a", &limited).path("Exact", "/other", "web"),
             ingress("b", &limited),
             ingress("exempt", &exempt),
-            ingress("open", &[("limit-rpm", "0"), ("limit-rps", "0"), ("limit-connections", "0")]),
+            ingress(
+                "open",
+                &[
+                    ("limit-rpm", "0"),
+                    ("limit-rps", "0"),
+                    ("limit-connections", "0"),
+                ],
+            ),
         ],
     );
     assert_eq!(served(&gateway, "a.example", "192.0.2.1", 20, 503), 5);
@@ -64,7 +83,10 @@ fn workers_share_rate_limits() {
     assert_eq!(served(&gateway, "a.example", "192.0.2.2", 20, 503), 5);
     assert_eq!(served(&gateway, "b.example", "192.0.2.1", 20, 503), 5);
     assert_eq!(served(&gateway, "a.example", "2001:db8::1", 20, 503), 5);
-    assert_eq!(served(&gateway, "a.example", "2001:db8::ffff:1", 20, 503), 0);
+    assert_eq!(
+        served(&gateway, "a.example", "2001:db8::ffff:1", 20, 503),
+        0
+    );
     assert_eq!(served(&gateway, "exempt.example", "10.1.2.3", 20, 503), 20);
     assert_eq!(served(&gateway, "exempt.example", "192.0.2.1", 20, 503), 5);
     assert_eq!(served(&gateway, "open.example", "192.0.2.1", 20, 503), 20);
@@ -84,15 +106,24 @@ fn rate_limits_survive_a_restart() {
 #[test]
 fn limits_and_their_status_are_dynamic() {
     let backend = Backend::echo();
-    let limited = |number| ingress("a", &[("limit-rpm", number), ("limit-burst-multiplier", "0")]);
+    let limited = |number| {
+        ingress(
+            "a",
+            &[("limit-rpm", number), ("limit-burst-multiplier", "0")],
+        )
+    };
     let gateway = start(&backend, &[], &[limited("1")]);
     assert_eq!(served(&gateway, "a.example", "", 5, 503), 1);
     gateway.set("limit-req-status-code: 429");
-    eventually("the setting applies", || gateway.client().get("a.example", "/").status == 429);
+    eventually("the setting applies", || {
+        gateway.client().get("a.example", "/").status == 429
+    });
     let answer = gateway.client().get("a.example", "/").text();
     assert_eq!(answer, "429 Too Many Requests: rate limit exceeded\n");
     gateway.write("2.yaml", &limited("0").yaml());
-    eventually("no limit", || gateway.client().get("a.example", "/").status == 200);
+    eventually("no limit", || {
+        gateway.client().get("a.example", "/").status == 200
+    });
     assert_eq!(served(&gateway, "a.example", "", 20, 429), 20);
     for name in ["limit-rps", "limit-rpm", "limit-connections"] {
         gateway.write("2.yaml", &ingress("a", &[(name, "many")]).yaml());
@@ -100,7 +131,9 @@ fn limits_and_their_status_are_dynamic() {
             gateway.client().get("a.example", "/").status == 503
         });
         gateway.write("2.yaml", &ingress("a", &[]).yaml());
-        eventually("no limit", || gateway.client().get("a.example", "/").status == 200);
+        eventually("no limit", || {
+            gateway.client().get("a.example", "/").status == 200
+        });
     }
 }
 
@@ -120,7 +153,11 @@ fn held() -> (Backend, Sender<()>) {
 async fn limits_concurrent_requests() {
     let (backend, release) = held();
     let pair = Authority::new("test").leaf(&["a.example"]).issue();
-    let limited = ingress("a", &[("limit-connections", "2"), ("ssl-redirect", "false")]).tls("tls");
+    let limited = ingress(
+        "a",
+        &[("limit-connections", "2"), ("ssl-redirect", "false")],
+    )
+    .tls("tls");
     let gateway = Setup::new()
         .service("web", &[backend.address()])
         .secret("tls", &pair)
@@ -133,7 +170,10 @@ async fn limits_concurrent_requests() {
     let (second, _) = http2.begin(get("a.example", "/"), true).await.unwrap();
     let third = http2.get("a.example", "/").await.unwrap();
     assert_eq!(third.status, 429);
-    assert_eq!(third.text(), "429 Too Many Requests: too many concurrent requests from your address\n");
+    assert_eq!(
+        third.text(),
+        "429 Too Many Requests: too many concurrent requests from your address\n"
+    );
     assert_eq!(gateway.client().get("a.example", "/").status, 429);
     release.send(()).unwrap();
     release.send(()).unwrap();
@@ -144,10 +184,14 @@ async fn limits_concurrent_requests() {
         assert_eq!(gateway.client().get("a.example", "/").status, 200);
     }
     for _ in 0..2 {
-        gateway.client().send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
+        gateway
+            .client()
+            .send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
     }
     drop(release);
-    eventually("both connection slots are free", || gateway.client().get("a.example", "/").status == 200);
+    eventually("both connection slots are free", || {
+        gateway.client().get("a.example", "/").status == 200
+    });
 }
 
 #[test]
@@ -156,13 +200,20 @@ fn tunnels_count_as_connections() {
         "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
         After::KeepAlive,
     );
-    let gateway = start(&backend, &[], &[ingress("a", &[("limit-connections", "1")])]);
-    let upgrade = "GET / HTTP/1.1\r\nHost: a.example\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
+    let gateway = start(
+        &backend,
+        &[],
+        &[ingress("a", &[("limit-connections", "1")])],
+    );
+    let upgrade =
+        "GET / HTTP/1.1\r\nHost: a.example\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
     let mut tunnel = gateway.client();
     assert_eq!(tunnel.ask(upgrade).status, 101);
     assert_eq!(gateway.client().ask(upgrade).status, 503);
     drop(tunnel);
-    eventually("the connection slot is free", || gateway.client().ask(upgrade).status == 101);
+    eventually("the connection slot is free", || {
+        gateway.client().ask(upgrade).status == 101
+    });
 }
 
 #[test]

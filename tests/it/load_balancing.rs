@@ -11,7 +11,10 @@ use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
 
 fn answering(status: &str) -> Backend {
-    Backend::answering(format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n"), After::KeepAlive)
+    Backend::answering(
+        format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n"),
+        After::KeepAlive,
+    )
 }
 
 fn slow(pause: Duration) -> Backend {
@@ -24,10 +27,16 @@ fn slow(pause: Duration) -> Backend {
 
 fn gateway(backends: &[&Backend], annotations: &[(&str, &str)]) -> Gateway {
     let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
-    let ingress = annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value));
+    let ingress = annotations.iter().fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(name, value)
+    });
     let addresses: Vec<_> = backends.iter().map(|backend| backend.address()).collect();
     // Ejection would send some requests past a failing endpoint, at random.
-    Setup::new().setting("eject-endpoints: false").service("web", &addresses).ingress(&ingress).start()
+    Setup::new()
+        .setting("eject-endpoints: false")
+        .service("web", &addresses)
+        .ingress(&ingress)
+        .start()
 }
 
 #[test]
@@ -50,7 +59,9 @@ fn the_endpoint_with_fewer_open_requests_is_chosen() {
         Backend::on_request(move |request, wire| {
             let length = u8::from(request.target == "/open");
             arrived.send(number).unwrap();
-            let _ = wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n"));
+            let _ = wire.send(format!(
+                "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n"
+            ));
             After::KeepAlive
         })
     });
@@ -72,7 +83,12 @@ fn a_hash_can_select_a_subset_of_the_endpoints() {
     ];
     let gateway = gateway(&backends.each_ref(), &annotations);
     let mut client = gateway.client();
-    let used = || backends.iter().filter(|backend| backend.connections() > 0).count();
+    let used = || {
+        backends
+            .iter()
+            .filter(|backend| backend.connections() > 0)
+            .count()
+    };
     (0..50).for_each(|_| assert_eq!(client.get("a.example", "/").status, 200));
     assert_eq!(used(), 2);
     (0..150).for_each(|key| assert_eq!(client.get("a.example", &format!("/{key}")).status, 200));
@@ -85,13 +101,27 @@ fn configured_statuses_are_retried_at_another_endpoint() {
     let causes = ("proxy-next-upstream", "error timeout http_503");
     let statuses = |annotations: &[(&str, &str)], method: &str| {
         let gateway = gateway(&[&failing, &working], annotations);
-        let ask = |_| gateway.client().ask(format!("{method} / HTTP/1.1\r\nHost: a.example\r\n\r\n")).status;
+        let ask = |_| {
+            gateway
+                .client()
+                .ask(format!("{method} / HTTP/1.1\r\nHost: a.example\r\n\r\n"))
+                .status
+        };
         (0..6).map(ask).filter(|status| *status == 503).count()
     };
     assert_eq!(statuses(&[causes], "GET"), 0);
-    assert_eq!(statuses(&[causes, ("proxy-next-upstream-tries", "1")], "GET"), 3);
+    assert_eq!(
+        statuses(&[causes, ("proxy-next-upstream-tries", "1")], "GET"),
+        3
+    );
     assert_eq!(statuses(&[causes], "POST"), 3);
-    assert_eq!(statuses(&[("proxy-next-upstream", "http_503 non_idempotent")], "POST"), 0);
+    assert_eq!(
+        statuses(
+            &[("proxy-next-upstream", "http_503 non_idempotent")],
+            "POST"
+        ),
+        0
+    );
     assert_eq!(statuses(&[], "GET"), 3);
 }
 

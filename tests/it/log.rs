@@ -7,16 +7,25 @@ use crate::site::{Plan, Site, bound, pair};
 
 fn lines(site: &Site, words: &[&str]) -> Vec<String> {
     let log = site.log();
-    log.lines().filter(|line| words.iter().all(|word| line.contains(word))).map(str::to_owned).collect()
+    log.lines()
+        .filter(|line| words.iter().all(|word| line.contains(word)))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn until_logged(site: &Site, words: &[&str]) {
-    eventually(&format!("{words:?} in the log"), || !lines(site, words).is_empty());
+    eventually(&format!("{words:?} in the log"), || {
+        !lines(site, words).is_empty()
+    });
 }
 
 #[test]
 fn logs_new_and_resolved_diagnostics() {
-    let expired = Authority::new("test").leaf(&["old.test"]).serial(7).valid(1_000, 2_000).issue();
+    let expired = Authority::new("test")
+        .leaf(&["old.test"])
+        .serial(7)
+        .valid(1_000, 2_000)
+        .issue();
     let site = Plan::new()
         .file("a.yaml", bound("a", "a.test"))
         .secret("a", &pair(0x11, &["a.test"]))
@@ -24,29 +33,55 @@ fn logs_new_and_resolved_diagnostics() {
         .secret("old", &expired)
         .file("absent.yaml", bound("absent", "absent.test"))
         .start();
-    for words in
-        [["ERROR", "CertificateExpired", "Secret default/old"], ["ERROR", "SecretNotFound", "absent"]]
-    {
+    for words in [
+        ["ERROR", "CertificateExpired", "Secret default/old"],
+        ["ERROR", "SecretNotFound", "absent"],
+    ] {
         until_logged(&site, &words);
     }
 
-    let mismatch = PemPair { key_pem: pair(0x12, &["a.test"]).key_pem, ..pair(0x12, &["a.test"]) };
+    let mismatch = PemPair {
+        key_pem: pair(0x12, &["a.test"]).key_pem,
+        ..pair(0x12, &["a.test"])
+    };
     site.write_secret("a", &mismatch);
     until_logged(&site, &["ERROR", "KeyMismatch", "Secret default/a"]);
     site.write_secret("a", &pair(0x13, &["a.test"]));
-    until_logged(&site, &["INFO", "resolved", "KeyMismatch", "Secret default/a"]);
+    until_logged(
+        &site,
+        &["INFO", "resolved", "KeyMismatch", "Secret default/a"],
+    );
     site.until_served("a.test", 0x13);
-    until_logged(&site, &["INFO", "certificate replaced", "default/a", "serial=\"13\"", "not_after="]);
-    assert!(lines(&site, &["certificate replaced", "serial=\"11\""]).is_empty(), "it was the first one");
+    until_logged(
+        &site,
+        &[
+            "INFO",
+            "certificate replaced",
+            "default/a",
+            "serial=\"13\"",
+            "not_after=",
+        ],
+    );
+    assert!(
+        lines(&site, &["certificate replaced", "serial=\"11\""]).is_empty(),
+        "it was the first one"
+    );
 
-    assert_eq!(lines(&site, &["CertificateExpired"]).len(), 1, "{}", site.log());
+    assert_eq!(
+        lines(&site, &["CertificateExpired"]).len(),
+        1,
+        "{}",
+        site.log()
+    );
     assert_eq!(lines(&site, &["SecretNotFound"]).len(), 1, "{}", site.log());
 }
 
 #[test]
 fn logs_at_most_a_hundred_diagnostics_at_once() {
     let absent = |n: u32| bound(&format!("absent-{n}"), &format!("{n}.absent.test"));
-    let site = Plan::new().file("absent.yaml", (0..130).map(absent).collect::<String>()).start();
+    let site = Plan::new()
+        .file("absent.yaml", (0..130).map(absent).collect::<String>())
+        .start();
     until_logged(&site, &["WARN", "more=30", "/api/v1/diagnostics"]);
     assert_eq!(lines(&site, &["ERROR", "SecretNotFound"]).len(), 100);
 }
@@ -58,22 +93,54 @@ fn logs_changes_of_the_settings_file() {
         .file("a.yaml", bound("a", "a.test"))
         .variable("PORTCULLIS_BOGUS", "1")
         .start();
-    until_logged(&site, &["WARN", "UnknownSetting", "field=\"PORTCULLIS_BOGUS\""]);
+    until_logged(
+        &site,
+        &["WARN", "UnknownSetting", "field=\"PORTCULLIS_BOGUS\""],
+    );
 
     site.set("hsts-max-age: 100");
-    until_logged(&site, &["setting changed", "key=\"hsts-max-age\"", "old=\"", "new=\"100\""]);
+    until_logged(
+        &site,
+        &[
+            "setting changed",
+            "key=\"hsts-max-age\"",
+            "old=\"",
+            "new=\"100\"",
+        ],
+    );
 
     site.set("workers: 1");
     site.until_reason("RestartPending");
-    until_logged(&site, &["WARN", "RestartPending", "field=\"workers\"", "settings.yaml", "next generation"]);
-    assert!(lines(&site, &["setting changed", "workers"]).is_empty(), "it is still 2: {}", site.log());
+    until_logged(
+        &site,
+        &[
+            "WARN",
+            "RestartPending",
+            "field=\"workers\"",
+            "settings.yaml",
+            "next generation",
+        ],
+    );
+    assert!(
+        lines(&site, &["setting changed", "workers"]).is_empty(),
+        "it is still 2: {}",
+        site.log()
+    );
 
     site.set("hsts: maybe");
     site.until_reason("SettingsRejected");
     until_logged(&site, &["ERROR", "SettingsRejected", "last good"]);
     let metrics = site.admin("/metrics");
-    let counts = metrics.lines().filter(|line| line.starts_with("portcullis_diagnostics{"));
-    assert_eq!(counts.filter(|line| line.contains("SettingsRejected")).count(), 1, "{metrics}");
+    let counts = metrics
+        .lines()
+        .filter(|line| line.starts_with("portcullis_diagnostics{"));
+    assert_eq!(
+        counts
+            .filter(|line| line.contains("SettingsRejected"))
+            .count(),
+        1,
+        "{metrics}"
+    );
     site.set("hsts: true");
     until_logged(&site, &["INFO", "resolved", "SettingsRejected"]);
 }

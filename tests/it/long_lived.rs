@@ -21,29 +21,57 @@ use crate::launcher::portcullis;
 use crate::manifests::{Ingress, secret, service};
 
 const BURSTS: usize = 15;
-const HOSTS: [&str; 6] =
-    ["a.example", "b.example", "www.b.example", "x.c.example", "pem.example", "other.example"];
+const HOSTS: [&str; 6] = [
+    "a.example",
+    "b.example",
+    "www.b.example",
+    "x.c.example",
+    "pem.example",
+    "other.example",
+];
 const SECRETS: [&str; 2] = ["one", "two"];
 
 #[test]
 fn equals_a_newly_started_gateway() {
-    let seed = std::env::var("LONG_LIVED_SEED").ok().and_then(|seed| seed.parse().ok());
+    let seed = std::env::var("LONG_LIVED_SEED")
+        .ok()
+        .and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or(1);
     let backends: Vec<_> = (0..4).map(backend).collect();
-    let setup = || Setup::new().setting("secret-grace-period: 0s").setting("access-log: false");
+    let setup = || {
+        Setup::new()
+            .setting("secret-grace-period: 0s")
+            .setting("access-log: false")
+    };
     let gateway = setup().start();
-    let mut folder = Folder::new(gateway.path("manifests"), gateway.path("outside"), &backends, seed);
+    let mut folder = Folder::new(
+        gateway.path("manifests"),
+        gateway.path("outside"),
+        &backends,
+        seed,
+    );
     for burst in 0..BURSTS {
         folder.journal.push(format!("burst {burst}"));
         folder.edit();
         let fresh = setup().manifests_at(&folder.root).start();
         // The new gateway starts its watches after it is ready.
-        eventually(&format!("seed {seed}\n{}", folder.journal.join("\n")), || {
-            let differences = differences(&view(&gateway), &view(&fresh));
-            if differences.is_empty() { Ok(()) } else { Err(differences.join("\n")) }
-        });
+        eventually(
+            &format!("seed {seed}\n{}", folder.journal.join("\n")),
+            || {
+                let differences = differences(&view(&gateway), &view(&fresh));
+                if differences.is_empty() {
+                    Ok(())
+                } else {
+                    Err(differences.join("\n"))
+                }
+            },
+        );
         let found = view(&fresh).remove("/api/v1/diagnostics");
-        assert_eq!(Some(checked(&folder.root)), found, "seed {seed}: check reports different diagnostics");
+        assert_eq!(
+            Some(checked(&folder.root)),
+            found,
+            "seed {seed}: check reports different diagnostics"
+        );
     }
     let log = gateway.log();
     assert!(!log.contains("panicked"), "seed {seed}:\n{log}");
@@ -57,7 +85,11 @@ fn backend(number: usize) -> Backend {
 /// Returns everything to compare, by request.
 fn view(gateway: &Gateway) -> BTreeMap<String, String> {
     let mut seen = BTreeMap::new();
-    for path in ["/api/v1/certificates", "/api/v1/hosts", "/api/v1/diagnostics"] {
+    for path in [
+        "/api/v1/certificates",
+        "/api/v1/hosts",
+        "/api/v1/diagnostics",
+    ] {
         let value: Value = serde_json::from_str(&gateway.admin(path)).unwrap();
         seen.insert(path.to_owned(), plain(value));
     }
@@ -66,7 +98,11 @@ fn view(gateway: &Gateway) -> BTreeMap<String, String> {
         let certificate = tls.wire.certificate();
         // The generated certificate differs.
         let is_generated = certificate.windows(4).any(|word| word == b"Fake");
-        let what = if is_generated { "generated".into() } else { format!("{:x?}", &certificate[..]) };
+        let what = if is_generated {
+            "generated".into()
+        } else {
+            format!("{:x?}", &certificate[..])
+        };
         seen.insert(format!("certificate of {host}"), what);
         let mut plain = gateway.client();
         for path in ["/", "/p/q"] {
@@ -84,12 +120,22 @@ fn view(gateway: &Gateway) -> BTreeMap<String, String> {
 
 /// Returns a list of the admin port as sorted lines, without values that always differ.
 fn plain(value: Value) -> String {
-    let Value::Object(map) = value else { panic!("{value}") };
-    let mut lines: Vec<_> =
-        map.into_iter().flat_map(|(_, list)| list.as_array().cloned().unwrap_or_default()).collect();
+    let Value::Object(map) = value else {
+        panic!("{value}")
+    };
+    let mut lines: Vec<_> = map
+        .into_iter()
+        .flat_map(|(_, list)| list.as_array().cloned().unwrap_or_default())
+        .collect();
     for line in &mut lines {
         if line["secret"].is_null() {
-            for key in ["serial", "fingerprint", "not_before", "not_after", "expires"] {
+            for key in [
+                "serial",
+                "fingerprint",
+                "not_before",
+                "not_after",
+                "expires",
+            ] {
                 line.as_object_mut().unwrap().remove(key);
             }
         }
@@ -104,17 +150,28 @@ fn plain(value: Value) -> String {
     lines.join("\n")
 }
 
-fn differences(seen: &BTreeMap<String, String>, expected: &BTreeMap<String, String>) -> Vec<String> {
-    let differs = expected.iter().filter(|(what, value)| seen.get(*what) != Some(value));
+fn differences(
+    seen: &BTreeMap<String, String>,
+    expected: &BTreeMap<String, String>,
+) -> Vec<String> {
+    let differs = expected
+        .iter()
+        .filter(|(what, value)| seen.get(*what) != Some(value));
     differs
         .flat_map(|(what, value)| {
             let seen = seen.get(what).map_or("", String::as_str);
             let has = |text: &str, line: &str| text.lines().any(|other| other == line);
             let only = |one: &str, other: &str, who: &str| {
                 let lines = one.lines().filter(|line| !has(other, line));
-                lines.map(|line| format!("{what}: only {who}: {line}")).collect::<Vec<_>>()
+                lines
+                    .map(|line| format!("{what}: only {who}: {line}"))
+                    .collect::<Vec<_>>()
             };
-            [only(seen, value, "the long-lived"), only(value, seen, "the fresh")].concat()
+            [
+                only(seen, value, "the long-lived"),
+                only(value, seen, "the fresh"),
+            ]
+            .concat()
         })
         .collect()
 }
@@ -128,7 +185,11 @@ fn watches(gateway: &Gateway) -> usize {
 }
 
 fn checked(root: &Path) -> String {
-    let check = portcullis().args(["check", "--output", "json"]).arg(root).output().unwrap();
+    let check = portcullis()
+        .args(["check", "--output", "json"])
+        .arg(root)
+        .output()
+        .unwrap();
     plain(serde_json::from_slice(&check.stdout).unwrap())
 }
 
@@ -153,8 +214,15 @@ impl<'a> Folder<'a> {
         let pairs = (0..4).map(|_| authority.leaf(&names).issue());
         let mut pairs: Vec<_> = pairs.collect();
         pairs.push(authority.leaf(&["pem.example"]).issue());
-        let mut folder =
-            Self { root, outside, backends, pairs, rng: Rng::with_seed(seed), count: 0, journal: Vec::new() };
+        let mut folder = Self {
+            root,
+            outside,
+            backends,
+            pairs,
+            rng: Rng::with_seed(seed),
+            count: 0,
+            journal: Vec::new(),
+        };
         folder.write_secrets();
         folder
     }
@@ -179,7 +247,11 @@ impl<'a> Folder<'a> {
     fn folder(&mut self) -> PathBuf {
         let folders = ["", "sub", "sub/deep", "new", ".shared"];
         let folder = self.root.join(folders[self.rng.usize(..folders.len())]);
-        if folder.is_dir() { folder } else { self.root.clone() }
+        if folder.is_dir() {
+            folder
+        } else {
+            self.root.clone()
+        }
     }
 
     fn file(&mut self) -> PathBuf {
@@ -209,9 +281,15 @@ impl<'a> Folder<'a> {
             text += &match self.rng.u8(0..4) {
                 0 => {
                     let backend = self.rng.usize(..self.backends.len());
-                    service(["s", "t", "u"][self.rng.usize(..3)], &[self.backends[backend].address()])
+                    service(
+                        ["s", "t", "u"][self.rng.usize(..3)],
+                        &[self.backends[backend].address()],
+                    )
                 }
-                1 => secret(["x", "sub"][self.rng.usize(..2)], &self.pairs[self.rng.usize(..4)]),
+                1 => secret(
+                    ["x", "sub"][self.rng.usize(..2)],
+                    &self.pairs[self.rng.usize(..4)],
+                ),
                 _ => self.ingress(),
             };
         }
@@ -219,8 +297,13 @@ impl<'a> Folder<'a> {
     }
 
     fn ingress(&mut self) -> String {
-        let host =
-            ["a.example", "b.example", "www.b.example", "*.c.example", "A.Example."][self.rng.usize(..5)];
+        let host = [
+            "a.example",
+            "b.example",
+            "www.b.example",
+            "*.c.example",
+            "A.Example.",
+        ][self.rng.usize(..5)];
         let mut ingress = Ingress::new(["i", "j", "k", "l"][self.rng.usize(..4)], host);
         for _ in 0..self.rng.usize(1..3) {
             let path = ["/", "/p", "/p/q"][self.rng.usize(..3)];
@@ -231,13 +314,16 @@ impl<'a> Folder<'a> {
             );
         }
         if self.rng.bool() {
-            ingress = ingress.created(["2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"][self.rng.usize(..2)]);
+            ingress = ingress
+                .created(["2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"][self.rng.usize(..2)]);
         }
         if self.rng.bool() {
             ingress = ingress.tls(SECRETS[self.rng.usize(..2)]);
         }
         match self.rng.u8(0..6) {
-            0 => ingress.annotation("ssl-redirect", ["false", "maybe"][self.rng.usize(..2)]).yaml(),
+            0 => ingress
+                .annotation("ssl-redirect", ["false", "maybe"][self.rng.usize(..2)])
+                .yaml(),
             1 => ingress.annotation("from-to-www-redirect", "true").yaml(),
             2 => ingress.own_annotation("no-such-annotation", "x").yaml(),
             _ => ingress.yaml(),
@@ -262,8 +348,10 @@ impl<'a> Folder<'a> {
 
     /// With names that sort first, so that no other file takes precedence.
     fn write_secrets(&mut self) {
-        let secrets: Vec<_> =
-            SECRETS.iter().map(|name| secret(name, &self.pairs[self.rng.usize(..4)])).collect();
+        let secrets: Vec<_> = SECRETS
+            .iter()
+            .map(|name| secret(name, &self.pairs[self.rng.usize(..4)]))
+            .collect();
         let file = self.root.join("0.yaml");
         self.write(&file, &secrets.concat());
     }
@@ -280,16 +368,19 @@ impl<'a> Folder<'a> {
         let (from, mut to) = (self.file(), self.file());
         to.set_extension(from.extension().unwrap());
         if from.is_file() && !to.is_dir() {
-            self.journal.push(format!("rename {} to {}", from.display(), to.display()));
+            self.journal
+                .push(format!("rename {} to {}", from.display(), to.display()));
             fs::rename(from, to).unwrap();
         }
     }
 
     fn write_pair(&mut self) {
         let folder = self.folder();
-        let (certificate, key) =
-            [("tls.crt", "tls.key"), ("x.crt", "x.key"), ("fullchain.pem", "privkey.pem")]
-                [self.rng.usize(..3)];
+        let (certificate, key) = [
+            ("tls.crt", "tls.key"),
+            ("x.crt", "x.key"),
+            ("fullchain.pem", "privkey.pem"),
+        ][self.rng.usize(..3)];
         let (certificate, key) = (folder.join(certificate), folder.join(key));
         if certificate.exists() && self.rng.bool() {
             self.note("delete the pair", &certificate);
@@ -297,7 +388,10 @@ impl<'a> Folder<'a> {
             return fs::remove_file(key).unwrap();
         }
         let at = self.rng.usize(..self.pairs.len());
-        let (chain, private) = (self.pairs[at].certificates_pem(), self.pairs[at].key_pem.clone());
+        let (chain, private) = (
+            self.pairs[at].certificates_pem(),
+            self.pairs[at].key_pem.clone(),
+        );
         self.write(&certificate, &chain);
         self.write(&key, &private);
     }
@@ -328,12 +422,15 @@ impl<'a> Folder<'a> {
     }
 
     fn move_folder(&mut self) {
-        let from = self.root.join(["sub", "new", "sub/deep"][self.rng.usize(..3)]);
+        let from = self
+            .root
+            .join(["sub", "new", "sub/deep"][self.rng.usize(..3)]);
         let to = self.root.join(["sub", "new"][self.rng.usize(..2)]);
         if !from.is_dir() {
             return;
         }
-        self.journal.push(format!("move {} to {}", from.display(), to.display()));
+        self.journal
+            .push(format!("move {} to {}", from.display(), to.display()));
         let away = self.outside.join("away");
         fs::rename(&from, &away).unwrap();
         if self.rng.bool() {
@@ -358,13 +455,16 @@ impl<'a> Folder<'a> {
     }
 
     fn set_link(&mut self) {
-        let link = self.root.join(["link", "m", "sub/link"][self.rng.usize(..3)]);
+        let link = self
+            .root
+            .join(["link", "m", "sub/link"][self.rng.usize(..3)]);
         let target = [".shared", ".shared", "sub/deep"][self.rng.usize(..3)];
         if link.is_symlink() {
             self.note("unlink", &link);
             fs::remove_file(&link).unwrap();
         } else if link.parent().unwrap().is_dir() {
-            self.journal.push(format!("link {} to {target}", link.display()));
+            self.journal
+                .push(format!("link {} to {target}", link.display()));
             symlink(self.root.join(target), link).unwrap();
         }
     }

@@ -17,7 +17,12 @@ pub fn service(name: &str, endpoints: &[SocketAddr]) -> String {
     yaml
 }
 
-pub fn endpoint_slice(service: &str, number: usize, endpoint: SocketAddr, conditions: &str) -> String {
+pub fn endpoint_slice(
+    service: &str,
+    number: usize,
+    endpoint: SocketAddr,
+    conditions: &str,
+) -> String {
     format!(
         "---\napiVersion: discovery.k8s.io/v1\nkind: EndpointSlice\n\
          metadata: {{name: {service}-{number}, namespace: default, labels: {{kubernetes.io/service-name: {service}}}}}\n\
@@ -38,7 +43,11 @@ pub fn kubeconfig(server: SocketAddr) -> String {
 }
 
 pub fn secret(name: &str, pair: &PemPair) -> String {
-    let indented = |pem: &str| pem.lines().map(|line| format!("    {line}\n")).collect::<String>();
+    let indented = |pem: &str| {
+        pem.lines()
+            .map(|line| format!("    {line}\n"))
+            .collect::<String>()
+    };
     format!(
         "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: {name}, namespace: default}}\ntype: kubernetes.io/tls\n\
          stringData:\n  tls.crt: |\n{}  tls.key: |\n{}",
@@ -60,7 +69,10 @@ pub struct Ingress {
 
 impl Ingress {
     pub fn new(name: &str, host: &str) -> Self {
-        Self { host: Some(host.into()), ..Self::hostless(name) }
+        Self {
+            host: Some(host.into()),
+            ..Self::hostless(name)
+        }
     }
 
     /// For hosts without their own rules.
@@ -99,12 +111,14 @@ impl Ingress {
     }
 
     pub fn annotation(mut self, name: &str, value: &str) -> Self {
-        self.annotations.push((format!("nginx.ingress.kubernetes.io/{name}"), value.into()));
+        self.annotations
+            .push((format!("nginx.ingress.kubernetes.io/{name}"), value.into()));
         self
     }
 
     pub fn own_annotation(mut self, name: &str, value: &str) -> Self {
-        self.annotations.push((format!("portcullis.dev/{name}"), value.into()));
+        self.annotations
+            .push((format!("portcullis.dev/{name}"), value.into()));
         self
     }
 
@@ -134,11 +148,16 @@ impl Ingress {
         }
         yaml += "spec:\n";
         if let Some(service) = &self.default_backend {
-            let _ =
-                writeln!(yaml, "  defaultBackend: {{service: {{name: {service}, port: {{number: 80}}}}}}");
+            let _ = writeln!(
+                yaml,
+                "  defaultBackend: {{service: {{name: {service}, port: {{number: 80}}}}}}"
+            );
         }
         if let (Some(secret), Some(host)) = (&self.tls, &self.host) {
-            let _ = writeln!(yaml, "  tls: [{{hosts: [\"{host}\"], secretName: {secret}}}]");
+            let _ = writeln!(
+                yaml,
+                "  tls: [{{hosts: [\"{host}\"], secretName: {secret}}}]"
+            );
         }
         if !self.paths.is_empty() {
             yaml += "  rules:\n  - ";

@@ -13,8 +13,16 @@ use self::markdown::Page;
 
 /// Runs curl, which must succeed, and returns its output.
 fn curl(arguments: &[&str]) -> String {
-    let output = Command::new("curl").args(["-q", "-sS", "--noproxy", "*"]).args(arguments).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = Command::new("curl")
+        .args(["-q", "-sS", "--noproxy", "*"])
+        .args(arguments)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -24,11 +32,23 @@ fn unprefixed_annotations(example: &str) -> Vec<&str> {
     let lines: Vec<_> = example.lines().collect();
     let mut found = Vec::new();
     for (number, line) in lines.iter().enumerate() {
-        let Some(rest) = line.trim_start().strip_prefix("annotations:") else { continue };
-        let nested: Vec<_> = lines[number + 1..].iter().take_while(|it| indent(it) > indent(line)).collect();
-        let entries = nested.iter().filter(|it| indent(it) == indent(nested[0])).map(|it| **it).chain([rest]);
-        found
-            .extend(entries.filter(|entry| entry.split_once(':').is_some_and(|(key, _)| !key.contains('/'))));
+        let Some(rest) = line.trim_start().strip_prefix("annotations:") else {
+            continue;
+        };
+        let nested: Vec<_> = lines[number + 1..]
+            .iter()
+            .take_while(|it| indent(it) > indent(line))
+            .collect();
+        let entries = nested
+            .iter()
+            .filter(|it| indent(it) == indent(nested[0]))
+            .map(|it| **it)
+            .chain([rest]);
+        found.extend(entries.filter(|entry| {
+            entry
+                .split_once(':')
+                .is_some_and(|(key, _)| !key.contains('/'))
+        }));
     }
     found
 }
@@ -38,12 +58,20 @@ fn examples_show_annotations_with_their_prefix() {
     let example = "annotations:\n  a/b: |\n    c: d\n  e: f\nspec:\n  annotations: { g: h }";
     assert_eq!(unprefixed_annotations(example), ["  e: f", " { g: h }"]);
     for page in Page::all() {
-        assert_eq!(unprefixed_annotations(&page.text), [""; 0], "{}", page.path.display());
+        assert_eq!(
+            unprefixed_annotations(&page.text),
+            [""; 0],
+            "{}",
+            page.path.display()
+        );
     }
     let reference = Page::read("docs/annotations.md");
     let examples: Vec<_> = reference.text.split("- Example:").skip(1).collect();
     assert!(examples.len() > 100);
     for example in examples {
-        assert!(example.trim_start().starts_with("`portcullis.dev/"), "{example}");
+        assert!(
+            example.trim_start().starts_with("`portcullis.dev/"),
+            "{example}"
+        );
     }
 }

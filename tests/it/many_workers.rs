@@ -37,7 +37,10 @@ spec:
 
 fn pages() -> Backend {
     let page = "a".repeat(600_000);
-    let head = format!("HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: {}", page.len());
+    let head = format!(
+        "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: {}",
+        page.len()
+    );
     Backend::answering(format!("{head}\r\n\r\n{page}"), After::KeepAlive)
 }
 
@@ -53,14 +56,21 @@ fn compressing(pages: &Backend) -> Setup {
 }
 
 fn coding_for(gateway: &Gateway, accepted: &str) -> String {
-    let request = format!("GET / HTTP/1.1\r\nHost: pages.example\r\nAccept-Encoding: {accepted}\r\n\r\n");
+    let request =
+        format!("GET / HTTP/1.1\r\nHost: pages.example\r\nAccept-Encoding: {accepted}\r\n\r\n");
     let response = gateway.client().ask(request);
     assert_eq!(response.status, 200);
-    response.field("content-encoding").unwrap_or("identity").to_owned()
+    response
+        .field("content-encoding")
+        .unwrap_or("identity")
+        .to_owned()
 }
 
 fn upload(host: &str) -> String {
-    format!("POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: {BODY}\r\n\r\n{}", "x".repeat(BODY))
+    format!(
+        "POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: {BODY}\r\n\r\n{}",
+        "x".repeat(BODY)
+    )
 }
 
 fn assert_limits(workers: usize) {
@@ -76,7 +86,11 @@ fn assert_limits(workers: usize) {
         .secret("tls", &Authority::new("test").leaf(&["a.example"]).issue())
         .service("auth", &[auth.address()])
         .service("polls", &[polls.address()])
-        .ingress(&Ingress::new("polls", "a.example").path("Prefix", "/", "polls").tls("tls"))
+        .ingress(
+            &Ingress::new("polls", "a.example")
+                .path("Prefix", "/", "polls")
+                .tls("tls"),
+        )
         .ingress(&mirrored)
         .manifest(WAITING_FOR_AUTHENTICATION)
         .start();
@@ -92,7 +106,9 @@ fn assert_limits(workers: usize) {
     for number in 0..100 {
         assert!(browser.get(2 * number + 1, "a.example", "/"));
     }
-    eventually("all streams to reach the backend", || polls.lines().len() == 100);
+    eventually("all streams to reach the backend", || {
+        polls.lines().len() == 100
+    });
 
     // A namespace gets 80 % of a sixteenth of the limit, which is 29.8 bodies.
     let mut waiting = Vec::new();
@@ -100,7 +116,9 @@ fn assert_limits(workers: usize) {
         let mut client = gateway.client();
         client.send(upload("auth.example"));
         waiting.push(client);
-        eventually("the body to reach the Service", || auth.lines().len() == count);
+        eventually("the body to reach the Service", || {
+            auth.lines().len() == count
+        });
     }
     assert_eq!(gateway.metric("portcullis_load_shed_total"), 0.0);
 
@@ -110,7 +128,9 @@ fn assert_limits(workers: usize) {
         let _ = client.wire.send(upload("auth.example"));
         waiting.push(client);
     }
-    eventually("the refusal", || gateway.log().contains("auth_filter_buffer_full"));
+    eventually("the refusal", || {
+        gateway.log().contains("auth_filter_buffer_full")
+    });
 }
 
 #[test]
@@ -132,7 +152,9 @@ fn limits_with_256_workers() {
 fn gzip_replaces_an_encoder_that_does_not_fit() {
     let pages = pages();
     // The pool has 40 MiB, of which a quarter is kept for gzip. These levels take 43 and 34 MiB.
-    let gateway = compressing(&pages).setting("memory-limit: 160m\nzstd-level: 9\nbrotli-level: 9").start();
+    let gateway = compressing(&pages)
+        .setting("memory-limit: 160m\nzstd-level: 9\nbrotli-level: 9")
+        .start();
 
     assert_eq!(coding_for(&gateway, "gzip, zstd"), "gzip");
     assert_eq!(coding_for(&gateway, "gzip, br"), "gzip");

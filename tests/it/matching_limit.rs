@@ -10,7 +10,9 @@ const COSTLY: &str = ".*a.{2000}[!?]";
 
 fn long_text() -> String {
     let mut random = fastrand::Rng::with_seed(1);
-    (0..8000).map(|_| if random.bool() { 'a' } else { 'b' }).collect()
+    (0..8000)
+        .map(|_| if random.bool() { 'a' } else { 'b' })
+        .collect()
 }
 
 fn web(host: &str) -> Ingress {
@@ -19,7 +21,8 @@ fn web(host: &str) -> Ingress {
 
 /// `text` is the path, the query and the field `X-Text`.
 fn ask(gateway: &Gateway, host: &str, text: &str) -> (u16, bool) {
-    let request = format!("GET /{text}?a={text} HTTP/1.1\r\nHost: {host}\r\nX-Text: {text}\r\n\r\n");
+    let request =
+        format!("GET /{text}?a={text} HTTP/1.1\r\nHost: {host}\r\nX-Text: {text}\r\n\r\n");
     let response = gateway.client().ask(request);
     (response.status, response.text().contains("work limit"))
 }
@@ -31,10 +34,16 @@ fn a_request_beyond_the_limit_is_refused_and_nothing_is_sent() {
     let (route, server) = ("configuration-snippet", "server-snippet");
     let copies = "$http_x_text".repeat(300);
     let cases = [
-        (route, format!("if ($http_x_text ~ '{COSTLY}') {{ return 403; }}")),
+        (
+            route,
+            format!("if ($http_x_text ~ '{COSTLY}') {{ return 403; }}"),
+        ),
         (route, format!("if ($args !~ '{COSTLY}') {{ set $a 1; }}")),
         (route, format!("rewrite '{COSTLY}' /a;")),
-        (route, format!("set $a $http_x_text; {}", "set $a $a$a;".repeat(10))),
+        (
+            route,
+            format!("set $a $http_x_text; {}", "set $a $a$a;".repeat(10)),
+        ),
         (route, "if ($arg_b) { return 403; }".repeat(1000)),
         (route, format!("more_set_input_headers 'X-A: {copies}';")),
         (route, format!("proxy_set_header X-A {copies};")),
@@ -66,19 +75,27 @@ fn a_request_beyond_the_limit_is_refused_and_nothing_is_sent() {
         .start();
 
     let numbered = (0..cases.len()).map(|number| format!("{number}.test"));
-    let hosts: Vec<_> = numbered.chain(["path.test".into(), "canary.test".into()]).collect();
+    let hosts: Vec<_> = numbered
+        .chain(["path.test".into(), "canary.test".into()])
+        .collect();
     for host in &hosts {
         assert_eq!(ask(&gateway, host, &long_text()), (503, true), "{host}");
     }
     assert_eq!((backend.requests().len(), login.requests().len()), (0, 0));
     for host in &hosts {
-        assert!(matches!(ask(&gateway, host, "ab"), (200 | 302, false)), "{host}");
+        assert!(
+            matches!(ask(&gateway, host, "ab"), (200 | 302, false)),
+            "{host}"
+        );
     }
 }
 
 #[test]
 fn replacements_in_a_response_share_the_limit() {
-    let response = format!("HTTP/1.1 302 Found\r\nLocation: /{}\r\nContent-Length: 0\r\n\r\n", long_text());
+    let response = format!(
+        "HTTP/1.1 302 Found\r\nLocation: /{}\r\nContent-Length: 0\r\n\r\n",
+        long_text()
+    );
     let backend = Backend::answering(response, After::KeepAlive);
     let replacing = |host, from| {
         web(host)
@@ -98,22 +115,36 @@ fn replacements_in_a_response_share_the_limit() {
 fn the_longest_request_passes_a_busy_configuration() {
     let backend = Backend::echo();
     let crawlers: Vec<_> = (0..100).map(|number| format!("crawler{number}")).collect();
-    let mut snippet = format!("if ($http_user_agent ~* '({})') {{ return 403; }}", crawlers.join("|"));
+    let mut snippet = format!(
+        "if ($http_user_agent ~* '({})') {{ return 403; }}",
+        crawlers.join("|")
+    );
     for number in 0..100 {
-        snippet += &format!("rewrite ^/old{number}/(.*)$ /new/$1 permanent; add_header X-{number} $host;");
+        snippet +=
+            &format!("rewrite ^/old{number}/(.*)$ /new/$1 permanent; add_header X-{number} $host;");
     }
     snippet += "proxy_set_header X-Original $request_uri; proxy_set_header X-Session $cookie_id;";
     let ingress = (0..1000)
         .fold(web("a.test"), |web, number| {
-            web.path("ImplementationSpecific", &format!("/svc{number}(/|$)(.*)"), "web")
+            web.path(
+                "ImplementationSpecific",
+                &format!("/svc{number}(/|$)(.*)"),
+                "web",
+            )
         })
         .annotation("rewrite-target", "/$2")
         .annotation("configuration-snippet", &snippet);
-    let gateway = Setup::new().service("web", &[backend.address()]).ingress(&ingress).start();
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&ingress)
+        .start();
     let (path, cookie) = (long_text().repeat(4), long_text());
     let request = format!(
         "GET /svc7/{path} HTTP/1.1\r\nHost: a.test\r\nUser-Agent: Mozilla/5.0 (X11; Linux)\r\nCookie: id={cookie}\r\n\r\n"
     );
     let response = gateway.client().ask(request);
-    assert_eq!((response.status, response.text()), (200, format!("GET /{path}")));
+    assert_eq!(
+        (response.status, response.text()),
+        (200, format!("GET /{path}"))
+    );
 }

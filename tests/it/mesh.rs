@@ -39,10 +39,17 @@ fn strict_requires_a_client_certificate() {
     let refused = mesh.waits_for("STRICT", 403, || mesh.plain());
     let text = String::from_utf8(refused.body).unwrap();
     assert!(text.contains("policy_denied"), "{text}");
-    assert!(!text.contains("istio_converted"), "policies are not named to clients: {text}");
+    assert!(
+        !text.contains("istio_converted"),
+        "policies are not named to clients: {text}"
+    );
     let seen = backend.requests().len();
     assert_eq!(mesh.anonymous().get("a.example", "/").status, 403);
-    assert_eq!(backend.requests().len(), seen, "nothing reaches the workload");
+    assert_eq!(
+        backend.requests().len(),
+        seen,
+        "nothing reaches the workload"
+    );
     assert_eq!(mesh.as_(&web).get("a.example", "/").status, 200);
     // Policies are evaluated for each request of a connection.
     let mut kept = mesh.anonymous();
@@ -53,21 +60,28 @@ fn strict_requires_a_client_certificate() {
     // An invalid policy keeps the last valid one, which is PERMISSIVE.
     mesh.policy(&peer_authentication("STRIKT"));
     eventually("the last good policy", || {
-        mesh.gateway.admin("/api/v1/policies").contains(r#""in_force":"last-good""#)
+        mesh.gateway
+            .admin("/api/v1/policies")
+            .contains(r#""in_force":"last-good""#)
     });
     assert_eq!(mesh.anonymous().get("a.example", "/").status, 200);
-    assert!(mesh.status().contains("1 policies, see /api/v1/policies"), "{}", mesh.status());
+    assert!(
+        mesh.status().contains("1 policies, see /api/v1/policies"),
+        "{}",
+        mesh.status()
+    );
 }
 
 #[test]
 fn dry_run_policies_are_only_counted() {
     let backend = Backend::echo();
     let mesh = Mesh::before(backend.address(), &[]);
-    let tried = authorization_rule("DENY", "from: [{source: {notPrincipals: [\"*\"]}}]")
-        .replace("name: a,", "name: tried, annotations: {istio.io/dry-run: \"true\"},");
+    let tried = authorization_rule("DENY", "from: [{source: {notPrincipals: [\"*\"]}}]").replace(
+        "name: a,",
+        "name: tried, annotations: {istio.io/dry-run: \"true\"},",
+    );
     mesh.policy(&tried);
-    let matched =
-        r#"portcullis_policy_dry_run_total{namespace="default",policy="tried",action="DENY",matched="true"}"#;
+    let matched = r#"portcullis_policy_dry_run_total{namespace="default",policy="tried",action="DENY",matched="true"}"#;
     eventually("the count", || {
         assert_eq!(mesh.plain().get("a.example", "/").status, 200);
         mesh.gateway.admin("/metrics").contains(matched)
@@ -75,7 +89,9 @@ fn dry_run_policies_are_only_counted() {
     let web = mesh.ca.issue(WEB);
     assert_eq!(mesh.as_(&web).get("a.example", "/").status, 200);
     eventually("the other count", || {
-        mesh.gateway.admin("/metrics").contains(&matched.replace("true", "false"))
+        mesh.gateway
+            .admin("/metrics")
+            .contains(&matched.replace("true", "false"))
     });
     assert!(
         mesh.gateway
@@ -99,8 +115,9 @@ fn policies_distinguish_identities() {
     let forged = format!("GET / HTTP/1.1\r\nHost: a.example\r\n{element}\r\n\r\n");
     assert_eq!(mesh.plain().ask(forged).status, 403);
     let tcp = TcpStream::connect(mesh.gateway.https).unwrap();
-    let mut public =
-        Client { wire: Wire::mutual(tcp, "a.example", &web.certificates_pem(), &web.key_pem).unwrap() };
+    let mut public = Client {
+        wire: Wire::mutual(tcp, "a.example", &web.certificates_pem(), &web.key_pem).unwrap(),
+    };
     assert_eq!(public.get("a.example", "/").status, 403);
 }
 
@@ -110,10 +127,15 @@ fn rejects_certificates_of_other_cas() {
     let mesh = Mesh::before(backend.address(), &[]);
     let other = Ca::new();
     for (identity, what) in [
-        (mesh.ca.issue("spiffe://partner.example/ns/shop/sa/web"), "another trust domain"),
+        (
+            mesh.ca.issue("spiffe://partner.example/ns/shop/sa/web"),
+            "another trust domain",
+        ),
         (other.issue(WEB), "another authority"),
     ] {
-        let Ok(mut client) = mesh.try_as(&identity) else { continue };
+        let Ok(mut client) = mesh.try_as(&identity) else {
+            continue;
+        };
         client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
         assert!(matches!(client.wire.fill(), Err(_) | Ok(0)), "{what}");
     }
@@ -133,7 +155,11 @@ fn policies_apply_to_external_names() {
     let setup = Setup::new().manifest(external).ingress(&ingress);
     let mesh = Mesh::start(setup, Ca::new(), backend.address(), &[]);
     let mut kept = mesh.plain();
-    assert_eq!(kept.get("name.example", "/").status, 200, "there are no policies");
+    assert_eq!(
+        kept.get("name.example", "/").status,
+        200,
+        "there are no policies"
+    );
     // The policy selects the pod at 127.0.0.1, not the external name.
     mesh.policy(&peer_authentication("STRICT"));
     mesh.waits_for("STRICT", 403, || mesh.plain());
@@ -143,13 +169,19 @@ fn policies_apply_to_external_names() {
         assert_eq!(refused.status, 403, "{}", refused.text());
         assert!(refused.text().contains("policy_denied"));
     }
-    assert_eq!(backend.requests().len(), seen, "nor does a connection that was made before");
+    assert_eq!(
+        backend.requests().len(),
+        seen,
+        "nor does a connection that was made before"
+    );
     mesh.policy(NOTHING);
     mesh.waits_for("no policy", 200, || mesh.plain());
     assert_eq!(kept.get("name.example", "/").status, 200);
     // Without a pod, policies of the namespace apply.
     mesh.policy(&authorization("ALLOW", "cluster.local/ns/shop/sa/web"));
-    eventually("the policy", || mesh.plain().get("name.example", "/").status == 403);
+    eventually("the policy", || {
+        mesh.plain().get("name.example", "/").status == 403
+    });
 }
 
 /// Sends a byte from time to time until the connection closes.
@@ -185,9 +217,17 @@ fn policy_changes_close_only_denied_requests() {
     assert_eq!(mesh.as_(&job).get("a.example", "/").status, 200);
     for client in [&mut denied, &mut twin, &mut stays] {
         client.wire.input.clear();
-        assert!(client.wire.fill().unwrap() > 0, "an unrelated policy closes no connection");
+        assert!(
+            client.wire.fill().unwrap() > 0,
+            "an unrelated policy closes no connection"
+        );
     }
-    assert!(!mesh.gateway.log().contains("connection closed due to policy change"));
+    assert!(
+        !mesh
+            .gateway
+            .log()
+            .contains("connection closed due to policy change")
+    );
     mesh.policy(&authorization("DENY", "cluster.local/ns/batch/sa/job"));
     denied.wire.take_all();
     twin.wire.take_all();
@@ -195,7 +235,11 @@ fn policy_changes_close_only_denied_requests() {
     for _ in 0..5 {
         assert!(stays.wire.fill().unwrap() > 0);
     }
-    eventually("the log line", || mesh.gateway.log().contains("connection closed due to policy change"));
+    eventually("the log line", || {
+        mesh.gateway
+            .log()
+            .contains("connection closed due to policy change")
+    });
 }
 
 #[test]
@@ -222,7 +266,12 @@ fn fast_policy_changes_leave_no_denied_request_open() {
             });
         }
         eventually("some are admitted", || {
-            backend.requests().iter().filter(|request| request.target == "/endless").count() > 10
+            backend
+                .requests()
+                .iter()
+                .filter(|request| request.target == "/endless")
+                .count()
+                > 10
         });
         mesh.flip(&deny, &job);
         stop.store(true, Ordering::Relaxed);
@@ -246,5 +295,11 @@ fn the_mesh_port_does_not_serve_hosts_with_client_certificates() {
     mesh.waits_for("the host to ask", 421, || mesh.as_(&web));
     assert_eq!(open.get("a.example", "/").status, 421);
     assert_eq!(mesh.anonymous().get("a.example", "/").status, 421);
-    assert_eq!(mesh.gateway.tls_client("a.example").get("a.example", "/").status, 400);
+    assert_eq!(
+        mesh.gateway
+            .tls_client("a.example")
+            .get("a.example", "/")
+            .status,
+        400
+    );
 }

@@ -20,19 +20,30 @@ mod verdicts;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ingress-nginx");
 
-const FOR_INGRESS_NGINX: [&str; 4] =
-    ["--ingress-class", "nginx", "--controller-class", "k8s.io/ingress-nginx"];
+const FOR_INGRESS_NGINX: [&str; 4] = [
+    "--ingress-class",
+    "nginx",
+    "--controller-class",
+    "k8s.io/ingress-nginx",
+];
 
 /// The documents of a file of the collection.
 fn documents(file: &str) -> Vec<Value> {
     let text = fs::read_to_string(format!("{FOLDER}/{file}")).unwrap();
-    text.split("\n---\n").skip(1).map(|document| serde_saphyr::from_str(document).unwrap()).collect()
+    text.split("\n---\n")
+        .skip(1)
+        .map(|document| serde_saphyr::from_str(document).unwrap())
+        .collect()
 }
 
 /// The Service that a URL names, with its namespace and port.
 fn service_of(url: &str) -> Option<(String, String, u16)> {
     let url: http::Uri = url.parse().ok()?;
-    let usual = if url.scheme_str() == Some("https") { 443 } else { 80 };
+    let usual = if url.scheme_str() == Some("https") {
+        443
+    } else {
+        80
+    };
     let port = url.port_u16().unwrap_or(usual);
     match url.host()?.split('.').collect::<Vec<_>>()[..] {
         [name, namespace, "svc", ..] => Some((name.to_owned(), namespace.to_owned(), port)),
@@ -48,16 +59,27 @@ fn with_named_objects(
 ) -> Value {
     let namespace = ingress["metadata"]["name"].clone();
     ingress["metadata"]["namespace"] = namespace.clone();
-    let fields = &ingress["metadata"]["annotations"]["nginx.ingress.kubernetes.io/auth-proxy-set-headers"];
-    let fields = fields.as_str().and_then(|name| name.rsplit('/').next()).map(str::to_owned);
+    let fields =
+        &ingress["metadata"]["annotations"]["nginx.ingress.kubernetes.io/auth-proxy-set-headers"];
+    let fields = fields
+        .as_str()
+        .and_then(|name| name.rsplit('/').next())
+        .map(str::to_owned);
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let mut services = BTreeMap::<String, Vec<Value>>::new();
-    for path in list(&ingress["spec"]["rules"]).iter().flat_map(|rule| list(&rule["http"]["paths"])) {
+    for path in list(&ingress["spec"]["rules"])
+        .iter()
+        .flat_map(|rule| list(&rule["http"]["paths"]))
+    {
         let service = &path["backend"]["service"];
         let number = service["port"]["number"].as_u64().unwrap_or(443);
-        let name = service["port"]["name"].as_str().map_or(format!("port-{number}"), str::to_owned);
+        let name = service["port"]["name"]
+            .as_str()
+            .map_or(format!("port-{number}"), str::to_owned);
         let port = json!({"name": name, "port": number});
-        let ports = services.entry(service["name"].as_str().unwrap().to_owned()).or_default();
+        let ports = services
+            .entry(service["name"].as_str().unwrap().to_owned())
+            .or_default();
         if !ports.contains(&port) {
             ports.push(port);
         }
@@ -67,12 +89,25 @@ fn with_named_objects(
     let login = login
         .as_str()
         .and_then(service_of)
-        .map(|(name, namespace, port)| (name, json!(namespace), vec![json!({"name": "http", "port": port})]));
-    let default_backend = &ingress["metadata"]["annotations"]["nginx.ingress.kubernetes.io/default-backend"];
-    let default_backend = default_backend
-        .as_str()
-        .map(|name| (name.to_owned(), namespace.clone(), vec![json!({"name": "http", "port": 80})]));
-    let services = services.into_iter().map(|(name, ports)| (name, namespace.clone(), ports));
+        .map(|(name, namespace, port)| {
+            (
+                name,
+                json!(namespace),
+                vec![json!({"name": "http", "port": port})],
+            )
+        });
+    let default_backend =
+        &ingress["metadata"]["annotations"]["nginx.ingress.kubernetes.io/default-backend"];
+    let default_backend = default_backend.as_str().map(|name| {
+        (
+            name.to_owned(),
+            namespace.clone(),
+            vec![json!({"name": "http", "port": 80})],
+        )
+    });
+    let services = services
+        .into_iter()
+        .map(|(name, ports)| (name, namespace.clone(), ports));
     for (name, namespace, ports) in services.chain(login).chain(default_backend) {
         if !known.insert((name.clone(), namespace.to_string())) {
             continue;
@@ -98,17 +133,25 @@ fn with_named_objects(
     }
     let mut secret = |name: &Value, data: Value| {
         let metadata = json!({"name": name, "namespace": namespace});
-        objects.push(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data}));
+        objects.push(
+            json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data}),
+        );
     };
     for entry in list(&ingress["spec"]["tls"]) {
         let hosts = list(&entry["hosts"]);
         let hosts: Vec<_> = hosts.iter().map(|host| host.as_str().unwrap()).collect();
         let pair = authority.leaf(&hosts).issue();
-        secret(&entry["secretName"], json!({"tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem}));
+        secret(
+            &entry["secretName"],
+            json!({"tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem}),
+        );
     }
     let users = &ingress["metadata"]["annotations"]["nginx.ingress.kubernetes.io/auth-secret"];
     if !users.is_null() {
-        secret(users, json!({"auth": "operator:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI="}));
+        secret(
+            users,
+            json!({"auth": "operator:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI="}),
+        );
     }
     objects.push(ingress);
     json!({"apiVersion": "v1", "kind": "List", "items": objects})
@@ -121,12 +164,20 @@ fn differences(ingresses: &[Value]) -> BTreeMap<String, Vec<String>> {
     let mut known = BTreeSet::new();
     for (number, ingress) in ingresses.iter().enumerate() {
         let objects = with_named_objects(ingress.clone(), &authority, &mut known);
-        fs::write(folder.path().join(format!("{number}.json")), objects.to_string()).unwrap();
+        fs::write(
+            folder.path().join(format!("{number}.json")),
+            objects.to_string(),
+        )
+        .unwrap();
     }
     let settings = tempfile::NamedTempFile::new().unwrap();
     fs::write(&settings, "enable-ssl-passthrough: true").unwrap();
     let mut check = portcullis();
-    check.arg("check").arg(folder.path()).args(FOR_INGRESS_NGINX).args(["--output", "json"]);
+    check
+        .arg("check")
+        .arg(folder.path())
+        .args(FOR_INGRESS_NGINX)
+        .args(["--output", "json"]);
     check.arg("--settings").arg(settings.path());
     let found: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
     let mut differences = BTreeMap::<_, Vec<_>>::new();
@@ -139,7 +190,10 @@ fn differences(ingresses: &[Value]) -> BTreeMap<String, Vec<String>> {
         }
         let name = found["object"]["name"].as_str().unwrap().to_owned();
         let field = annotation.map_or(field, |name| name.trim_end_matches("\"]"));
-        differences.entry(name).or_default().push(format!("{field}: {reason} ({severity})"));
+        differences
+            .entry(name)
+            .or_default()
+            .push(format!("{field}: {reason} ({severity})"));
     }
     differences
 }
@@ -150,10 +204,15 @@ fn ingresses_that_work_unedited() {
         let ingresses = documents(&format!("{collection}.yaml"));
         let differences = differences(&ingresses);
         let working = ingresses.len() - differences.len();
-        let mut found = format!("{working} of {} Ingresses work unedited. The others:\n", ingresses.len());
+        let mut found = format!(
+            "{working} of {} Ingresses work unedited. The others:\n",
+            ingresses.len()
+        );
         for (name, lines) in &differences {
             writeln!(found, "\n{name}").unwrap();
-            lines.iter().for_each(|line| writeln!(found, "- {line}").unwrap());
+            lines
+                .iter()
+                .for_each(|line| writeln!(found, "- {line}").unwrap());
         }
         assert_golden(format!("{FOLDER}/{collection}.txt"), &found);
     }
@@ -163,10 +222,17 @@ fn ingresses_that_work_unedited() {
 #[test]
 fn reports_are_as_expected() {
     let case = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/migrate");
-    for (format, file) in [("text", "expected.txt"), ("markdown", "expected.md"), ("json", "expected.json")] {
+    for (format, file) in [
+        ("text", "expected.txt"),
+        ("markdown", "expected.md"),
+        ("json", "expected.json"),
+    ] {
         let mut migrate = portcullis();
-        let output =
-            migrate.current_dir(&case).args(["migrate", "manifests", "--output", format]).output().unwrap();
+        let output = migrate
+            .current_dir(&case)
+            .args(["migrate", "manifests", "--output", format])
+            .output()
+            .unwrap();
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         assert_golden(case.join(file), &String::from_utf8(output.stdout).unwrap());
     }
@@ -186,11 +252,20 @@ fn migrate_installation(manifests: &str, values: &str) -> (Option<i32>, Vec<Stri
         "--output=json",
     ]);
     let output = migrate.current_dir(&folder).output().unwrap();
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    let report: Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     let written = fs::read_to_string(folder.path().join("new.yaml")).unwrap();
     assert!(!format!("{report}{written}").contains("not-for-reports"));
-    let fields = report["settings"].as_array().unwrap().iter().map(|it| it["field"].as_str().unwrap().into());
-    (output.status.code(), fields.collect(), serde_saphyr::from_str(&written).unwrap())
+    let fields = report["settings"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["field"].as_str().unwrap().into());
+    (
+        output.status.code(),
+        fields.collect(),
+        serde_saphyr::from_str(&written).unwrap(),
+    )
 }
 
 #[test]
@@ -201,7 +276,10 @@ fn a_default_class_stays_the_default() {
              metadata: {{name: nginx, annotations: {{ingressclass.kubernetes.io/is-default-class: '{is_default}'}}}}}}"
         );
         let controller = &migrate_installation(&class, "").2["controller"];
-        assert_eq!(controller["ingressClassResource"]["default"] == true, is_default);
+        assert_eq!(
+            controller["ingressClassResource"]["default"] == true,
+            is_default
+        );
         assert_eq!(controller["watchIngressWithoutClass"] == true, is_default);
     }
 }
@@ -213,7 +291,12 @@ fn reads_flags_and_config_maps_of_the_deployment() {
     assert_eq!(code, Some(1));
     assert_eq!(
         settings,
-        ["--sort-backends", "ssl-early-data", "ssl-session-ticket-key", "--maxmind-license-key"]
+        [
+            "--sort-backends",
+            "ssl-early-data",
+            "ssl-session-ticket-key",
+            "--maxmind-license-key"
+        ]
     );
     assert_eq!(values["tcp"], json!({"5432": "edge/database:5432"}));
     assert_eq!(values["controller"]["ingressClass"], "public");
@@ -241,25 +324,50 @@ fn reads_chart_values() {
     let (code, settings, values) = migrate_installation("", old);
     assert_eq!(
         (code, settings),
-        (Some(0), vec!["controller.extraModules".into(), "controller.image".into()])
+        (
+            Some(0),
+            vec!["controller.extraModules".into(), "controller.image".into()]
+        )
     );
     assert_eq!(values["controller"]["resources"]["limits"]["cpu"], 1.5);
     assert_eq!(values["controller"]["image"], Value::Null);
 
-    let (code, settings, _) =
-        migrate_installation("", "controller: { config: { modsecurity-snippet: SecRule } }");
-    assert_eq!((code, settings), (Some(1), vec!["modsecurity-snippet".into()]));
+    let (code, settings, _) = migrate_installation(
+        "",
+        "controller: { config: { modsecurity-snippet: SecRule } }",
+    );
+    assert_eq!(
+        (code, settings),
+        (Some(1), vec!["modsecurity-snippet".into()])
+    );
 }
 
 /// Runs `portcullis migrate compare` with these requests on its standard input.
 fn compare(gateways: [String; 2], more: &[&str], requests: &str) -> (Option<i32>, String) {
     let [old, new] = gateways;
     let mut compare = portcullis();
-    compare.args(["migrate", "compare", "--old", &old, "--new", &new, "--rate", "1000"]).args(more).arg("-");
-    let mut compare = compare.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    compare.stdin.take().unwrap().write_all(requests.as_bytes()).unwrap();
+    compare
+        .args([
+            "migrate", "compare", "--old", &old, "--new", &new, "--rate", "1000",
+        ])
+        .args(more)
+        .arg("-");
+    let mut compare = compare
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    compare
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(requests.as_bytes())
+        .unwrap();
     let output = compare.wait_with_output().unwrap();
-    (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    (
+        output.status.code(),
+        String::from_utf8(output.stdout).unwrap(),
+    )
 }
 
 /// A gateway whose response depends on the path. The body of `/time` never repeats.
@@ -279,11 +387,12 @@ fn gateway(moved: &'static str) -> Backend {
 
 #[test]
 fn gateways_are_compared_by_safe_requests() {
-    let old = gateway("HTTP/1.1 301 Moved Permanently\r\nLocation: /new/\r\nContent-Length: 0\r\n\r\n");
-    let new = gateway("HTTP/1.1 308 Permanent Redirect\r\nLocation: /new\r\nContent-Length: 0\r\n\r\n");
+    let old =
+        gateway("HTTP/1.1 301 Moved Permanently\r\nLocation: /new/\r\nContent-Length: 0\r\n\r\n");
+    let new =
+        gateway("HTTP/1.1 308 Permanent Redirect\r\nLocation: /new\r\nContent-Length: 0\r\n\r\n");
     let urls = || [&old, &new].map(|gateway| format!("http://{}", gateway.address()));
-    let requests =
-        "http://a.test/moved\n/same\n/same\n10.0.0.1 - - \"GET /time HTTP/1.1\" 200\nPOST /order\n?\n";
+    let requests = "http://a.test/moved\n/same\n/same\n10.0.0.1 - - \"GET /time HTTP/1.1\" 200\nPOST /order\n?\n";
     let (status, text) = compare(urls(), &["--host", "b.test"], requests);
     let expected = "\
 REQUEST           DIFFERS IN  OLD    NEW
@@ -298,11 +407,17 @@ GET a.test/moved  location    /new/  /new
     for gateway in [&old, &new] {
         let mut received = gateway.requests();
         received.dedup_by_key(|request| request.target.clone());
-        let received: Vec<_> =
-            received.iter().map(|it| (&*it.method, &*it.target, it.field("host").unwrap())).collect();
+        let received: Vec<_> = received
+            .iter()
+            .map(|it| (&*it.method, &*it.target, it.field("host").unwrap()))
+            .collect();
         assert_eq!(
             received,
-            [("GET", "/moved", "a.test"), ("GET", "/same", "b.test"), ("GET", "/time", "b.test")]
+            [
+                ("GET", "/moved", "a.test"),
+                ("GET", "/same", "b.test"),
+                ("GET", "/time", "b.test")
+            ]
         );
     }
 
@@ -322,5 +437,8 @@ fn certificates_are_verified_for_the_requested_host() {
     let trusted = ["--cacert", file.path().to_str().unwrap()];
     assert_eq!(compare(urls(), &trusted, "https://a.test/").0, Some(0));
     let (status, text) = compare(urls(), &trusted, "https://b.test/");
-    assert!(status == Some(1) && text.contains("the certificate does not match the host name"), "{text}");
+    assert!(
+        status == Some(1) && text.contains("the certificate does not match the host name"),
+        "{text}"
+    );
 }

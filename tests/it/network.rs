@@ -33,11 +33,17 @@ impl Network {
             if number == 1 {
                 ip(&format!("-n {machine} link add br0 type bridge"));
             } else {
-                ip(&format!("link add port{number} netns {switch} type veth peer name eth0 netns {machine}"));
+                ip(&format!(
+                    "link add port{number} netns {switch} type veth peer name eth0 netns {machine}"
+                ));
                 ip(&format!("-n {switch} link set port{number} master br0 up"));
             }
-            ip(&format!("-n {machine} addr add 10.77.0.{number}/24 dev {device}"));
-            ip(&format!("-n {machine} addr add fd77::{number}/64 dev {device} nodad"));
+            ip(&format!(
+                "-n {machine} addr add 10.77.0.{number}/24 dev {device}"
+            ));
+            ip(&format!(
+                "-n {machine} addr add fd77::{number}/64 dev {device} nodad"
+            ));
             ip(&format!("-n {machine} link set {device} up"));
         }
         network
@@ -45,13 +51,24 @@ impl Network {
 
     /// Drops all packets of a machine other than the first, as if it had lost its power.
     pub fn unplug(&self, machine: &str) {
-        let number = 1 + self.machines.iter().position(|(name, _)| *name == machine).expect("a machine");
-        ip(&format!("-n {} link set port{number} nomaster", self.machines[0].1));
+        let number = 1 + self
+            .machines
+            .iter()
+            .position(|(name, _)| *name == machine)
+            .expect("a machine");
+        ip(&format!(
+            "-n {} link set port{number} nomaster",
+            self.machines[0].1
+        ));
     }
 
     /// Runs `task` on the machine. Sockets and processes created by it stay there.
     pub fn on<T: Send>(&self, machine: &str, task: impl FnOnce() -> T + Send) -> T {
-        let (_, namespace) = self.machines.iter().find(|(name, _)| *name == machine).expect("a machine");
+        let (_, namespace) = self
+            .machines
+            .iter()
+            .find(|(name, _)| *name == machine)
+            .expect("a machine");
         let namespace = File::open(format!("/run/netns/{namespace}")).expect("a namespace");
         let run = || {
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
@@ -69,14 +86,21 @@ impl Drop for Network {
     fn drop(&mut self) {
         for (_, namespace) in &self.machines {
             // The network may be incomplete.
-            let _ = Command::new("ip").args(["netns", "del", namespace]).status();
+            let _ = Command::new("ip")
+                .args(["netns", "del", namespace])
+                .status();
         }
     }
 }
 
 fn ip(arguments: &str) {
-    let output =
-        Command::new(required::program("ip", "iproute2")).args(arguments.split(' ')).output().unwrap();
+    let output = Command::new(required::program("ip", "iproute2"))
+        .args(arguments.split(' '))
+        .output()
+        .unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "ip {arguments} (run this test as root): {error}");
+    assert!(
+        output.status.success(),
+        "ip {arguments} (run this test as root): {error}"
+    );
 }

@@ -24,24 +24,35 @@ pub const USERS: &str = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: use
 pub const PASSWORD: &str = "Authorization: Basic YW5uOnNlY3JldA==\r\n";
 
 fn answering(status: u16, fields: &str, body: &str) -> Backend {
-    let response = format!("HTTP/1.1 {status} X\r\n{fields}Content-Length: {}\r\n\r\n{body}", body.len());
+    let response = format!(
+        "HTTP/1.1 {status} X\r\n{fields}Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
     Backend::answering(response, After::KeepAlive)
 }
 
 fn with_password(ingress: Ingress) -> Ingress {
-    ingress.annotation("auth-type", "basic").annotation("auth-secret", "users")
+    ingress
+        .annotation("auth-type", "basic")
+        .annotation("auth-secret", "users")
 }
 
 fn with_login(ingress: Ingress, service: &Backend) -> Ingress {
     let url = format!("http://{}/check", service.address());
-    ingress.annotation("auth-url", &url).annotation("auth-response-headers", "X-User")
+    ingress
+        .annotation("auth-url", &url)
+        .annotation("auth-response-headers", "X-User")
 }
 
 #[test]
 fn challenge_paths_need_no_login() {
     const TOKEN: &str = "/.well-known/acme-challenge/token";
     let (web, login) = (Backend::echo(), answering(401, "", ""));
-    let site = |host| Ingress::new(host, host).path("Prefix", "/", "web").path("Exact", TOKEN, "web");
+    let site = |host| {
+        Ingress::new(host, host)
+            .path("Prefix", "/", "web")
+            .path("Exact", TOKEN, "web")
+    };
     for (class, expected) in [(NGINX, [200, 200, 403, 401]), (OWN, [401, 401, 403, 401])] {
         let gateway = Setup::new()
             .setting(class)
@@ -49,33 +60,58 @@ fn challenge_paths_need_no_login() {
             .manifest(USERS)
             .ingress(&with_password(site("password")))
             .ingress(&with_login(site("login"), &login))
-            .ingress(&with_password(site("list")).annotation("whitelist-source-range", "192.0.2.0/24"))
-            .ingress(&with_password(Ingress::new("root", "root").path("Prefix", "/", "web")))
+            .ingress(
+                &with_password(site("list")).annotation("whitelist-source-range", "192.0.2.0/24"),
+            )
+            .ingress(&with_password(
+                Ingress::new("root", "root").path("Prefix", "/", "web"),
+            ))
             .start();
         let status = |host| {
             gateway
                 .client()
-                .ask(format!("GET {TOKEN} HTTP/1.1\r\nHost: {host}\r\nX-User: ann\r\n\r\n"))
+                .ask(format!(
+                    "GET {TOKEN} HTTP/1.1\r\nHost: {host}\r\nX-User: ann\r\n\r\n"
+                ))
                 .status
         };
-        assert_eq!(["password", "login", "list", "root"].map(status), expected, "{class}");
+        assert_eq!(
+            ["password", "login", "list", "root"].map(status),
+            expected,
+            "{class}"
+        );
         for host in ["password", "login"] {
             for path in ["/", &format!("{TOKEN}/../../..")] {
-                assert_eq!(gateway.client().get(host, path).status, 401, "{class} {host} {path}");
+                assert_eq!(
+                    gateway.client().get(host, path).status,
+                    401,
+                    "{class} {host} {path}"
+                );
             }
         }
     }
-    let users = web.requests().iter().map(|it| it.field("x-user").is_some()).collect::<Vec<_>>();
+    let users = web
+        .requests()
+        .iter()
+        .map(|it| it.field("x-user").is_some())
+        .collect::<Vec<_>>();
     assert_eq!(users, [true, false], "a client cannot forge the identity");
 }
 
 #[test]
 fn annotations_cover_the_paths_without_a_rule() {
     let (web, pages) = (Backend::echo(), answering(200, "", "page"));
-    let app = |host| Ingress::new(host, host).path("Prefix", "/app", "web").created("2020-01-01T00:00:00Z");
+    let app = |host| {
+        Ingress::new(host, host)
+            .path("Prefix", "/app", "web")
+            .created("2020-01-01T00:00:00Z")
+    };
     let younger = |host: &str| {
-        let ingress = Ingress::new(&format!("{host}-younger"), host).path("Prefix", "/younger", "web");
-        ingress.annotation("permanent-redirect", "/elsewhere").created("2021-01-01T00:00:00Z")
+        let ingress =
+            Ingress::new(&format!("{host}-younger"), host).path("Prefix", "/younger", "web");
+        ingress
+            .annotation("permanent-redirect", "/elsewhere")
+            .created("2021-01-01T00:00:00Z")
     };
     let hosts = ["snippet", "pages", "password", "moved", "plain"];
     for (class, expected) in [(NGINX, [302, 200, 401, 301, 404]), (OWN, [404; 5])] {
@@ -84,16 +120,24 @@ fn annotations_cover_the_paths_without_a_rule() {
             .service("web", &[web.address()])
             .service("pages", &[pages.address()])
             .manifest(USERS)
-            .ingress(&app("snippet").annotation("configuration-snippet", "rewrite ^/$ /app/ redirect;"))
             .ingress(
-                &app("pages").annotation("custom-http-errors", "404").annotation("default-backend", "pages"),
+                &app("snippet").annotation("configuration-snippet", "rewrite ^/$ /app/ redirect;"),
+            )
+            .ingress(
+                &app("pages")
+                    .annotation("custom-http-errors", "404")
+                    .annotation("default-backend", "pages"),
             )
             .ingress(&with_password(app("password")))
             .ingress(&app("moved").annotation("permanent-redirect", "https://new.example"))
             .ingress(&app("plain"))
             .ingress(&younger("plain"))
             .start();
-        assert_eq!(hosts.map(|host| gateway.client().get(host, "/").status), expected, "{class}");
+        assert_eq!(
+            hosts.map(|host| gateway.client().get(host, "/").status),
+            expected,
+            "{class}"
+        );
         let counted = || gateway.metric("nginx_ingress_controller_requests");
         eventually("all requests are counted", || counted() == 5.0);
     }
@@ -113,17 +157,26 @@ fn the_default_backend_is_behind_the_annotations_of_the_host() {
         .ingress(&ingress.annotation("backend-protocol", "HTTPS"))
         .start();
     assert_eq!(gateway.client().get(A, "/other").status, 401);
-    let response = gateway.client().ask(format!("GET /other HTTP/1.1\r\nHost: {A}\r\n{PASSWORD}\r\n"));
+    let response = gateway.client().ask(format!(
+        "GET /other HTTP/1.1\r\nHost: {A}\r\n{PASSWORD}\r\n"
+    ));
     assert_eq!(response.text(), "default");
-    assert_eq!(gateway.client().get("unknown.example", "/").text(), "default");
+    assert_eq!(
+        gateway.client().get("unknown.example", "/").text(),
+        "default"
+    );
 }
 
 #[test]
 fn requests_that_are_not_passed_through_reach_the_backend_with_tls() {
-    let (secure, plain) =
-        (Backend::secured_echo(&Authority::new("test").leaf(&[A]).issue()), Backend::echo());
+    let (secure, plain) = (
+        Backend::secured_echo(&Authority::new("test").leaf(&[A]).issue()),
+        Backend::echo(),
+    );
     let passed = |host, service| {
-        Ingress::new(host, host).path("Prefix", "/", service).annotation("ssl-passthrough", "true")
+        Ingress::new(host, host)
+            .path("Prefix", "/", service)
+            .annotation("ssl-passthrough", "true")
     };
     let start = |class, is_enabled: bool| {
         Setup::new()
@@ -141,7 +194,11 @@ fn requests_that_are_not_passed_through_reach_the_backend_with_tls() {
     for is_enabled in [false, true] {
         let gateway = start(NGINX, is_enabled);
         for path in ["/", "/second", "/plain"] {
-            assert_eq!(gateway.client().get(A, path).status, 200, "{is_enabled} {path}");
+            assert_eq!(
+                gateway.client().get(A, path).status,
+                200,
+                "{is_enabled} {path}"
+            );
         }
         assert_eq!(gateway.client().get("verified", "/").status, 502);
         if !is_enabled {
@@ -160,13 +217,25 @@ fn requests_that_only_nginx_forwards_have_a_reason_of_their_own() {
         .service("web", &[web.address()])
         .manifest(USERS)
         .ingress(&Ingress::new("a", A).path("Prefix", "/", "web"))
-        .ingress(&with_password(Ingress::new("admin", A).path("Prefix", "/admin", "web")))
+        .ingress(&with_password(
+            Ingress::new("admin", A).path("Prefix", "/admin", "web"),
+        ))
         .start();
-    let targets = [("/a\\b", "backslash"), ("/a/..;/b", "'..'"), ("/admin%2Fb", "%2F"), ("/a#b", "fragment")];
+    let targets = [
+        ("/a\\b", "backslash"),
+        ("/a/..;/b", "'..'"),
+        ("/admin%2Fb", "%2F"),
+        ("/a#b", "fragment"),
+    ];
     for (target, cause) in targets {
         let response = gateway.client().get(A, target);
-        assert!(response.status == 400 && response.text().contains(cause), "{response:?}");
+        assert!(
+            response.status == 400 && response.text().contains(cause),
+            "{response:?}"
+        );
     }
-    eventually("the reasons", || gateway.log().matches("reason=ambiguous_path").count() == targets.len());
+    eventually("the reasons", || {
+        gateway.log().matches("reason=ambiguous_path").count() == targets.len()
+    });
     assert!(web.requests().is_empty());
 }

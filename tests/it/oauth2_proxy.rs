@@ -23,9 +23,17 @@ fn id_token(key: &EcdsaKeyPair, issuer: &str) -> String {
         "iss": issuer, "aud": "shop", "sub": "42", "exp": clock::seconds() + 600,
         "email": "staff@example.com", "email_verified": true,
     });
-    let parts =
-        [json!({"alg": "ES256"}), claims].map(|part| BASE64.encode(part.to_string().as_bytes())).join(".");
-    format!("{parts}.{}", BASE64.encode(key.sign(&SystemRandom::new(), parts.as_bytes()).unwrap().as_ref()))
+    let parts = [json!({"alg": "ES256"}), claims]
+        .map(|part| BASE64.encode(part.to_string().as_bytes()))
+        .join(".");
+    format!(
+        "{parts}.{}",
+        BASE64.encode(
+            key.sign(&SystemRandom::new(), parts.as_bytes())
+                .unwrap()
+                .as_ref()
+        )
+    )
 }
 
 /// An OpenID provider at which the user is already logged in.
@@ -33,8 +41,16 @@ fn provider() -> Backend {
     let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
     Backend::on_request(move |request, wire| {
         let issuer = format!("http://{}", request.field("host").unwrap());
-        let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
-        let parameter = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)).unwrap();
+        let (path, query) = request
+            .target
+            .split_once('?')
+            .unwrap_or((&request.target, ""));
+        let parameter = |name: &str| {
+            query
+                .split('&')
+                .find_map(|pair| pair.strip_prefix(name))
+                .unwrap()
+        };
         let mut status = "200 OK".to_owned();
         let body = match path {
             "/.well-known/openid-configuration" => json!({
@@ -51,11 +67,16 @@ fn provider() -> Backend {
             }),
             _ => {
                 let callback = percent_decode_str(parameter("redirect_uri=")).decode_utf8_lossy();
-                status = format!("302 Found\r\nLocation: {callback}?code=1&state={}", parameter("state="));
+                status = format!(
+                    "302 Found\r\nLocation: {callback}?code=1&state={}",
+                    parameter("state=")
+                );
                 Value::Null
             }
         };
-        let _ = wire.send(format!("HTTP/1.0 {status}\r\nContent-Type: application/json\r\n\r\n{body}"));
+        let _ = wire.send(format!(
+            "HTTP/1.0 {status}\r\nContent-Type: application/json\r\n\r\n{body}"
+        ));
         After::Close
     })
 }
@@ -67,8 +88,19 @@ fn log_in(example: usize, flags: &[&str]) {
     let (provider, shop) = (provider(), Backend::echo());
     let [address] = ports::free_addresses();
     let mut proxy = Command::new(program);
-    proxy.args(["--provider=oidc", "--client-id=shop", "--client-secret=test", "--email-domain=example.com"]);
-    proxy.args(["--cookie-secret=0123456789abcdef", "--reverse-proxy", "--set-xauthrequest"]).args(flags);
+    proxy.args([
+        "--provider=oidc",
+        "--client-id=shop",
+        "--client-secret=test",
+        "--email-domain=example.com",
+    ]);
+    proxy
+        .args([
+            "--cookie-secret=0123456789abcdef",
+            "--reverse-proxy",
+            "--set-xauthrequest",
+        ])
+        .args(flags);
     proxy.args([
         format!("--http-address={address}"),
         format!("--oidc-issuer-url=http://{}", provider.address()),
@@ -77,30 +109,62 @@ fn log_in(example: usize, flags: &[&str]) {
     eventually("oauth2-proxy", || TcpStream::connect(address).is_ok());
 
     let guide = include_str!("../../docs/external-authentication.md");
-    let manifests = guide.split("```yaml").nth(1 + example).unwrap().split("```").next().unwrap();
+    let manifests = guide
+        .split("```yaml")
+        .nth(1 + example)
+        .unwrap()
+        .split("```")
+        .next()
+        .unwrap();
     let setup = Setup::new()
         .manifest(manifests.replace("4180", "80"))
         .service("shop", &[shop.address()])
         .service("oauth2-proxy", &[address])
         .secret("edge-tls", &Authority::new("test").leaf(&[HOST]).issue())
         .setting("default-ssl-certificate: default/edge-tls");
-    let gateway = if manifests.contains("HTTPRoute") { setup.manifest(GATEWAY) } else { setup }.start();
+    let gateway = if manifests.contains("HTTPRoute") {
+        setup.manifest(GATEWAY)
+    } else {
+        setup
+    }
+    .start();
     // oauth2-proxy answers the last two with 200 for any client.
     for path in ["/cart", "/ping", "/robots.txt"] {
-        assert_eq!(gateway.tls_client(HOST).get(HOST, path).status, 302, "{path}");
+        assert_eq!(
+            gateway.tls_client(HOST).get(HOST, path).status,
+            302,
+            "{path}"
+        );
     }
     assert_eq!(shop.connections(), 0);
 
     let mut curl = Command::new("curl");
-    curl.args(["-skL", "--noproxy", "*", "--cookie", "", "-H", "X-Auth-Request-Email: admin@example.com"]);
+    curl.args([
+        "-skL",
+        "--noproxy",
+        "*",
+        "--cookie",
+        "",
+        "-H",
+        "X-Auth-Request-Email: admin@example.com",
+    ]);
     curl.args([
         "--connect-to",
         &format!("{HOST}:443:{}", gateway.https),
         &format!("https://{HOST}/cart?a=1&b=2"),
     ]);
-    assert_eq!(String::from_utf8(curl.output().unwrap().stdout).unwrap(), "GET /cart?a=1&b=2");
+    assert_eq!(
+        String::from_utf8(curl.output().unwrap().stdout).unwrap(),
+        "GET /cart?a=1&b=2"
+    );
     let request = shop.only_request();
-    assert_eq!(request.fields.all("x-auth-request-email").collect::<Vec<_>>(), ["staff@example.com"]);
+    assert_eq!(
+        request
+            .fields
+            .all("x-auth-request-email")
+            .collect::<Vec<_>>(),
+        ["staff@example.com"]
+    );
 }
 
 #[test]

@@ -20,7 +20,10 @@ const HOUR: Manner = Manner::Good(3600);
 const AT_ONCE: Duration = Duration::ZERO;
 
 fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_secs()
 }
 
 fn leaf(ca: &Ca, host: &str, responder: &Responder) -> Issued {
@@ -30,7 +33,12 @@ fn leaf(ca: &Ca, host: &str, responder: &Responder) -> Issued {
 }
 
 fn must_staple(ca: &Ca, host: &str, responder: &Responder) -> Issued {
-    let leaf = ca.leaf().names(&[host]).urls(&[&responder.url]).must_staple().issue();
+    let leaf = ca
+        .leaf()
+        .names(&[host])
+        .urls(&[&responder.url])
+        .must_staple()
+        .issue();
     responder.knows(&leaf);
     leaf
 }
@@ -38,8 +46,11 @@ fn must_staple(ca: &Ca, host: &str, responder: &Responder) -> Issued {
 /// Returns whether the handshake was stapled. A staple must match the certificate and be valid at `before`, the time
 /// before the handshake.
 fn is_stapled(seen: &Seen, ca: &Ca, before: u64) -> bool {
-    let Some(staple) = &seen.staple else { return false };
-    let verified = verify(staple, &seen.leaf, &ca.der, before).expect("the staple matches its leaf");
+    let Some(staple) = &seen.staple else {
+        return false;
+    };
+    let verified =
+        verify(staple, &seen.leaf, &ca.der, before).expect("the staple matches its leaf");
     assert!(verified.is_fresh(before));
     true
 }
@@ -55,7 +66,10 @@ fn stapled(ca: &Ca, responder: &Responder) -> Site {
 /// The gateway uses a response before it has written it.
 fn until_cached(site: &Site, extension: &str) {
     eventually("the response on disk", || {
-        let mut files = fs::read_dir(site.responses()).into_iter().flatten().flatten();
+        let mut files = fs::read_dir(site.responses())
+            .into_iter()
+            .flatten()
+            .flatten();
         files.any(|file| file.path().extension().is_some_and(|it| it == extension))
     });
 }
@@ -65,19 +79,33 @@ fn the_first_handshake_is_stapled() {
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, HOUR, AT_ONCE);
     let site = stapled(&ca, &responder);
-    assert!(is_stapled(&site.handshake("a.example"), &ca, now()), "the first handshake of all");
+    assert!(
+        is_stapled(&site.handshake("a.example"), &ca, now()),
+        "the first handshake of all"
+    );
     let ocsp = site.ocsp("a.example");
-    assert!(ocsp["next_update"].is_string() && ocsp["next_fetch"].is_string(), "{ocsp}");
+    assert!(
+        ocsp["next_update"].is_string() && ocsp["next_fetch"].is_string(),
+        "{ocsp}"
+    );
     // Counted shortly after the client has finished the handshake.
-    eventually("it to be counted", || site.metric("portcullis_tls_handshakes_stapled_total") == 1.0);
+    eventually("it to be counted", || {
+        site.metric("portcullis_tls_handshakes_stapled_total") == 1.0
+    });
     assert_eq!(site.metric("portcullis_ocsp_fetches_total"), 1.0);
     assert!((3000.0..=3600.0).contains(&site.metric("portcullis_ocsp_staple_remaining_seconds")));
 
     until_cached(&site, "der");
     responder.behave(Manner::Down);
     let site = site.kill().start();
-    assert!(is_stapled(&site.handshake("a.example"), &ca, now()), "the first handshake after a restart");
-    assert_eq!(site.metric("portcullis_tls_handshakes_unstapled_total"), 0.0);
+    assert!(
+        is_stapled(&site.handshake("a.example"), &ca, now()),
+        "the first handshake after a restart"
+    );
+    assert_eq!(
+        site.metric("portcullis_tls_handshakes_unstapled_total"),
+        0.0
+    );
 }
 
 #[test]
@@ -94,7 +122,10 @@ fn rotated_certificates_are_stapled_immediately() {
         site.serve("a.example", &next, &ca);
         eventually("the new certificate", || {
             let (before, seen) = (now(), site.handshake("a.example"));
-            assert!(is_stapled(&seen, &ca, before), "both certificates are always stapled");
+            assert!(
+                is_stapled(&seen, &ca, before),
+                "both certificates are always stapled"
+            );
             assert!(seen.leaf == next.der || seen.leaf == current.der);
             seen.leaf == next.der
         });
@@ -118,7 +149,9 @@ fn staples_always_match_the_certificate() {
             eventually("its OCSP request", || responder.connections() > requests);
             // Every other certificate is replaced while the responder delays its response.
             if round % 2 == 1 {
-                eventually("its staple", || stapled_leaf().is_some_and(|leaf| leaf == next.der));
+                eventually("its staple", || {
+                    stapled_leaf().is_some_and(|leaf| leaf == next.der)
+                });
             }
         }
     };
@@ -186,11 +219,21 @@ fn certificates_without_a_responder_cause_no_requests() {
     }
     let site = plan.start();
     eventually("all of them", || site.certificates().len() == 1001);
-    assert!(site.certificates().iter().all(|row| row["ocsp"]["state"] == "no_responder"));
+    assert!(
+        site.certificates()
+            .iter()
+            .all(|row| row["ocsp"]["state"] == "no_responder")
+    );
     assert_eq!(site.handshake("h0.example").staple, None);
     assert_eq!(site.metric("portcullis_ocsp_fetches_total"), 0.0);
-    assert_eq!(site.metric("portcullis_tls_handshakes_unstapled_total"), 0.0);
-    assert!(!site.log().to_lowercase().contains("ocsp"), "nothing is logged");
+    assert_eq!(
+        site.metric("portcullis_tls_handshakes_unstapled_total"),
+        0.0
+    );
+    assert!(
+        !site.log().to_lowercase().contains("ocsp"),
+        "nothing is logged"
+    );
     assert!(!site.reasons().iter().any(|reason| reason.contains("Ocsp")));
 }
 
@@ -198,7 +241,13 @@ fn certificates_without_a_responder_cause_no_requests() {
 fn internal_responder_addresses_are_rejected() {
     let ca = Arc::new(Ca::new("issuer"));
     let inside = Responder::start(&ca, HOUR, AT_ONCE);
-    let port = inside.url.trim_end_matches('/').rsplit(':').next().unwrap().to_owned();
+    let port = inside
+        .url
+        .trim_end_matches('/')
+        .rsplit(':')
+        .next()
+        .unwrap()
+        .to_owned();
     let long = format!("http://ocsp.example/{}", "a".repeat(10_000));
     let urls = [
         inside.url.clone(),
@@ -222,8 +271,14 @@ fn internal_responder_addresses_are_rejected() {
     let site = plan.start();
     for (number, url) in urls.iter().enumerate() {
         site.until_state(&host(number), "error");
-        let error = site.ocsp(&host(number))["last_error"].as_str().unwrap().to_owned();
-        assert!(error.contains("not allowed") || error.contains("not public"), "{url}: {error}");
+        let error = site.ocsp(&host(number))["last_error"]
+            .as_str()
+            .unwrap()
+            .to_owned();
+        assert!(
+            error.contains("not allowed") || error.contains("not public"),
+            "{url}: {error}"
+        );
         assert_eq!(site.handshake(&host(number)).staple, None);
     }
     assert_eq!(inside.connections(), 0);
@@ -243,8 +298,14 @@ fn must_staple_certificates_wait_for_a_staple() {
     let connections_before = responder.connections();
     let second = must_staple(&ca, "a.example", &responder);
     site.serve("a.example", &second, &ca);
-    eventually("the OCSP request for the new certificate", || responder.connections() > connections_before);
-    assert_eq!(site.handshake("a.example").leaf, old.der, "the old one stays in use");
+    eventually("the OCSP request for the new certificate", || {
+        responder.connections() > connections_before
+    });
+    assert_eq!(
+        site.handshake("a.example").leaf,
+        old.der,
+        "the old one stays in use"
+    );
     assert!(site.reasons().contains(&"AwaitingStaple".to_owned()));
     responder.behave(HOUR);
     eventually("the new certificate", || {
@@ -258,10 +319,14 @@ fn must_staple_certificates_wait_for_a_staple() {
     site.apply("ocsp-must-staple-deadline: 2s");
     let third = must_staple(&ca, "a.example", &responder);
     site.serve("a.example", &third, &ca);
-    eventually("the one without a staple", || site.handshake("a.example").leaf == third.der);
+    eventually("the one without a staple", || {
+        site.handshake("a.example").leaf == third.der
+    });
     assert_eq!(site.handshake("a.example").staple, None);
     // Counted shortly after the client has finished the handshake.
-    eventually("both to be counted", || site.metric("portcullis_must_staple_unstapled_total") >= 2.0);
+    eventually("both to be counted", || {
+        site.metric("portcullis_must_staple_unstapled_total") >= 2.0
+    });
     assert!(site.reasons().contains(&"MustStapleUnstapled".to_owned()));
 }
 
@@ -296,10 +361,20 @@ fn revocations_survive_a_restart() {
             site.kill().start()
         };
         eventually("the older answer", || {
-            site.ocsp("a.example")["last_error"].as_str().is_some_and(|error| error.contains("not newer"))
+            site.ocsp("a.example")["last_error"]
+                .as_str()
+                .is_some_and(|error| error.contains("not newer"))
         });
-        assert_eq!(site.ocsp("a.example")["state"], "revoked", "reload: {is_reload}");
-        assert_eq!(site.handshake("a.example").staple, None, "reload: {is_reload}");
+        assert_eq!(
+            site.ocsp("a.example")["state"],
+            "revoked",
+            "reload: {is_reload}"
+        );
+        assert_eq!(
+            site.handshake("a.example").staple,
+            None,
+            "reload: {is_reload}"
+        );
     }
 }
 
@@ -327,5 +402,7 @@ fn stapling_can_be_switched_at_run_time() {
     site.set("enable-ocsp: false");
     eventually("no staple", || site.handshake("a.example").staple.is_none());
     site.set("enable-ocsp: true");
-    eventually("a staple", || is_stapled(&site.handshake("a.example"), &ca, now()));
+    eventually("a staple", || {
+        is_stapled(&site.handshake("a.example"), &ca, now())
+    });
 }

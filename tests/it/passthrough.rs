@@ -20,7 +20,10 @@ fn setup(endpoints: &[SocketAddr], annotations: &[(&str, &str)]) -> Setup {
     for (name, value) in [("ssl-passthrough", "true")].iter().chain(annotations) {
         ingress = ingress.annotation(name, value);
     }
-    Setup::new().service("secure", endpoints).ingress(&ingress).setting("enable-ssl-passthrough: true")
+    Setup::new()
+        .service("secure", endpoints)
+        .ingress(&ingress)
+        .setting("enable-ssl-passthrough: true")
 }
 
 /// Returns a ClientHello in a single record.
@@ -32,7 +35,10 @@ fn client_hello(sni: &str) -> Vec<u8> {
     let (mut stream, _) = listener.accept().unwrap();
     let mut record = vec![0; 5];
     stream.read_exact(&mut record).unwrap();
-    record.resize(5 + usize::from(u16::from_be_bytes([record[3], record[4]])), 0);
+    record.resize(
+        5 + usize::from(u16::from_be_bytes([record[3], record[4]])),
+        0,
+    );
     stream.read_exact(&mut record[5..]).unwrap();
     record
 }
@@ -69,7 +75,11 @@ fn passes_through_only_the_configured_host() {
     let gateway = setup(&[secure.address()], &[])
         .service("plain", &[plain.address()])
         .secret("tls", &authority.leaf(&["a.example", "b.example"]).issue())
-        .ingress(&Ingress::new("b", "b.example").path("Prefix", "/", "plain").tls("tls"))
+        .ingress(
+            &Ingress::new("b", "b.example")
+                .path("Prefix", "/", "plain")
+                .tls("tls"),
+        )
         .start();
     let mut client = gateway.tls_client("a.example");
     let expected = CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap();
@@ -85,11 +95,23 @@ fn passes_through_only_the_configured_host() {
     assert_eq!(plain.lines(), ["GET /"]);
 
     drop(client);
-    let line = || gateway.log().lines().find(|line| line.contains("CONNECT")).map(str::to_owned);
+    let line = || {
+        gateway
+            .log()
+            .lines()
+            .find(|line| line.contains("CONNECT"))
+            .map(str::to_owned)
+    };
     eventually("a line about the connection", || line().is_some());
     let line = line().unwrap();
-    assert!(line.contains("\"CONNECT tls://a.example TLS\" 200 "), "{line}");
-    assert!(line.contains(&format!("ingress=default/a upstream={}", secure.address())), "{line}");
+    assert!(
+        line.contains("\"CONNECT tls://a.example TLS\" 200 "),
+        "{line}"
+    );
+    assert!(
+        line.contains(&format!("ingress=default/a upstream={}", secure.address())),
+        "{line}"
+    );
 }
 
 #[test]
@@ -126,7 +148,10 @@ fn accepts_a_fragmented_client_hello() {
 fn exact_hosts_take_precedence_over_wildcards() {
     let authority = Authority::new("test");
     let secure = Backend::secured_echo(&authority.leaf(&["*.a.example"]).issue());
-    let plain = Backend::answering("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nno", After::KeepAlive);
+    let plain = Backend::answering(
+        "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nno",
+        After::KeepAlive,
+    );
     let wildcard = Ingress::new("wildcard", "*.a.example").path("Prefix", "/", "secure");
     let gateway = Setup::new()
         .service("secure", &[secure.address()])
@@ -135,8 +160,16 @@ fn exact_hosts_take_precedence_over_wildcards() {
         .ingress(&Ingress::new("exact", "x.a.example").path("Prefix", "/", "plain"))
         .setting("enable-ssl-passthrough: true")
         .start();
-    for (host, expected) in [("y.a.example", "GET /"), ("x.a.example", "no"), ("Z.a.example", "GET /")] {
-        assert_eq!(gateway.tls_client(host).get(host, "/").text(), expected, "{host}");
+    for (host, expected) in [
+        ("y.a.example", "GET /"),
+        ("x.a.example", "no"),
+        ("Z.a.example", "GET /"),
+    ] {
+        assert_eq!(
+            gateway.tls_client(host).get(host, "/").text(),
+            expected,
+            "{host}"
+        );
     }
 }
 
@@ -145,14 +178,25 @@ fn passthrough_requires_the_flag() {
     let authority = Authority::new("test");
     let secure = Backend::secured_echo(&authority.leaf(&["a.example"]).issue());
     let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "secure");
-    let ingress = ingress.annotation("ssl-passthrough", "true").annotation("backend-protocol", "HTTPS");
-    let gateway = Setup::new().service("secure", &[secure.address()]).ingress(&ingress).start();
+    let ingress = ingress
+        .annotation("ssl-passthrough", "true")
+        .annotation("backend-protocol", "HTTPS");
+    let gateway = Setup::new()
+        .service("secure", &[secure.address()])
+        .ingress(&ingress)
+        .start();
     let certificate = || gateway.tls_client("a.example").wire.certificate().to_vec();
     let is_generated = || certificate().windows(4).any(|word| word == b"Fake");
     assert!(is_generated());
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").text(), "GET /");
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").text(),
+        "GET /"
+    );
     let found = gateway.admin("/api/v1/diagnostics");
-    assert!(found.contains("PassthroughDisabled") && found.contains("--enable-ssl-passthrough"), "{found}");
+    assert!(
+        found.contains("PassthroughDisabled") && found.contains("--enable-ssl-passthrough"),
+        "{found}"
+    );
 
     gateway.set("enable-ssl-passthrough: true");
     eventually("the certificate of the backend", || !is_generated());
@@ -163,10 +207,25 @@ fn passthrough_requires_the_flag() {
 fn access_restrictions_apply_or_close_the_host() {
     let secure = Backend::secured_echo(&Authority::new("test").leaf(&["a.example"]).issue());
     for (annotation, value, reason, diagnostic) in [
-        ("whitelist-source-range", "192.0.2.0/24", "source_denied", ""),
+        (
+            "whitelist-source-range",
+            "192.0.2.0/24",
+            "source_denied",
+            "",
+        ),
         ("limit-connections", "1", "connections_limited", ""),
-        ("auth-url", "http://192.0.2.1/", "unsupported_protection", "PassthroughRefused"),
-        ("server-snippet", "deny all;", "unsupported_protection", "PassthroughRefused"),
+        (
+            "auth-url",
+            "http://192.0.2.1/",
+            "unsupported_protection",
+            "PassthroughRefused",
+        ),
+        (
+            "server-snippet",
+            "deny all;",
+            "unsupported_protection",
+            "PassthroughRefused",
+        ),
     ] {
         let gateway = setup(&[secure.address()], &[(annotation, value)]).start();
         let connect = || Client::try_tls(gateway.https, Some("a.example"), &["http/1.1"]);
@@ -174,8 +233,13 @@ fn access_restrictions_apply_or_close_the_host() {
         let first = connect();
         assert_eq!(first.is_ok(), annotation == "limit-connections");
         assert!(connect().is_err(), "{annotation}");
-        eventually("the reason in the log", || gateway.log().contains(&format!("reason={reason}")));
-        assert!(gateway.admin("/api/v1/diagnostics").contains(diagnostic), "{annotation}");
+        eventually("the reason in the log", || {
+            gateway.log().contains(&format!("reason={reason}"))
+        });
+        assert!(
+            gateway.admin("/api/v1/diagnostics").contains(diagnostic),
+            "{annotation}"
+        );
         assert_eq!(secure.requests().len(), 0);
     }
 }
@@ -195,7 +259,10 @@ fn can_send_the_proxy_protocol() {
         client.shutdown(Shutdown::Write).unwrap();
         let mut echoed = Vec::new();
         client.read_to_end(&mut echoed).unwrap();
-        assert!(echoed == [expected, &hello, b"bye"].concat(), "{version}: {echoed:?}");
+        assert!(
+            echoed == [expected, &hello, b"bye"].concat(),
+            "{version}: {echoed:?}"
+        );
     }
 }
 
@@ -235,7 +302,9 @@ fn connections_survive_a_restart_until_idle() {
     client.read_exact(&mut vec![0; hello.len()]).unwrap();
     thread::scope(|scope| {
         let restart = scope.spawn(|| gateway.restart());
-        eventually("the drain", || gateway.log().contains("draining connections"));
+        eventually("the drain", || {
+            gateway.log().contains("draining connections")
+        });
         client.write_all(b"still").unwrap();
         let mut answer = [0; 5];
         client.read_exact(&mut answer).unwrap();
@@ -249,5 +318,7 @@ fn connections_survive_a_restart_until_idle() {
     // A reset, so that the end does not appear regular.
     let end = silent.wire.tcp().read_to_end(&mut Vec::new());
     assert_eq!(end.unwrap_err().kind(), ErrorKind::ConnectionReset);
-    eventually("its reason in the log", || gateway.log().contains("reason=idle"));
+    eventually("its reason in the log", || {
+        gateway.log().contains("reason=idle")
+    });
 }

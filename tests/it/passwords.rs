@@ -20,7 +20,9 @@ const SHA: &str = "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=";
 
 fn ingress(name: &str, annotations: &[(&str, &str)]) -> Ingress {
     let ingress = Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web");
-    annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value))
+    annotations.iter().fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(name, value)
+    })
 }
 
 fn secret(name: &str, entries: &[(&str, &str)]) -> String {
@@ -38,7 +40,9 @@ fn basic(pair: &str) -> String {
 }
 
 fn ask(gateway: &Gateway, host: &str, fields: &str) -> Response {
-    gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n"))
+    gateway
+        .client()
+        .ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n"))
 }
 
 fn status(gateway: &Gateway, host: &str, pair: &str) -> u16 {
@@ -52,14 +56,25 @@ fn requires_a_valid_password() {
     let setup = Setup::new()
         .service("web", &[backend.address()])
         .manifest(secret("file", &[("auth", &file)]))
-        .manifest(secret("map", &[("ann", APR1), ("ben", BCRYPT), ("cid", SHA)]))
+        .manifest(secret(
+            "map",
+            &[("ann", APR1), ("ben", BCRYPT), ("cid", SHA)],
+        ))
         .ingress(&ingress(
             "a",
-            &[("auth-type", "basic"), ("auth-secret", "file"), ("auth-realm", r#"The \"room\""#)],
+            &[
+                ("auth-type", "basic"),
+                ("auth-secret", "file"),
+                ("auth-realm", r#"The \"room\""#),
+            ],
         ))
         .ingress(&ingress(
             "b",
-            &[("auth-type", "basic"), ("auth-secret", "default/map"), ("auth-secret-type", "auth-map")],
+            &[
+                ("auth-type", "basic"),
+                ("auth-secret", "default/map"),
+                ("auth-secret-type", "auth-map"),
+            ],
         ))
         .ingress(&ingress("open", &[]));
     let gateway = setup.start();
@@ -90,25 +105,37 @@ fn requires_a_valid_password() {
     ] {
         let response = ask(&gateway, "a.example", fields);
         assert_eq!(response.status, 401, "{fields}");
-        assert_eq!(response.field("www-authenticate"), Some(r#"Basic realm="The \"room\"""#));
+        assert_eq!(
+            response.field("www-authenticate"),
+            Some(r#"Basic realm="The \"room\"""#)
+        );
     }
     assert_eq!(ask(&gateway, "open.example", "").status, 200);
     // The backend receives the credentials.
     let requests = backend.requests();
-    let seen: Vec<_> = requests.iter().filter_map(|request| request.field("authorization")).collect();
-    assert_eq!((seen.len(), seen[0]), (12, &*format!("Basic {}", STANDARD.encode("ann:secret"))));
-    let grpc =
-        "POST / HTTP/1.1\r\nHost: a.example\r\nContent-Type: application/grpc\r\nContent-Length: 0\r\n\r\n";
+    let seen: Vec<_> = requests
+        .iter()
+        .filter_map(|request| request.field("authorization"))
+        .collect();
+    assert_eq!(
+        (seen.len(), seen[0]),
+        (12, &*format!("Basic {}", STANDARD.encode("ann:secret")))
+    );
+    let grpc = "POST / HTTP/1.1\r\nHost: a.example\r\nContent-Type: application/grpc\r\nContent-Length: 0\r\n\r\n";
     assert_eq!(gateway.client().ask(grpc).field("grpc-status"), Some("16"));
     let diagnostics = gateway.admin("/api/v1/diagnostics");
     assert!(
-        diagnostics.contains("1 users of the Secret are ignored") && diagnostics.contains("UnusableUsers"),
+        diagnostics.contains("1 users of the Secret are ignored")
+            && diagnostics.contains("UnusableUsers"),
         "{diagnostics}"
     );
     eventually("the log", || gateway.log().contains("reason=unauthorized"));
     let log = gateway.log();
     for hidden in ["YW5uOnNlY3JldA", "$apr1$", "$2b$"] {
-        assert!(!log.contains(hidden) && !diagnostics.contains(hidden), "{hidden}");
+        assert!(
+            !log.contains(hidden) && !diagnostics.contains(hidden),
+            "{hidden}"
+        );
     }
 }
 
@@ -126,13 +153,30 @@ async fn applies_to_http2_and_upgrades() {
     let mut http2 = gateway.http2("a.example").await;
     let request = |pair: &str| {
         let credentials = format!("Basic {}", STANDARD.encode(pair));
-        Request::post("https://a.example/").header("authorization", credentials).body(()).unwrap()
+        Request::post("https://a.example/")
+            .header("authorization", credentials)
+            .body(())
+            .unwrap()
     };
-    let refused = http2.ask(request("ann:wrong"), "a body", None).await.unwrap();
-    assert_eq!((refused.status, refused.field("www-authenticate")), (401, Some("Basic realm=\"\"")));
-    assert_eq!(http2.ask(request("ann:secret"), "a body", None).await.unwrap().status, 200);
+    let refused = http2
+        .ask(request("ann:wrong"), "a body", None)
+        .await
+        .unwrap();
+    assert_eq!(
+        (refused.status, refused.field("www-authenticate")),
+        (401, Some("Basic realm=\"\""))
+    );
+    assert_eq!(
+        http2
+            .ask(request("ann:secret"), "a body", None)
+            .await
+            .unwrap()
+            .status,
+        200
+    );
     assert_eq!(backend.only_request().body, b"a body");
-    let upgrade = "GET / HTTP/1.1\r\nHost: a.example\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
+    let upgrade =
+        "GET / HTTP/1.1\r\nHost: a.example\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
     assert_eq!(gateway.tls_client("a.example").ask(upgrade).status, 401);
 }
 
@@ -140,7 +184,10 @@ async fn applies_to_http2_and_upgrades() {
 fn satisfy_any_accepts_address_or_password() {
     let backend = Backend::echo();
     let both = |name: &str, more: &[(&str, &str)]| {
-        let auth = [("auth-secret", "users"), ("whitelist-source-range", "192.0.2.0/24")];
+        let auth = [
+            ("auth-secret", "users"),
+            ("whitelist-source-range", "192.0.2.0/24"),
+        ];
         ingress(name, &[&auth, more].concat())
     };
     let gateway = Setup::new()
@@ -150,9 +197,15 @@ fn satisfy_any_accepts_address_or_password() {
         .manifest(secret("users", &[("auth", &format!("ann:{SHA}"))]))
         .ingress(&both("all", &[("satisfy", "all")]))
         .ingress(&both("any", &[("satisfy", "any")]))
-        .ingress(&ingress("alone", &[("auth-secret", "users"), ("satisfy", "any")]))
+        .ingress(&ingress(
+            "alone",
+            &[("auth-secret", "users"), ("satisfy", "any")],
+        ))
         .start();
-    let (inside, outside) = ("X-Forwarded-For: 192.0.2.1\r\n", "X-Forwarded-For: 192.0.3.1\r\n");
+    let (inside, outside) = (
+        "X-Forwarded-For: 192.0.2.1\r\n",
+        "X-Forwarded-For: 192.0.3.1\r\n",
+    );
     let password = basic("ann:secret");
     for (host, from, with, without) in [
         ("all.example", inside, 200, 401),
@@ -161,7 +214,11 @@ fn satisfy_any_accepts_address_or_password() {
         ("any.example", outside, 200, 401),
         ("alone.example", outside, 200, 401),
     ] {
-        assert_eq!(ask(&gateway, host, &format!("{from}{password}")).status, with, "{host} {from}");
+        assert_eq!(
+            ask(&gateway, host, &format!("{from}{password}")).status,
+            with,
+            "{host} {from}"
+        );
         assert_eq!(ask(&gateway, host, from).status, without, "{host} {from}");
     }
 }
@@ -182,28 +239,61 @@ fn an_invalid_secret_denies_all_requests() {
         .ingress(&ingress("elsewhere", &auth("kube-system/users")))
         .ingress(&ingress("malformed", &auth("../users")))
         .ingress(&ingress("none", &[("auth-type", "basic")]))
-        .ingress(&ingress("digest", &[("auth-type", "digest"), ("auth-secret", "plain")]))
+        .ingress(&ingress(
+            "digest",
+            &[("auth-type", "digest"), ("auth-secret", "plain")],
+        ))
         .start();
-    let hosts = ["missing", "empty", "other", "plain", "elsewhere", "malformed", "none", "digest"];
+    let hosts = [
+        "missing",
+        "empty",
+        "other",
+        "plain",
+        "elsewhere",
+        "malformed",
+        "none",
+        "digest",
+    ];
     for host in hosts {
-        assert_eq!(status(&gateway, &format!("{host}.example"), "ann:secret"), 503, "{host}");
+        assert_eq!(
+            status(&gateway, &format!("{host}.example"), "ann:secret"),
+            503,
+            "{host}"
+        );
     }
     let diagnostics = gateway.admin("/api/v1/diagnostics");
     let diagnostics = diagnostics.replace(": ", ":");
     for host in hosts {
-        assert!(diagnostics.contains(&format!(r#""name":"{host}""#)), "{host}: {diagnostics}");
+        assert!(
+            diagnostics.contains(&format!(r#""name":"{host}""#)),
+            "{host}: {diagnostics}"
+        );
     }
-    assert!(diagnostics.contains("Secret default/missing does not exist."), "{diagnostics}");
+    assert!(
+        diagnostics.contains("Secret default/missing does not exist."),
+        "{diagnostics}"
+    );
 
     // All changes apply to an open connection.
     let mut client = gateway.client();
     let mut now = |pair: &str| {
-        client.ask(format!("GET / HTTP/1.1\r\nHost: missing.example\r\n{}\r\n", basic(pair))).status
+        client
+            .ask(format!(
+                "GET / HTTP/1.1\r\nHost: missing.example\r\n{}\r\n",
+                basic(pair)
+            ))
+            .status
     };
-    gateway.write("users.yaml", &secret("missing", &[("auth", &format!("ann:{BCRYPT}"))]));
+    gateway.write(
+        "users.yaml",
+        &secret("missing", &[("auth", &format!("ann:{BCRYPT}"))]),
+    );
     eventually("the Secret is there", || now("ann:secret") == 200);
     assert_eq!(now("ann:other"), 401);
-    gateway.write("users.yaml", &secret("missing", &[("auth", &format!("ben:{APR1}"))]));
+    gateway.write(
+        "users.yaml",
+        &secret("missing", &[("auth", &format!("ben:{APR1}"))]),
+    );
     eventually("the changed Secret", || now("ben:secret") == 200);
     assert_eq!(now("ann:secret"), 401);
     gateway.write("users.yaml", &secret("another", &[("auth", "")]));
@@ -211,22 +301,44 @@ fn an_invalid_secret_denies_all_requests() {
 }
 
 fn output(program: &str, arguments: &[&str]) -> String {
-    String::from_utf8(Command::new(program).args(arguments).output().unwrap().stdout).unwrap()
+    String::from_utf8(
+        Command::new(program)
+            .args(arguments)
+            .output()
+            .unwrap()
+            .stdout,
+    )
+    .unwrap()
 }
 
 #[test]
 fn accepts_sha_crypt_hashes_of_openssl() {
     let backend = Backend::echo();
     let sha256 = output("openssl", &["passwd", "-5", "secret"]);
-    let sha512 = output("openssl", &["passwd", "-6", "-salt", "rounds=1000$pepper", "secret"]);
+    let sha512 = output(
+        "openssl",
+        &["passwd", "-6", "-salt", "rounds=1000$pepper", "secret"],
+    );
     let gateway = Setup::new()
         .service("web", &[backend.address()])
-        .manifest(secret("users", &[("auth", &format!("sha256:{sha256}sha512:{sha512}"))]))
-        .ingress(&ingress("a", &[("auth-type", "basic"), ("auth-secret", "users")]))
+        .manifest(secret(
+            "users",
+            &[("auth", &format!("sha256:{sha256}sha512:{sha512}"))],
+        ))
+        .ingress(&ingress(
+            "a",
+            &[("auth-type", "basic"), ("auth-secret", "users")],
+        ))
         .start();
     for user in ["sha256", "sha512"] {
-        assert_eq!(status(&gateway, "a.example", &format!("{user}:secret")), 200);
-        assert_eq!(status(&gateway, "a.example", &format!("{user}:Secret")), 401);
+        assert_eq!(
+            status(&gateway, "a.example", &format!("{user}:secret")),
+            200
+        );
+        assert_eq!(
+            status(&gateway, "a.example", &format!("{user}:Secret")),
+            401
+        );
     }
 }
 
@@ -234,19 +346,40 @@ fn accepts_sha_crypt_hashes_of_openssl() {
 fn curl_logs_in_with_a_digest() {
     let backend = Backend::echo();
     let digest = |realm| {
-        [("auth-type", "digest"), ("auth-secret", "users"), ("auth-realm", realm), ("rewrite-target", "/new")]
+        [
+            ("auth-type", "digest"),
+            ("auth-secret", "users"),
+            ("auth-realm", realm),
+            ("rewrite-target", "/new"),
+        ]
     };
     let [gateway, replica] = [(); 2].map(|()| {
         Setup::new()
             .service("web", &[backend.address()])
-            .manifest(secret("users", &[("auth", "admin:staff:32752e12bbd4baac7ba91abf9ac8cdc7\n")]))
+            .manifest(secret(
+                "users",
+                &[("auth", "admin:staff:32752e12bbd4baac7ba91abf9ac8cdc7\n")],
+            ))
             .ingress(&ingress("a", &digest("staff")))
             .ingress(&ingress("b", &digest("other")))
             .start()
     });
     let curl = |user| {
         let url = format!("http://{}/a?b=c", gateway.http);
-        output("curl", &["-s", "--noproxy", "*", "--digest", "-u", user, "-H", "Host: a.example", &url])
+        output(
+            "curl",
+            &[
+                "-s",
+                "--noproxy",
+                "*",
+                "--digest",
+                "-u",
+                user,
+                "-H",
+                "Host: a.example",
+                &url,
+            ],
+        )
     };
     assert_eq!(curl("admin:secret"), "GET /new?b=c");
     for user in ["admin:Secret", "guest:secret"] {
@@ -255,12 +388,20 @@ fn curl_logs_in_with_a_digest() {
     assert_eq!(status(&gateway, "a.example", "admin:secret"), 401);
     assert_eq!(ask(&gateway, "b.example", "").status, 503);
 
-    let recorded = backend.only_request().field("authorization").unwrap().to_owned();
+    let recorded = backend
+        .only_request()
+        .field("authorization")
+        .unwrap()
+        .to_owned();
     let is_stale = |gateway: &Gateway, line: &str| {
-        let request = format!("{line} HTTP/1.1\r\nHost: a.example\r\nAuthorization: {recorded}\r\n\r\n");
+        let request =
+            format!("{line} HTTP/1.1\r\nHost: a.example\r\nAuthorization: {recorded}\r\n\r\n");
         let response = gateway.client().ask(request);
         assert_eq!(response.status, 401, "{line}");
-        response.field("www-authenticate").unwrap().contains("stale=true")
+        response
+            .field("www-authenticate")
+            .unwrap()
+            .contains("stale=true")
     };
     for line in ["DELETE /a?b=c", "GET /b?b=c", "GET /a?b=d"] {
         assert!(!is_stale(&gateway, line));

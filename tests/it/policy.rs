@@ -37,11 +37,16 @@ fn stderr(output: &Output) -> &str {
 
 /// Returns the input path, and the output path without extension, of each golden file.
 fn cases() -> Vec<(PathBuf, PathBuf)> {
-    let with =
-        |input: &Path, extension: &str| PathBuf::from(input.to_str().unwrap().replace(".in.yaml", extension));
-    let inputs = fs::read_dir(GOLDEN).unwrap().map(|entry| entry.unwrap().path());
+    let with = |input: &Path, extension: &str| {
+        PathBuf::from(input.to_str().unwrap().replace(".in.yaml", extension))
+    };
+    let inputs = fs::read_dir(GOLDEN)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     let inputs = inputs.filter(|path| path.to_str().unwrap().ends_with(".in.yaml"));
-    let mut cases: Vec<_> = inputs.map(|input| (input.clone(), with(&input, ""))).collect();
+    let mut cases: Vec<_> = inputs
+        .map(|input| (input.clone(), with(&input, "")))
+        .collect();
     cases.sort();
     cases
 }
@@ -49,7 +54,11 @@ fn cases() -> Vec<(PathBuf, PathBuf)> {
 #[test]
 fn compile_prints_the_golden_bytes() {
     let cases = cases();
-    assert!(cases.len() >= 60, "the golden files are gone: {}", cases.len());
+    assert!(
+        cases.len() >= 60,
+        "the golden files are gone: {}",
+        cases.len()
+    );
     for (input, stem) in cases {
         let name = stem.file_name().unwrap().to_str().unwrap();
         let output = output_of(&["compile", "-f", input.to_str().unwrap()]);
@@ -57,7 +66,14 @@ fn compile_prints_the_golden_bytes() {
         assert_eq!(stdout(&output), expected, "{name}: {}", stderr(&output));
         assert_eq!(output.status.code(), Some(0), "{name}: {}", stderr(&output));
         if let Ok(keys) = fs::read_to_string(format!("{}.keys", stem.display())) {
-            let flags = ["compile", "-f", input.to_str().unwrap(), "--workload", "foo/web", "--labels"];
+            let flags = [
+                "compile",
+                "-f",
+                input.to_str().unwrap(),
+                "--workload",
+                "foo/web",
+                "--labels",
+            ];
             let output = output_of(&[&flags[..], &["app=a,tier=front"]].concat());
             assert_eq!(stdout(&output), keys, "{name}: {}", stderr(&output));
         }
@@ -88,7 +104,12 @@ fn compile_reads_stdin_and_directories() {
     assert!(stdout(&from_directory).contains("name: converted_peer_authentication_open-port\n"));
     for flags in [&["compile"][..], &["compile", "-f", "-"]] {
         let from_stdin = output_with(flags, STRICT);
-        assert_eq!(stdout(&from_stdin), stdout(&from_directory), "{}", stderr(&from_stdin));
+        assert_eq!(
+            stdout(&from_stdin),
+            stdout(&from_directory),
+            "{}",
+            stderr(&from_stdin)
+        );
         assert_eq!(from_stdin.status.code(), Some(0));
     }
     let json = r#"{"apiVersion": "v1", "kind": "List", "items": [{"apiVersion": "security.istio.io/v1",
@@ -129,8 +150,13 @@ fn compile_prints_the_static_policy_on_request() {
     let with = output_with(&["compile", "--with-static"], STRICT);
     let documents: Vec<_> = stdout(&with).split("---\n").collect();
     assert_eq!(documents.len(), 2);
-    assert!(documents[1].contains("name: istio_converted_static_strict\nnamespace: istio-system\n"));
-    let other_root = output_with(&["compile", "--with-static", "--root-namespace", "root"], STRICT);
+    assert!(
+        documents[1].contains("name: istio_converted_static_strict\nnamespace: istio-system\n")
+    );
+    let other_root = output_with(
+        &["compile", "--with-static", "--root-namespace", "root"],
+        STRICT,
+    );
     assert!(stdout(&other_root).contains("name: istio_converted_static_strict\nnamespace: root\n"));
     assert_eq!(stdout(&output_with(&["compile", "--with-static"], "")), "");
 }
@@ -153,32 +179,66 @@ spec: {rules: [{to: [{operation: {ports: [http]}}]}]}
         .lines()
         .all(|line| line.starts_with("error: stdin: AuthorizationPolicy foo/web: spec"));
     assert!(every, "{}", stderr(&output));
-    let output = output_with(&["evaluate", "--workload", "foo/web", "--port", "80"], refused);
-    assert!(stdout(&output).starts_with("denied\n"), "{}", stdout(&output));
+    let output = output_with(
+        &["evaluate", "--workload", "foo/web", "--port", "80"],
+        refused,
+    );
+    assert!(
+        stdout(&output).starts_with("denied\n"),
+        "{}",
+        stdout(&output)
+    );
     assert_eq!(output.status.code(), Some(0));
 
     let output = output_with(&["compile"], "a: [");
     assert_eq!((output.status.code(), stdout(&output)), (Some(1), ""));
-    assert!(stderr(&output).starts_with("error: cannot read stdin: "), "{}", stderr(&output));
+    assert!(
+        stderr(&output).starts_with("error: cannot read stdin: "),
+        "{}",
+        stderr(&output)
+    );
     let output = output_of(&["compile", "-f", "/nowhere.yaml"]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).starts_with("error: cannot read /nowhere.yaml: "), "{}", stderr(&output));
+    assert!(
+        stderr(&output).starts_with("error: cannot read /nowhere.yaml: "),
+        "{}",
+        stderr(&output)
+    );
 }
 
 #[test]
 fn evaluates_one_connection() {
-    let flags = ["evaluate", "--workload", "foo/web", "--labels", "app=a", "--source", "10.0.0.5"];
-    let ask =
-        |more: &[&str]| output_with(&[&flags[..], &["--destination", "10.0.1.9"], more].concat(), STRICT);
+    let flags = [
+        "evaluate",
+        "--workload",
+        "foo/web",
+        "--labels",
+        "app=a",
+        "--source",
+        "10.0.0.5",
+    ];
+    let ask = |more: &[&str]| {
+        output_with(
+            &[&flags[..], &["--destination", "10.0.1.9"], more].concat(),
+            STRICT,
+        )
+    };
     let denied = ask(&["--port", "8080"]);
     let policy = "foo/converted_peer_authentication_open-port";
-    let expected = format!("denied\n  policy: {policy}\n  reason: explicitly denied by: {policy}\n");
+    let expected =
+        format!("denied\n  policy: {policy}\n  reason: explicitly denied by: {policy}\n");
     assert_eq!(stdout(&denied), expected);
     assert_eq!(denied.status.code(), Some(0));
     let open = "allowed\n  policy: none\n  reason: no DENY policy matches and there are no ALLOW policies\n";
     assert_eq!(stdout(&ask(&["--port", "9090"])), open);
-    for principal in ["cluster.local/ns/app/sa/web", "spiffe://cluster.local/ns/app/sa/web"] {
-        assert_eq!(stdout(&ask(&["--port", "8080", "--principal", principal])), open);
+    for principal in [
+        "cluster.local/ns/app/sa/web",
+        "spiffe://cluster.local/ns/app/sa/web",
+    ] {
+        assert_eq!(
+            stdout(&ask(&["--port", "8080", "--principal", principal])),
+            open
+        );
     }
     for wrong in [
         &[][..],
@@ -195,8 +255,14 @@ fn answers(policies: &str, flags: &[&str], connections: &str) -> (Vec<serde_json
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, connections).unwrap();
     let path = file.path().to_str().unwrap();
-    let output = output_with(&[&["evaluate", "--connections", path], flags].concat(), policies);
-    let lines = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let output = output_with(
+        &[&["evaluate", "--connections", path], flags].concat(),
+        policies,
+    );
+    let lines = stdout(&output)
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
     (lines, output)
 }
 
@@ -229,24 +295,42 @@ fn evaluates_a_connection_per_line() {
 
 #[test]
 fn invalid_lines_are_denied() {
-    let (lines, output) =
-        answers("", &[], "{\"port\": 80}\nnonsense\n{\"principal\": \"web\", \"port\": 80}\n{}\n");
-    let allowed: Vec<_> = lines.iter().map(|line| line["allowed"].as_bool().unwrap()).collect();
+    let (lines, output) = answers(
+        "",
+        &[],
+        "{\"port\": 80}\nnonsense\n{\"principal\": \"web\", \"port\": 80}\n{}\n",
+    );
+    let allowed: Vec<_> = lines
+        .iter()
+        .map(|line| line["allowed"].as_bool().unwrap())
+        .collect();
     assert_eq!(allowed, [true, false, false, false]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains(":2: invalid connection: "), "{}", stderr(&output));
+    assert!(
+        stderr(&output).contains(":2: invalid connection: "),
+        "{}",
+        stderr(&output)
+    );
 }
 
 #[test]
 fn derives_the_workload_from_the_policies() {
     let (lines, output) = answers(STRICT, &[], "{\"port\": 8080}\n{\"port\": 9090}\n");
-    assert_eq!((&lines[0]["allowed"], &lines[1]["allowed"]), (&false.into(), &true.into()));
+    assert_eq!(
+        (&lines[0]["allowed"], &lines[1]["allowed"]),
+        (&false.into(), &true.into())
+    );
     assert!(
         stderr(&output).contains("for a workload of namespace foo with labels app=a"),
         "{}",
         stderr(&output)
     );
-    let two = format!("{STRICT}---\n{}", STRICT.replace("foo", "bar").replace("name: default", "name: more"));
+    let two = format!(
+        "{STRICT}---\n{}",
+        STRICT
+            .replace("foo", "bar")
+            .replace("name: default", "name: more")
+    );
     let (lines, output) = answers(&two, &[], "{\"port\": 8080}\n");
     assert!(lines.is_empty());
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
@@ -265,10 +349,17 @@ spec: {selector: {matchLabels: {app: a}}, mtls: {mode: STRICT}, portLevelMtls: {
         let expected = format!("{namespace}/converted_peer_authentication_strict\n");
         assert_eq!(stdout(&output_with(&flags, strict)), expected);
     }
-    let (lines, _) = answers(strict, &["--workload", "foo/web", "--labels", "app=a"], "{\"port\": 8080}\n");
+    let (lines, _) = answers(
+        strict,
+        &["--workload", "foo/web", "--labels", "app=a"],
+        "{\"port\": 8080}\n",
+    );
     assert_eq!(lines[0]["allowed"], false);
-    let (lines, _) =
-        answers("name: nothing\nscope: NAMESPACE\n", &["--workload", "foo/web"], "{\"port\": 8080}\n");
+    let (lines, _) = answers(
+        "name: nothing\nscope: NAMESPACE\n",
+        &["--workload", "foo/web"],
+        "{\"port\": 8080}\n",
+    );
     assert_eq!(lines[0]["allowed"], false);
 }
 
@@ -290,10 +381,14 @@ scope: NAMESPACE
 ";
     let connections = "{\"port\": 80}\n{\"principal\": \"td/ns/a/sa/b\", \"port\": 80}\n";
     let (lines, _) = answers(ready, &["--workload", "foo/web"], connections);
-    assert_eq!((&lines[0]["policy"], &lines[1]["allowed"]), (&"foo/p".into(), &true.into()));
+    assert_eq!(
+        (&lines[0]["policy"], &lines[1]["allowed"]),
+        (&"foo/p".into(), &true.into())
+    );
     let (lines, _) = answers(ready, &["--workload", "bar/web"], connections);
     assert_eq!(lines[1]["reason"], "allow policies exist, but none allowed");
-    let unreadable = "name: p\ngroups:\n- rules:\n  - matches:\n    - sourceIps:\n      - address: AA==\n";
+    let unreadable =
+        "name: p\ngroups:\n- rules:\n  - matches:\n    - sourceIps:\n      - address: AA==\n";
     let (lines, output) = answers(unreadable, &[], connections);
     assert!(lines.len() == 2 && lines.iter().all(|line| line["allowed"] == false));
     assert!(
@@ -312,7 +407,11 @@ spec: {action: DENY, rules: [{}]}
 ";
     let output = output_with(&["evaluate", "--port", "80"], tried);
     assert!(stdout(&output).starts_with("allowed\n"));
-    assert!(stdout(&output).ends_with("  dry run: DENY foo/tried matches\n"), "{}", stdout(&output));
+    assert!(
+        stdout(&output).ends_with("  dry run: DENY foo/tried matches\n"),
+        "{}",
+        stdout(&output)
+    );
 }
 
 #[test]
@@ -328,7 +427,10 @@ spec:
     to: [{{operation: {{ports: ['8080', '9090']}}}}]
 "
     );
-    let output = output_with(&["explain", "--workload", "foo/web", "--labels", "app=a"], &policies);
+    let output = output_with(
+        &["explain", "--workload", "foo/web", "--labels", "app=a"],
+        &policies,
+    );
     let expected = "Workload foo/web with labels app=a
 
 Transport
@@ -355,15 +457,35 @@ fn evaluates_the_test_vectors() {
     }
     let text = include_str!("../golden/vectors/policy.yaml");
     for vector in serde_saphyr::from_str::<Vec<Vector>>(text).unwrap() {
-        let policies = vector.policies.iter().map(|policy| format!("{policy}\n")).collect::<String>();
-        let questions: Vec<(&str, &str)> =
-            vector.connections.iter().map(|line| line.split_once(" => ").unwrap()).collect();
-        let connections =
-            questions.iter().map(|(question, _)| connection(question) + "\n").collect::<String>();
+        let policies = vector
+            .policies
+            .iter()
+            .map(|policy| format!("{policy}\n"))
+            .collect::<String>();
+        let questions: Vec<(&str, &str)> = vector
+            .connections
+            .iter()
+            .map(|line| line.split_once(" => ").unwrap())
+            .collect();
+        let connections = questions
+            .iter()
+            .map(|(question, _)| connection(question) + "\n")
+            .collect::<String>();
         let (lines, output) = answers(&policies, &[], &connections);
-        assert_eq!(lines.len(), questions.len(), "{}: {}", vector.id, stderr(&output));
+        assert_eq!(
+            lines.len(),
+            questions.len(),
+            "{}: {}",
+            vector.id,
+            stderr(&output)
+        );
         for ((question, answer), line) in questions.into_iter().zip(lines) {
-            assert_eq!(line["allowed"], answer == "allow", "{}: {question}: {line}", vector.id);
+            assert_eq!(
+                line["allowed"],
+                answer == "allow",
+                "{}: {question}: {line}",
+                vector.id
+            );
         }
     }
 }
@@ -372,7 +494,12 @@ fn evaluates_the_test_vectors() {
 fn connection(question: &str) -> String {
     let words: Vec<&str> = question.split(' ').collect();
     let (peer, port) = words[0].split_once(':').unwrap_or((words[0], "8080"));
-    let address = |word: &str| words.iter().position(|found| *found == word).map(|at| words[at + 1]);
+    let address = |word: &str| {
+        words
+            .iter()
+            .position(|found| *found == word)
+            .map(|at| words[at + 1])
+    };
     let principal = match peer {
         "anon" => None,
         "A" => Some("cluster.local/ns/app/sa/web"),
@@ -393,8 +520,11 @@ fn connection(question: &str) -> String {
 fn documented_examples_are_correct() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(root.join("docs/policy.md")).unwrap();
-    let examples: Vec<&str> =
-        page.split("```console\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
+    let examples: Vec<&str> = page
+        .split("```console\n")
+        .skip(1)
+        .map(|rest| rest.split("```").next().unwrap())
+        .collect();
     assert_eq!(examples.len(), 5);
     for example in examples {
         let (command, expected) = example.split_once('\n').unwrap();
@@ -419,20 +549,36 @@ fn every_command_has_json_output() {
         assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
         serde_json::from_str(stdout(&output)).unwrap()
     };
-    let for_cart = |command: &str| run(&format!("{command} --workload shop/cart-1 --labels app=cart"));
+    let for_cart = |command: &str| {
+        run(&format!(
+            "{command} --workload shop/cart-1 --labels app=cart"
+        ))
+    };
     let converted = "shop/converted_peer_authentication_metrics-open";
     assert_eq!(run("compile")["policies"][0]["name"], "callers");
-    assert_eq!(for_cart("compile"), json!({ "keys": ["shop/callers", converted], "diagnostics": [] }));
+    assert_eq!(
+        for_cart("compile"),
+        json!({ "keys": ["shop/callers", converted], "diagnostics": [] })
+    );
     let decision = for_cart("evaluate --port 8080");
-    assert_eq!((&decision["allowed"], &decision["policy"]), (&json!(false), &json!(converted)));
+    assert_eq!(
+        (&decision["allowed"], &decision["policy"]),
+        (&json!(false), &json!(converted))
+    );
     let explained = for_cart("explain");
     let transport = json!([
         { "port": 9090, "plaintext": true, "peer_authentication": "shop/metrics-open" },
         { "port": null, "plaintext": false, "peer_authentication": "istio-system/default" },
     ]);
-    assert_eq!((&explained["transport"], &explained["allowed_by_default"]), (&transport, &json!(false)));
+    assert_eq!(
+        (&explained["transport"], &explained["allowed_by_default"]),
+        (&transport, &json!(false))
+    );
 
-    let invalid = output_with(&["compile", "--output=json"], &STRICT.replace("STRICT", "STRIKT"));
+    let invalid = output_with(
+        &["compile", "--output=json"],
+        &STRICT.replace("STRICT", "STRIKT"),
+    );
     let result: Value = serde_json::from_str(stdout(&invalid)).unwrap();
     assert_eq!(
         (invalid.status.code(), &result["diagnostics"][0]["field"]),

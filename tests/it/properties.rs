@@ -20,7 +20,11 @@ use fastrand::Rng;
 
 /// The seed of each round.
 fn seeds(default_rounds: u64) -> Range<u64> {
-    let number = |name| env::var(name).ok().map(|value| value.parse::<u64>().expect(name));
+    let number = |name| {
+        env::var(name)
+            .ok()
+            .map(|value| value.parse::<u64>().expect(name))
+    };
     let first = number("PORTCULLIS_SEED").unwrap_or(1);
     first..first + number("PORTCULLIS_ROUNDS").unwrap_or(default_rounds)
 }

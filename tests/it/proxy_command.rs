@@ -47,36 +47,68 @@ impl Home {
 
     fn command(&self, line: &str) -> Command {
         let mut command = portcullis();
-        command.env_clear().env("HOME", self.0.path()).env("PATH", std::env::var_os("PATH").unwrap());
-        command.args(line.split(' ')).current_dir(&self.0).stdin(Stdio::null());
+        command
+            .env_clear()
+            .env("HOME", self.0.path())
+            .env("PATH", std::env::var_os("PATH").unwrap());
+        command
+            .args(line.split(' '))
+            .current_dir(&self.0)
+            .stdin(Stdio::null());
         command
     }
 
     fn run(&self, line: &str, input: &str) -> Output {
         fs::write(self.path("input"), input).unwrap();
-        self.command(line).stdin(File::open(self.path("input")).unwrap()).output().unwrap()
+        self.command(line)
+            .stdin(File::open(self.path("input")).unwrap())
+            .output()
+            .unwrap()
     }
 
     fn start(&self, line: &str) -> Running {
         let [http, https, admin] = ports::free();
         let line = format!("{line} --http-port={http} --https-port={https} --admin-port={admin}");
-        let running = Running { process: self.spawn(&line, "log"), https };
-        eventually("the HTTPS port", || TcpStream::connect(("127.0.0.1", https)).is_ok());
+        let running = Running {
+            process: self.spawn(&line, "log"),
+            https,
+        };
+        eventually("the HTTPS port", || {
+            TcpStream::connect(("127.0.0.1", https)).is_ok()
+        });
         running
     }
 
     fn spawn(&self, line: &str, log: &str) -> Process {
         let log = File::create(self.path(log)).unwrap();
-        Process::spawn(self.command(line).stdout(log.try_clone().unwrap()).stderr(log))
-            .stopped_by(Signal::TERM)
+        Process::spawn(
+            self.command(line)
+                .stdout(log.try_clone().unwrap())
+                .stderr(log),
+        )
+        .stopped_by(Signal::TERM)
     }
 }
 
 /// The status of a request over a connection that is verified with `root`, or the error.
 pub fn curl(root: &Path, host: &str, port: u16) -> String {
     let mut curl = Command::new("curl");
-    curl.args(["-sS", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"]).arg(root);
-    curl.args(["--resolve", &format!("{host}:{port}:127.0.0.1"), &format!("https://{host}:{port}/")]);
+    curl.args([
+        "-sS",
+        "--noproxy",
+        "*",
+        "-o",
+        "/dev/null",
+        "-w",
+        "%{http_code}",
+        "--cacert",
+    ])
+    .arg(root);
+    curl.args([
+        "--resolve",
+        &format!("{host}:{port}:127.0.0.1"),
+        &format!("https://{host}:{port}/"),
+    ]);
     let output = curl.output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
@@ -96,32 +128,64 @@ fn hosts_are_served_with_verifiable_certificates_from_the_first_connection() {
     assert_eq!((plain.requests().len(), secured.requests().len()), (2, 1));
     let log = fs::read_to_string(home.path("log")).unwrap();
     assert!(
-        log.contains(&format!("https://app.localhost:{}  ->  http://localhost:{port}", proxy.https)),
+        log.contains(&format!(
+            "https://app.localhost:{}  ->  http://localhost:{port}",
+            proxy.https
+        )),
         "{log}"
     );
     assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
     drop(proxy);
-    assert_eq!(fs::read_dir(home.path(".local/share/portcullis")).unwrap().count(), 1, "only the CA stays");
+    assert_eq!(
+        fs::read_dir(home.path(".local/share/portcullis"))
+            .unwrap()
+            .count(),
+        1,
+        "only the CA stays"
+    );
 }
 
 #[test]
 fn paths_of_a_host_have_their_own_targets() {
-    for (flag, expected) in
-        [("", ["/v1.0/users?page=2", "/v1.0"]), (" --strip-prefix", ["/users?page=2", "/"])]
-    {
+    for (flag, expected) in [
+        ("", ["/v1.0/users?page=2", "/v1.0"]),
+        (" --strip-prefix", ["/users?page=2", "/"]),
+    ] {
         let (home, web, api) = (Home::new(), Backend::echo(), Backend::echo());
-        let proxy =
-            home.start(&format!("proxy app.test {} app.test/v1.0/ {}{flag}", web.address(), api.address()));
+        let proxy = home.start(&format!(
+            "proxy app.test {} app.test/v1.0/ {}{flag}",
+            web.address(),
+            api.address()
+        ));
         let mut client = Client::tls(([127, 0, 0, 1], proxy.https).into(), Some("app.test"));
-        for target in ["/v1.0/users?page=2", "/v1.0", "/v1.01", "/v1-0/users", "/V1.0"] {
-            assert_eq!(client.ask(format!("GET {target} HTTP/1.1\r\nHost: app.test\r\n\r\n")).status, 200);
+        for target in [
+            "/v1.0/users?page=2",
+            "/v1.0",
+            "/v1.01",
+            "/v1-0/users",
+            "/V1.0",
+        ] {
+            assert_eq!(
+                client
+                    .ask(format!("GET {target} HTTP/1.1\r\nHost: app.test\r\n\r\n"))
+                    .status,
+                200
+            );
         }
-        let targets =
-            |backend: &Backend| backend.requests().into_iter().map(|it| it.target).collect::<Vec<_>>();
+        let targets = |backend: &Backend| {
+            backend
+                .requests()
+                .into_iter()
+                .map(|it| it.target)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(targets(&api), expected);
         assert_eq!(targets(&web), ["/v1.01", "/v1-0/users", "/V1.0"]);
         let log = fs::read_to_string(home.path("log")).unwrap();
-        assert!(log.contains(&format!("https://app.test:{}/v1.0  ->", proxy.https)), "{log}");
+        assert!(
+            log.contains(&format!("https://app.test:{}/v1.0  ->", proxy.https)),
+            "{log}"
+        );
         assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
     }
 }
@@ -130,7 +194,14 @@ fn paths_of_a_host_have_their_own_targets() {
 fn a_silent_target_has_a_year_unless_a_variable_limits_it() {
     let home = Home::new();
     let mut command = home.command("proxy app.test 3000 --save app.yaml");
-    assert!(command.env("PORTCULLIS_PROXY_SEND_TIMEOUT", "5s").output().unwrap().status.success());
+    assert!(
+        command
+            .env("PORTCULLIS_PROXY_SEND_TIMEOUT", "5s")
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
     let saved = fs::read_to_string(home.path("app.yaml")).unwrap();
     assert!(
         saved.contains(r#"proxy-read-timeout: "31536000""#) && !saved.contains("send-timeout"),
@@ -141,15 +212,27 @@ fn a_silent_target_has_a_year_unless_a_variable_limits_it() {
 #[test]
 fn a_folder_gets_hints_about_what_has_no_effect() {
     let home = Home::new();
-    assert!(home.run("proxy app.test 3000 --save site/app.yaml", "").status.success());
+    assert!(
+        home.run("proxy app.test 3000 --save site/app.yaml", "")
+            .status
+            .success()
+    );
     let manifests = fs::read_to_string(home.path("site/app.yaml")).unwrap();
-    let without_tls = manifests.lines().filter(|line| !line.contains("tls:") && !line.contains("- hosts:"));
-    fs::write(home.path("site/app.yaml"), without_tls.collect::<Vec<_>>().join("\n")).unwrap();
+    let without_tls = manifests
+        .lines()
+        .filter(|line| !line.contains("tls:") && !line.contains("- hosts:"));
+    fs::write(
+        home.path("site/app.yaml"),
+        without_tls.collect::<Vec<_>>().join("\n"),
+    )
+    .unwrap();
     fs::write(home.path("site/settings.yaml"), "proxy-body-size: 8m\n").unwrap();
     let log_of = |line| {
         let _gateway = home.start(line);
         let log = || fs::read_to_string(home.path("log")).unwrap();
-        eventually("the hint about spec.tls", || log().contains("TlsNotRequested"));
+        eventually("the hint about spec.tls", || {
+            log().contains("TlsNotRequested")
+        });
         log()
     };
     let hint = "add --settings site/settings.yaml";
@@ -160,14 +243,25 @@ fn a_folder_gets_hints_about_what_has_no_effect() {
 #[test]
 fn ctrl_c_does_not_wait_for_a_websocket() {
     let upgrade = "Upgrade: websocket\r\nConnection: Upgrade\r\n\r\n";
-    let backend =
-        Backend::answering(format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}"), After::KeepAlive);
+    let backend = Backend::answering(
+        format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}"),
+        After::KeepAlive,
+    );
     let home = Home::new();
     let mut proxy = home.start(&format!("proxy app.test {}", backend.address()));
     let mut client = Client::tls(([127, 0, 0, 1], proxy.https).into(), Some("app.test"));
-    assert_eq!(client.ask(format!("GET / HTTP/1.1\r\nHost: app.test\r\n{upgrade}")).status, 101);
+    assert_eq!(
+        client
+            .ask(format!("GET / HTTP/1.1\r\nHost: app.test\r\n{upgrade}"))
+            .status,
+        101
+    );
     assert!(proxy.process.stop(Signal::INT).success());
-    assert!(fs::read_to_string(home.path("log")).unwrap().contains("closing the remaining connections"));
+    assert!(
+        fs::read_to_string(home.path("log"))
+            .unwrap()
+            .contains("closing the remaining connections")
+    );
 }
 
 #[test]
@@ -179,14 +273,22 @@ fn localhost_means_each_address_family() {
         std::thread::spawn(move || {
             for mut stream in server.incoming().flatten() {
                 // Health checks send nothing.
-                if BufReader::new(&stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
-                    stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+                if BufReader::new(&stream)
+                    .lines()
+                    .map_while(Result::ok)
+                    .any(|line| line.is_empty())
+                {
+                    stream
+                        .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+                        .unwrap();
                 }
             }
         });
         let home = Home::new();
         let proxy = home.start(&format!("proxy app.test {port} --bind-address localhost"));
-        eventually("the port", || TcpStream::connect((*address, proxy.https)).is_ok());
+        eventually("the port", || {
+            TcpStream::connect((*address, proxy.https)).is_ok()
+        });
         let mut client = Client::tls((*address, proxy.https).into(), Some("app.test"));
         assert_eq!(client.get("app.test", "/").status, 204, "{address}");
     }
@@ -198,7 +300,10 @@ fn certificates_of_the_local_ca_get_no_hsts() {
     let proxy = home.start(&format!("proxy app.internal {}", backend.address().port()));
     let mut client = Client::tls(([127, 0, 0, 1], proxy.https).into(), Some("app.internal"));
     let response = client.get("app.internal", "/");
-    assert_eq!((response.status, response.field("strict-transport-security")), (200, None));
+    assert_eq!(
+        (response.status, response.field("strict-transport-security")),
+        (200, None)
+    );
 }
 
 #[test]
@@ -208,24 +313,40 @@ fn saved_manifests_are_served_by_the_printed_command() {
     let printed = String::from_utf8(home.run(&save, "").stdout).unwrap();
     let gateway = home.start(printed.trim().rsplit_once("portcullis ").unwrap().1);
     assert_eq!(curl(&home.root(), "app.test", gateway.https), "200");
-    assert_eq!(home.run(&save, "").status.code(), Some(1), "an existing file is not overwritten");
+    assert_eq!(
+        home.run(&save, "").status.code(),
+        Some(1),
+        "an existing file is not overwritten"
+    );
 }
 
 #[test]
 fn a_public_address_is_ordered_from_the_ca() {
     let (home, ca) = (Home::new(), refusing_address());
-    let acme = format!("--acme-email a@example.com --acme-directory https://{ca}/ --bind-address 127.0.0.1");
+    let acme = format!(
+        "--acme-email a@example.com --acme-directory https://{ca}/ --bind-address 127.0.0.1"
+    );
     let _proxy = home.start(&format!("proxy 192.0.2.7 3000 2001:db8::7 3000 {acme}"));
     for address in ["192.0.2.7", "[2001:db8::7]"] {
         let reason = format!("no new certificate for {address}: cannot register an account");
-        eventually(&reason, || fs::read_to_string(home.path("log")).unwrap().contains(&reason));
+        eventually(&reason, || {
+            fs::read_to_string(home.path("log"))
+                .unwrap()
+                .contains(&reason)
+        });
     }
 }
 
 #[test]
 fn default_ports_avoid_the_targets() {
-    let printed = Home::new().run("proxy app.test 8080 --save app.yaml", "").stdout;
-    assert!(String::from_utf8(printed).unwrap().contains("--http-port=8081"));
+    let printed = Home::new()
+        .run("proxy app.test 8080 --save app.yaml", "")
+        .stdout;
+    assert!(
+        String::from_utf8(printed)
+            .unwrap()
+            .contains("--http-port=8081")
+    );
 }
 
 #[test]
@@ -242,7 +363,10 @@ fn wrong_usage_says_what_to_do() {
     ] {
         let output = Home::new().run(&format!("proxy {arguments}"), "");
         assert_eq!(output.status.code(), Some(2), "{output:?}");
-        assert!(String::from_utf8_lossy(&output.stderr).contains(advice), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(advice),
+            "{output:?}"
+        );
     }
 }
 
@@ -250,12 +374,23 @@ fn wrong_usage_says_what_to_do() {
 fn the_key_of_the_local_ca_is_useless_for_other_names() {
     let home = Home::new();
     let ca = LocalCa::open(home.0.path()).unwrap();
-    for (host, expected) in
-        [("a.test", "OK"), ("a.invalid", "subtree violation"), ("192.0.2.1", "subtree violation")]
-    {
-        fs::write(home.path("leaf"), ca.issue(&HostPattern::parse(host).unwrap()).unwrap().to_pem()).unwrap();
+    for (host, expected) in [
+        ("a.test", "OK"),
+        ("a.invalid", "subtree violation"),
+        ("192.0.2.1", "subtree violation"),
+    ] {
+        fs::write(
+            home.path("leaf"),
+            ca.issue(&HostPattern::parse(host).unwrap())
+                .unwrap()
+                .to_pem(),
+        )
+        .unwrap();
         let mut verify = Command::new("openssl");
-        verify.args(["verify", "-x509_strict", "-CAfile"]).arg(&ca.root_file).arg(home.path("leaf"));
+        verify
+            .args(["verify", "-x509_strict", "-CAfile"])
+            .arg(&ca.root_file)
+            .arg(home.path("leaf"));
         let output = format!("{:?}", verify.output().unwrap());
         assert!(output.contains(expected), "{host}: {output}");
     }
@@ -272,15 +407,31 @@ fn trust_asks_before_it_changes_a_store() {
             .collect()
     };
     for answer in ["", "\n", "no\n"] {
-        assert_eq!(home.run("trust --store anchors", answer).status.code(), Some(1));
+        assert_eq!(
+            home.run("trust --store anchors", answer).status.code(),
+            Some(1)
+        );
         assert!(installed().is_empty());
     }
     assert!(home.run("trust --store anchors", "y\n").status.success());
     assert_eq!(installed(), [fs::read(home.root()).unwrap()]);
-    assert!(home.run("trust --store anchors --remove --yes", "").status.success());
+    assert!(
+        home.run("trust --store anchors --remove --yes", "")
+            .status
+            .success()
+    );
     assert!(installed().is_empty());
-    assert_eq!(home.run("trust --store missing --store anchors --yes", "").status.code(), Some(1));
-    assert_eq!(installed().len(), 1, "a failing store does not stop the others");
+    assert_eq!(
+        home.run("trust --store missing --store anchors --yes", "")
+            .status
+            .code(),
+        Some(1)
+    );
+    assert_eq!(
+        installed().len(),
+        1,
+        "a failing store does not stop the others"
+    );
 }
 
 #[test]
@@ -290,13 +441,27 @@ fn trust_changes_the_databases_of_browsers() {
     let databases = [".pki/nssdb", ".mozilla/firefox/a b.default"].map(|name| home.path(name));
     let program = crate::required::program("certutil", "libnss3-tools");
     let certutil = |database: &Path, arguments: &[&str]| {
-        Command::new(&program).args(arguments).arg("-d").arg(database).output().unwrap()
+        Command::new(&program)
+            .args(arguments)
+            .arg("-d")
+            .arg(database)
+            .output()
+            .unwrap()
     };
     for database in &databases {
         fs::create_dir_all(database).unwrap();
-        assert!(certutil(database, &["-N", "--empty-password"]).status.success());
+        assert!(
+            certutil(database, &["-N", "--empty-password"])
+                .status
+                .success()
+        );
     }
-    for (flags, roots) in [("--yes", 1), ("--yes", 1), ("--yes --remove", 0), ("--remove", 0)] {
+    for (flags, roots) in [
+        ("--yes", 1),
+        ("--yes", 1),
+        ("--yes --remove", 0),
+        ("--remove", 0),
+    ] {
         let output = home.run(&format!("trust --only browsers {flags}"), "");
         assert!(output.status.success(), "{output:?}");
         for database in &databases {
@@ -310,12 +475,23 @@ fn trust_changes_the_databases_of_browsers() {
 fn completions_and_man_pages_cover_the_commands() {
     let home = Home::new();
     for shell in ["bash", "zsh", "fish"] {
-        let script = String::from_utf8(home.run(&format!("completions {shell}"), "").stdout).unwrap();
-        assert!(script.contains("acme-email") && script.contains("trust"), "{shell}");
+        let script =
+            String::from_utf8(home.run(&format!("completions {shell}"), "").stdout).unwrap();
+        assert!(
+            script.contains("acme-email") && script.contains("trust"),
+            "{shell}"
+        );
     }
     assert!(home.run("man pages", "").status.success());
-    assert!(fs::read_to_string(home.path("pages/portcullis-proxy.1")).unwrap().contains(r"\-\-save"));
-    assert!(home.path("pages/portcullis.1").exists() && !home.path("pages/portcullis-generation.1").exists());
+    assert!(
+        fs::read_to_string(home.path("pages/portcullis-proxy.1"))
+            .unwrap()
+            .contains(r"\-\-save")
+    );
+    assert!(
+        home.path("pages/portcullis.1").exists()
+            && !home.path("pages/portcullis-generation.1").exists()
+    );
 }
 
 #[test]
@@ -327,20 +503,40 @@ fn a_site_is_put_behind_a_login() {
         backend.address().port(),
         provider.issuer()
     );
-    for (flags, message) in [("", "--oidc-allow"), (" --oidc-allow=", "--oidc-allow must be")] {
+    for (flags, message) in [
+        ("", "--oidc-allow"),
+        (" --oidc-allow=", "--oidc-allow must be"),
+    ] {
         let output = home.run(&format!("{line}{flags} --save=site.yaml"), "");
         assert_eq!(output.status.code(), Some(2));
-        assert!(String::from_utf8(output.stderr).unwrap().contains(message), "{flags}");
+        assert!(
+            String::from_utf8(output.stderr).unwrap().contains(message),
+            "{flags}"
+        );
     }
     let line = format!(r#"{line} --oidc-allow=groups="staff""#);
-    assert!(home.run(&format!("{line} --save=site.yaml"), "").status.success());
-    assert_eq!(fs::metadata(home.path("site.yaml")).unwrap().mode() & 0o777, 0o600);
+    assert!(
+        home.run(&format!("{line} --save=site.yaml"), "")
+            .status
+            .success()
+    );
+    assert_eq!(
+        fs::metadata(home.path("site.yaml")).unwrap().mode() & 0o777,
+        0o600
+    );
 
     let proxy = home.start(&line);
     let mut browser = Browser::new(([127, 0, 0, 1], proxy.https).into(), "app.localhost");
     browser.log_in(&provider, "/", &json!({"groups": ["staff"]}));
     assert_eq!(browser.open("/").status, 200);
-    assert_eq!(backend.only_request().field("x-auth-request-user"), Some("u1"));
+    assert_eq!(
+        backend.only_request().field("x-auth-request-user"),
+        Some("u1")
+    );
     let redirect_uri = format!("https://app.localhost:{}/.portcullis/callback", proxy.https);
-    assert!(fs::read_to_string(home.path("log")).unwrap().contains(&redirect_uri));
+    assert!(
+        fs::read_to_string(home.path("log"))
+            .unwrap()
+            .contains(&redirect_uri)
+    );
 }

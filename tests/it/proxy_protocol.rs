@@ -17,7 +17,9 @@ fn seen(settings: &[&str], header: &str, fields: &str) -> Request {
     let settings = [&["use-proxy-protocol: true"], settings].concat();
     let gateway = Gateway::with(&backend, &settings);
     let mut client = gateway.client();
-    let response = client.ask(format!("{header}GET / HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n"));
+    let response = client.ask(format!(
+        "{header}GET / HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n"
+    ));
     assert_eq!(response.status, 200);
     backend.only_request()
 }
@@ -31,10 +33,22 @@ fn uses_the_addresses_of_the_header() {
     let request = seen(&[], HEADER, "X-Forwarded-For: 10.0.0.1\r\n");
     assert_eq!(field(&request, "x-forwarded-for"), "192.0.2.1");
     assert_eq!(field(&request, "x-real-ip"), "192.0.2.1");
-    assert_eq!((field(&request, "x-forwarded-port"), field(&request, "x-forwarded-proto")), ("1234", "http"));
+    assert_eq!(
+        (
+            field(&request, "x-forwarded-port"),
+            field(&request, "x-forwarded-proto")
+        ),
+        ("1234", "http")
+    );
     // Port 443 of the load balancer means that it terminated TLS.
     let request = seen(&[], "PROXY TCP4 192.0.2.1 198.51.100.2 4096 443\r\n", "");
-    assert_eq!((field(&request, "x-forwarded-port"), field(&request, "x-forwarded-proto")), ("443", "https"));
+    assert_eq!(
+        (
+            field(&request, "x-forwarded-port"),
+            field(&request, "x-forwarded-proto")
+        ),
+        ("443", "https")
+    );
     // A health check of the load balancer (`LOCAL`).
     let request = seen(&[], "PROXY UNKNOWN\r\n", "");
     assert_eq!(field(&request, "x-forwarded-for"), "127.0.0.1");
@@ -46,11 +60,19 @@ fn works_before_tls() {
     let gateway = Gateway::with(&backend, &["use-proxy-protocol: true"]);
     let mut tcp = TcpStream::connect(gateway.https).unwrap();
     std::io::Write::write_all(&mut tcp, HEADER.as_bytes()).unwrap();
-    let mut client = Client { wire: Wire::client(tcp, Some("a.example"), &["http/1.1"]).unwrap() };
+    let mut client = Client {
+        wire: Wire::client(tcp, Some("a.example"), &["http/1.1"]).unwrap(),
+    };
     assert_eq!(client.get("a.example", "/").status, 200);
     let request = backend.only_request();
     assert_eq!(field(&request, "x-real-ip"), "192.0.2.1");
-    assert_eq!((field(&request, "x-forwarded-port"), field(&request, "x-scheme")), ("1234", "https"));
+    assert_eq!(
+        (
+            field(&request, "x-forwarded-port"),
+            field(&request, "x-scheme")
+        ),
+        ("1234", "https")
+    );
     assert_eq!(field(&request, "x-forwarded-proto"), "https");
 }
 
@@ -63,7 +85,14 @@ fn ignores_headers_of_untrusted_peers() {
     assert_eq!(field(&request, "x-real-ip"), "192.0.2.1");
     // The client in the header must be trusted, not the sender of the header.
     let claims = "X-Forwarded-For: 203.0.113.9\r\n";
-    let request = seen(&["use-forwarded-headers: true", "proxy-real-ip-cidr: [127.0.0.0/8]"], HEADER, claims);
+    let request = seen(
+        &[
+            "use-forwarded-headers: true",
+            "proxy-real-ip-cidr: [127.0.0.0/8]",
+        ],
+        HEADER,
+        claims,
+    );
     assert_eq!(field(&request, "x-real-ip"), "192.0.2.1");
     let trusted = "proxy-real-ip-cidr: [127.0.0.0/8, 192.0.2.0/24]";
     let request = seen(&["use-forwarded-headers: true", trusted], HEADER, claims);
@@ -73,8 +102,13 @@ fn ignores_headers_of_untrusted_peers() {
 #[test]
 fn closes_connections_without_a_header() {
     let backend = Backend::echo();
-    let gateway =
-        Gateway::with(&backend, &["use-proxy-protocol: true", "proxy-protocol-header-timeout: 500ms"]);
+    let gateway = Gateway::with(
+        &backend,
+        &[
+            "use-proxy-protocol: true",
+            "proxy-protocol-header-timeout: 500ms",
+        ],
+    );
     for bytes in [
         "GET / HTTP/1.1\r\nHost: a.example\r\n\r\n",
         "PROXY TCP4 192.0.2.1 198.51",
@@ -88,7 +122,9 @@ fn closes_connections_without_a_header() {
     assert!(Client::try_tls(gateway.https, Some("a.example"), &[]).is_err());
     assert!(backend.requests().is_empty());
     // Including a ClientHello instead of a header.
-    eventually("the count", || gateway.metric("portcullis_proxy_headers_refused_total") >= 5.0);
+    eventually("the count", || {
+        gateway.metric("portcullis_proxy_headers_refused_total") >= 5.0
+    });
 }
 
 #[test]

@@ -10,18 +10,24 @@ const OFFICE: (&str, &str) = ("allowlist-source-range", "192.0.2.0/24");
 
 fn route(name: &str, kind: &str, path: &str, annotations: &[(&str, &str)]) -> Ingress {
     let ingress = Ingress::new(name, "a.example").path(kind, path, "web");
-    annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value))
+    annotations.iter().fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(name, value)
+    })
 }
 
 /// With a public `/`.
 fn site(web: &Backend, routes: &[Ingress]) -> Setup {
-    let setup = Setup::new().service("web", &[web.address()]).ingress(&route("site", "Prefix", "/", &[]));
+    let setup = Setup::new()
+        .service("web", &[web.address()])
+        .ingress(&route("site", "Prefix", "/", &[]));
     routes.iter().fold(setup, Setup::ingress)
 }
 
 #[track_caller]
 fn assert_statuses(gateway: &Gateway, expected: &[(&str, u16)]) {
-    let got = expected.iter().map(|(path, _)| (*path, gateway.client().get("a.example", path).status));
+    let got = expected
+        .iter()
+        .map(|(path, _)| (*path, gateway.client().get("a.example", path).status));
     assert_eq!(Vec::from_iter(got), expected);
 }
 
@@ -30,7 +36,12 @@ fn a_reading_must_not_avoid_a_limit_or_a_response() {
     let web = Backend::echo();
     let routes = [
         route("login", "Exact", "/api/login", &[("limit-rpm", "100")]),
-        route("moved", "Prefix", "/api/old", &[("temporal-redirect", "https://b.example/")]),
+        route(
+            "moved",
+            "Prefix",
+            "/api/old",
+            &[("temporal-redirect", "https://b.example/")],
+        ),
         route("root", "Prefix", "/app", &[("app-root", "/app")]),
     ];
     let gateway = site(&web, &routes).start();
@@ -52,7 +63,14 @@ fn a_reading_must_not_avoid_a_limit_or_a_response() {
 fn a_host_without_guards_forwards_every_reading() {
     let web = Backend::echo();
     let gateway = site(&web, &[route("admin", "Prefix", "/admin", &[])]).start();
-    assert_statuses(&gateway, &[("/admin%2Fa", 200), ("/admin;x", 200), ("/a/..%3B/admin", 200)]);
+    assert_statuses(
+        &gateway,
+        &[
+            ("/admin%2Fa", 200),
+            ("/admin;x", 200),
+            ("/a/..%3B/admin", 200),
+        ],
+    );
 }
 
 #[test]
@@ -61,11 +79,23 @@ fn the_same_guard_on_both_routes_is_enough() {
     let local = ("allowlist-source-range", "127.0.0.1");
     let routes = [
         route("api", "Prefix", "/api", &[local]),
-        route("slow", "Prefix", "/api/slow", &[local, ("proxy-read-timeout", "600")]),
+        route(
+            "slow",
+            "Prefix",
+            "/api/slow",
+            &[local, ("proxy-read-timeout", "600")],
+        ),
         route("admin", "Prefix", "/api/admin", &[OFFICE]),
     ];
     let gateway = site(&web, &routes).start();
-    assert_statuses(&gateway, &[("/api/slow%2Fa", 200), ("/api/admin%2Fa", 400), ("/api/a/..%3B/b", 400)]);
+    assert_statuses(
+        &gateway,
+        &[
+            ("/api/slow%2Fa", 200),
+            ("/api/admin%2Fa", 400),
+            ("/api/a/..%3B/b", 400),
+        ],
+    );
 }
 
 #[test]
@@ -77,7 +107,12 @@ fn an_annotation_extends_a_guard_to_other_cases_and_a_final_slash() {
         route("login", "Exact", "/Admin/Login", &[]),
         route("metrics", "Exact", "/metrics", &[OFFICE, variants]),
         route("plain", "Exact", "/plain", &[OFFICE]),
-        route("typo", "Exact", "/typo", &[OFFICE, ("guard-path-variants", "tru")]),
+        route(
+            "typo",
+            "Exact",
+            "/typo",
+            &[OFFICE, ("guard-path-variants", "tru")],
+        ),
     ];
     assert_statuses(
         &site(&web, &routes).start(),
@@ -99,9 +134,16 @@ fn an_annotation_extends_a_guard_to_other_cases_and_a_final_slash() {
 #[test]
 fn the_author_of_a_rewrite_may_lead_to_a_protected_path_but_the_client_may_not() {
     let (web, api) = (Backend::echo(), Backend::echo());
-    let rewriting =
-        |name, path, target| route(name, "ImplementationSpecific", path, &[("rewrite-target", target)]);
-    let of_api = Ingress::new("api", "a.example").path("ImplementationSpecific", "/api/(.*)", "api");
+    let rewriting = |name, path, target| {
+        route(
+            name,
+            "ImplementationSpecific",
+            path,
+            &[("rewrite-target", target)],
+        )
+    };
+    let of_api =
+        Ingress::new("api", "a.example").path("ImplementationSpecific", "/api/(.*)", "api");
     let routes = [
         route("admin", "Prefix", "/admin", &[OFFICE]),
         rewriting("language", "/en/(.*)", "/$1"),
@@ -130,9 +172,20 @@ fn a_rewrite_with_the_guard_of_the_root_is_no_entrance_to_a_stricter_path() {
     let routes = [
         route("site", "Prefix", "/", &[local]),
         route("admin", "Prefix", "/admin", &[OFFICE]),
-        route("language", "ImplementationSpecific", "/en/(.*)", &[local, ("rewrite-target", "/$1")]),
+        route(
+            "language",
+            "ImplementationSpecific",
+            "/en/(.*)",
+            &[local, ("rewrite-target", "/$1")],
+        ),
     ];
-    let gateway = routes.iter().fold(Setup::new().service("web", &[web.address()]), Setup::ingress).start();
+    let gateway = routes
+        .iter()
+        .fold(
+            Setup::new().service("web", &[web.address()]),
+            Setup::ingress,
+        )
+        .start();
     assert_statuses(&gateway, &[("/en/news", 200), ("/en/admin", 400)]);
 }
 
@@ -145,9 +198,21 @@ fn a_rewrite_passes_no_block_and_no_stricter_rule_than_that_of_the_settings() {
     };
     let routes = [
         route("admin", "Prefix", "/admin", &[OFFICE]),
-        route("moved", "Prefix", "/moved", &[("temporal-redirect", "https://b.example/")]),
-        route("script", "Prefix", "/app", &[("server-snippet", "location /old { return 302 /; }")]),
-        Ingress::new("dummy", "a.example").path("Prefix", "/hidden", "empty").annotation(OFFICE.0, OFFICE.1),
+        route(
+            "moved",
+            "Prefix",
+            "/moved",
+            &[("temporal-redirect", "https://b.example/")],
+        ),
+        route(
+            "script",
+            "Prefix",
+            "/app",
+            &[("server-snippet", "location /old { return 302 /; }")],
+        ),
+        Ingress::new("dummy", "a.example")
+            .path("Prefix", "/hidden", "empty")
+            .annotation(OFFICE.0, OFFICE.1),
         Ingress::new("alone", "b.example")
             .path("Prefix", "/moved", "web")
             .annotation("temporal-redirect", "https://c.example/"),
@@ -157,9 +222,12 @@ fn a_rewrite_passes_no_block_and_no_stricter_rule_than_that_of_the_settings() {
         language("en", "/en/(.*)", "web"),
         language("de", "/de/(.*)", "empty").annotation("default-backend", "web"),
     ];
-    let setup = site(&web, &routes).service("empty", &[]).setting("whitelist-source-range: 127.0.0.0/8");
+    let setup = site(&web, &routes)
+        .service("empty", &[])
+        .setting("whitelist-source-range: 127.0.0.0/8");
     let gateway = setup.start();
-    let statuses = ["/en/a", "/en/moved"].map(|path| gateway.client().get("b.example", path).status);
+    let statuses =
+        ["/en/a", "/en/moved"].map(|path| gateway.client().get("b.example", path).status);
     assert_eq!(statuses, [200, 400], "only the redirect names the Service");
     assert_statuses(
         &gateway,
@@ -197,14 +265,26 @@ fn a_redirect_to_the_usual_address_of_a_page_is_no_guard() {
 #[test]
 fn an_internal_redirect_may_name_a_file_with_escapes() {
     let files = Backend::echo();
-    let head = "HTTP/1.1 200 OK\r\nX-Accel-Redirect: /files/a%2Cb;c.pdf\r\nContent-Length: 0\r\n\r\n";
+    let head =
+        "HTTP/1.1 200 OK\r\nX-Accel-Redirect: /files/a%2Cb;c.pdf\r\nContent-Length: 0\r\n\r\n";
     let web = Backend::answering(head, After::KeepAlive);
     let internal = "location /files/ { internal; proxy_pass http://files.default.svc:80; }";
-    let gateway = site(&web, &[route("app", "Prefix", "/app", &[("server-snippet", internal)])])
-        .service("files", &[files.address()])
-        .setting("controller-class: k8s.io/ingress-nginx")
-        .start();
-    assert_eq!(gateway.client().get("a.example", "/download").text(), "GET /files/a%2Cb;c.pdf");
+    let gateway = site(
+        &web,
+        &[route(
+            "app",
+            "Prefix",
+            "/app",
+            &[("server-snippet", internal)],
+        )],
+    )
+    .service("files", &[files.address()])
+    .setting("controller-class: k8s.io/ingress-nginx")
+    .start();
+    assert_eq!(
+        gateway.client().get("a.example", "/download").text(),
+        "GET /files/a%2Cb;c.pdf"
+    );
     assert_statuses(&gateway, &[("/files/a", 404), ("/;x/files/a", 400)]);
 }
 
@@ -214,8 +294,18 @@ fn an_exemption_from_the_redirect_lifts_no_snippet() {
     let denied = ("configuration-snippet", "deny all;");
     let routes = [
         route("own", "Prefix", "/own", &[denied]),
-        route("host", "Prefix", "/host", &[("server-snippet", "if ($uri ~ host) { return 403; }")]),
-        route("solver", "Exact", "/.well-known/acme-challenge/host", &[denied]),
+        route(
+            "host",
+            "Prefix",
+            "/host",
+            &[("server-snippet", "if ($uri ~ host) { return 403; }")],
+        ),
+        route(
+            "solver",
+            "Exact",
+            "/.well-known/acme-challenge/host",
+            &[denied],
+        ),
         route(
             "wide",
             "ImplementationSpecific",
@@ -223,10 +313,17 @@ fn an_exemption_from_the_redirect_lifts_no_snippet() {
             &[denied, ("use-regex", "true")],
         ),
     ];
-    let gateway = site(&web, &routes).setting("no-tls-redirect-locations: /").start();
+    let gateway = site(&web, &routes)
+        .setting("no-tls-redirect-locations: /")
+        .start();
     assert_statuses(
         &gateway,
-        &[("/own", 403), ("/host", 403), ("/wide", 403), ("/.well-known/acme-challenge/host", 200)],
+        &[
+            ("/own", 403),
+            ("/host", 403),
+            ("/wide", 403),
+            ("/.well-known/acme-challenge/host", 200),
+        ],
     );
 }
 
@@ -234,19 +331,31 @@ fn an_exemption_from_the_redirect_lifts_no_snippet() {
 fn the_guards_of_the_owner_judge_the_path_that_a_guest_has_written() {
     let web = Backend::echo();
     let login = Backend::on_request(|request, wire| {
-        let is_public = !request.field("x-original-url").unwrap().contains("example/admin");
-        let status = if is_public && !request.target.starts_with("/check/report") { 200 } else { 401 };
+        let is_public = !request
+            .field("x-original-url")
+            .unwrap()
+            .contains("example/admin");
+        let status = if is_public && !request.target.starts_with("/check/report") {
+            200
+        } else {
+            401
+        };
         _ = wire.send(format!("HTTP/1.1 {status} \r\nContent-Length: 0\r\n\r\n"));
         After::Close
     });
-    let [shop, guest] =
-        [("default", 2024), ("guest", 2025)].map(|(name, year)| Namespace { name: name.into(), year });
+    let [shop, guest] = [("default", 2024), ("guest", 2025)].map(|(name, year)| Namespace {
+        name: name.into(),
+        year,
+    });
     let mut site = shop.route("site", None, Some("a.example"));
-    site.path("Prefix", "/", "web")
-        .annotate("auth-url", "http://login.default.svc.cluster.local/check$request_uri");
+    site.path("Prefix", "/", "web").annotate(
+        "auth-url",
+        "http://login.default.svc.cluster.local/check$request_uri",
+    );
     site.directive("if ($request_uri ~ ^/private) { return 403; }");
     let mut blog = guest.route("blog", None, Some("a.example"));
-    blog.path("Prefix", "/blog", "web").directive("rewrite ^/blog(/.*) $1 last;");
+    blog.path("Prefix", "/blog", "web")
+        .directive("rewrite ^/blog(/.*) $1 last;");
     let gateway = Setup::new()
         .service("web", &[web.address()])
         .service("login", &[login.address()])
@@ -254,6 +363,11 @@ fn the_guards_of_the_owner_judge_the_path_that_a_guest_has_written() {
         .start();
     assert_statuses(
         &gateway,
-        &[("/blog/news", 200), ("/blog/admin", 401), ("/blog/report", 401), ("/blog/private", 403)],
+        &[
+            ("/blog/news", 200),
+            ("/blog/admin", 401),
+            ("/blog/report", 401),
+            ("/blog/private", 403),
+        ],
     );
 }

@@ -36,23 +36,45 @@ impl Site {
         let backend = Backend::on_request(move |request, wire| {
             let field = request.field("x-field").unwrap_or("a: 1");
             let length = BODY.len() + usize::from(request.target == "/cut");
-            let head = wire.send(format!("HTTP/1.1 200 OK\r\n{field}\r\nContent-Length: {length}\r\n\r\n"));
-            counted.fetch_add(head.and_then(|()| wire.send(&*BODY)).is_ok().into(), Ordering::Relaxed);
-            if request.target == "/cut" { After::Close } else { After::KeepAlive }
+            let head = wire.send(format!(
+                "HTTP/1.1 200 OK\r\n{field}\r\nContent-Length: {length}\r\n\r\n"
+            ));
+            counted.fetch_add(
+                head.and_then(|()| wire.send(&*BODY)).is_ok().into(),
+                Ordering::Relaxed,
+            );
+            if request.target == "/cut" {
+                After::Close
+            } else {
+                After::KeepAlive
+            }
         });
         let own = format!("request-buffer-dir: {}", folder.path().display());
-        let gateway = Gateway::in_front_of(backend.address(), annotations, &[&[&*own], settings].concat());
-        Self { gateway, folder, sent, _backend: backend }
+        let gateway = Gateway::in_front_of(
+            backend.address(),
+            annotations,
+            &[&[&*own], settings].concat(),
+        );
+        Self {
+            gateway,
+            folder,
+            sent,
+            _backend: backend,
+        }
     }
 
     fn request(&self, path: &str, field: &str) -> Client {
         let mut client = self.gateway.client();
-        client.send(format!("GET {path} HTTP/1.1\r\nHost: {A}\r\nX-Field: {field}\r\n\r\n"));
+        client.send(format!(
+            "GET {path} HTTP/1.1\r\nHost: {A}\r\nX-Field: {field}\r\n\r\n"
+        ));
         client
     }
 
     fn until_sent(&self, responses: usize) {
-        eventually("the backend to finish", || self.sent.load(Ordering::Relaxed) == responses);
+        eventually("the backend to finish", || {
+            self.sent.load(Ordering::Relaxed) == responses
+        });
     }
 
     fn spooled(&self) -> u64 {
@@ -83,7 +105,9 @@ fn an_incomplete_response_stays_incomplete() {
     let mut client = site.request("/cut", "a: 1");
     site.until_sent(1);
     assert!(client.wire.take_all().ends_with(&BODY[BODY.len() - 1000..]));
-    eventually("the reason in the log", || site.gateway.log().contains("upstream_body_truncated"));
+    eventually("the reason in the log", || {
+        site.gateway.log().contains("upstream_body_truncated")
+    });
 }
 
 /// A buffered response that is requested later and has been sent shows that the first one had its time.
@@ -92,12 +116,18 @@ fn the_backend_and_the_kind_of_response_decide_too() {
     let yes = "X-Accel-Buffering: yes";
     let cases: [(&[_], &[_], _, _); 3] = [
         (&[ON], &[], "X-Accel-Buffering: no", "a: 1"),
-        (&[ON], &[], "Content-Type: text/event-stream; charset=utf-8", "a: 1"),
+        (
+            &[ON],
+            &[],
+            "Content-Type: text/event-stream; charset=utf-8",
+            "a: 1",
+        ),
         (&[], &[NGINX], "a: 1", yes),
     ];
     for (annotations, settings, streamed, buffered) in cases {
         let site = Site::new(annotations, settings);
-        let (mut streamed, mut buffered) = (site.request("/", streamed), site.request("/", buffered));
+        let (mut streamed, mut buffered) =
+            (site.request("/", streamed), site.request("/", buffered));
         site.until_sent(1);
         assert!(buffered.response().body == *BODY);
         eventually("the file to close", || site.spooled() == 0);
@@ -109,17 +139,22 @@ fn the_backend_and_the_kind_of_response_decide_too() {
 #[test]
 fn without_room_the_response_goes_on_as_a_stream() {
     let limited = [ON, ("proxy-max-temp-file-size", "2m")];
-    for (annotations, setting, most) in
-        [(&limited[..], "request-buffer-limit: 1g", 2 * MIB), (&[ON], "request-buffer-limit: 10m", 4 * MIB)]
-    {
+    for (annotations, setting, most) in [
+        (&limited[..], "request-buffer-limit: 1g", 2 * MIB),
+        (&[ON], "request-buffer-limit: 10m", 4 * MIB),
+    ] {
         let site = Site::new(annotations, &[setting]);
         let mut client = site.request("/", "a: 1");
-        eventually("a full file", || (most - MIB..most + MIB / 4).contains(&site.spooled()));
+        eventually("a full file", || {
+            (most - MIB..most + MIB / 4).contains(&site.spooled())
+        });
         assert_eq!(site.sent.load(Ordering::Relaxed), 0);
         assert!(client.response().body == *BODY);
     }
     let site = Site::new(&[ON], &["request-buffer-dir: missing"]);
     let mut client = site.request("/", "a: 1");
-    eventually("the log", || site.gateway.log().contains("set request-buffer-dir"));
+    eventually("the log", || {
+        site.gateway.log().contains("set request-buffer-dir")
+    });
     assert!(client.response().body == *BODY);
 }

@@ -26,7 +26,13 @@ use gateway::{Gateway, Plan, in_state, kill, process};
 use load::{Clients, Load, during};
 
 /// Each client opens a new connection as soon as it has the response.
-const SOME_OF_ALL: Load = Load { new_connections: 16, keep_alive: 4, http2: 2, downloads: 4, websockets: 6 };
+const SOME_OF_ALL: Load = Load {
+    new_connections: 16,
+    keep_alive: 4,
+    http2: 2,
+    downloads: 4,
+    websockets: 6,
+};
 
 #[test]
 fn ten_restarts_under_load_lose_nothing() {
@@ -45,7 +51,9 @@ fn ten_restarts_under_load_lose_nothing() {
         gateway.set(&format!("mesh-port: {port}"));
         serving = gateway.until_after(serving);
         TcpStream::connect(("127.0.0.1", port)).expect("the port that was added");
-        gateway.folder.edit_settings(&["mesh-port"], "bind-address: 127.0.0.1");
+        gateway
+            .folder
+            .edit_settings(&["mesh-port"], "bind-address: 127.0.0.1");
         serving = gateway.until_after(serving);
         for _ in 0..3 {
             gateway.replace_program(PROGRAM);
@@ -55,15 +63,30 @@ fn ten_restarts_under_load_lose_nothing() {
         gateway
     });
     tally.assert_nothing_lost();
-    assert!(tally.requests.get() > 100 && tally.handshakes.get() > 50, "{tally:?}");
-    assert!(tally.downloads.get() >= 4 && tally.echoes.get() > 50, "{tally:?}");
+    assert!(
+        tally.requests.get() > 100 && tally.handshakes.get() > 50,
+        "{tally:?}"
+    );
+    assert!(
+        tally.downloads.get() >= 4 && tally.echoes.get() > 50,
+        "{tally:?}"
+    );
     let status = gateway.until("the old ones have drained", |status| {
-        status["generations"].as_array().is_some_and(|generations| generations.len() == 1)
+        status["generations"]
+            .as_array()
+            .is_some_and(|generations| generations.len() == 1)
     });
-    assert_eq!((&status["last_restart_error"], gateway.serving()), (&Value::Null, 11));
+    assert_eq!(
+        (&status["last_restart_error"], gateway.serving()),
+        (&Value::Null, 11)
+    );
     let (_, pid) = in_state(&status, "serving")[0];
     let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap();
-    assert_eq!(program, gateway.path("portcullis"), "not the program that was replaced");
+    assert_eq!(
+        program,
+        gateway.path("portcullis"),
+        "not the program that was replaced"
+    );
     assert_eq!(gateway.stop(), Some(0));
 }
 
@@ -84,7 +107,11 @@ fn dynamic_changes_close_no_connections() {
     let gateway = Plan::new(backend).start();
     let (address, root, before) = (gateway.https, gateway.root.clone(), gateway.serving());
     let pid = gateway.serving_pid();
-    let load = Load { downloads: 50, websockets: 200, ..Load::default() };
+    let load = Load {
+        downloads: 50,
+        websockets: 200,
+        ..Load::default()
+    };
     let (tally, gateway) = during(address, &root, load, move || {
         let mut memory = 0;
         for first in (0..1000).step_by(5) {
@@ -112,7 +139,13 @@ fn dynamic_changes_close_no_connections() {
 
 /// Runs clients that must not notice any change.
 fn unnoticed(gateway: Gateway, what: impl FnOnce(&Gateway) + Send + 'static) -> Gateway {
-    let load = Load { new_connections: 2, keep_alive: 2, http2: 1, downloads: 0, websockets: 2 };
+    let load = Load {
+        new_connections: 2,
+        keep_alive: 2,
+        http2: 1,
+        downloads: 0,
+        websockets: 2,
+    };
     let (address, root) = (gateway.https, gateway.root.clone());
     let (tally, gateway) = during(address, &root, load, move || {
         what(&gateway);
@@ -132,19 +165,30 @@ fn reports_why_a_generation_failed() {
     let before = gateway.serving();
     let gateway = unnoticed(gateway, move |gateway| {
         gateway.set("workers: many");
-        let status = gateway.until("the edit is refused", |status| status["settings"]["error"].is_string());
-        assert!(status["settings"]["error"].as_str().unwrap().contains("workers"), "{status}");
+        let status = gateway.until("the edit is refused", |status| {
+            status["settings"]["error"].is_string()
+        });
+        assert!(
+            status["settings"]["error"]
+                .as_str()
+                .unwrap()
+                .contains("workers"),
+            "{status}"
+        );
 
         // Another process uses the port on another address of this machine.
         let taken = TcpListener::bind(("127.0.0.9", gateway.https.port())).unwrap();
         gateway.set("workers: 2\nbind-address: [127.0.0.1, 127.0.0.9]");
-        let status =
-            gateway.until("the port is in use", |status| restart_error(status).contains("cannot listen"));
+        let status = gateway.until("the port is in use", |status| {
+            restart_error(status).contains("cannot listen")
+        });
         assert!(restart_error(&status).contains("127.0.0.9"), "{status}");
         assert_eq!(status["pending_restart"][0]["key"], "bind-address");
 
         gateway.set("bind-address: 127.0.0.1");
-        gateway.until("the edit is reverted", |status| status["last_restart_error"].is_null());
+        gateway.until("the edit is reverted", |status| {
+            status["last_restart_error"].is_null()
+        });
         // Only now, because the supervisor retries the restart.
         drop(taken);
 
@@ -152,14 +196,23 @@ fn reports_why_a_generation_failed() {
         // An API server that accepts connections but never responds.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let kubeconfig = gateway.path("kubeconfig");
-        fs::write(&kubeconfig, manifests::kubeconfig(silent.local_addr().unwrap())).unwrap();
-        gateway.set(&format!("source: kubernetes\nkubeconfig: {}", kubeconfig.display()));
+        fs::write(
+            &kubeconfig,
+            manifests::kubeconfig(silent.local_addr().unwrap()),
+        )
+        .unwrap();
+        gateway.set(&format!(
+            "source: kubernetes\nkubeconfig: {}",
+            kubeconfig.display()
+        ));
         let status = gateway.until("the restart is abandoned", |status| {
             !restart_error(status).is_empty() && in_state(status, "starting").is_empty()
         });
         assert!(!restart_error(&status).is_empty());
         gateway.folder.edit_settings(&["kubeconfig", "source"], "");
-        gateway.until("the edit is reverted", |status| status["last_restart_error"].is_null());
+        gateway.until("the edit is reverted", |status| {
+            status["last_restart_error"].is_null()
+        });
     });
     assert_eq!(gateway.serving(), before, "it was never replaced");
 }
@@ -172,10 +225,15 @@ fn a_broken_executable_is_not_used() {
         gateway.replace_program("/bin/false");
         gateway.hang_up();
         let status = gateway.until("it has failed", |status| !restart_error(status).is_empty());
-        assert!(restart_error(&status).contains("exited with code"), "{status}");
+        assert!(
+            restart_error(&status).contains("exited with code"),
+            "{status}"
+        );
         fs::write(gateway.path("portcullis"), "no program").unwrap();
         gateway.hang_up();
-        gateway.until("it cannot run", |status| restart_error(status).contains("cannot start"));
+        gateway.until("it cannot run", |status| {
+            restart_error(status).contains("cannot start")
+        });
     });
     assert_eq!(gateway.serving(), before);
 
@@ -188,7 +246,11 @@ fn a_broken_executable_is_not_used() {
     let restart = portcullis().args(["restart", "--admin", &admin]).output();
     let restart = restart.unwrap();
     let printed = String::from_utf8(restart.stdout).unwrap();
-    assert!(restart.status.success() && printed.ends_with(" is serving.\n"), "{printed}{:?}", restart.stderr);
+    assert!(
+        restart.status.success() && printed.ends_with(" is serving.\n"),
+        "{printed}{:?}",
+        restart.stderr
+    );
 }
 
 #[test]
@@ -205,13 +267,21 @@ fn replaces_killed_generations() {
     let status = gateway.until("the crash is repaired", |status| {
         restart_error(status).is_empty() && status["last_crash"]["at"].is_string()
     });
-    assert!(status["last_crash"]["reason"].as_str().unwrap().contains("killed by signal 9"), "{status}");
+    assert!(
+        status["last_crash"]["reason"]
+            .as_str()
+            .unwrap()
+            .contains("killed by signal 9"),
+        "{status}"
+    );
 }
 
 #[test]
 fn large_settings_survive_a_crash() {
     let gateway = Plan::new(backend::start()).start();
-    let networks: Vec<_> = (0..8000).map(|n| format!("10.{}.{}.0/24", n / 256, n % 256)).collect();
+    let networks: Vec<_> = (0..8000)
+        .map(|n| format!("10.{}.{}.0/24", n / 256, n % 256))
+        .collect();
     gateway.set(&format!("proxy-real-ip-cidr: [{}]", networks.join(", ")));
     let taken = |status: &Value| status["changes"]["dynamic"].as_u64() > Some(0);
     gateway.until("the setting is taken over", taken);
@@ -226,14 +296,25 @@ fn large_settings_survive_a_crash() {
 fn a_kill_at_any_moment_of_a_handover_leaves_a_serving_gateway() {
     let gateway = Plan::new(backend::start()).start();
     for (round, workers) in (0..12u64).zip(["3", "2"].into_iter().cycle()) {
-        let status = gateway.until("a generation serves", |status| !in_state(status, "serving").is_empty());
+        let status = gateway.until("a generation serves", |status| {
+            !in_state(status, "serving").is_empty()
+        });
         let (serving, old) = in_state(&status, "serving")[0];
         gateway.set(&format!("workers: {workers}"));
         // Covers the whole handover. At first the new generation is killed, then the old one.
         sleep(Duration::from_millis(150 + 40 * (round / 2)));
-        let status = gateway.until("a generation serves", |status| status["generations"].is_array());
-        let new = in_state(&status, "starting").into_iter().chain(in_state(&status, "serving")).max();
-        let hit = if round % 2 == 0 { new.map_or(old, |(_, pid)| pid) } else { old };
+        let status = gateway.until("a generation serves", |status| {
+            status["generations"].is_array()
+        });
+        let new = in_state(&status, "starting")
+            .into_iter()
+            .chain(in_state(&status, "serving"))
+            .max();
+        let hit = if round % 2 == 0 {
+            new.map_or(old, |(_, pid)| pid)
+        } else {
+            old
+        };
         // The old generation may have exited.
         let _ = kill_process(process(hit), Signal::KILL);
         answered(&gateway);
@@ -245,11 +326,16 @@ fn a_kill_at_any_moment_of_a_handover_leaves_a_serving_gateway() {
 
 /// Opens a new connection and expects a response.
 fn answered(gateway: &Gateway) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     let clients = Clients::new(gateway.https, &gateway.root);
     // A connection accepted by the killed process is lost, but none is refused.
     eventually("a response", || {
-        let outcome = runtime.block_on(clients.resumes()).map_err(|error| format!("{error:#}"));
+        let outcome = runtime
+            .block_on(clients.resumes())
+            .map_err(|error| format!("{error:#}"));
         outcome.inspect_err(|error| assert!(!error.contains("refused"), "{error}"))
     });
 }
@@ -270,7 +356,11 @@ fn sigterm_drains_connections() {
     for signal in [Signal::TERM, Signal::INT, Signal::QUIT] {
         let gateway = Plan::new(backend::start()).start();
         let (address, root) = (gateway.https, gateway.root.clone());
-        let load = Load { downloads: 5, keep_alive: 2, ..Load::default() };
+        let load = Load {
+            downloads: 5,
+            keep_alive: 2,
+            ..Load::default()
+        };
         let (tally, code) = during(address, &root, load, move || {
             let mut gateway = gateway;
             gateway.process.stop(signal).code()
@@ -288,16 +378,25 @@ fn sigterm_drains_connections() {
 fn tls_sessions_survive_a_restart() {
     let gateway = Plan::new(backend::start()).start();
     let serving = gateway.serving();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     let clients = Clients::new(gateway.https, &gateway.root);
     assert!(!runtime.block_on(clients.resumes()).unwrap());
     assert!(runtime.block_on(clients.resumes()).unwrap());
     gateway.hang_up();
     gateway.until_after(serving);
-    assert!(runtime.block_on(clients.resumes()).unwrap(), "the next generation has other ticket keys");
+    assert!(
+        runtime.block_on(clients.resumes()).unwrap(),
+        "the next generation has other ticket keys"
+    );
     kill(gateway.serving_pid(), Signal::KILL);
     gateway.until_after(serving + 1);
-    assert!(runtime.block_on(clients.resumes()).unwrap(), "sessions are lost in a crash");
+    assert!(
+        runtime.block_on(clients.resumes()).unwrap(),
+        "sessions are lost in a crash"
+    );
 }
 
 /// As process 1 of a container, the supervisor inherits orphaned processes.
@@ -306,7 +405,13 @@ fn reaps_orphaned_processes() {
     let plan = Plan::new(backend::start());
     let orphan = plan.launcher.folder.path("orphan");
     let mut shell = Command::new("sh");
-    shell.args(["-c", "exec 3<&0; cat <&3 & echo $! > \"$0\"; exec \"$@\" 3<&-"]).arg(&orphan).arg(PROGRAM);
+    shell
+        .args([
+            "-c",
+            "exec 3<&0; cat <&3 & echo $! > \"$0\"; exec \"$@\" 3<&-",
+        ])
+        .arg(&orphan)
+        .arg(PROGRAM);
     let mut command = plan.launcher.command(shell);
     command.stdin(Stdio::piped());
     let gateway = plan.start_as(command);
@@ -315,7 +420,11 @@ fn reaps_orphaned_processes() {
     eventually("the zombie is reaped", || {
         fs::read_to_string(format!("/proc/{pid}/stat")).map_or(Ok(()), Err)
     });
-    assert_eq!(gateway.serving(), 1, "the orphan is not treated as a generation");
+    assert_eq!(
+        gateway.serving(),
+        1,
+        "the orphan is not treated as a generation"
+    );
     assert_eq!(gateway.stop(), Some(0));
 }
 
@@ -324,41 +433,76 @@ fn counts_changes_across_generations() {
     let backend = backend::start();
     let gateway = Plan::new(backend).start();
     let serving = gateway.serving();
-    let changes =
-        |status: &Value| (status["changes"]["dynamic"].as_u64(), status["changes"]["restart"].as_u64());
+    let changes = |status: &Value| {
+        (
+            status["changes"]["dynamic"].as_u64(),
+            status["changes"]["restart"].as_u64(),
+        )
+    };
     assert_eq!(changes(&gateway.status().unwrap()), (Some(0), Some(0)));
     gateway.set("hsts: false");
-    gateway.until("a dynamic setting is counted", |status| changes(status) == (Some(1), Some(0)));
+    gateway.until("a dynamic setting is counted", |status| {
+        changes(status) == (Some(1), Some(0))
+    });
     gateway.write_site(backend, "another");
-    gateway.until("a changed Ingress is counted", |status| changes(status) == (Some(2), Some(0)));
+    gateway.until("a changed Ingress is counted", |status| {
+        changes(status) == (Some(2), Some(0))
+    });
     gateway.set("workers: 3");
     gateway.until_after(serving);
-    gateway.until("the next generation continues the count", |status| changes(status) == (Some(2), Some(1)));
+    gateway.until("the next generation continues the count", |status| {
+        changes(status) == (Some(2), Some(1))
+    });
 }
 
 /// `portcullis diff` and the gateway must classify each setting in the same way.
 #[test]
 fn settings_apply_according_to_their_class() {
-    let gateway = Plan::new(backend::start()).with("restart", "manual").start();
+    let gateway = Plan::new(backend::start())
+        .with("restart", "manual")
+        .start();
     // Set by flags or environment variables, which take precedence over the file.
     let fixed = ["manifests", "http-port", "https-port", "admin-port"];
     // The examples of `share-ports` and `use-http3` exclude each other.
     let left_out = ["restart", "share-ports"];
-    let fields =
-        || FIELDS.iter().filter(|field| !fixed.contains(&field.key) && !left_out.contains(&field.key));
-    // YAML strings in quotes.
-    gateway.set(&fields().map(|field| format!("{}: {:?}\n", field.key, field.example)).collect::<String>());
-    let mut expected: Vec<_> = fields().filter(|f| f.class != Class::Dynamic).map(|f| f.key).collect();
-    let pending = |status: &Value| -> Vec<String> {
-        let pending = status["pending_restart"].as_array().cloned().unwrap_or_default();
-        pending.iter().map(|change| change["key"].as_str().unwrap().to_owned()).collect()
+    let fields = || {
+        FIELDS
+            .iter()
+            .filter(|field| !fixed.contains(&field.key) && !left_out.contains(&field.key))
     };
-    let status = gateway.until("all are pending", |status| pending(status).len() >= expected.len());
+    // YAML strings in quotes.
+    gateway.set(
+        &fields()
+            .map(|field| format!("{}: {:?}\n", field.key, field.example))
+            .collect::<String>(),
+    );
+    let mut expected: Vec<_> = fields()
+        .filter(|f| f.class != Class::Dynamic)
+        .map(|f| f.key)
+        .collect();
+    let pending = |status: &Value| -> Vec<String> {
+        let pending = status["pending_restart"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
+        pending
+            .iter()
+            .map(|change| change["key"].as_str().unwrap().to_owned())
+            .collect()
+    };
+    let status = gateway.until("all are pending", |status| {
+        pending(status).len() >= expected.len()
+    });
     expected.sort_unstable();
     let mut found = pending(&status);
     found.sort_unstable();
     assert_eq!(found, expected);
-    assert_eq!((&status["settings"]["error"], gateway.serving()), (&Value::Null, 1), "{}", gateway.log());
+    assert_eq!(
+        (&status["settings"]["error"], gateway.serving()),
+        (&Value::Null, 1),
+        "{}",
+        gateway.log()
+    );
 }
 
 #[test]
@@ -375,8 +519,7 @@ fn supports_systemd_notification_and_sockets() {
     // Without SO_REUSEPORT, like socket units by default.
     let socket = TcpListener::bind(plan.launcher.ports[1]).unwrap();
     let mut shell = Command::new("sh");
-    let script =
-        "exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=https-port; exec \"$@\"";
+    let script = "exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=https-port; exec \"$@\"";
     shell.args(["-c", script, "sh"]).arg(PROGRAM);
     let mut command = plan.launcher.command(shell);
     command.env("NOTIFY_SOCKET", &notify);
@@ -389,7 +532,10 @@ fn supports_systemd_notification_and_sockets() {
     gateway.hang_up();
     gateway.until_after(serving);
     let reloading = hear();
-    assert!(reloading.starts_with("RELOADING=1\nMONOTONIC_USEC="), "{reloading}");
+    assert!(
+        reloading.starts_with("RELOADING=1\nMONOTONIC_USEC="),
+        "{reloading}"
+    );
     assert_eq!(hear(), "READY=1\n");
     gateway.terminate();
     assert_eq!(hear(), "STOPPING=1\n");

@@ -28,18 +28,31 @@ const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0
 
 fn gateway(addresses: &[SocketAddr], annotations: &[(&str, &str)]) -> Gateway {
     let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
-    let ingress = annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value));
+    let ingress = annotations.iter().fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(name, value)
+    });
     // Ejection would send some requests past a failing endpoint, at random.
-    Setup::new().setting("eject-endpoints: false").service("web", addresses).ingress(&ingress).start()
+    Setup::new()
+        .setting("eject-endpoints: false")
+        .service("web", addresses)
+        .ingress(&ingress)
+        .start()
 }
 
 /// Text in which missing, repeated or reordered parts are detected.
 fn text(length: usize) -> String {
-    (0..).flat_map(|number: u32| format!("{number} ").into_bytes()).take(length).map(char::from).collect()
+    (0..)
+        .flat_map(|number: u32| format!("{number} ").into_bytes())
+        .take(length)
+        .map(char::from)
+        .collect()
 }
 
 fn with_body(method: &str, path: &str, body: &str) -> String {
-    format!("{method} {path} HTTP/1.1\r\nHost: a.example\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+    format!(
+        "{method} {path} HTTP/1.1\r\nHost: a.example\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
 }
 
 /// Refuses the first request for each path after its body, or for `/stream` after its first data. Otherwise returns
@@ -48,12 +61,15 @@ fn refusing_once() -> SocketAddr {
     let seen = Arc::new(Mutex::new(HashSet::new()));
     let (address, _) = backend(&Builder::new(), move |request, mut respond| {
         if request.headers().contains_key("expect") {
-            respond.send_informational(Response::builder().status(100).body(()).unwrap()).unwrap();
+            respond
+                .send_informational(Response::builder().status(100).body(()).unwrap())
+                .unwrap();
         }
         let (path, mut body) = (request.uri().path().to_owned(), request.into_body());
         let is_first = seen.lock().unwrap().insert(path.clone());
         async move {
-            let mut echo = (!is_first).then(|| respond.send_response(Response::new(()), false).unwrap());
+            let mut echo =
+                (!is_first).then(|| respond.send_response(Response::new(()), false).unwrap());
             while let Some(Ok(data)) = body.data().await {
                 body.flow_control().release_capacity(data.len()).unwrap();
                 match &mut echo {
@@ -62,9 +78,13 @@ fn refusing_once() -> SocketAddr {
                     None => {}
                 }
             }
-            let Some(mut echo) = echo else { return respond.send_reset(h2::Reason::REFUSED_STREAM) };
+            let Some(mut echo) = echo else {
+                return respond.send_reset(h2::Reason::REFUSED_STREAM);
+            };
             let trailers = body.trailers().await.unwrap().unwrap_or_default();
-            let sum = trailers.get("x-sum").map(|sum| Bytes::copy_from_slice(sum.as_bytes()));
+            let sum = trailers
+                .get("x-sum")
+                .map(|sum| Bytes::copy_from_slice(sum.as_bytes()));
             echo.send_data(sum.unwrap_or_default(), true).unwrap();
         }
     });
@@ -79,7 +99,9 @@ async fn a_refused_request_is_sent_again_with_a_body_of_up_to_64_kib() {
         let (body, path) = (text(length), |client| format!("/{client}/{length}"));
         let (first, rest) = body.split_at(1);
         let chunks = [first, rest].into_iter().filter(|it| !it.is_empty());
-        let chunks: String = chunks.map(|it| format!("{:x}\r\n{it}\r\n", it.len())).collect();
+        let chunks: String = chunks
+            .map(|it| format!("{:x}\r\n{it}\r\n", it.len()))
+            .collect();
         let chunked = format!(
             "POST {} HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}0\r\nX-Sum: sum\r\n\r\n",
             path("chunked")
@@ -92,22 +114,42 @@ async fn a_refused_request_is_sent_again_with_a_body_of_up_to_64_kib() {
         ];
         let mut http2 = gateway.http2("a.example").await;
         let responses = [
-            ("length", gateway.client().ask(with_body("POST", &path("length"), &body)), ""),
+            (
+                "length",
+                gateway
+                    .client()
+                    .ask(with_body("POST", &path("length"), &body)),
+                "",
+            ),
             ("chunked", gateway.client().ask(chunked), "sum"),
             (
                 "h2",
-                http2.ask(post("a.example", &path("h2")), body.clone(), Some(trailers)).await.unwrap(),
+                http2
+                    .ask(post("a.example", &path("h2")), body.clone(), Some(trailers))
+                    .await
+                    .unwrap(),
                 "sum",
             ),
             (
                 "h3",
-                Http3::connect(gateway.https, "a.example").await.ask(&http3.concat()).await.unwrap(),
+                Http3::connect(gateway.https, "a.example")
+                    .await
+                    .ask(&http3.concat())
+                    .await
+                    .unwrap(),
                 "sum",
             ),
         ];
         for (client, response, sum) in responses {
-            assert_eq!(response.status, if length > MAX_KEPT { 502 } else { 200 }, "{client} {length}");
-            assert!(length > MAX_KEPT || response.text() == body.clone() + sum, "{client} {length}");
+            assert_eq!(
+                response.status,
+                if length > MAX_KEPT { 502 } else { 200 },
+                "{client} {length}"
+            );
+            assert!(
+                length > MAX_KEPT || response.text() == body.clone() + sum,
+                "{client} {length}"
+            );
         }
     }
 }
@@ -119,16 +161,25 @@ async fn a_100_continue_does_not_prevent_a_retry() {
         wire.send("HTTP/1.1 100 Continue\r\n\r\n").unwrap();
         let body = String::from_utf8(wire.take(4)).unwrap();
         if !is_first.swap(false, Ordering::Relaxed) {
-            wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n{body}")).unwrap();
+            wire.send(format!(
+                "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n{body}"
+            ))
+            .unwrap();
         }
         After::Close
     });
-    for gateway in [gateway(&[closing_once.address()], &[]), gateway(&[refusing_once()], &[GRPC])] {
+    for gateway in [
+        gateway(&[closing_once.address()], &[]),
+        gateway(&[refusing_once()], &[GRPC]),
+    ] {
         let mut client = gateway.client();
         let interim = client
             .ask("PUT / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n");
         let response = client.ask("body");
-        assert_eq!((interim.status, response.status, response.text()), (100, 200, "body".into()));
+        assert_eq!(
+            (interim.status, response.status, response.text()),
+            (100, 200, "body".into())
+        );
     }
 }
 
@@ -136,12 +187,18 @@ async fn a_100_continue_does_not_prevent_a_retry() {
 /// returns the number of connections.
 fn ending_after(accepted: u32, burst_sent: Arc<OnceLock<()>>) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, connections) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let (address, connections) = (
+        listener.local_addr().unwrap(),
+        Arc::new(AtomicUsize::new(0)),
+    );
     let count = connections.clone();
     thread::spawn(move || {
         for tcp in listener.incoming() {
             count.fetch_add(1, Ordering::Relaxed);
-            let mut peer = Frames { wire: Wire::plain(tcp.unwrap()), polite: true };
+            let mut peer = Frames {
+                wire: Wire::plain(tcp.unwrap()),
+                polite: true,
+            };
             let burst_sent = burst_sent.clone();
             thread::spawn(move || {
                 peer.wire.take(frames::PREFACE.len());
@@ -150,7 +207,12 @@ fn ending_after(accepted: u32, burst_sent: Arc<OnceLock<()>>) -> (SocketAddr, Ar
                 burst_sent.wait();
                 // The other requests of the burst arrive meanwhile.
                 (0..3).for_each(|_| peer.ping());
-                peer.send(frames::GOAWAY, 0, 0, [accepted.to_be_bytes(), [0; 4]].concat());
+                peer.send(
+                    frames::GOAWAY,
+                    0,
+                    0,
+                    [accepted.to_be_bytes(), [0; 4]].concat(),
+                );
                 if accepted > 0 {
                     peer.headers(1, &[(":status", "200")], frames::END_STREAM);
                 }
@@ -194,15 +256,17 @@ async fn graceful_goaways_do_not_use_up_the_attempts_but_are_limited() {
 #[test]
 fn a_request_with_very_long_fields_gets_a_connection_of_its_own() {
     for (limit, longest) in [(100_000, 16_384), (8192, 6500)] {
-        let (address, connections) =
-            backend(Builder::new().max_header_list_size(limit), |_, mut respond| async move {
-                answer(&mut respond, "ok")
-            });
+        let (address, connections) = backend(
+            Builder::new().max_header_list_size(limit),
+            |_, mut respond| async move { answer(&mut respond, "ok") },
+        );
         let gateway = gateway(&[address], &[GRPC]);
         let mut client = gateway.client();
         let mut connections_after = |length| {
-            client
-                .ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\nX-Long: {}\r\n\r\n", "~".repeat(length)));
+            client.ask(format!(
+                "GET / HTTP/1.1\r\nHost: a.example\r\nX-Long: {}\r\n\r\n",
+                "~".repeat(length)
+            ));
             connections.load(Ordering::Relaxed)
         };
         assert_eq!(
@@ -217,7 +281,10 @@ fn a_request_with_very_long_fields_gets_a_connection_of_its_own() {
 async fn a_refused_stream_continues_with_the_rest_of_its_body() {
     let gateway = Gateway::in_front_of(refusing_once(), &[GRPC], &[]);
     let mut client = gateway.http2("a.example").await;
-    let (mut response, mut upload) = client.begin(post("a.example", "/stream"), false).await.unwrap();
+    let (mut response, mut upload) = client
+        .begin(post("a.example", "/stream"), false)
+        .await
+        .unwrap();
     upload.send_data("first".into(), false).unwrap();
     let mut echo = soon(&mut response).await.unwrap().into_body();
     assert_eq!(soon(echo.data()).await.unwrap().unwrap(), "first");
@@ -246,20 +313,35 @@ async fn a_mirror_gets_one_copy_of_a_request_that_is_sent_twice() {
 fn a_body_is_sent_again_after_a_failure_only_if_the_method_or_the_route_allows_it() {
     let unavailable = Backend::answering(UNAVAILABLE, After::KeepAlive);
     let (closing, echo) = (Backend::on_request(|_, _| After::Close), Backend::echo());
-    for (failing, status) in
-        [(unavailable.address(), 503), (closing.address(), 502), (refusing_address(), 200)]
-    {
-        for (causes, of_post) in [("error http_503", status), ("error http_503 non_idempotent", 200)] {
-            let gateway = gateway(&[failing, echo.address()], &[("proxy-next-upstream", causes)]);
-            for (method, length, worst) in
-                [("PUT", MAX_KEPT, 200), ("PUT", MAX_KEPT + 1, status), ("POST", 10, of_post)]
-            {
+    for (failing, status) in [
+        (unavailable.address(), 503),
+        (closing.address(), 502),
+        (refusing_address(), 200),
+    ] {
+        for (causes, of_post) in [
+            ("error http_503", status),
+            ("error http_503 non_idempotent", 200),
+        ] {
+            let gateway = gateway(
+                &[failing, echo.address()],
+                &[("proxy-next-upstream", causes)],
+            );
+            for (method, length, worst) in [
+                ("PUT", MAX_KEPT, 200),
+                ("PUT", MAX_KEPT + 1, status),
+                ("POST", 10, of_post),
+            ] {
                 // Round robin starts at least one of them at the failing endpoint.
                 let body = text(length);
-                let responses = [(); 2].map(|()| gateway.client().ask(with_body(method, "/", &body)));
+                let responses =
+                    [(); 2].map(|()| gateway.client().ask(with_body(method, "/", &body)));
                 let found = responses.iter().map(|it| it.status).max();
                 assert_eq!(found, Some(worst), "{status} {causes} {method} {length}");
-                assert!(responses.iter().all(|it| it.status != 200 || it.text() == body));
+                assert!(
+                    responses
+                        .iter()
+                        .all(|it| it.status != 200 || it.text() == body)
+                );
             }
         }
     }
@@ -279,7 +361,11 @@ fn a_put_is_sent_again_after_a_stale_connection() {
     let mut client = gateway.client();
     assert_eq!(client.get("a.example", "/").status, 204);
     assert_eq!(client.ask(with_body("PUT", "/", "item")).status, 204);
-    let bodies: Vec<_> = backend.requests().into_iter().map(|request| request.body).collect();
+    let bodies: Vec<_> = backend
+        .requests()
+        .into_iter()
+        .map(|request| request.body)
+        .collect();
     assert_eq!(bodies, [&b""[..], b"item", b"item"]);
 }
 
@@ -287,11 +373,19 @@ fn a_put_is_sent_again_after_a_stale_connection() {
 #[test]
 fn a_retry_does_not_wait_for_the_body_of_the_failed_response() {
     let stalled = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 100\r\n\r\nbusy";
-    let (stalled, echo) = (Backend::answering(stalled, After::KeepAlive), Backend::echo());
-    let gateway = gateway(&[stalled.address(), echo.address()], &[ON_503, ("proxy-read-timeout", "3600")]);
+    let (stalled, echo) = (
+        Backend::answering(stalled, After::KeepAlive),
+        Backend::echo(),
+    );
+    let gateway = gateway(
+        &[stalled.address(), echo.address()],
+        &[ON_503, ("proxy-read-timeout", "3600")],
+    );
     (0..2).for_each(|_| assert_eq!(gateway.client().get("a.example", "/").status, 200));
     assert!(!stalled.requests().is_empty());
-    eventually("the end of the stalled connections", || stalled.open_connections() == 0);
+    eventually("the end of the stalled connections", || {
+        stalled.open_connections() == 0
+    });
 }
 
 #[test]
@@ -327,12 +421,25 @@ fn a_retry_goes_to_an_endpoint_that_has_not_failed() {
     ] {
         let (closing, echo) = (Backend::on_request(|_, _| After::Close), Backend::echo());
         let unavailable = Backend::answering(UNAVAILABLE, After::KeepAlive);
-        let gateway = gateway(&[&closing, &unavailable, &echo].map(Backend::address), &[ON_503, balancing]);
+        let gateway = gateway(
+            &[&closing, &unavailable, &echo].map(Backend::address),
+            &[ON_503, balancing],
+        );
         // Three attempts are sufficient only if none is repeated.
         for number in 0..30 {
-            assert_eq!(gateway.client().get("a.example", &format!("/{number}")).status, 200, "{balancing:?}");
+            assert_eq!(
+                gateway
+                    .client()
+                    .get("a.example", &format!("/{number}"))
+                    .status,
+                200,
+                "{balancing:?}"
+            );
         }
-        assert!(closing.requests().len() + unavailable.requests().len() > 0, "{balancing:?}");
+        assert!(
+            closing.requests().len() + unavailable.requests().len() > 0,
+            "{balancing:?}"
+        );
     }
 }
 
@@ -346,19 +453,36 @@ fn a_buffered_body_is_sent_again_at_any_size_and_mirrored_once() {
             return After::Close;
         }
         let body = wire.take(request.field("content-length").unwrap().parse().unwrap());
-        let head = format!("HTTP/1.1 {} \r\nContent-Length: {}\r\n\r\n", [0, 503, 200][attempt], body.len());
+        let head = format!(
+            "HTTP/1.1 {} \r\nContent-Length: {}\r\n\r\n",
+            [0, 503, 200][attempt],
+            body.len()
+        );
         wire.send([head.as_bytes(), &body].concat()).unwrap();
         After::KeepAlive
     };
     let backends = [(); 3].map(|()| Backend::on_head(handler.clone()));
     let target = format!("http://{}/", mirror.address());
-    let annotations =
-        [ON_503, ("proxy-request-buffering", "on"), ("proxy-body-size", "0"), ("mirror-target", &target)];
+    let annotations = [
+        ON_503,
+        ("proxy-request-buffering", "on"),
+        ("proxy-body-size", "0"),
+        ("mirror-target", &target),
+    ];
     let gateway = gateway(&backends.each_ref().map(Backend::address), &annotations);
     for length in [10, MAX_KEPT + 1, 500_000, 12 << 20] {
         let (body, copies) = (text(length), mirror.requests().len());
         let response = gateway.client().ask(with_body("PUT", "/", &body));
-        assert!(response.status == 200 && response.text() == body, "{length}: {}", response.status);
-        eventually("the copy", || mirror.requests().get(copies).is_some_and(|it| it.body == body.as_bytes()));
+        assert!(
+            response.status == 200 && response.text() == body,
+            "{length}: {}",
+            response.status
+        );
+        eventually("the copy", || {
+            mirror
+                .requests()
+                .get(copies)
+                .is_some_and(|it| it.body == body.as_bytes())
+        });
     }
 }

@@ -29,17 +29,24 @@ struct Tally {
 
 #[tokio::test]
 async fn rotations_under_load_cause_no_errors() {
-    let count: u64 = std::env::var("PORTCULLIS_ROTATIONS").map_or(200, |count| count.parse().unwrap());
+    let count: u64 =
+        std::env::var("PORTCULLIS_ROTATIONS").map_or(200, |count| count.parse().unwrap());
     let authority = Authority::new("test");
     let mut plan = Plan::new().setting("access-log: false");
     let others = authority.leaf(&["*.other.test"]).issue();
     for number in 0..count {
         let name = format!("other-{number}");
         plan = plan.secret(&name, &others);
-        plan = plan.file(&format!("{name}-ingress.yaml"), bound(&name, &format!("h{number}.other.test")));
+        plan = plan.file(
+            &format!("{name}-ingress.yaml"),
+            bound(&name, &format!("h{number}.other.test")),
+        );
     }
     let issue = |serial: u64| authority.leaf(&["a.test"]).serial(serial).issue();
-    let site = plan.secret("a", &issue(FIRST)).file("a-ingress.yaml", bound("a", "a.test")).start();
+    let site = plan
+        .secret("a", &issue(FIRST))
+        .file("a-ingress.yaml", bound("a", "a.test"))
+        .start();
 
     let tally = Arc::new(Tally::default());
     let address = site.https;
@@ -55,12 +62,23 @@ async fn rotations_under_load_cause_no_errors() {
     let (memory, revision) = (site.resident(), site.revision());
     rotate(&site, &tally, FIRST + warm + 1..=FIRST + count, issue).await;
     let grown = site.resident().saturating_sub(memory);
-    assert!(grown < 16 * 1024, "{grown} KiB more after {} rotations", count - warm);
-    assert_eq!(site.revision(), revision + count - warm, "a revision for each, and no other");
+    assert!(
+        grown < 16 * 1024,
+        "{grown} KiB more after {} rotations",
+        count - warm
+    );
+    assert_eq!(
+        site.revision(),
+        revision + count - warm,
+        "a revision for each, and no other"
+    );
 
     tally.stop.store(true, Ordering::Relaxed);
     for client in load {
-        timeout(TEST_TIMEOUT, client).await.expect("a client that ends").expect("a client without a failure");
+        timeout(TEST_TIMEOUT, client)
+            .await
+            .expect("a client that ends")
+            .expect("a client without a failure");
     }
 }
 
@@ -75,8 +93,10 @@ async fn rotate(
 ) {
     for serial in serials {
         site.write_secret("a", &issue(serial));
-        eventually_async("the new certificate", async || serial_of(&connect(site.https).await) == serial)
-            .await;
+        eventually_async("the new certificate", async || {
+            serial_of(&connect(site.https).await) == serial
+        })
+        .await;
         let keeps_up = |counter: &AtomicU64| counter.load(Ordering::Relaxed) > serial - FIRST;
         let load = [&tally.handshakes, &tally.requests, &tally.messages];
         eventually_async("enough load", async || load.into_iter().all(keeps_up)).await;
@@ -88,13 +108,23 @@ async fn connect(address: std::net::SocketAddr) -> BackendTlsStream {
     let tcp = TcpStream::connect(address).await.expect("a connection");
     let tls = ClientTls::unverified();
     let handshake = tls.connect(tcp, "a.test", address.ip(), Alpn::Http1);
-    timeout(TEST_TIMEOUT, handshake).await.expect("a handshake in time").expect("a handshake")
+    timeout(TEST_TIMEOUT, handshake)
+        .await
+        .expect("a handshake in time")
+        .expect("a handshake")
 }
 
 fn serial_of(stream: &BackendTlsStream) -> u64 {
-    let leaf = &stream.get_ref().1.peer_certificates().expect("a certificate")[0];
+    let leaf = &stream
+        .get_ref()
+        .1
+        .peer_certificates()
+        .expect("a certificate")[0];
     let (_, certificate) = X509Certificate::from_der(leaf).unwrap();
-    certificate.raw_serial().iter().fold(0, |number, byte| (number << 8) | u64::from(*byte))
+    certificate
+        .raw_serial()
+        .iter()
+        .fold(0, |number, byte| (number << 8) | u64::from(*byte))
 }
 
 /// Checks that no handshake has an older certificate than a previous one.
@@ -129,7 +159,10 @@ async fn keep_talking(address: std::net::SocketAddr, tally: Arc<Tally>) {
     while !tally.stop.load(Ordering::Relaxed) {
         stream.write_all(b"ping").await.expect("an open tunnel");
         let mut echo = [0; 4];
-        timeout(TEST_TIMEOUT, stream.read_exact(&mut echo)).await.expect("an echo").expect("an open tunnel");
+        timeout(TEST_TIMEOUT, stream.read_exact(&mut echo))
+            .await
+            .expect("an echo")
+            .expect("an open tunnel");
         assert_eq!(&echo, b"ping");
         tally.messages.fetch_add(1, Ordering::Relaxed);
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -137,7 +170,10 @@ async fn keep_talking(address: std::net::SocketAddr, tally: Arc<Tally>) {
 }
 
 async fn ask(stream: &mut BackendTlsStream) {
-    stream.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.expect("an open connection");
+    stream
+        .write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+        .await
+        .expect("an open connection");
     let head = read_head(stream).await;
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
     let mut body = [0; 2];
@@ -148,7 +184,9 @@ async fn ask(stream: &mut BackendTlsStream) {
 async fn read_head(stream: &mut BackendTlsStream) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        let byte = timeout(TEST_TIMEOUT, stream.read_u8()).await.expect("an answer in time");
+        let byte = timeout(TEST_TIMEOUT, stream.read_u8())
+            .await
+            .expect("an answer in time");
         head.push(byte.expect("an open connection"));
     }
     String::from_utf8(head).unwrap()

@@ -10,7 +10,10 @@ use crate::manifests::{Ingress, service};
 /// Respond with their name.
 fn named(name: &'static str) -> Backend {
     Backend::answering(
-        format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}", name.len()),
+        format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}",
+            name.len()
+        ),
         After::KeepAlive,
     )
 }
@@ -18,7 +21,11 @@ fn named(name: &'static str) -> Backend {
 /// Returns the name of the backend, or the status.
 fn ask(gateway: &Gateway, host: &str, path: &str) -> String {
     let response = gateway.client().get(host, path);
-    if response.status == 200 { response.text() } else { response.status.to_string() }
+    if response.status == 200 {
+        response.text()
+    } else {
+        response.status.to_string()
+    }
 }
 
 fn setup(backends: &[Backend; 4]) -> Setup {
@@ -26,7 +33,9 @@ fn setup(backends: &[Backend; 4]) -> Setup {
     names
         .iter()
         .zip(backends)
-        .fold(Setup::new(), |setup, (name, backend)| setup.service(name, &[backend.address()]))
+        .fold(Setup::new(), |setup, (name, backend)| {
+            setup.service(name, &[backend.address()])
+        })
 }
 
 fn backends() -> [Backend; 4] {
@@ -80,7 +89,11 @@ fn matches_canonical_paths() {
     let gateway = Setup::new()
         .service("web", &[echo.address()])
         .service("admin", &[admin.address()])
-        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web").path("Prefix", "/admin", "admin"))
+        .ingress(
+            &Ingress::new("a", "a.example")
+                .path("Prefix", "/", "web")
+                .path("Prefix", "/admin", "admin"),
+        )
         .start();
     for path in [
         "/%2e%2e/admin",
@@ -109,14 +122,22 @@ fn matches_canonical_paths() {
         if answer == "400" || answer == "admin" {
             continue;
         }
-        let forwarded = answer.strip_prefix("GET ").unwrap_or_else(|| panic!("{path}: {answer}"));
+        let forwarded = answer
+            .strip_prefix("GET ")
+            .unwrap_or_else(|| panic!("{path}: {answer}"));
         assert!(
             !forwarded.to_lowercase().starts_with("/admin/") && forwarded != "/admin",
             "{path}: {forwarded}"
         );
-        assert!(!forwarded.contains("/../") && !forwarded.contains("//"), "{path}: {forwarded}");
+        assert!(
+            !forwarded.contains("/../") && !forwarded.contains("//"),
+            "{path}: {forwarded}"
+        );
     }
-    assert_eq!(ask(&gateway, "a.example", "/a%2Fb?q=%2e%2e//x"), "GET /a%2Fb?q=%2e%2e//x");
+    assert_eq!(
+        ask(&gateway, "a.example", "/a%2Fb?q=%2e%2e//x"),
+        "GET /a%2Fb?q=%2e%2e//x"
+    );
 }
 
 /// Signatures and object keys depend on the exact bytes.
@@ -136,11 +157,18 @@ async fn forwards_targets_unchanged() {
         "/x/...//..y",
     ] {
         assert_eq!(ask(&gateway, "a.example", target), format!("GET {target}"));
-        assert_eq!(http2.get("a.example", target).await.unwrap().text(), format!("GET {target}"));
+        assert_eq!(
+            http2.get("a.example", target).await.unwrap().text(),
+            format!("GET {target}")
+        );
         sent.push(target);
     }
     let backend = echo.requests();
-    let received: Vec<_> = backend.iter().step_by(2).map(|request| request.target.as_str()).collect();
+    let received: Vec<_> = backend
+        .iter()
+        .step_by(2)
+        .map(|request| request.target.as_str())
+        .collect();
     assert_eq!(received, sent);
     // Ambiguous paths are normalized.
     for (target, forwarded) in [
@@ -148,7 +176,10 @@ async fn forwards_targets_unchanged() {
         ("/a//../b%7E", "/b~"),
         ("/a/%2e//%7E?b=//../%7E", "/a/~?b=//../%7E"),
     ] {
-        assert_eq!(ask(&gateway, "a.example", target), format!("GET {forwarded}"));
+        assert_eq!(
+            ask(&gateway, "a.example", target),
+            format!("GET {forwarded}")
+        );
     }
 }
 
@@ -175,7 +206,17 @@ fn protected_paths_cannot_be_bypassed() {
         )
         .start();
     let mut client = gateway.client();
-    for start in ["/", "//", "/./", "/%2e//", "/x/../", "/x//../", "/x/%2E.//", "/../", "/x/y//..//%2e%2E/"] {
+    for start in [
+        "/",
+        "//",
+        "/./",
+        "/%2e//",
+        "/x/../",
+        "/x//../",
+        "/x/%2E.//",
+        "/../",
+        "/x/y//..//%2e%2E/",
+    ] {
         for name in ["admin", "%61dmin", "adm%69%6E"] {
             for end in ["", "/", "//", "//x", "/./x", "/x/..", "/x//%2e%2e/", "?x"] {
                 let path = format!("{start}{name}{end}");
@@ -183,7 +224,13 @@ fn protected_paths_cannot_be_bypassed() {
             }
         }
     }
-    for path in ["/x/..%2fadmin", "/x%2f..%2Fadmin", "/x/..;/admin", "/x/%2e%2e%5cadmin", "/x\\..\\admin"] {
+    for path in [
+        "/x/..%2fadmin",
+        "/x%2f..%2Fadmin",
+        "/x/..;/admin",
+        "/x/%2e%2e%5cadmin",
+        "/x\\..\\admin",
+    ] {
         assert_eq!(client.get("a.example", path).status, 400, "{path}");
     }
     assert!(echo.requests().is_empty());
@@ -206,18 +253,33 @@ fn responds_to_health_checks() {
         assert_eq!(ask(&gateway, host, "/healthz/x"), "404");
         assert_eq!(ask(&gateway, host, "/"), "404");
     }
-    assert_eq!(Client::tls(gateway.https, None).get("127.0.0.1", "/healthz").status, 200);
-    assert_eq!(gateway.client().ask("GET /healthz HTTP/1.0\r\n\r\n").status, 200);
+    assert_eq!(
+        Client::tls(gateway.https, None)
+            .get("127.0.0.1", "/healthz")
+            .status,
+        200
+    );
+    assert_eq!(
+        gateway.client().ask("GET /healthz HTTP/1.0\r\n\r\n").status,
+        200
+    );
     assert_eq!(ask(&gateway, "a.example", "/healthz"), "one");
     assert_eq!(ask(&gateway, "b.example", "/healthz"), "404");
 
     // Only a rule for this path takes precedence over the health check.
-    let gateway = setup().ingress(&Ingress::hostless("any").path("Prefix", "/", "any")).start();
+    let gateway = setup()
+        .ingress(&Ingress::hostless("any").path("Prefix", "/", "any"))
+        .start();
     assert_eq!(
-        (ask(&gateway, "127.0.0.1", "/healthz"), ask(&gateway, "127.0.0.1", "/")),
+        (
+            ask(&gateway, "127.0.0.1", "/healthz"),
+            ask(&gateway, "127.0.0.1", "/")
+        ),
         ("".into(), "any".into())
     );
-    let gateway = setup().ingress(&Ingress::hostless("any").path("Exact", "/healthz", "any")).start();
+    let gateway = setup()
+        .ingress(&Ingress::hostless("any").path("Exact", "/healthz", "any"))
+        .start();
     assert_eq!(ask(&gateway, "127.0.0.1", "/healthz"), "any");
 }
 
@@ -257,7 +319,11 @@ fn hosts() {
 fn default_backends() {
     let backends = backends();
     let gateway = setup(&backends)
-        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/x", "one").default_backend("two"))
+        .ingress(
+            &Ingress::new("a", "a.example")
+                .path("Prefix", "/x", "one")
+                .default_backend("two"),
+        )
         .ingress(&Ingress::hostless("everything").default_backend("three"))
         .start();
     for (host, path, answer) in [
@@ -283,10 +349,21 @@ fn supports_named_ports_and_services_without_endpoints() {
                 .path("Prefix", "/missing", "missing"),
         )
         .start();
-    for (path, answer) in [("/name", "one"), ("/unknown", "503"), ("/empty", "503"), ("/missing", "503")] {
+    for (path, answer) in [
+        ("/name", "one"),
+        ("/unknown", "503"),
+        ("/empty", "503"),
+        ("/missing", "503"),
+    ] {
         assert_eq!(ask(&gateway, "a.example", path), answer, "{path}");
     }
-    assert!(gateway.client().get("a.example", "/empty").text().contains("no_endpoint"));
+    assert!(
+        gateway
+            .client()
+            .get("a.example", "/empty")
+            .text()
+            .contains("no_endpoint")
+    );
 }
 
 /// A request for a host that the certificate does not cover gets 421 (RFC 9110, section 15.5.20).
@@ -299,15 +376,38 @@ fn misdirected_requests() {
             .secret("a", &authority.leaf(&["a.example"]).issue())
             .secret("b", &authority.leaf(&["b.example"]).issue())
             .secret("w", &authority.leaf(&["*.w.example"]).issue())
-            .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "one").tls("a"))
-            .ingress(&Ingress::new("b", "b.example").path("Prefix", "/", "two").tls("b"))
-            .ingress(&Ingress::new("w1", "x.w.example").path("Prefix", "/", "three").tls("w"))
-            .ingress(&Ingress::new("w2", "y.w.example").path("Prefix", "/", "four").tls("w"));
-        settings.iter().fold(setup, |setup, line| setup.setting(line)).start()
+            .ingress(
+                &Ingress::new("a", "a.example")
+                    .path("Prefix", "/", "one")
+                    .tls("a"),
+            )
+            .ingress(
+                &Ingress::new("b", "b.example")
+                    .path("Prefix", "/", "two")
+                    .tls("b"),
+            )
+            .ingress(
+                &Ingress::new("w1", "x.w.example")
+                    .path("Prefix", "/", "three")
+                    .tls("w"),
+            )
+            .ingress(
+                &Ingress::new("w2", "y.w.example")
+                    .path("Prefix", "/", "four")
+                    .tls("w"),
+            );
+        settings
+            .iter()
+            .fold(setup, |setup, line| setup.setting(line))
+            .start()
     };
     let ask = |gateway: &Gateway, sni: Option<&str>, host: &str| {
         let response = Client::tls(gateway.https, sni).get(host, "/");
-        if response.status == 200 { response.text() } else { response.status.to_string() }
+        if response.status == 200 {
+            response.text()
+        } else {
+            response.status.to_string()
+        }
     };
     let gateway = start(&[]);
     for (sni, host, answer) in [
@@ -344,10 +444,15 @@ fn negotiates_alpn() {
     let authority = Authority::new("test");
     let gateway = setup(&backends)
         .secret("a", &authority.leaf(&["a.example"]).issue())
-        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "one").tls("a"))
+        .ingress(
+            &Ingress::new("a", "a.example")
+                .path("Prefix", "/", "one")
+                .tls("a"),
+        )
         .start();
-    let agreed =
-        |offered: &[&str]| Client::try_tls(gateway.https, Some("a.example"), offered).map(|c| c.wire.alpn());
+    let agreed = |offered: &[&str]| {
+        Client::try_tls(gateway.https, Some("a.example"), offered).map(|c| c.wire.alpn())
+    };
     assert_eq!(agreed(&[]).unwrap(), None);
     assert_eq!(agreed(&["http/1.1"]).unwrap().as_deref(), Some("http/1.1"));
     assert_eq!(agreed(&["http/1.1", "h2"]).unwrap().as_deref(), Some("h2"));
@@ -368,8 +473,9 @@ fn paths_match_as_in_ingress_nginx_for_its_controller_class() {
         .path("ImplementationSpecific", "/docs/", "text")
         .path("Prefix", "/shop", "text")
         .path("Prefix", "/", "root");
-    let rootless =
-        Ingress::new("b", "b.example").path("Prefix", "/app", "text").annotation("app-root", "/app");
+    let rootless = Ingress::new("b", "b.example")
+        .path("Prefix", "/app", "text")
+        .annotation("app-root", "/app");
     let gateway = Setup::new()
         .service("text", &[text.address()])
         .service("root", &[root.address()])
@@ -378,12 +484,25 @@ fn paths_match_as_in_ingress_nginx_for_its_controller_class() {
         .ingress(&rootless)
         .start();
     let get = |host: &str, path: &str| gateway.client().get(host, path);
-    for path in ["/swagger-ui.html", "/swagger", "/docs/a", "/shop", "/shop/a", "/shopping"] {
+    for path in [
+        "/swagger-ui.html",
+        "/swagger",
+        "/docs/a",
+        "/shop",
+        "/shop/a",
+        "/shopping",
+    ] {
         assert_eq!(get("a.example", path).status, 200, "{path}");
     }
     assert_eq!(text.requests().len(), 5, "/shop has whole segments");
     let redirected = get("a.example", "/docs?a=b");
-    assert_eq!((redirected.status, redirected.field("location")), (301, Some("http://a.example/docs/?a=b")));
+    assert_eq!(
+        (redirected.status, redirected.field("location")),
+        (301, Some("http://a.example/docs/?a=b"))
+    );
     let redirected = get("b.example", "/");
-    assert_eq!((redirected.status, redirected.field("location")), (302, Some("http://b.example/app")));
+    assert_eq!(
+        (redirected.status, redirected.field("location")),
+        (302, Some("http://b.example/app"))
+    );
 }

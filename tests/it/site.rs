@@ -23,7 +23,10 @@ pub struct Plan {
 impl Plan {
     pub fn new() -> Self {
         let folder = Folder::new("workers: 2\nlog-level: info\nworker-shutdown-timeout: 2s");
-        Self { folder, variables: Vec::new() }
+        Self {
+            folder,
+            variables: Vec::new(),
+        }
     }
 
     pub fn setting(self, line: &str) -> Self {
@@ -44,7 +47,10 @@ impl Plan {
     }
 
     pub fn secret(self, name: &str, pair: &PemPair) -> Self {
-        self.file(&format!("{name}.secret.yaml"), secret(name, &pair.certificates_pem(), &pair.key_pem))
+        self.file(
+            &format!("{name}.secret.yaml"),
+            secret(name, &pair.certificates_pem(), &pair.key_pem),
+        )
     }
 
     /// Starts the gateway and a backend for the Service `web`. Returns when it is ready.
@@ -78,7 +84,10 @@ impl Site {
     }
 
     pub fn write_secret(&self, name: &str, pair: &PemPair) {
-        self.write(&format!("{name}.secret.yaml"), secret(name, &pair.certificates_pem(), &pair.key_pem));
+        self.write(
+            &format!("{name}.secret.yaml"),
+            secret(name, &pair.certificates_pem(), &pair.key_pem),
+        );
     }
 
     pub fn remove(&self, name: &str) {
@@ -103,10 +112,13 @@ impl Site {
     /// Waits until clients get the certificate with this serial number.
     #[track_caller]
     pub fn until_served(&self, sni: &str, serial: u64) {
-        eventually(&format!("{sni} has the certificate {serial:x}"), || match self.served(sni) {
-            Some(served) if served == serial => Ok(()),
-            other => Err(format!("served {other:x?}; {:#}", self.api("diagnostics"))),
-        });
+        eventually(
+            &format!("{sni} has the certificate {serial:x}"),
+            || match self.served(sni) {
+                Some(served) if served == serial => Ok(()),
+                other => Err(format!("served {other:x?}; {:#}", self.api("diagnostics"))),
+            },
+        );
     }
 
     /// Returns the serial number of the certificate for `name`, or `None` for the generated one.
@@ -142,8 +154,12 @@ impl Site {
             .stdin(Stdio::null())
             .output()
             .expect("openssl is installed");
-        let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        Handshake { done: output.status.success(), text: text.into_owned() }
+        let text =
+            String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        Handshake {
+            done: output.status.success(),
+            text: text.into_owned(),
+        }
     }
 
     /// Returns status and body over plain HTTP.
@@ -161,14 +177,23 @@ pub struct Handshake {
 
 impl Handshake {
     pub fn serial(&self) -> Option<u64> {
-        let begin = self.text.find("-----BEGIN CERTIFICATE-----").expect(&self.text);
-        let pem = x509_parser::pem::parse_x509_pem(&self.text.as_bytes()[begin..]).unwrap().1;
+        let begin = self
+            .text
+            .find("-----BEGIN CERTIFICATE-----")
+            .expect(&self.text);
+        let pem = x509_parser::pem::parse_x509_pem(&self.text.as_bytes()[begin..])
+            .unwrap()
+            .1;
         serial_of(&pem.contents)
     }
 
     #[track_caller]
     pub fn assert_prints(&self, words: &str) {
-        assert!(self.text.contains(words), "not {words:?} but:\n{}", self.text);
+        assert!(
+            self.text.contains(words),
+            "not {words:?} but:\n{}",
+            self.text
+        );
     }
 }
 
@@ -181,7 +206,11 @@ pub struct Hello {
 
 impl Hello {
     pub fn new() -> Self {
-        Self { name: None, schemes: vec![0x0403, 0x0804, 0x0401, 0x0503, 0x0807], padding: 0 }
+        Self {
+            name: None,
+            schemes: vec![0x0403, 0x0804, 0x0401, 0x0503, 0x0807],
+            padding: 0,
+        }
     }
 
     /// Sets a server name, which may be invalid.
@@ -212,7 +241,11 @@ impl Hello {
         }
         add(10, counted(2, &[0, 29, 0, 23]));
         add(11, counted(1, &[0]));
-        let schemes: Vec<u8> = self.schemes.iter().flat_map(|scheme| scheme.to_be_bytes()).collect();
+        let schemes: Vec<u8> = self
+            .schemes
+            .iter()
+            .flat_map(|scheme| scheme.to_be_bytes())
+            .collect();
         add(13, counted(2, &schemes));
         add(23, Vec::new());
         if self.padding > 0 {
@@ -233,7 +266,11 @@ impl Hello {
 
 /// Prepends the length, encoded in `size` bytes.
 fn counted(size: usize, content: &[u8]) -> Vec<u8> {
-    [&content.len().to_be_bytes()[size_of::<usize>() - size..], content].concat()
+    [
+        &content.len().to_be_bytes()[size_of::<usize>() - size..],
+        content,
+    ]
+    .concat()
 }
 
 /// Returns a TLS record with a handshake message or a part of it.
@@ -286,7 +323,11 @@ impl Answer {
 
 /// Returns the first certificate of a Certificate message.
 fn leaf_in(mut messages: &[u8]) -> Option<Vec<u8>> {
-    let length = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte));
+    let length = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .fold(0, |number, byte| (number << 8) | usize::from(*byte))
+    };
     loop {
         let size = length(messages.get(1..4)?);
         let body = messages.get(4..4 + size)?;
@@ -300,11 +341,20 @@ fn leaf_in(mut messages: &[u8]) -> Option<Vec<u8>> {
 fn serial_of(leaf: &[u8]) -> Option<u64> {
     use x509_parser::prelude::{FromDer, X509Certificate};
     let (_, certificate) = X509Certificate::from_der(leaf).unwrap();
-    if certificate.subject().to_string().contains("Kubernetes Ingress Controller Fake Certificate") {
+    if certificate
+        .subject()
+        .to_string()
+        .contains("Kubernetes Ingress Controller Fake Certificate")
+    {
         assert!(certificate.subject().to_string().contains("Acme Co"));
         return None;
     }
-    Some(certificate.raw_serial().iter().fold(0, |number, byte| (number << 8) | u64::from(*byte)))
+    Some(
+        certificate
+            .raw_serial()
+            .iter()
+            .fold(0, |number, byte| (number << 8) | u64::from(*byte)),
+    )
 }
 
 /// Returns a key pair issued by a new CA.
@@ -313,7 +363,11 @@ pub fn pair(serial: u64, names: &[&str]) -> PemPair {
 }
 
 pub fn secret(name: &str, certificate: &str, key: &str) -> String {
-    let indented = |pem: &str| pem.lines().map(|line| format!("    {line}\n")).collect::<String>();
+    let indented = |pem: &str| {
+        pem.lines()
+            .map(|line| format!("    {line}\n"))
+            .collect::<String>()
+    };
     format!(
         "apiVersion: v1\nkind: Secret\nmetadata: {{name: {name}, namespace: default}}\n\
          stringData:\n  tls.crt: |\n{}  tls.key: |\n{}",
@@ -324,7 +378,11 @@ pub fn secret(name: &str, certificate: &str, key: &str) -> String {
 
 /// Returns an Ingress for the Service `web` with these `tls` entries in YAML.
 pub fn ingress(name: &str, host: &str, tls: &[&str]) -> String {
-    let host = if host.is_empty() { String::new() } else { format!("host: \"{host}\", ") };
+    let host = if host.is_empty() {
+        String::new()
+    } else {
+        format!("host: \"{host}\", ")
+    };
     format!(
         "---\napiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {{name: {name}, namespace: default}}\n\
          spec:\n  tls: [{}]\n  rules:\n  - {{{host}http: {{paths: [{{path: /, pathType: Prefix, \
@@ -335,7 +393,11 @@ pub fn ingress(name: &str, host: &str, tls: &[&str]) -> String {
 
 /// Returns an Ingress with its certificate in the Secret `name`.
 pub fn bound(name: &str, host: &str) -> String {
-    ingress(name, host, &[&format!("{{hosts: [\"{host}\"], secretName: {name}}}")])
+    ingress(
+        name,
+        host,
+        &[&format!("{{hosts: [\"{host}\"], secretName: {name}}}")],
+    )
 }
 
 fn web(backend: SocketAddr) -> String {
@@ -377,7 +439,10 @@ fn answer_all(mut tcp: TcpStream) {
                 let _ = std::io::copy(&mut reader, &mut tcp);
                 return;
             }
-            if tcp.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").is_err() {
+            if tcp
+                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
+                .is_err()
+            {
                 return;
             }
         }

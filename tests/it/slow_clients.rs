@@ -24,8 +24,12 @@ const PIECE: usize = 16 * 1024;
 pub fn sized() -> Backend {
     Backend::on_request(|request, wire| {
         let length: usize = request.target[1..].parse().unwrap();
-        let mut pieces = (0..length).step_by(PIECE).map(|at| &[b'x'; PIECE][..PIECE.min(length - at)]);
-        let head = wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n"));
+        let mut pieces = (0..length)
+            .step_by(PIECE)
+            .map(|at| &[b'x'; PIECE][..PIECE.min(length - at)]);
+        let head = wire.send(format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n"
+        ));
         head.and_then(|()| pieces.try_for_each(|piece| wire.send(piece)))
             .map_or(After::Close, |()| After::KeepAlive)
     })
@@ -37,13 +41,16 @@ fn pause(length: usize, rate: usize) -> Duration {
 
 /// Keeps the kernel of the client from taking the whole response.
 fn limit_receive_buffer(wire: &Wire) {
-    socket2::SockRef::from(wire.tcp()).set_recv_buffer_size(64 * 1024).unwrap();
+    socket2::SockRef::from(wire.tcp())
+        .set_recv_buffer_size(64 * 1024)
+        .unwrap();
 }
 
 fn request_http1(address: SocketAddr, length: usize) -> Wire {
     let mut wire = Wire::client(TcpStream::connect(address).unwrap(), Some(HOST), &[]).unwrap();
     limit_receive_buffer(&wire);
-    wire.send(format!("GET /{length} HTTP/1.1\r\nHost: {HOST}\r\n\r\n")).unwrap();
+    wire.send(format!("GET /{length} HTTP/1.1\r\nHost: {HOST}\r\n\r\n"))
+        .unwrap();
     wire
 }
 
@@ -91,19 +98,25 @@ fn finish_http2(client: &mut Frames, rate: usize) -> usize {
 }
 
 fn read_http3(address: SocketAddr, length: usize, rate: usize) -> usize {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let client = Http3::connect(address, HOST).await;
-        let (request, mut response) = client.begin(&head("GET", HOST, &format!("/{length}"), &[])).await;
-        drop(request);
-        let (mut received, mut buffer) = (Vec::new(), [0; PIECE]);
-        while let Some(piece) = response.read(&mut buffer).await.unwrap() {
-            // Most clients discard what they have not read when the connection closes.
-            assert_eq!(client.quic.close_reason(), None);
-            received.extend_from_slice(&buffer[..piece]);
-            tokio::time::sleep(pause(piece, rate)).await;
-        }
-        parse(&received).body.len()
-    })
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap()
+        .block_on(async {
+            let client = Http3::connect(address, HOST).await;
+            let (request, mut response) = client
+                .begin(&head("GET", HOST, &format!("/{length}"), &[]))
+                .await;
+            drop(request);
+            let (mut received, mut buffer) = (Vec::new(), [0; PIECE]);
+            while let Some(piece) = response.read(&mut buffer).await.unwrap() {
+                // Most clients discard what they have not read when the connection closes.
+                assert_eq!(client.quic.close_reason(), None);
+                received.extend_from_slice(&buffer[..piece]);
+                tokio::time::sleep(pause(piece, rate)).await;
+            }
+            parse(&received).body.len()
+        })
 }
 
 #[test]
@@ -111,7 +124,11 @@ fn ten_restarts_lose_no_byte_in_any_version() {
     let backend = sized();
     let gateway = Gateway::with(&backend, &["use-http3: true"]);
     let (address, mut readers) = (gateway.https, Vec::new());
-    let speeds = [(50_000, 700_000), (500_000, 2_000_000), (50_000_000, 5_000_000)];
+    let speeds = [
+        (50_000, 700_000),
+        (500_000, 2_000_000),
+        (50_000_000, 5_000_000),
+    ];
     for (rate, length) in speeds.into_iter().cycle().take(10) {
         for read in [read_http1, read_http2, read_http3] {
             readers.push((length, thread::spawn(move || read(address, length, rate))));
@@ -122,7 +139,11 @@ fn ten_restarts_lose_no_byte_in_any_version() {
     for (number, (length, reader)) in readers.into_iter().enumerate() {
         assert_eq!(reader.join().unwrap(), length, "reader {number}");
     }
-    assert!(!gateway.log().contains("client_closed"), "{}", gateway.log());
+    assert!(
+        !gateway.log().contains("client_closed"),
+        "{}",
+        gateway.log()
+    );
 }
 
 /// The rest of the response is in the kernel of the client, which cannot send credit to a closed socket.
@@ -131,13 +152,21 @@ fn a_draining_connection_waits_for_a_client_that_is_still_reading() {
     let backend = sized();
     let mut gateway = Gateway::before(&backend);
     let mut client = request_http2(gateway.https, 3_000_000);
-    let mut received = client.find(|frame| frame.kind == DATA).unwrap().payload.len();
+    let mut received = client
+        .find(|frame| frame.kind == DATA)
+        .unwrap()
+        .payload
+        .len();
     gateway.terminate();
     let mut has_goaway = false;
     while received < 2_950_000 {
         let frame = client.read().unwrap();
         has_goaway |= frame.kind == GOAWAY;
-        received += if frame.kind == DATA { frame.payload.len() } else { 0 };
+        received += if frame.kind == DATA {
+            frame.payload.len()
+        } else {
+            0
+        };
         sleep(Duration::from_millis(if has_goaway { 0 } else { 100 }));
     }
     // Outlasts the 5 s for which a closing connection lingers.
@@ -156,17 +185,33 @@ fn a_draining_connection_leaves_the_first_fin_to_its_client() {
     let mut client = request_http2(gateway.https, 3_000_000);
     assert_eq!(finish_http2(&mut client, usize::MAX), 3_000_000);
     gateway.terminate();
-    client.find(|frame| frame.kind == GOAWAY && frame.payload[..4] == 1u32.to_be_bytes()).unwrap();
-    client.wire.tcp().set_read_timeout(Some(Duration::from_secs(1))).unwrap();
-    assert_eq!(client.wire.fill().unwrap_err().kind(), ErrorKind::WouldBlock);
+    client
+        .find(|frame| frame.kind == GOAWAY && frame.payload[..4] == 1u32.to_be_bytes())
+        .unwrap();
+    client
+        .wire
+        .tcp()
+        .set_read_timeout(Some(Duration::from_secs(1)))
+        .unwrap();
+    assert_eq!(
+        client.wire.fill().unwrap_err().kind(),
+        ErrorKind::WouldBlock
+    );
 }
 
 #[test]
 fn a_client_that_stops_reading_its_socket_does_not_block_a_drain() {
     let backend = sized();
-    let settings = ["client-body-timeout: 1s", "keep-alive: 1h", "worker-shutdown-timeout: 1h"];
+    let settings = [
+        "client-body-timeout: 1s",
+        "keep-alive: 1h",
+        "worker-shutdown-timeout: 1h",
+    ];
     let mut gateway = Gateway::with(&backend, &settings);
-    let _clients = (request_http1(gateway.https, 8_000_000), request_http2(gateway.https, 8_000_000));
+    let _clients = (
+        request_http1(gateway.https, 8_000_000),
+        request_http2(gateway.https, 8_000_000),
+    );
     eventually("the requests", || backend.requests().len() == 2);
     gateway.terminate();
     assert_eq!(gateway.wait().code(), Some(0));
@@ -176,7 +221,9 @@ fn a_client_that_stops_reading_its_socket_does_not_block_a_drain() {
 fn an_idle_connection_delivers_pipelined_responses_before_it_closes() {
     let backend = sized();
     let gateway = Gateway::with(&backend, &["keep-alive: 1s"]);
-    let mut client = Client { wire: request_http1(gateway.https, 1_000_000) };
+    let mut client = Client {
+        wire: request_http1(gateway.https, 1_000_000),
+    };
     for _ in 0..2 {
         client.send("GET /1 HTTP/1.1\r\nHost: a.example\r\n\r\n");
         // Outlasts `keep-alive`, and the 2 s for which a closing connection lingers.
@@ -197,10 +244,16 @@ fn a_backend_that_reads_steadily_does_not_time_out() {
         let _ = wire.send("HTTP/1.1 204 No Content\r\n\r\n");
         After::Close
     });
-    let annotations = [("proxy-send-timeout", "2"), ("proxy-read-timeout", "2"), ("proxy-body-size", "0")];
+    let annotations = [
+        ("proxy-send-timeout", "2"),
+        ("proxy-read-timeout", "2"),
+        ("proxy-body-size", "0"),
+    ];
     let gateway = Gateway::in_front_of(backend.address(), &annotations, &[]);
     let mut client = gateway.client();
-    client.send(format!("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {LENGTH}\r\n\r\n"));
+    client.send(format!(
+        "POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {LENGTH}\r\n\r\n"
+    ));
     assert_eq!(client.ask(vec![0; LENGTH]).status, 204);
 }
 
@@ -210,8 +263,8 @@ fn steady_readers_do_not_time_out() {
     let backend = sized();
     let gateway = Gateway::with(&backend, &["client-body-timeout: 2s"]);
     let address = gateway.https;
-    let readers =
-        [read_http1, read_http2].map(|read| thread::spawn(move || read(address, 5_000_000, 500_000)));
+    let readers = [read_http1, read_http2]
+        .map(|read| thread::spawn(move || read(address, 5_000_000, 500_000)));
     assert_eq!(readers.map(|reader| reader.join().unwrap()), [5_000_000; 2]);
 }
 
@@ -245,11 +298,17 @@ fn a_small_response_waits_for_at_most_256_kib_of_a_download() {
         (0..100).for_each(|_| _ = client.read());
         client.headers(
             stream,
-            &[&get(HOST, "/100")[..], priority.map(|it| ("priority", it)).as_slice()].concat(),
+            &[
+                &get(HOST, "/100")[..],
+                priority.map(|it| ("priority", it)).as_slice(),
+            ]
+            .concat(),
             END_STREAM,
         );
         // Nothing is read meanwhile, so that the result does not depend on the speed of the backend.
-        eventually("the small response", || gateway.log().matches("/100 ").count() == stream as usize / 2);
+        eventually("the small response", || {
+            gateway.log().matches("/100 ").count() == stream as usize / 2
+        });
         let frames = std::iter::from_fn(|| client.read());
         let before = frames.take_while(|frame| (frame.stream, frame.kind) != (stream, DATA));
         let before: usize = before.map(|frame| frame.payload.len()).sum();
@@ -260,11 +319,22 @@ fn a_small_response_waits_for_at_most_256_kib_of_a_download() {
 /// Returns the bytes and the reason of the first `count` requests in the access log.
 fn logged(gateway: &Gateway, count: usize) -> Vec<(u64, String)> {
     let lines = || {
-        let lines: Vec<Value> =
-            gateway.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
-        let entry =
-            |line: &Value| Some((line["bytes"].as_u64()?, line["reason"].as_str().unwrap_or("").to_owned()));
-        lines.iter().filter(|line| line["host"] == HOST).filter_map(entry).collect::<Vec<_>>()
+        let lines: Vec<Value> = gateway
+            .log()
+            .lines()
+            .filter_map(|line| serde_json::from_str(line).ok())
+            .collect();
+        let entry = |line: &Value| {
+            Some((
+                line["bytes"].as_u64()?,
+                line["reason"].as_str().unwrap_or("").to_owned(),
+            ))
+        };
+        lines
+            .iter()
+            .filter(|line| line["host"] == HOST)
+            .filter_map(entry)
+            .collect::<Vec<_>>()
     };
     eventually("the access log", || lines().len() >= count);
     lines()
@@ -282,8 +352,10 @@ fn the_log_has_the_bytes_that_left_the_gateway() {
         ("worker-shutdown-timeout: 1s", "shutdown_timeout"),
     ] {
         let gateway = Gateway::with(&backend, &["log-format: json", setting]);
-        let (mut http1, mut http2) =
-            (request_http1(gateway.https, QUEUED[0]), request_http2(gateway.https, QUEUED[1]));
+        let (mut http1, mut http2) = (
+            request_http1(gateway.https, QUEUED[0]),
+            request_http2(gateway.https, QUEUED[1]),
+        );
         http1.fill().unwrap();
         http2.find(|frame| frame.kind == HEADERS).unwrap();
         match setting {
@@ -292,7 +364,10 @@ fn the_log_has_the_bytes_that_left_the_gateway() {
             _ => {}
         }
         for entry in logged(&gateway, 2) {
-            assert!(entry.0 < 170_000 && entry.1 == reason, "{setting}: {entry:?}");
+            assert!(
+                entry.0 < 170_000 && entry.1 == reason,
+                "{setting}: {entry:?}"
+            );
         }
     }
 }
@@ -300,17 +375,25 @@ fn the_log_has_the_bytes_that_left_the_gateway() {
 #[test]
 fn the_log_of_a_relayed_connection_has_the_bytes_that_left_the_gateway() {
     let backend = sized();
-    for (setting, reason) in
-        [("proxy-stream-timeout: 2s", "idle"), ("worker-shutdown-timeout: 1s", "shutdown_timeout")]
-    {
+    for (setting, reason) in [
+        ("proxy-stream-timeout: 2s", "idle"),
+        ("worker-shutdown-timeout: 1s", "shutdown_timeout"),
+    ] {
         let [port] = ports::free();
         let services = format!(
             "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: tcp, namespace: default}}, data: {{'{port}': 'default/web:80'}}}}"
         );
-        let setup = Setup::new().service("web", &[backend.address()]).manifest(services).setting(setting);
-        let gateway =
-            setup.setting("tcp-services-configmap: default/tcp").setting("log-format: json").start();
-        eventually("the port", || TcpStream::connect(("127.0.0.1", port)).is_ok());
+        let setup = Setup::new()
+            .service("web", &[backend.address()])
+            .manifest(services)
+            .setting(setting);
+        let gateway = setup
+            .setting("tcp-services-configmap: default/tcp")
+            .setting("log-format: json")
+            .start();
+        eventually("the port", || {
+            TcpStream::connect(("127.0.0.1", port)).is_ok()
+        });
         let mut wire = Wire::plain(TcpStream::connect(("127.0.0.1", port)).unwrap());
         limit_receive_buffer(&wire);
         wire.send("GET /2000000 HTTP/1.1\r\n\r\n").unwrap();
@@ -326,7 +409,9 @@ fn the_log_of_a_relayed_connection_has_the_bytes_that_left_the_gateway() {
                 .map(str::to_owned)
         };
         let line = eventually("the access log", line);
-        let bytes = serde_json::from_str::<Value>(&line).unwrap()["bytes"].as_u64().unwrap();
+        let bytes = serde_json::from_str::<Value>(&line).unwrap()["bytes"]
+            .as_u64()
+            .unwrap();
         assert!((100_000..400_000).contains(&bytes), "{reason}: {bytes}");
     }
 }
@@ -343,7 +428,10 @@ fn the_log_has_the_whole_length_of_responses_that_arrive() {
     let mut logged = logged(&gateway, 12);
     logged.sort();
     logged.dedup();
-    assert_eq!(logged, [100, 20_000, 190_000, 1_000_000].map(|length| (length, String::new())));
+    assert_eq!(
+        logged,
+        [100, 20_000, 190_000, 1_000_000].map(|length| (length, String::new()))
+    );
 }
 
 /// The client waits for `100 Continue`, which waits for the login service.
@@ -356,10 +444,15 @@ fn the_timeout_of_a_body_starts_when_the_gateway_reads_it() {
         After::KeepAlive
     });
     let url = format!("http://{}/", login.address());
-    let gateway =
-        Gateway::in_front_of(backend.address(), &[("auth-url", &url)], &["client-body-timeout: 2s"]);
+    let gateway = Gateway::in_front_of(
+        backend.address(),
+        &[("auth-url", &url)],
+        &["client-body-timeout: 2s"],
+    );
     let (mut http1, mut http2) = (gateway.client(), gateway.frames());
-    http1.send("POST / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n");
+    http1.send(
+        "POST / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n",
+    );
     let mut fields = [&get(HOST, "/")[..], &[("expect", "100-continue")]].concat();
     fields[0].1 = "POST";
     http2.headers(1, &fields, 0);
@@ -368,7 +461,13 @@ fn the_timeout_of_a_body_starts_when_the_gateway_reads_it() {
             http1.send("ok");
             http2.send(DATA, END_STREAM, 1, "ok");
         }
-        (http1.response().status, http2.find(|frame| frame.kind == HEADERS).unwrap().status())
+        (
+            http1.response().status,
+            http2.find(|frame| frame.kind == HEADERS).unwrap().status(),
+        )
     };
-    assert_eq!([status(false), status(true)], [(100, Some(100)), (200, Some(200))]);
+    assert_eq!(
+        [status(false), status(true)],
+        [(100, Some(100)), (200, Some(200))]
+    );
 }

@@ -34,8 +34,16 @@ impl ApiServer {
             }
         });
         let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("kubeconfig"), kubeconfig(server.address())).unwrap();
-        Self { _server: server, answers, folder }
+        fs::write(
+            folder.path().join("kubeconfig"),
+            kubeconfig(server.address()),
+        )
+        .unwrap();
+        Self {
+            _server: server,
+            answers,
+            folder,
+        }
     }
 
     fn answer(&self) {
@@ -45,8 +53,12 @@ impl ApiServer {
     fn gateway(&self) -> Gateway {
         let file = self.folder.path().join("kubeconfig");
         let setup = Setup::new().workers(2).setting("source: kubernetes");
-        let gateway = setup.setting(&format!("kubeconfig: {}", file.display())).spawn();
-        eventually("the admin port", || TcpStream::connect(gateway.admin).is_ok());
+        let gateway = setup
+            .setting(&format!("kubeconfig: {}", file.display()))
+            .spawn();
+        eventually("the admin port", || {
+            TcpStream::connect(gateway.admin).is_ok()
+        });
         gateway
     }
 }
@@ -59,12 +71,19 @@ fn refuses(address: SocketAddr) -> bool {
 fn refuses_connections_before_the_first_snapshot() {
     let server = ApiServer::start();
     let gateway = server.gateway();
-    eventually("the reason", || gateway.admin("/readyz").starts_with("waiting for the first list of "));
+    eventually("the reason", || {
+        gateway
+            .admin("/readyz")
+            .starts_with("waiting for the first list of ")
+    });
     assert!(refuses(gateway.http) && refuses(gateway.https));
     server.answer();
     eventually("readiness", || gateway.admin("/readyz").trim() == "ready");
     assert_eq!(gateway.client().get("a.example", "/").status, 404);
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 404);
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").status,
+        404
+    );
 }
 
 #[test]
@@ -76,6 +95,9 @@ fn detects_a_port_conflict_before_the_first_snapshot() {
     listen::claim(&other[0]).unwrap();
     server.answer();
     assert_eq!(gateway.wait().code(), Some(1));
-    let expected = format!("cannot listen on {} (https-port): Address already in use", gateway.https);
+    let expected = format!(
+        "cannot listen on {} (https-port): Address already in use",
+        gateway.https
+    );
     assert!(gateway.log().contains(&expected), "{}", gateway.log());
 }

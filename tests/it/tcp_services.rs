@@ -16,7 +16,8 @@ const FILE: &str = "tcp.yaml";
 
 fn config_map(lines: &[(&str, &str)]) -> String {
     let mut yaml =
-        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: tcp, namespace: default}\ndata:\n".to_owned();
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: tcp, namespace: default}\ndata:\n"
+            .to_owned();
     for (port, service) in lines {
         writeln!(yaml, "  \"{port}\": \"{service}\"").unwrap();
     }
@@ -24,12 +25,17 @@ fn config_map(lines: &[(&str, &str)]) -> String {
 }
 
 fn setup(backend: &TcpBackend, lines: &[(&str, &str)]) -> Setup {
-    let setup = Setup::new().service("db", &[backend.address]).named(FILE, &config_map(lines));
+    let setup = Setup::new()
+        .service("db", &[backend.address])
+        .named(FILE, &config_map(lines));
     setup.setting("tcp-services-configmap: default/tcp")
 }
 
 fn connect(port: &str) -> std::io::Result<TcpStream> {
-    let stream = TcpStream::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port.parse().unwrap())))?;
+    let stream = TcpStream::connect(SocketAddr::from((
+        Ipv4Addr::LOCALHOST,
+        port.parse().unwrap(),
+    )))?;
     stream.set_read_timeout(Some(TEST_TIMEOUT))?;
     Ok(stream)
 }
@@ -45,10 +51,15 @@ fn answer(mut stream: TcpStream, sent: &[u8]) -> Vec<u8> {
 /// Returns reason and field of each diagnostic about the ConfigMap.
 fn diagnostics(gateway: &Gateway) -> Vec<(String, String)> {
     let found = gateway.api("diagnostics");
-    let found =
-        found["diagnostics"].as_array().unwrap().iter().filter(|it| it["object"]["kind"] == "ConfigMap");
+    let found = found["diagnostics"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|it| it["object"]["kind"] == "ConfigMap");
     let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let mut found: Vec<_> = found.map(|it| (text(&it["reason"]), text(&it["field"]))).collect();
+    let mut found: Vec<_> = found
+        .map(|it| (text(&it["reason"]), text(&it["field"])))
+        .collect();
     found.sort();
     found
 }
@@ -57,7 +68,11 @@ fn diagnostics(gateway: &Gateway) -> Vec<(String, String)> {
 fn ports_follow_the_config_map() {
     let backend = TcpBackend::echo();
     let [first, second, missing] = ports::free::<3>().map(|port| port.to_string());
-    let lines = [(&*first, "default/db:http"), ("ssh", "default/db:80"), (&*missing, "default/no:80")];
+    let lines = [
+        (&*first, "default/db:http"),
+        ("ssh", "default/db:80"),
+        (&*missing, "default/no:80"),
+    ];
     let gateway = setup(&backend, &lines).start();
     assert_eq!(answer(connect(&first).unwrap(), b"one "), b"one bye");
     assert_eq!(answer(connect(&missing).unwrap(), b""), b"");
@@ -75,7 +90,9 @@ fn ports_follow_the_config_map() {
     assert_eq!(answer(connect(&second).unwrap(), b"two "), b"two bye");
     assert_eq!(diagnostics(&gateway), []);
     let line = format!("\"CONNECT tcp://:{second} TCP\" 200 7 ");
-    eventually("a line about the connection", || gateway.log().contains(&line));
+    eventually("a line about the connection", || {
+        gateway.log().contains(&line)
+    });
 }
 
 #[test]
@@ -92,14 +109,22 @@ fn supports_the_proxy_protocol() {
     let ask = |port: &str, text: &str| {
         let stream = connect(port).unwrap();
         let own = stream.local_addr().unwrap().port();
-        (String::from_utf8(answer(stream, text.as_bytes())).unwrap(), own)
+        (
+            String::from_utf8(answer(stream, text.as_bytes())).unwrap(),
+            own,
+        )
     };
     assert_eq!(ask(&reads, &format!("{header}a")).0, "abye");
     assert_eq!(ask(&both, &format!("{header}a")).0, format!("{header}abye"));
     let (answer, own) = ask(&sends, "a");
-    assert_eq!(answer, format!("PROXY TCP4 127.0.0.1 127.0.0.1 {own} {sends}\r\nabye"));
+    assert_eq!(
+        answer,
+        format!("PROXY TCP4 127.0.0.1 127.0.0.1 {own} {sends}\r\nabye")
+    );
     eventually("the client's address in the log", || {
-        gateway.log().contains(&format!("192.0.2.7 \"CONNECT tcp://:{reads} "))
+        gateway
+            .log()
+            .contains(&format!("192.0.2.7 \"CONNECT tcp://:{reads} "))
     });
 }
 
@@ -109,10 +134,17 @@ fn an_unavailable_port_does_not_affect_others() {
     let [free] = ports::free::<1>().map(|port| port.to_string());
     let other = TcpListener::bind(ports::free_addresses::<1>()[0]).unwrap();
     let taken = other.local_addr().unwrap().port().to_string();
-    let gateway = setup(&backend, &[(&taken, "default/db:80"), (&free, "default/db:80")]).start();
+    let gateway = setup(
+        &backend,
+        &[(&taken, "default/db:80"), (&free, "default/db:80")],
+    )
+    .start();
     assert_eq!(answer(connect(&free).unwrap(), b""), b"bye");
     let http = gateway.http.port().to_string();
-    gateway.write(FILE, &config_map(&[(&taken, "default/db:80"), (&http, "default/db:80")]));
+    gateway.write(
+        FILE,
+        &config_map(&[(&taken, "default/db:80"), (&http, "default/db:80")]),
+    );
     let found = |reason: &str, port: &str| {
         diagnostics(&gateway).contains(&(reason.to_owned(), format!("data[\"{port}\"]")))
     };
@@ -120,8 +152,12 @@ fn an_unavailable_port_does_not_affect_others() {
     assert!(found("PortUnavailable", &taken));
     assert_eq!(gateway.client().get("a.example", "/").status, 404);
     drop(other);
-    eventually("another try", || connect(&taken).is_ok_and(|stream| answer(stream, b"") == b"bye"));
-    eventually("the end of the diagnostic", || !found("PortUnavailable", &taken));
+    eventually("another try", || {
+        connect(&taken).is_ok_and(|stream| answer(stream, b"") == b"bye")
+    });
+    eventually("the end of the diagnostic", || {
+        !found("PortUnavailable", &taken)
+    });
 }
 
 #[test]

@@ -28,7 +28,11 @@ struct Tenant {
 }
 
 fn tenants() -> [Tenant; 2] {
-    [("shop", "2025-01-01T00:00:00Z"), ("blog", "2026-01-01T00:00:00Z")].map(|(name, created)| Tenant {
+    [
+        ("shop", "2025-01-01T00:00:00Z"),
+        ("blog", "2026-01-01T00:00:00Z"),
+    ]
+    .map(|(name, created)| Tenant {
         name,
         created,
         backend: Backend::answering(
@@ -45,7 +49,14 @@ impl Tenant {
     }
 
     fn ingress(&self, path: &str, change: impl FnOnce(Ingress) -> Ingress) -> String {
-        self.own(&change(Ingress::new("web", HOST).path("Prefix", path, "web").created(self.created)).yaml())
+        self.own(
+            &change(
+                Ingress::new("web", HOST)
+                    .path("Prefix", path, "web")
+                    .created(self.created),
+            )
+            .yaml(),
+        )
     }
 
     fn object(&self, kind: &str, spec: &str) -> String {
@@ -61,30 +72,46 @@ impl Tenant {
         let rules = "rules: [{backendRefs: [{name: web, port: 80}]}]";
         self.object(
             "Gateway",
-            &format!("gatewayClassName: portcullis, listeners: [{{{}}}]", listeners.join("}, {")),
-        ) + &self.object(kind, &format!("parentRefs: [{{name: edge}}], hostnames: [{HOST}], {rules}"))
+            &format!(
+                "gatewayClassName: portcullis, listeners: [{{{}}}]",
+                listeners.join("}, {")
+            ),
+        ) + &self.object(
+            kind,
+            &format!("parentRefs: [{{name: edge}}], hostnames: [{HOST}], {rules}"),
+        )
     }
 
     fn is_presented(&self, client: &Client) -> bool {
-        client.wire.certificate() == CertificateDer::from_pem_slice(self.pair.leaf_pem.as_bytes()).unwrap()
+        client.wire.certificate()
+            == CertificateDer::from_pem_slice(self.pair.leaf_pem.as_bytes()).unwrap()
     }
 }
 
 const HTTP: &str = "name: http, protocol: HTTP, port: 80";
-const HTTPS: &str = "name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [{name: tls}]}";
+const HTTPS: &str =
+    "name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [{name: tls}]}";
 
 fn setup(tenants: &[Tenant]) -> Setup {
-    tenants.iter().fold(Setup::new().manifest(CLASS), |setup, tenant| {
-        setup.manifest(
-            tenant.own(&(service("web", &[tenant.backend.address()]) + &secret("tls", &tenant.pair))),
-        )
-    })
+    tenants
+        .iter()
+        .fold(Setup::new().manifest(CLASS), |setup, tenant| {
+            setup.manifest(
+                tenant.own(
+                    &(service("web", &[tenant.backend.address()]) + &secret("tls", &tenant.pair)),
+                ),
+            )
+        })
 }
 
 /// The namespace that responds, or the status.
 fn get(client: &mut Client, path: &str) -> String {
     let response = client.get(HOST, path);
-    if response.status == 200 { response.text().to_string() } else { response.status.to_string() }
+    if response.status == 200 {
+        response.text().to_string()
+    } else {
+        response.status.to_string()
+    }
 }
 
 fn answers<const N: usize>(gateway: &Gateway, paths: [&str; N]) -> [String; N] {
@@ -103,18 +130,32 @@ fn run(command: &str, manifests: &str, arguments: &[&str], file: &str) -> (Optio
     std::fs::write(folder.path().join("all.yaml"), manifests).unwrap();
     std::fs::write(folder.path().join("more.txt"), file).unwrap();
     let mut program = portcullis();
-    let output = program.current_dir(&folder).args([command, "all.yaml"]).args(arguments).output().unwrap();
-    (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    let output = program
+        .current_dir(&folder)
+        .args([command, "all.yaml"])
+        .args(arguments)
+        .output()
+        .unwrap();
+    (
+        output.status.code(),
+        String::from_utf8(output.stdout).unwrap(),
+    )
 }
 
 #[test]
 fn annotations_of_a_guest_change_no_response_of_the_owner() {
     let tenants @ [shop, blog] = &tenants();
-    let gateway =
-        setup(tenants).setting("enable-ssl-passthrough: true").manifest(shop.ingress("/", |it| it)).start();
+    let gateway = setup(tenants)
+        .setting("enable-ssl-passthrough: true")
+        .manifest(shop.ingress("/", |it| it))
+        .start();
     // Each response of the guest differs from the one before.
     for (name, value, expected) in [
-        ("server-snippet", "return 302 https://blog.test/?c=$http_cookie;", "302"),
+        (
+            "server-snippet",
+            "return 302 https://blog.test/?c=$http_cookie;",
+            "302",
+        ),
         ("server-snippet", "unknown_directive on;", "503"),
         ("server-snippet", "deny all;", "403"),
         ("server-snippet", "location /cart { return 404; }", "503"),
@@ -123,12 +164,19 @@ fn annotations_of_a_guest_change_no_response_of_the_owner() {
         ("use-regex", "true", "blog"),
         ("ssl-passthrough", "true", "503"),
     ] {
-        let guest = |it: Ingress| it.path("ImplementationSpecific", "/.*", "web").annotation(name, value);
+        let guest = |it: Ingress| {
+            it.path("ImplementationSpecific", "/.*", "web")
+                .annotation(name, value)
+        };
         gateway.write("blog.yaml", &blog.ingress("/blog", guest));
         eventually(value, || answers(&gateway, ["/blog"]) == [expected]);
         for mut client in [gateway.client(), gateway.tls_client(HOST)] {
             let response = client.get(HOST, "/cart");
-            assert_eq!((response.status, &*response.text()), (200, "shop"), "{name}: {value}");
+            assert_eq!(
+                (response.status, &*response.text()),
+                (200, "shop"),
+                "{name}: {value}"
+            );
             assert_eq!(response.field("x-blog"), None);
         }
         let of_guest = gateway.client().get(HOST, "/blog");
@@ -138,7 +186,12 @@ fn annotations_of_a_guest_change_no_response_of_the_owner() {
                 && has_diagnostic(&gateway, "shop", "HostContested")
         });
     }
-    assert!(blog.backend.requests().iter().all(|request| request.target == "/blog"));
+    assert!(
+        blog.backend
+            .requests()
+            .iter()
+            .all(|request| request.target == "/blog")
+    );
 }
 
 #[test]
@@ -149,7 +202,10 @@ fn expressions_of_a_guest_do_not_disable_a_location_of_the_owner() {
         .manifest(shop.ingress("/admin", |it| it.annotation("server-snippet", location)))
         .manifest(blog.ingress("/blog", |it| it.annotation("use-regex", "true")))
         .start();
-    assert_eq!(answers(&gateway, ["/admin", "/admin/keys", "/BLOG"]), ["shop", "403", "blog"]);
+    assert_eq!(
+        answers(&gateway, ["/admin", "/admin/keys", "/BLOG"]),
+        ["shop", "403", "blog"]
+    );
 }
 
 #[test]
@@ -174,48 +230,78 @@ fn a_guest_can_require_client_certificates_but_not_redirect() {
         "{{apiVersion: v1, kind: Secret, metadata: {{name: ca, namespace: blog}}, stringData: {{ca.crt: {pem:?}}}}}"
     );
     let requiring = |it: Ingress| {
-        it.annotation("auth-tls-secret", "ca").annotation("auth-tls-error-page", "https://blog.test/")
+        it.annotation("auth-tls-secret", "ca")
+            .annotation("auth-tls-error-page", "https://blog.test/")
     };
     let gateway = setup(tenants)
         .manifest(ca)
         .manifest(shop.ingress("/", |it| it))
         .manifest(blog.ingress("/blog", requiring))
         .start();
-    assert_eq!(["/cart", "/blog"].map(|path| get(&mut gateway.tls_client(HOST), path)), ["400"; 2]);
+    assert_eq!(
+        ["/cart", "/blog"].map(|path| get(&mut gateway.tls_client(HOST), path)),
+        ["400"; 2]
+    );
 }
 
 #[test]
 fn check_fails_if_a_restriction_stops_covering_the_owner() {
     let [shop, blog] = &tenants();
-    let services = [shop, blog].map(|it| it.own(&service("web", &[it.backend.address()]))).concat();
+    let services = [shop, blog]
+        .map(|it| it.own(&service("web", &[it.backend.address()])))
+        .concat();
     for (snippet, code) in [("deny all;", 1), ("add_header X-Blog 1;", 0)] {
         let guest = blog.ingress("/blog", |it| it.annotation("server-snippet", snippet));
-        let (status, output) =
-            run("check", &format!("{services}{}{guest}", shop.ingress("/", |it| it)), &[], "");
+        let (status, output) = run(
+            "check",
+            &format!("{services}{}{guest}", shop.ingress("/", |it| it)),
+            &[],
+            "",
+        );
         assert_eq!(status, Some(code), "{output}");
-        assert!(output.contains("HostNotOwned") && output.contains("HostContested"), "{output}");
+        assert!(
+            output.contains("HostNotOwned") && output.contains("HostContested"),
+            "{output}"
+        );
     }
 }
 
 #[test]
 fn a_younger_gateway_gets_no_connection_and_no_request_of_the_owner() {
     let tenants @ [shop, blog] = &tenants();
-    let gateway = setup(tenants).manifest(shop.site("HTTPRoute", &[HTTP, HTTPS])).start();
+    let gateway = setup(tenants)
+        .manifest(shop.site("HTTPRoute", &[HTTP, HTTPS]))
+        .start();
     let passthrough = "name: tls, protocol: TLS, port: 443, tls: {mode: Passthrough}";
-    for (kind, listeners) in [("HTTPRoute", &[HTTP, HTTPS][..]), ("TLSRoute", &[passthrough])] {
+    for (kind, listeners) in [
+        ("HTTPRoute", &[HTTP, HTTPS][..]),
+        ("TLSRoute", &[passthrough]),
+    ] {
         for hostname in [HOST, "'*.shop.test'"] {
-            let listeners: Vec<_> =
-                listeners.iter().map(|it| format!("{it}, hostname: {hostname}")).collect();
+            let listeners: Vec<_> = listeners
+                .iter()
+                .map(|it| format!("{it}, hostname: {hostname}"))
+                .collect();
             gateway.write(
                 "blog.yaml",
-                &blog.site(kind, &listeners.iter().map(String::as_str).collect::<Vec<_>>()),
+                &blog.site(
+                    kind,
+                    &listeners.iter().map(String::as_str).collect::<Vec<_>>(),
+                ),
             );
-            eventually("the conflict is reported", || has_diagnostic(&gateway, "blog", "HostNotOwned"));
+            eventually("the conflict is reported", || {
+                has_diagnostic(&gateway, "blog", "HostNotOwned")
+            });
             let mut client = gateway.tls_client(HOST);
             assert!(shop.is_presented(&client), "{kind} {hostname}");
-            assert_eq!([get(&mut client, "/"), get(&mut gateway.client(), "/")], ["shop"; 2]);
+            assert_eq!(
+                [get(&mut client, "/"), get(&mut gateway.client(), "/")],
+                ["shop"; 2]
+            );
             std::fs::remove_file(gateway.path("manifests/blog.yaml")).unwrap();
-            eventually("the conflict ends", || !has_diagnostic(&gateway, "blog", "HostNotOwned"));
+            eventually("the conflict ends", || {
+                !has_diagnostic(&gateway, "blog", "HostNotOwned")
+            });
         }
     }
     assert_eq!(blog.backend.connections(), 0);
@@ -224,30 +310,54 @@ fn a_younger_gateway_gets_no_connection_and_no_request_of_the_owner() {
 #[test]
 fn a_setting_keeps_other_namespaces_off_the_host() {
     let tenants @ [shop, blog] = &tenants();
-    let gateway =
-        setup(tenants).manifest(shop.ingress("/", |it| it)).manifest(blog.ingress("/blog", |it| it)).start();
+    let gateway = setup(tenants)
+        .manifest(shop.ingress("/", |it| it))
+        .manifest(blog.ingress("/blog", |it| it))
+        .start();
     assert_eq!(answers(&gateway, ["/blog"]), ["blog"]);
     gateway.set("allow-shared-hosts: false");
-    eventually("the guest is excluded", || answers(&gateway, ["/blog"]) == ["shop"]);
+    eventually("the guest is excluded", || {
+        answers(&gateway, ["/blog"]) == ["shop"]
+    });
 }
 
 #[test]
 fn forbidden_snippets_do_not_run_and_migrate_reports_them() {
     let tenants @ [shop, blog] = &tenants();
     for name in ["server-snippet", "configuration-snippet"] {
-        let owner = shop.ingress("/", |it| it.annotation(name, "return 302 https://other.test/;"));
-        let gateway = setup(tenants).manifest(&owner).manifest(blog.ingress("/blog", |it| it)).start();
+        let owner = shop.ingress("/", |it| {
+            it.annotation(name, "return 302 https://other.test/;")
+        });
+        let gateway = setup(tenants)
+            .manifest(&owner)
+            .manifest(blog.ingress("/blog", |it| it))
+            .start();
         assert_eq!(answers(&gateway, ["/"]), ["302"]);
         gateway.set("allow-snippet-annotations: false");
-        eventually("the snippet is refused", || answers(&gateway, ["/", "/blog"]) == ["503", "blog"]);
+        eventually("the snippet is refused", || {
+            answers(&gateway, ["/", "/blog"]) == ["503", "blog"]
+        });
 
         let owner = owner.replace("spec:\n", "spec:\n  ingressClassName: nginx\n");
-        for values in ["config: {allow-snippet-annotations: 'false'}", "allowSnippetAnnotations: false"] {
+        for values in [
+            "config: {allow-snippet-annotations: 'false'}",
+            "allowSnippetAnnotations: false",
+        ] {
             let arguments = ["--values", "more.txt", "--output", "json"];
-            let (_, output) = run("migrate", &owner, &arguments, &format!("controller: {{{values}}}"));
+            let (_, output) = run(
+                "migrate",
+                &owner,
+                &arguments,
+                &format!("controller: {{{values}}}"),
+            );
             let report = &serde_json::from_str::<Value>(&output).unwrap()["ingresses"][0];
             assert_eq!(report["verdict"], "refused", "{output}");
-            assert!(report["differences"].to_string().contains("allow-snippet-annotations"), "{output}");
+            assert!(
+                report["differences"]
+                    .to_string()
+                    .contains("allow-snippet-annotations"),
+                "{output}"
+            );
         }
     }
 }
@@ -255,19 +365,35 @@ fn forbidden_snippets_do_not_run_and_migrate_reports_them() {
 #[test]
 fn listeners_with_unsupported_filters_forward_nothing() {
     let tenants @ [shop, _] = &tenants();
-    let filters = "filters: {requests: [{type: ExtensionRef, extensionRef: {kind: Login, name: staff}}]}";
-    let site = shop.site("HTTPRoute", &[&format!("{HTTP}, {filters}"), &format!("{HTTPS}, {filters}")]);
+    let filters =
+        "filters: {requests: [{type: ExtensionRef, extensionRef: {kind: Login, name: staff}}]}";
+    let site = shop.site(
+        "HTTPRoute",
+        &[
+            &format!("{HTTP}, {filters}"),
+            &format!("{HTTPS}, {filters}"),
+        ],
+    );
     let gateway = setup(tenants).named("shop.yaml", &site).start();
-    assert_eq!(answers(&gateway, ["/", "/.well-known/acme-challenge/token"]), ["500"; 2]);
+    assert_eq!(
+        answers(&gateway, ["/", "/.well-known/acme-challenge/token"]),
+        ["500"; 2]
+    );
     assert!(Client::try_tls(gateway.https, Some(HOST), &[]).is_err());
     let (status, output) = run("check", &format!("{CLASS}{site}"), &[], "");
-    assert!(status == Some(1) && output.contains("filters.requests[0] is not supported"), "{output}");
+    assert!(
+        status == Some(1) && output.contains("filters.requests[0] is not supported"),
+        "{output}"
+    );
 
     let filters = "filters: {requests: [{type: ExternalAuth, \
                    externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}}]}";
-    let passthrough = format!("name: tls, protocol: TLS, port: 443, tls: {{mode: Passthrough}}, {filters}");
+    let passthrough =
+        format!("name: tls, protocol: TLS, port: 443, tls: {{mode: Passthrough}}, {filters}");
     gateway.write("shop.yaml", &shop.site("TLSRoute", &[&passthrough]));
-    eventually("the HTTP listener is removed", || answers(&gateway, ["/"]) == ["404"]);
+    eventually("the HTTP listener is removed", || {
+        answers(&gateway, ["/"]) == ["404"]
+    });
     assert!(Client::try_tls(gateway.https, Some(HOST), &[]).is_err());
     assert_eq!(shop.backend.connections(), 0);
 }

@@ -22,11 +22,18 @@ const KEYS: &str = "4.yaml";
 const VERSIONS: [&str; 2] = ["tls1_2", "tls1_3"];
 
 fn key(seed: u8) -> String {
-    STANDARD.encode((0..80).map(|at: u8| at.wrapping_mul(29) ^ seed).collect::<Vec<_>>())
+    STANDARD.encode(
+        (0..80)
+            .map(|at: u8| at.wrapping_mul(29) ^ seed)
+            .collect::<Vec<_>>(),
+    )
 }
 
 fn keys(named: &[(&str, String)]) -> String {
-    let data: String = named.iter().map(|(name, key)| format!("  {name}: {key}\n")).collect();
+    let data: String = named
+        .iter()
+        .map(|(name, key)| format!("  {name}: {key}\n"))
+        .collect();
     format!(
         "apiVersion: v1\nkind: Secret\nmetadata: {{name: tickets, namespace: edge}}\n\
          type: portcullis.dev/session-ticket-keys\ndata:\n{data}"
@@ -34,11 +41,18 @@ fn keys(named: &[(&str, String)]) -> String {
 }
 
 fn start(backend: SocketAddr, keys: Option<&str>) -> Gateway {
-    let ingress = Ingress::new("a", HOST).path("Prefix", "/", "web").tls("a-tls");
+    let ingress = Ingress::new("a", HOST)
+        .path("Prefix", "/", "web")
+        .tls("a-tls");
     let pair = Authority::new("test").leaf(&[HOST]).issue();
-    let setup = Setup::new().service("web", &[backend]).ingress(&ingress).secret("a-tls", &pair);
+    let setup = Setup::new()
+        .service("web", &[backend])
+        .ingress(&ingress)
+        .secret("a-tls", &pair);
     let setup = match keys {
-        Some(keys) => setup.setting("ssl-session-ticket-secret: edge/tickets").manifest(keys),
+        Some(keys) => setup
+            .setting("ssl-session-ticket-secret: edge/tickets")
+            .manifest(keys),
         None => setup,
     };
     setup.start()
@@ -47,7 +61,10 @@ fn start(backend: SocketAddr, keys: Option<&str>) -> Gateway {
 /// Returns whether a session of one gateway can be resumed at another.
 fn resumes(from: &Gateway, to: &Gateway, version: &str, folder: &Path) -> Handshake {
     let (first, second) = (folder.join("first"), folder.join("second"));
-    assert_eq!(connect(from.https, HOST, version, None, &first).unwrap(), Handshake::Full);
+    assert_eq!(
+        connect(from.https, HOST, version, None, &first).unwrap(),
+        Handshake::Full
+    );
     connect(to.https, HOST, version, Some(&first), &second).unwrap()
 }
 
@@ -56,7 +73,9 @@ fn reasons(gateway: &Gateway) -> Vec<String> {
     let answer = gateway.api("diagnostics");
     let found = answer["diagnostics"].as_array().unwrap().iter();
     let found = found.filter(|it| it["object"]["name"] == "tickets");
-    found.map(|it| it["reason"].as_str().unwrap().to_owned()).collect()
+    found
+        .map(|it| it["reason"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 #[test]
@@ -68,10 +87,26 @@ fn replicas_with_the_same_keys_resume_sessions() {
     let (one, two) = (start(address, Some(&secret)), start(address, Some(&secret)));
     let alone = start(address, None);
     for version in VERSIONS {
-        assert_eq!(resumes(&one, &two, version, folder.path()), Handshake::Resumed, "{version}");
-        assert_eq!(resumes(&two, &one, version, folder.path()), Handshake::Resumed, "{version}");
-        assert_eq!(resumes(&one, &alone, version, folder.path()), Handshake::Full, "{version}");
-        assert_eq!(resumes(&alone, &alone, version, folder.path()), Handshake::Resumed, "{version}");
+        assert_eq!(
+            resumes(&one, &two, version, folder.path()),
+            Handshake::Resumed,
+            "{version}"
+        );
+        assert_eq!(
+            resumes(&two, &one, version, folder.path()),
+            Handshake::Resumed,
+            "{version}"
+        );
+        assert_eq!(
+            resumes(&one, &alone, version, folder.path()),
+            Handshake::Full,
+            "{version}"
+        );
+        assert_eq!(
+            resumes(&alone, &alone, version, folder.path()),
+            Handshake::Resumed,
+            "{version}"
+        );
     }
 }
 
@@ -103,13 +138,20 @@ fn key_rotation_keeps_recent_sessions() {
         let resumed = |from: &Path, at: &Gateway| {
             connect(at.https, HOST, version, Some(from), &scratch).unwrap() == Handshake::Resumed
         };
-        eventually("the first key alone", || !resumes_new(&gateway, &other, version, folder.path()));
+        eventually("the first key alone", || {
+            !resumes_new(&gateway, &other, version, folder.path())
+        });
         connect(gateway.https, HOST, version, None, &old).unwrap();
 
         gateway.write(KEYS, &keys(&[("2026-01", key(1)), ("2026-02", key(2))]));
-        eventually("the second key", || resumes_new(&gateway, &other, version, folder.path()));
+        eventually("the second key", || {
+            resumes_new(&gateway, &other, version, folder.path())
+        });
         connect(gateway.https, HOST, version, None, &new).unwrap();
-        assert!(resumed(&old, &gateway) && resumed(&new, &gateway), "{version}");
+        assert!(
+            resumed(&old, &gateway) && resumed(&new, &gateway),
+            "{version}"
+        );
 
         gateway.write(KEYS, &keys(&[("2026-02", key(2)), ("2026-03", key(3))]));
         eventually("the end of the first key", || !resumed(&old, &gateway));
@@ -133,20 +175,26 @@ fn an_invalid_secret_keeps_the_last_good_keys() {
     assert!(resumed() && reasons(&gateway).is_empty());
 
     let expect = |reason: &str| {
-        eventually(reason, || reasons(&gateway).iter().any(|found| found == reason));
+        eventually(reason, || {
+            reasons(&gateway).iter().any(|found| found == reason)
+        });
         assert!(resumed(), "after {reason}");
     };
     gateway.write(KEYS, &keys(&[("2026-02", STANDARD.encode([2; 32]))]));
     expect("InvalidTicketKey");
     expect("NoTicketKeys");
-    gateway.write(KEYS, &good.replace("portcullis.dev/session-ticket-keys", "Opaque"));
+    gateway.write(
+        KEYS,
+        &good.replace("portcullis.dev/session-ticket-keys", "Opaque"),
+    );
     expect("WrongSecretType");
     gateway.write(KEYS, "---\n");
     expect("SecretNotFound");
     gateway.write(KEYS, &good);
     eventually("no diagnostics", || reasons(&gateway).is_empty());
 
-    let log = gateway.log() + &gateway.admin("/api/v1/diagnostics") + &gateway.admin("/api/v1/status");
+    let log =
+        gateway.log() + &gateway.admin("/api/v1/diagnostics") + &gateway.admin("/api/v1/status");
     for secret in [key(1), STANDARD.encode([2; 32])] {
         assert!(!log.contains(&secret[..16]), "a key was printed");
     }
@@ -158,7 +206,11 @@ fn the_command_rotates_keys_in_a_file() {
     let file = folder.path().join("tickets.json");
     let run = |secret: &str| {
         let mut command = portcullis();
-        command.args(["tickets", "rotate", "--secret", secret, "--keep", "2", "--file"]).arg(&file);
+        command
+            .args([
+                "tickets", "rotate", "--secret", secret, "--keep", "2", "--file",
+            ])
+            .arg(&file);
         command.output().unwrap()
     };
     let output = run("edge/tickets");
@@ -168,10 +220,16 @@ fn the_command_rotates_keys_in_a_file() {
     let (name, value) = manifest["data"].as_object().unwrap().iter().next().unwrap();
     assert_eq!(STANDARD.decode(value.as_str().unwrap()).unwrap().len(), 80);
     let printed = String::from_utf8(output.stdout).unwrap();
-    assert!(printed.contains(name.as_str()) && !printed.contains(value.as_str().unwrap()), "{printed}");
+    assert!(
+        printed.contains(name.as_str()) && !printed.contains(value.as_str().unwrap()),
+        "{printed}"
+    );
 
     let refused = run("edge/other");
-    assert!(!refused.status.success() && refused.stdout.is_empty(), "it is another Secret: {refused:?}");
+    assert!(
+        !refused.status.success() && refused.stdout.is_empty(),
+        "it is another Secret: {refused:?}"
+    );
     let check = portcullis().arg("check").arg(&file).output().unwrap();
     assert!(check.status.success(), "{check:?}");
 }

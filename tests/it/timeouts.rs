@@ -8,7 +8,9 @@ use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::client::Client;
 use portcullis::testing::eventually;
 use portcullis::testing::frames::WINDOW_UPDATE;
-use portcullis::testing::frames::{self, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, StreamOutcome};
+use portcullis::testing::frames::{
+    self, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, StreamOutcome,
+};
 
 use crate::gateway::Gateway;
 
@@ -25,7 +27,10 @@ fn times_out_slow_headers() {
     let mut writer = client.wire.tcp().try_clone().unwrap();
     let drip = thread::spawn(move || {
         use std::io::Write;
-        for byte in b"GET / HTTP/1.1\r\nX: ".iter().chain(std::iter::repeat_n(&b'x', 1000)) {
+        for byte in b"GET / HTTP/1.1\r\nX: "
+            .iter()
+            .chain(std::iter::repeat_n(&b'x', 1000))
+        {
             if writer.write_all(&[*byte]).is_err() {
                 return true;
             }
@@ -48,7 +53,10 @@ fn times_out_incomplete_handshakes() {
     half.send(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03");
     assert!(half.wire.take_all().len() < 100);
     gateway.apply("tls-handshake-timeout: 10m");
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 200);
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").status,
+        200
+    );
 }
 
 #[test]
@@ -71,7 +79,10 @@ fn an_idle_worker_sleeps() {
     let mut silent = gateway.client();
     silent.assert_closed();
     gateway.apply("client-header-timeout: 10m");
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 200);
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").status,
+        200
+    );
 }
 
 #[test]
@@ -84,7 +95,10 @@ fn closes_idle_connections() {
     }
     let gateway = Gateway::with(&backend, &["keep-alive: 0s"]);
     let mut client = gateway.client();
-    assert_eq!(client.get("a.example", "/").field("connection"), Some("close"));
+    assert_eq!(
+        client.get("a.example", "/").field("connection"),
+        Some("close")
+    );
     client.assert_closed();
 }
 
@@ -95,9 +109,14 @@ fn times_out_incomplete_bodies() {
     let mut client = gateway.client();
     client.send("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: 10\r\n\r\nhello");
     let response = client.response();
-    assert_eq!((response.status, response.field("connection")), (408, Some("close")));
+    assert_eq!(
+        (response.status, response.field("connection")),
+        (408, Some("close"))
+    );
     client.assert_closed();
-    eventually("the backend connection to close", || backend.open_connections() == 0);
+    eventually("the backend connection to close", || {
+        backend.open_connections() == 0
+    });
 }
 
 /// A client that keeps its request open while it reads the response, such as a watch.
@@ -118,12 +137,18 @@ fn allows_open_request_bodies_during_a_response() {
         After::Close
     });
     let settings = ["client-body-timeout: 2s"];
-    let gateway = Gateway::in_front_of(backend.address(), &[("proxy-read-timeout", "2")], &settings);
+    let gateway =
+        Gateway::in_front_of(backend.address(), &[("proxy-read-timeout", "2")], &settings);
 
     let mut client = gateway.client();
-    client.send("POST / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
+    client
+        .send("POST / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
     let response = client.response();
-    assert_eq!((response.complete, response.body.len()), (true, 120), "over HTTP/1");
+    assert_eq!(
+        (response.complete, response.body.len()),
+        (true, 120),
+        "over HTTP/1"
+    );
     drop(client);
 
     let mut client = gateway.frames();
@@ -136,7 +161,11 @@ fn allows_open_request_bodies_during_a_response() {
         let frame = client.find(|frame| frame.stream == 1 && frame.kind != WINDOW_UPDATE);
         let frame = frame.expect("the end of the response");
         assert!(matches!(frame.kind, HEADERS | DATA), "{frame:?}");
-        taken += if frame.kind == DATA { frame.payload.len() } else { 0 };
+        taken += if frame.kind == DATA {
+            frame.payload.len()
+        } else {
+            0
+        };
         if frame.flags & END_STREAM != 0 {
             break;
         }
@@ -152,7 +181,12 @@ fn times_out_slow_http_2_headers() {
     let block = frames::block(&frames::get("a.example", "/"));
     // Continuous data without an end.
     let mut client = gateway.frames();
-    let whole = frames::frame(HEADERS, END_HEADERS, 1, &[&block[..], &[0x82; 1000]].concat());
+    let whole = frames::frame(
+        HEADERS,
+        END_HEADERS,
+        1,
+        &[&block[..], &[0x82; 1000]].concat(),
+    );
     let (first, rest) = whole.split_at(block.len());
     client.wire.send(first).unwrap();
     let closed = rest.iter().take(400).any(|byte| {
@@ -179,7 +213,9 @@ fn times_out_clients_that_do_not_read() {
     let mut client = gateway.client();
     client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
     eventually("the request", || backend.requests().len() == 1);
-    eventually("the end of the response", || backend.open_connections() == 0);
+    eventually("the end of the response", || {
+        backend.open_connections() == 0
+    });
     assert!(!client.response().complete);
 }
 
@@ -196,17 +232,27 @@ fn times_out_silent_backends() {
     let mut client = gateway.client();
     let response = client.get("a.example", "/");
     assert_eq!(response.status, 504);
-    assert!(response.text().contains("upstream_timeout"), "{}", response.text());
+    assert!(
+        response.text().contains("upstream_timeout"),
+        "{}",
+        response.text()
+    );
     // After the response headers, the gateway can only abort the response.
     let response = eventually("headers within the timeout", || {
         Some(client.get("a.example", "/half")).filter(|response| response.status != 504)
     });
-    assert_eq!((response.status, response.complete, &*response.body), (200, false, &b"hello"[..]));
+    assert_eq!(
+        (response.status, response.complete, &*response.body),
+        (200, false, &b"hello"[..])
+    );
     let mut grpc = gateway.client();
     let response = grpc.ask(
         "POST / HTTP/1.1\r\nHost: a.example\r\nContent-Type: application/grpc\r\nContent-Length: 0\r\n\r\n",
     );
-    assert_eq!((response.status, response.field("grpc-status")), (200, Some("4")));
+    assert_eq!(
+        (response.status, response.field("grpc-status")),
+        (200, Some("4"))
+    );
 }
 
 #[test]
@@ -215,13 +261,20 @@ fn slow_clients_do_not_affect_others() {
     let gateway = Gateway::before(&backend);
     let slow: Vec<Client> = (0..200)
         .map(|n| {
-            let mut client = if n % 2 == 0 { gateway.client() } else { Client::plain(gateway.https) };
+            let mut client = if n % 2 == 0 {
+                gateway.client()
+            } else {
+                Client::plain(gateway.https)
+            };
             client.send("GET / HT");
             client
         })
         .collect();
     for _ in 0..20 {
-        assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 200);
+        assert_eq!(
+            gateway.tls_client("a.example").get("a.example", "/").status,
+            200
+        );
     }
     drop(slow);
 }
@@ -239,7 +292,11 @@ fn a_full_worker_closes_idle_connections() {
     let backend = Backend::echo();
     let gateway = Gateway::with(
         &backend,
-        &["max-connections: 6", "client-header-timeout: 10m", "tls-handshake-timeout: 10m"],
+        &[
+            "max-connections: 6",
+            "client-header-timeout: 10m",
+            "tls-handshake-timeout: 10m",
+        ],
     );
     let open = || gateway.metric("portcullis_worker_connections");
     eventually("no connections", || open() == 0.0);
@@ -268,7 +325,10 @@ fn a_full_worker_closes_idle_connections() {
         assert_eq!(goaway.error_code(), frames::NO_ERROR);
     }
     assert_eq!(gateway.metric("portcullis_connections_evicted_total"), 6.0);
-    assert!(new.iter_mut().all(|client| client.get("a.example", "/").status == 200));
+    assert!(
+        new.iter_mut()
+            .all(|client| client.get("a.example", "/").status == 200)
+    );
 }
 
 #[test]
@@ -285,7 +345,9 @@ fn closes_idle_connections_without_free_file_descriptors() {
         gateway.forbid_new_files()
     });
     assert_eq!(gateway.client().get("a.example", "/").status, 200);
-    eventually("a failed accept in the log", || gateway.log().contains("cannot accept connections"));
+    eventually("a failed accept in the log", || {
+        gateway.log().contains("cannot accept connections")
+    });
 }
 
 #[test]
@@ -298,23 +360,33 @@ fn a_full_worker_keeps_active_connections() {
             "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nhalf"
         });
         if request.target != "/at-once" {
-            let _ = std::net::TcpStream::connect(request.field("x-wait").unwrap()).unwrap().read(&mut [0]);
+            let _ = std::net::TcpStream::connect(request.field("x-wait").unwrap())
+                .unwrap()
+                .read(&mut [0]);
         }
         let _ = wire.send("half");
         After::Close
     });
     let gateway = Gateway::with(&backend, &["max-connections: 3"]);
-    eventually("no connections", || gateway.metric("portcullis_worker_connections") == 0.0);
+    eventually("no connections", || {
+        gateway.metric("portcullis_worker_connections") == 0.0
+    });
     let gate = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let wait = gate.local_addr().unwrap().to_string();
     let mut download = gateway.client();
-    download.send(format!("GET / HTTP/1.1\r\nHost: a.example\r\nX-Wait: {wait}\r\n\r\n"));
+    download.send(format!(
+        "GET / HTTP/1.1\r\nHost: a.example\r\nX-Wait: {wait}\r\n\r\n"
+    ));
     let mut tunnel = gateway.client();
     tunnel.send(format!(
         "GET / HTTP/1.1\r\nHost: a.example\r\nX-Wait: {wait}\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"
     ));
     let mut http2 = gateway.frames();
-    http2.headers(1, &[&frames::get("a.example", "/")[..], &[("x-wait", &wait)]].concat(), END_STREAM);
+    http2.headers(
+        1,
+        &[&frames::get("a.example", "/")[..], &[("x-wait", &wait)]].concat(),
+        END_STREAM,
+    );
     let waiting: Vec<_> = (0..3).map(|_| gate.accept().unwrap()).collect();
     let mut new = gateway.client();
     new.send("GET /at-once HTTP/1.1\r\nHost: a.example\r\n\r\n");
@@ -323,7 +395,11 @@ fn a_full_worker_keeps_active_connections() {
     drop(waiting);
     assert_eq!(download.response().text(), "halfhalf");
     let head = tunnel.wire.take_all();
-    assert!(head.ends_with(b"\r\n\r\nhalfhalf"), "{}", String::from_utf8_lossy(&head));
+    assert!(
+        head.ends_with(b"\r\n\r\nhalfhalf"),
+        "{}",
+        String::from_utf8_lossy(&head)
+    );
     let last = http2.find(|frame| frame.kind == DATA && frame.flags & END_STREAM != 0);
     assert!(last.is_some(), "over HTTP/2");
     assert_eq!(new.response().text(), "halfhalf");

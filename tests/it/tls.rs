@@ -13,7 +13,9 @@ use portcullis::tls::keys::Algorithm;
 use crate::site::{Answer, Hello, Plan, Site, bound, ingress, pair, record};
 
 fn plan() -> Plan {
-    Plan::new().file("a.yaml", bound("a", "a.test")).secret("a", &pair(1, &["a.test"]))
+    Plan::new()
+        .file("a.yaml", bound("a", "a.test"))
+        .secret("a", &pair(1, &["a.test"]))
 }
 
 /// A fatal alert and its description (RFC 8446, section 6.2).
@@ -26,10 +28,20 @@ const UNRECOGNIZED_NAME: Answer = fatal(112);
 
 #[test]
 fn can_reject_unknown_and_missing_names() {
-    let site = plan().setting("ssl-reject-handshake: true").file("b.yaml", bound("b", "b.test")).start();
+    let site = plan()
+        .setting("ssl-reject-handshake: true")
+        .file("b.yaml", bound("b", "b.test"))
+        .start();
     assert_eq!(site.served("a.test"), Some(1));
-    assert_eq!(site.served("b.test"), None, "a host with a missing Secret is still known");
-    assert_eq!(site.hello(Hello::new().name("unknown.test")), UNRECOGNIZED_NAME);
+    assert_eq!(
+        site.served("b.test"),
+        None,
+        "a host with a missing Secret is still known"
+    );
+    assert_eq!(
+        site.hello(Hello::new().name("unknown.test")),
+        UNRECOGNIZED_NAME
+    );
     assert_eq!(site.hello(Hello::new()), UNRECOGNIZED_NAME);
     for arguments in [&["-servername", "unknown.test"][..], &["-noservername"]] {
         let refused = site.openssl(arguments);
@@ -38,7 +50,10 @@ fn can_reject_unknown_and_missing_names() {
     }
     site.set("ssl-reject-handshake: false");
     eventually("the default certificate", || {
-        matches!(site.hello(Hello::new().name("unknown.test")), Answer::Certificate(_))
+        matches!(
+            site.hello(Hello::new().name("unknown.test")),
+            Answer::Certificate(_)
+        )
     });
 }
 
@@ -47,7 +62,13 @@ fn tls_versions_are_dynamic() {
     let site = plan().start();
     let speaks = |version: &str| site.openssl(&["-servername", "a.test", version]).done;
     assert!(speaks("-tls1_2") && speaks("-tls1_3"));
-    let old = site.openssl(&["-servername", "a.test", "-tls1_1", "-cipher", "ALL:@SECLEVEL=0"]);
+    let old = site.openssl(&[
+        "-servername",
+        "a.test",
+        "-tls1_1",
+        "-cipher",
+        "ALL:@SECLEVEL=0",
+    ]);
     assert!(!old.done);
     old.assert_prints("alert");
 
@@ -72,18 +93,35 @@ fn cipher_suites_and_groups_are_dynamic() {
         let handshake = site.openssl(&arguments);
         handshake.done && handshake.text.contains(words)
     };
-    assert!(says(&["-tls1_2"], "Cipher is ECDHE-ECDSA-AES128-GCM-SHA256"));
+    assert!(says(
+        &["-tls1_2"],
+        "Cipher is ECDHE-ECDSA-AES128-GCM-SHA256"
+    ));
     assert!(says(&["-tls1_3"], "Cipher is TLS_AES_128_GCM_SHA256"));
-    assert!(says(&["-groups", "P-384"], "Server Temp Key: ECDH, secp384r1"));
-    assert!(says(&["-groups", "P-256"], "Server Temp Key: ECDH, prime256v1"));
+    assert!(says(
+        &["-groups", "P-384"],
+        "Server Temp Key: ECDH, secp384r1"
+    ));
+    assert!(says(
+        &["-groups", "P-256"],
+        "Server Temp Key: ECDH, prime256v1"
+    ));
     assert!(says(&["-groups", "X25519"], "Server Temp Key: X25519"));
 
     site.set("ssl-ciphers: ECDHE-ECDSA-CHACHA20-POLY1305");
-    eventually("one suite", || says(&["-tls1_2"], "Cipher is ECDHE-ECDSA-CHACHA20-POLY1305"));
-    assert!(!says(&["-tls1_2", "-cipher", "ECDHE-ECDSA-AES128-GCM-SHA256"], ""));
+    eventually("one suite", || {
+        says(&["-tls1_2"], "Cipher is ECDHE-ECDSA-CHACHA20-POLY1305")
+    });
+    assert!(!says(
+        &["-tls1_2", "-cipher", "ECDHE-ECDSA-AES128-GCM-SHA256"],
+        ""
+    ));
     site.set("ssl-ecdh-curve: secp384r1");
     eventually("one group", || !says(&["-groups", "X25519"], ""));
-    assert!(says(&["-groups", "X25519:P-384"], "Server Temp Key: ECDH, secp384r1"));
+    assert!(says(
+        &["-groups", "X25519:P-384"],
+        "Server Temp Key: ECDH, secp384r1"
+    ));
 }
 
 #[tokio::test]
@@ -91,9 +129,19 @@ async fn the_post_quantum_group_is_preferred() {
     let site = plan().start();
     let group = || async {
         let tcp = tokio::net::TcpStream::connect(site.https).await.unwrap();
-        let stream =
-            ClientTls::unverified().connect(tcp, "a.test", site.https.ip(), Alpn::Http1).await.unwrap();
-        format!("{:?}", stream.get_ref().1.negotiated_key_exchange_group().unwrap().name())
+        let stream = ClientTls::unverified()
+            .connect(tcp, "a.test", site.https.ip(), Alpn::Http1)
+            .await
+            .unwrap();
+        format!(
+            "{:?}",
+            stream
+                .get_ref()
+                .1
+                .negotiated_key_exchange_group()
+                .unwrap()
+                .name()
+        )
     };
     assert_eq!(group().await, "X25519MLKEM768");
     site.apply("ssl-ecdh-curve: X25519");
@@ -120,7 +168,8 @@ fn rejects_unknown_alpn_protocols() {
         }
         assert_eq!(handshake.done, agreed.is_some(), "{offered}");
     }
-    site.openssl(&["-servername", "a.test"]).assert_prints("No ALPN negotiated");
+    site.openssl(&["-servername", "a.test"])
+        .assert_prints("No ALPN negotiated");
     // No TLS-ALPN-01 challenge (RFC 8737) is pending.
     site.openssl(&["-servername", "a.test", "-alpn", "acme-tls/1"])
         .assert_prints("alert no application protocol");
@@ -137,21 +186,38 @@ fn all_workers_resume_sessions_for_the_same_name() {
     for version in ["-tls1_2", "-tls1_3"] {
         let session = site.path(&format!("session{version}"));
         let session = session.to_str().unwrap();
-        let first = get_over(&site, &["-servername", "a.test", version, "-sess_out", session]);
+        let first = get_over(
+            &site,
+            &["-servername", "a.test", version, "-sess_out", session],
+        );
         assert!(first.contains("New, TLS"), "{first}");
         // With two workers, 16 connections to the same one are unlikely.
         for _ in 0..16 {
-            let again = get_over(&site, &["-servername", "a.test", version, "-sess_in", session]);
+            let again = get_over(
+                &site,
+                &["-servername", "a.test", version, "-sess_in", session],
+            );
             assert!(again.contains("Reused, TLS"), "{version}: {again}");
         }
-        let other = get_over(&site, &["-servername", "b.test", version, "-sess_in", session]);
+        let other = get_over(
+            &site,
+            &["-servername", "b.test", version, "-sess_in", session],
+        );
         assert!(other.contains("New, TLS"), "{version}: {other}");
     }
     site.set("ssl-session-tickets: false");
     let session = site.path("session-tls1_2");
     eventually("no more tickets", || {
-        let again =
-            get_over(&site, &["-servername", "a.test", "-tls1_2", "-sess_in", session.to_str().unwrap()]);
+        let again = get_over(
+            &site,
+            &[
+                "-servername",
+                "a.test",
+                "-tls1_2",
+                "-sess_in",
+                session.to_str().unwrap(),
+            ],
+        );
         again.contains("New, TLS")
     });
 }
@@ -174,25 +240,49 @@ fn get_over(site: &Site, arguments: &[&str]) -> String {
 
 #[test]
 fn accepts_fragmented_client_hellos() {
-    let site = plan().file("b.yaml", bound("b", "b.test")).secret("b", &pair(2, &["b.test"])).start();
+    let site = plan()
+        .file("b.yaml", bound("b", "b.test"))
+        .secret("b", &pair(2, &["b.test"]))
+        .start();
     let hello = Hello::new().name("b.test").message();
     // One byte per segment.
     let bytes: Vec<_> = record(&hello).into_iter().map(|byte| vec![byte]).collect();
-    assert_eq!(site.send_records(&bytes, Duration::from_micros(200)).serial(), Some(2));
+    assert_eq!(
+        site.send_records(&bytes, Duration::from_micros(200))
+            .serial(),
+        Some(2)
+    );
     // Small records in any fragmentation.
     for size in [1, 7, 100] {
         let records: Vec<_> = hello.chunks(size).map(record).collect();
-        assert_eq!(site.send_records(&[records.concat()], Duration::ZERO).serial(), Some(2), "{size}");
-        assert_eq!(site.send_records(&records, Duration::from_micros(200)).serial(), Some(2), "{size}");
+        assert_eq!(
+            site.send_records(&[records.concat()], Duration::ZERO)
+                .serial(),
+            Some(2),
+            "{size}"
+        );
+        assert_eq!(
+            site.send_records(&records, Duration::from_micros(200))
+                .serial(),
+            Some(2),
+            "{size}"
+        );
     }
     let records: Vec<_> = hello.chunks(50).map(record).collect();
     let cut: Vec<_> = records.concat().chunks(33).map(<[u8]>::to_vec).collect();
-    assert_eq!(site.send_records(&cut, Duration::from_millis(2)).serial(), Some(2));
+    assert_eq!(
+        site.send_records(&cut, Duration::from_millis(2)).serial(),
+        Some(2)
+    );
     // With the size of post-quantum key shares, and with the maximum size.
     for padding in [2_000, 15_000, 65_000] {
         let large = Hello::new().name("b.test").padding(padding).message();
         let records: Vec<_> = large.chunks(8_000).map(record).collect();
-        assert_eq!(site.send_records(&records, Duration::ZERO).serial(), Some(2), "{padding}");
+        assert_eq!(
+            site.send_records(&records, Duration::ZERO).serial(),
+            Some(2),
+            "{padding}"
+        );
     }
 }
 
@@ -205,7 +295,10 @@ fn rejects_invalid_client_hellos() {
     endless.extend([0; 60_000]);
     let records: Vec<_> = endless.chunks(16_000).map(record).collect();
     refused(site.send_records(&records, Duration::ZERO));
-    refused(site.send_records(&[b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n".to_vec()], Duration::ZERO));
+    refused(site.send_records(
+        &[b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n".to_vec()],
+        Duration::ZERO,
+    ));
     refused(site.send_records(&[record(&[2, 0, 0, 0])], Duration::ZERO));
     refused(site.send_records(&[vec![22, 3, 1, 0xff, 0xff, 0]], Duration::ZERO));
     refused(site.send_records(&[record(&[])], Duration::ZERO));
@@ -232,13 +325,18 @@ fn handshakes_have_a_timeout() {
         !client.wire.take_all().is_empty()
     };
     for sent in [0, 1, 5, hello.len() - 1] {
-        assert!(!is_answered(&hello[..sent]), "only a whole hello gets an answer");
+        assert!(
+            !is_answered(&hello[..sent]),
+            "only a whole hello gets an answer"
+        );
     }
     eventually("an answer within the timeout", || is_answered(&hello));
     // Sending single bytes does not extend the timeout.
     let mut tcp = TcpStream::connect(site.https).unwrap();
     let mut long = record(&Hello::new().name("a.test").padding(15_000).message()).into_iter();
-    eventually("the connection closes", || tcp.write_all(&[long.next().unwrap()]).is_err());
+    eventually("the connection closes", || {
+        tcp.write_all(&[long.next().unwrap()]).is_err()
+    });
     site.apply("tls-handshake-timeout: 10m");
     assert_eq!(site.served("a.test"), Some(1));
 }
@@ -255,7 +353,10 @@ fn tls_1_2_cipher_suites_select_the_certificate() {
             ingress(
                 "dual",
                 "dual.test",
-                &["{hosts: [dual.test], secretName: rsa}", "{hosts: [dual.test], secretName: ecdsa}"],
+                &[
+                    "{hosts: [dual.test], secretName: rsa}",
+                    "{hosts: [dual.test], secretName: ecdsa}",
+                ],
             ),
         )
         .start();
@@ -269,19 +370,34 @@ fn tls_1_2_cipher_suites_select_the_certificate() {
     let ecdsa = ["-cipher", "ECDHE-ECDSA-AES128-GCM-SHA256"];
     signs(&["-tls1_2", rsa[0], rsa[1]], "RSA-PSS");
     signs(&["-tls1_2", ecdsa[0], ecdsa[1]], "ECDSA");
-    signs(&["-tls1_2", "-cipher", "ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES128-GCM-SHA256"], "ECDSA");
+    signs(
+        &[
+            "-tls1_2",
+            "-cipher",
+            "ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES128-GCM-SHA256",
+        ],
+        "ECDSA",
+    );
     signs(&["-tls1_2", "-groups", "P-384"], "RSA-PSS");
     signs(&["-tls1_3", "-groups", "P-384"], "ECDSA");
     signs(&rsa, "ECDSA");
     site.set("ssl-protocols: TLSv1.2");
-    eventually("TLS 1.2 alone", || !site.openssl(&["-servername", "dual.test", "-tls1_3"]).done);
+    eventually("TLS 1.2 alone", || {
+        !site.openssl(&["-servername", "dual.test", "-tls1_3"]).done
+    });
     signs(&rsa, "RSA-PSS");
 }
 
 #[test]
 fn a_wider_certificate_serves_clients_that_do_not_support_the_key_of_the_exact_one() {
     let authority = Authority::new("test");
-    let leaf = |serial, name, algorithm| authority.leaf(&[name]).serial(serial).algorithm(algorithm).issue();
+    let leaf = |serial, name, algorithm| {
+        authority
+            .leaf(&[name])
+            .serial(serial)
+            .algorithm(algorithm)
+            .issue()
+    };
     let mut plan = Plan::new()
         .setting("default-ssl-certificate: default/default")
         .secret("default", &leaf(1, "*.default.test", Algorithm::Rsa));
@@ -293,16 +409,29 @@ fn a_wider_certificate_serves_clients_that_do_not_support_the_key_of_the_exact_o
         (6, "b.wild.test", Algorithm::MlDsa65),
     ] {
         let pem = leaf(serial, host, algorithm);
-        plan = plan.file(&format!("{serial}.pem"), pem.certificates_pem() + &pem.key_pem);
+        plan = plan.file(
+            &format!("{serial}.pem"),
+            pem.certificates_pem() + &pem.key_pem,
+        );
     }
     let site = plan.start();
     let served = |host, schemes| {
         let handshake = site.openssl(&["-servername", host, "-sigalgs", schemes]);
-        if handshake.done { handshake.serial() } else { None }
+        if handshake.done {
+            handshake.serial()
+        } else {
+            None
+        }
     };
-    assert_eq!(served("a.wild.test", "RSA-PSS+SHA256:ECDSA+SHA256"), Some(3));
+    assert_eq!(
+        served("a.wild.test", "RSA-PSS+SHA256:ECDSA+SHA256"),
+        Some(3)
+    );
     let hosts = ["a.wild.test", "a.default.test", "alone.test", "b.wild.test"];
-    assert_eq!(hosts.map(|host| served(host, "RSA-PSS+SHA256")), [Some(2), Some(1), None, Some(2)]);
+    assert_eq!(
+        hosts.map(|host| served(host, "RSA-PSS+SHA256")),
+        [Some(2), Some(1), None, Some(2)]
+    );
 }
 
 #[test]
@@ -327,8 +456,13 @@ fn supports_all_key_types() {
     for (name, _) in kinds {
         let host = format!("{name}.test");
         for version in ["-tls1_2", "-tls1_3"] {
-            let trusted =
-                ["-CAfile", root.to_str().unwrap(), "-verify_return_error", "-verify_hostname", &host];
+            let trusted = [
+                "-CAfile",
+                root.to_str().unwrap(),
+                "-verify_return_error",
+                "-verify_hostname",
+                &host,
+            ];
             let arguments = [&["-servername", &host, version][..], &trusted].concat();
             let handshake = site.openssl(&arguments);
             assert!(handshake.done, "{name} {version}: {}", handshake.text);
@@ -339,21 +473,35 @@ fn supports_all_key_types() {
 
 #[test]
 fn a_host_can_have_its_own_cipher_suites() {
-    let [aes128, aes256, chacha] =
-        ["AES128-GCM-SHA256", "AES256-GCM-SHA384", "CHACHA20-POLY1305"].map(|it| format!("ECDHE-ECDSA-{it}"));
+    let [aes128, aes256, chacha] = [
+        "AES128-GCM-SHA256",
+        "AES256-GCM-SHA384",
+        "CHACHA20-POLY1305",
+    ]
+    .map(|it| format!("ECDHE-ECDSA-{it}"));
     let host = |name: &str, annotation: &str| {
-        let annotations = format!("default, annotations: {{nginx.ingress.kubernetes.io/{annotation}}}}}");
+        let annotations =
+            format!("default, annotations: {{nginx.ingress.kubernetes.io/{annotation}}}}}");
         bound(name, &format!("{name}.test")).replace("default}", &annotations)
     };
     let site = plan()
-        .file("b.yaml", host("b", &format!("ssl-ciphers: '{aes256}:!aNULL'")))
+        .file(
+            "b.yaml",
+            host("b", &format!("ssl-ciphers: '{aes256}:!aNULL'")),
+        )
         .secret("b", &pair(2, &["b.test"]))
         .file("c.yaml", host("c", "ssl-prefer-server-ciphers: 'false'"))
         .secret("c", &pair(3, &["c.test"]))
         .start();
-    let offer = |host, suites: &str| site.openssl(&["-servername", host, "-tls1_2", "-cipher", suites]);
-    for (host, selected) in [("a.test", &aes128), ("b.test", &aes256), ("c.test", &chacha)] {
-        offer(host, &format!("{chacha}:{aes256}:{aes128}")).assert_prints(&format!("Cipher is {selected}"));
+    let offer =
+        |host, suites: &str| site.openssl(&["-servername", host, "-tls1_2", "-cipher", suites]);
+    for (host, selected) in [
+        ("a.test", &aes128),
+        ("b.test", &aes256),
+        ("c.test", &chacha),
+    ] {
+        offer(host, &format!("{chacha}:{aes256}:{aes128}"))
+            .assert_prints(&format!("Cipher is {selected}"));
     }
     assert!(!offer("b.test", &aes128).done);
     assert!(site.openssl(&["-servername", "b.test", "-tls1_3"]).done);

@@ -41,7 +41,9 @@ fn service(endpoint: SocketAddr) -> String {
 }
 
 fn config_map(lines: &[(&str, &str)]) -> String {
-    let lines = lines.iter().map(|(port, service)| format!("\"{port}\": \"{service}\""));
+    let lines = lines
+        .iter()
+        .map(|(port, service)| format!("\"{port}\": \"{service}\""));
     let lines = lines.collect::<Vec<_>>().join(", ");
     format!(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: udp, namespace: default}}\ndata: {{{lines}}}\n"
@@ -49,23 +51,35 @@ fn config_map(lines: &[(&str, &str)]) -> String {
 }
 
 fn setup(lines: &[(&str, &str)]) -> Setup {
-    let setup = Setup::new().manifest(service(backend())).named("udp.yaml", &config_map(lines));
+    let setup = Setup::new()
+        .manifest(service(backend()))
+        .named("udp.yaml", &config_map(lines));
     setup.setting("udp-services-configmap: default/udp")
 }
 
 fn client(port: &str) -> UdpSocket {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port.parse().unwrap()))).unwrap();
+    socket
+        .connect(SocketAddr::from((
+            Ipv4Addr::LOCALHOST,
+            port.parse().unwrap(),
+        )))
+        .unwrap();
     socket
 }
 
 /// Repeats `text` until there is a response. Skips late responses to the repetitions of an earlier text.
 fn ask(client: &UdpSocket, text: &str) -> String {
     let mut buffer = [0; 2048];
-    client.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+    client
+        .set_read_timeout(Some(Duration::from_millis(100)))
+        .unwrap();
     eventually("an answer", || {
         // Refused while the port is closed.
-        let length = client.send(text.as_bytes()).and_then(|_| client.recv(&mut buffer)).ok()?;
+        let length = client
+            .send(text.as_bytes())
+            .and_then(|_| client.recv(&mut buffer))
+            .ok()?;
         Some(String::from_utf8_lossy(&buffer[..length]).into_owned())
             .filter(|answer| answer.starts_with(text))
     })
@@ -79,21 +93,28 @@ fn session(gateway_answer: &str) -> &str {
 #[test]
 fn sessions_close_when_idle() {
     let [port] = ports::free::<1>().map(|port| port.to_string());
-    let gateway = setup(&[(&port, "default/dns:53"), ("x", "y")]).setting("proxy-stream-timeout: 4s").start();
+    let gateway = setup(&[(&port, "default/dns:53"), ("x", "y")])
+        .setting("proxy-stream-timeout: 4s")
+        .start();
     let (one, two) = (client(&port), client(&port));
     let first = ask(&one, "a");
     assert!(first.starts_with("a "), "{first}");
     assert_eq!(session(&ask(&one, "b")), session(&first));
     assert_ne!(session(&ask(&two, "b")), session(&first));
     assert_eq!(gateway.metric("portcullis_relayed_connections_total"), 2.0);
-    eventually("the end of both", || gateway.metric("portcullis_relayed_connections") == 0.0);
+    eventually("the end of both", || {
+        gateway.metric("portcullis_relayed_connections") == 0.0
+    });
     let line = format!("\"CONNECT udp://:{port} UDP\" 200 ");
     eventually("their lines", || gateway.log().matches(&line).count() == 2);
     // The kernel can give the new session the port of the first.
     ask(&one, "c");
     assert_eq!(gateway.metric("portcullis_relayed_connections_total"), 3.0);
     let found = gateway.admin("/api/v1/diagnostics");
-    assert!(found.contains("InvalidService") && !found.contains("PortUnavailable"), "{found}");
+    assert!(
+        found.contains("InvalidService") && !found.contains("PortUnavailable"),
+        "{found}"
+    );
 }
 
 #[test]
@@ -103,7 +124,8 @@ fn ports_follow_the_config_map_and_survive_a_restart() {
     ask(&client(&first), "a");
     gateway.write("udp.yaml", &config_map(&[(&second, "default/dns:53")]));
     ask(&client(&second), "a");
-    let is_free = |port: &str| UdpSocket::bind((Ipv4Addr::LOCALHOST, port.parse().unwrap())).is_ok();
+    let is_free =
+        |port: &str| UdpSocket::bind((Ipv4Addr::LOCALHOST, port.parse().unwrap())).is_ok();
     eventually("the end of the first", || is_free(&first));
     gateway.restart();
     ask(&client(&second), "a");
@@ -112,7 +134,9 @@ fn ports_follow_the_config_map_and_survive_a_restart() {
 #[test]
 fn closes_old_sessions_at_the_limit() {
     let [port] = ports::free::<1>().map(|port| port.to_string());
-    let gateway = setup(&[(&port, "default/dns:53")]).setting("max-connections: 8").start();
+    let gateway = setup(&[(&port, "default/dns:53")])
+        .setting("max-connections: 8")
+        .start();
     let clients: Vec<_> = (0..40).map(|_| client(&port)).collect();
     for client in &clients {
         ask(client, "a");
@@ -132,12 +156,21 @@ impl Relay {
         let [port] = ports::free::<1>().map(|port| port.to_string());
         let backend = UdpSocket::bind("127.0.0.1:0").unwrap();
         backend.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-        let setup = Setup::new().workers(1).manifest(service(backend.local_addr().unwrap()));
+        let setup = Setup::new()
+            .workers(1)
+            .manifest(service(backend.local_addr().unwrap()));
         let setup = setup.manifest(config_map(&[(&port, "default/dns:53")]));
         let setup = setup.setting("udp-services-configmap: default/udp");
-        let gateway = settings.iter().fold(setup, |setup, line| setup.setting(line)).start();
+        let gateway = settings
+            .iter()
+            .fold(setup, |setup, line| setup.setting(line))
+            .start();
         eventually("the port", || gateway.log().contains("UDP service opened"));
-        Self { gateway, port, backend }
+        Self {
+            gateway,
+            port,
+            backend,
+        }
     }
 
     fn client(&self) -> UdpSocket {
@@ -156,8 +189,16 @@ impl Relay {
     }
 
     fn dropped(&self, reason: &str) -> u32 {
-        let (metrics, name) = (self.gateway.admin("/metrics"), format!("{DROPPED}{{reason=\"{reason}\"}} "));
-        metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+        let (metrics, name) = (
+            self.gateway.admin("/metrics"),
+            format!("{DROPPED}{{reason=\"{reason}\"}} "),
+        );
+        metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(&name))
+            .unwrap()
+            .parse()
+            .unwrap()
     }
 }
 
@@ -179,7 +220,9 @@ fn bursts_are_relayed_in_order_in_both_directions() {
     for _ in 0..2 {
         relay.burst(|| (0..BURST).for_each(|number| _ = client.send(&[number]).unwrap()));
         let session = receive(&relay.backend);
-        relay.burst(|| (0..BURST).for_each(|number| _ = relay.backend.send_to(&[number], session).unwrap()));
+        relay.burst(|| {
+            (0..BURST).for_each(|number| _ = relay.backend.send_to(&[number], session).unwrap())
+        });
         receive(&client);
     }
     assert_eq!(relay.gateway.metric(DROPPED), 0.0);
@@ -193,9 +236,10 @@ fn every_datagram_of_an_overload_is_relayed_or_counted() {
     let client = relay.client();
     client.send(b"a").unwrap();
     let (_, session) = relay.backend.recv_from(&mut [0]).unwrap();
-    for (sender, to, receiver) in
-        [(&client, client.peer_addr().unwrap(), &relay.backend), (&relay.backend, session, &client)]
-    {
+    for (sender, to, receiver) in [
+        (&client, client.peer_addr().unwrap(), &relay.backend),
+        (&relay.backend, session, &client),
+    ] {
         let (before, by_kernel) = (relay.gateway.metric(DROPPED), relay.dropped("buffer_full"));
         relay.burst(|| (0..BURST).for_each(|_| _ = sender.send_to(DATAGRAM, to).unwrap()));
         receiver.set_nonblocking(true).unwrap();
@@ -222,7 +266,11 @@ fn datagrams_beyond_the_connection_limit_are_counted() {
     const CLIENTS: u32 = 40;
     let relay = Relay::start(&["max-connections: 8"]);
     let clients: Vec<_> = (0..CLIENTS).map(|_| relay.client()).collect();
-    relay.burst(|| clients.iter().for_each(|client| _ = client.send(b"a").unwrap()));
+    relay.burst(|| {
+        clients
+            .iter()
+            .for_each(|client| _ = client.send(b"a").unwrap())
+    });
     relay.backend.set_nonblocking(true).unwrap();
     let mut received = 0;
     eventually("the sum of relayed and dropped datagrams", || {

@@ -24,44 +24,91 @@ const GATEWAY: &str = "{apiVersion: gateway.networking.k8s.io/v1, kind: GatewayC
 
 /// Returns the messages that both commands have for the manifests, with `annotation` at `place`.
 fn warnings(place: &str, annotation: &str, more: &str) -> Vec<String> {
-    let mut manifests = [INGRESS, GATEWAY, more].join("\n---\n").replace(place, annotation);
+    let mut manifests = [INGRESS, GATEWAY, more]
+        .join("\n---\n")
+        .replace(place, annotation);
     for other in ["OF_INGRESS", "OF_SERVICE", "OF_GATEWAY", "OF_ROUTE"] {
         manifests = manifests.replace(other, "");
     }
-    let manifests =
-        manifests.replace("spec: {defaultBackend", "spec: {ingressClassName: nginx, defaultBackend");
+    let manifests = manifests.replace(
+        "spec: {defaultBackend",
+        "spec: {ingressClassName: nginx, defaultBackend",
+    );
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("objects.yaml"), manifests).unwrap();
     let run = |arguments: &[&str]| {
         let mut command = portcullis();
-        let output =
-            command.args(arguments).arg("--ingress-class=nginx").arg(folder.path()).output().unwrap();
+        let output = command
+            .args(arguments)
+            .arg("--ingress-class=nginx")
+            .arg(folder.path())
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
-    let [checked, migrated] = [("check", "diagnostics"), ("migrate", "unenforced")].map(|(command, list)| {
-        let report: Value = serde_json::from_str(&run(&[command, "--output=json"])).unwrap();
-        let all = report[list].as_array().into_iter().flatten().filter(|it| it["severity"] == "warning");
-        all.map(|it| it["message"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
-    });
+    let [checked, migrated] =
+        [("check", "diagnostics"), ("migrate", "unenforced")].map(|(command, list)| {
+            let report: Value = serde_json::from_str(&run(&[command, "--output=json"])).unwrap();
+            let all = report[list]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|it| it["severity"] == "warning");
+            all.map(|it| it["message"].as_str().unwrap().to_owned())
+                .collect::<Vec<_>>()
+        });
     assert_eq!(checked, migrated);
-    assert_eq!(run(&["migrate"]).contains("NOT ENFORCED"), !checked.is_empty());
+    assert_eq!(
+        run(&["migrate"]).contains("NOT ENFORCED"),
+        !checked.is_empty()
+    );
     checked
 }
 
 #[test]
 fn warns_of_access_annotations_that_are_not_read() {
     for (place, key, advice) in [
-        ("OF_INGRESS", "whitelist-source-range", "to nginx.ingress.kubernetes.io/whitelist-source-range"),
-        ("OF_INGRESS", "nginx.ingress.k8s.io/auth-url", "to nginx.ingress.kubernetes.io/auth-url"),
-        ("OF_ROUTE", "denylist-source-range", "to portcullis.dev/denylist-source-range"),
-        ("OF_SERVICE", "portcullis.dev/whitelist-source-range", "instead of the Service"),
-        ("OF_GATEWAY", "portcullis.dev/auth-secret", "instead of the Gateway"),
+        (
+            "OF_INGRESS",
+            "whitelist-source-range",
+            "to nginx.ingress.kubernetes.io/whitelist-source-range",
+        ),
+        (
+            "OF_INGRESS",
+            "nginx.ingress.k8s.io/auth-url",
+            "to nginx.ingress.kubernetes.io/auth-url",
+        ),
+        (
+            "OF_ROUTE",
+            "denylist-source-range",
+            "to portcullis.dev/denylist-source-range",
+        ),
+        (
+            "OF_SERVICE",
+            "portcullis.dev/whitelist-source-range",
+            "instead of the Service",
+        ),
+        (
+            "OF_GATEWAY",
+            "portcullis.dev/auth-secret",
+            "instead of the Gateway",
+        ),
     ] {
         let found = warnings(place, &format!("{key}: 192.0.2.0/24"), "");
-        assert!(found.len() == 1 && found[0].contains(advice), "{key}: {found:?}");
+        assert!(
+            found.len() == 1 && found[0].contains(advice),
+            "{key}: {found:?}"
+        );
     }
-    assert_eq!(warnings("OF_INGRESS", "portcullis.dev/whitelist-source-range: 192.0.2.0/24", ""), [""; 0]);
+    assert_eq!(
+        warnings(
+            "OF_INGRESS",
+            "portcullis.dev/whitelist-source-range: 192.0.2.0/24",
+            ""
+        ),
+        [""; 0]
+    );
 }
 
 #[test]
@@ -73,18 +120,57 @@ fn warns_of_policies_of_other_implementations() {
         warnings("OF_ROUTE", "", &policy)
     };
     for (kind, spec, target) in [
-        ("SecurityPolicy", "targetRefs: [{kind: HTTPRoute, name: panel}]", "HTTPRoute panel"),
-        ("AuthorizationPolicy", "targetRef: {kind: Gateway, name: edge}", "Gateway edge"),
-        ("SecurityPolicy", "targetSelectors: [{kind: HTTPRoute, matchLabels: {a: b}}]", "HTTPRoute"),
-        ("RequestAuthentication", "targetRefs: [{kind: Gateway, name: edge}]", "Gateway edge"),
-        ("GCPBackendPolicy", "targetRef: {kind: Service, name: web}", "Service web"),
+        (
+            "SecurityPolicy",
+            "targetRefs: [{kind: HTTPRoute, name: panel}]",
+            "HTTPRoute panel",
+        ),
+        (
+            "AuthorizationPolicy",
+            "targetRef: {kind: Gateway, name: edge}",
+            "Gateway edge",
+        ),
+        (
+            "SecurityPolicy",
+            "targetSelectors: [{kind: HTTPRoute, matchLabels: {a: b}}]",
+            "HTTPRoute",
+        ),
+        (
+            "RequestAuthentication",
+            "targetRefs: [{kind: Gateway, name: edge}]",
+            "Gateway edge",
+        ),
+        (
+            "GCPBackendPolicy",
+            "targetRef: {kind: Service, name: web}",
+            "Service web",
+        ),
     ] {
-        let [message] = &found(kind, spec)[..] else { panic!("{kind}") };
-        assert!(message.contains(&format!("{kind} default/staff")) && message.contains(target), "{message}");
+        let [message] = &found(kind, spec)[..] else {
+            panic!("{kind}")
+        };
+        assert!(
+            message.contains(&format!("{kind} default/staff")) && message.contains(target),
+            "{message}"
+        );
     }
-    let tokens = "{apiVersion: security.istio.io/v1, kind: RequestAuthentication, metadata: {name: staff},
+    let tokens =
+        "{apiVersion: security.istio.io/v1, kind: RequestAuthentication, metadata: {name: staff},
         spec: {targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]}}";
-    assert!(warnings("OF_ROUTE", "", tokens).concat().contains("Gateway default/edge is not a waypoint"));
-    assert_eq!(found("VerticalPodAutoscaler", "targetRef: {kind: Deployment, name: web}"), [""; 0]);
-    assert_eq!(found("DNSPolicy", "targetRef: {kind: Gateway, name: edge}"), [""; 0]);
+    assert!(
+        warnings("OF_ROUTE", "", tokens)
+            .concat()
+            .contains("Gateway default/edge is not a waypoint")
+    );
+    assert_eq!(
+        found(
+            "VerticalPodAutoscaler",
+            "targetRef: {kind: Deployment, name: web}"
+        ),
+        [""; 0]
+    );
+    assert_eq!(
+        found("DNSPolicy", "targetRef: {kind: Gateway, name: edge}"),
+        [""; 0]
+    );
 }

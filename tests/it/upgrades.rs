@@ -21,7 +21,8 @@ fn switching() -> Backend {
 }
 
 fn status(gateway: &Gateway, fields: &str) -> u16 {
-    let request = format!("GET / HTTP/1.1\r\nHost: a.example\r\nConnection: Upgrade\r\n{fields}\r\n\r\n");
+    let request =
+        format!("GET / HTTP/1.1\r\nHost: a.example\r\nConnection: Upgrade\r\n{fields}\r\n\r\n");
     gateway.client().ask(request).status
 }
 
@@ -38,10 +39,18 @@ fn forwards_no_upgrade_that_carries_http() {
         "websocket, TLS/1.3",
         "websocket\r\nUpgrade: h2c",
     ] {
-        assert_eq!(status(&gateway, &format!("Upgrade: {offer}")), 200, "{offer}");
+        assert_eq!(
+            status(&gateway, &format!("Upgrade: {offer}")),
+            200,
+            "{offer}"
+        );
     }
     for offer in ["websocket", "SPDY/3.1"] {
-        assert_eq!(status(&gateway, &format!("Upgrade: {offer}")), 101, "{offer}");
+        assert_eq!(
+            status(&gateway, &format!("Upgrade: {offer}")),
+            101,
+            "{offer}"
+        );
     }
 }
 
@@ -49,11 +58,18 @@ fn forwards_no_upgrade_that_carries_http() {
 fn the_backend_must_choose_an_offered_protocol() {
     let backend = switching();
     let gateway = Gateway::before(&backend);
-    for (choice, expected) in
-        [("TLS/1.0, HTTP/1.1", 502), ("h2c", 502), ("tcp", 502), ("", 502), ("WebSocket", 101)]
-    {
+    for (choice, expected) in [
+        ("TLS/1.0, HTTP/1.1", 502),
+        ("h2c", 502),
+        ("tcp", 502),
+        ("", 502),
+        ("WebSocket", 101),
+    ] {
         assert_eq!(
-            status(&gateway, &format!("Upgrade: websocket\r\nX-Choice: {choice}")),
+            status(
+                &gateway,
+                &format!("Upgrade: websocket\r\nX-Choice: {choice}")
+            ),
             expected,
             "{choice}"
         );

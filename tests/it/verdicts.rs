@@ -69,13 +69,21 @@ pub fn site(name: &str, service: &str) -> Ingress {
 
 /// Joins some fields of each item.
 fn lines(list: &Value, fields: &[&str]) -> Vec<String> {
-    let line =
-        |item: &Value| fields.iter().filter_map(|field| item[field].as_str()).collect::<Vec<_>>().join(": ");
+    let line = |item: &Value| {
+        fields
+            .iter()
+            .filter_map(|field| item[field].as_str())
+            .collect::<Vec<_>>()
+            .join(": ")
+    };
     list.as_array().unwrap().iter().map(line).collect()
 }
 
 fn verdicts(gateway: &Gateway) -> Vec<String> {
-    lines(&gateway.api("verdicts?sort=host")["hosts"], &["host", "state", "symptom", "cause"])
+    lines(
+        &gateway.api("verdicts?sort=host")["hosts"],
+        &["host", "state", "symptom", "cause"],
+    )
 }
 
 #[test]
@@ -87,19 +95,35 @@ fn hosts_are_judged_as_their_clients_see_them() {
         .service("half", &[backend.address(), refusing_address()])
         .secret("tls", &authority.leaf(&["*.test.example"]).issue())
         .secret("other", &authority.leaf(&["other.example"]).issue())
-        .secret("early", &authority.leaf(&["early.example"]).valid(4_000_000_000, 4_000_086_400).issue())
+        .secret(
+            "early",
+            &authority
+                .leaf(&["early.example"])
+                .valid(4_000_000_000, 4_000_086_400)
+                .issue(),
+        )
         .manifest(GATEWAY_API)
-        .ingress(&Ingress::new("early", "early.example").path("Prefix", "/", "web").tls("early"))
+        .ingress(
+            &Ingress::new("early", "early.example")
+                .path("Prefix", "/", "web")
+                .tls("early"),
+        )
         .ingress(&site("half", "half"))
         .ingress(&site("plain", "web"))
         .ingress(&site("typo", "wbe"))
         .ingress(&site("wrong", "web").tls("other"))
-        .ingress(&Ingress::new("wildcard", "*.test.example").path("Prefix", "/", "web").tls("tls"))
+        .ingress(
+            &Ingress::new("wildcard", "*.test.example")
+                .path("Prefix", "/", "web")
+                .tls("tls"),
+        )
         .start();
     for _ in 0..2 {
         assert_eq!(gateway.client().get("half.test.example", "/").status, 200);
     }
-    eventually("the lost endpoint", || gateway.api("host?name=half.test.example")["state"] == "degraded");
+    eventually("the lost endpoint", || {
+        gateway.api("host?name=half.test.example")["state"] == "degraded"
+    });
     assert_eq!(
         verdicts(&gateway),
         [
@@ -121,14 +145,22 @@ fn hosts_are_judged_as_their_clients_see_them() {
 #[test]
 fn hosts_of_the_gateway_api_are_listed_with_their_traffic() {
     let (backend, host) = (Backend::echo(), "route.test.example");
-    let pair = Authority::new("test").intermediate("issuer").leaf(&[host]).issue();
-    let gateway =
-        Setup::new().service("web", &[backend.address()]).secret("tls", &pair).manifest(GATEWAY_API).start();
+    let pair = Authority::new("test")
+        .intermediate("issuer")
+        .leaf(&[host])
+        .issue();
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .secret("tls", &pair)
+        .manifest(GATEWAY_API)
+        .start();
     for mut client in [gateway.client(), gateway.tls_client(host)] {
         assert_eq!(client.get(host, "/").status, 200);
     }
     let routes = || gateway.api("hosts")["hosts"][2]["routes"].clone();
-    eventually("the requests of both listeners", || routes()[1]["requests"] == 2);
+    eventually("the requests of both listeners", || {
+        routes()[1]["requests"] == 2
+    });
     assert_eq!(
         lines(&routes(), &["kind", "ingress", "backend"]),
         ["HTTPRoute: default/route: default/web:80"; 2]
@@ -138,29 +170,65 @@ fn hosts_of_the_gateway_api_are_listed_with_their_traffic() {
     let counted = metrics
         .lines()
         .find(|line| line.starts_with("nginx_ingress_controller_requests{") && line.contains(host));
-    assert!(counted.is_some_and(|line| line.ends_with(" 2")), "{counted:?}");
+    assert!(
+        counted.is_some_and(|line| line.ends_with(" 2")),
+        "{counted:?}"
+    );
     let certificate = &gateway.api(&format!("expiry?q={host}"))["certificates"][0];
-    assert_eq!(lines(&certificate["chain"], &["issuer"]), ["issuer", "test"]);
+    assert_eq!(
+        lines(&certificate["chain"], &["issuer"]),
+        ["issuer", "test"]
+    );
 
     // This client knows no CA.
     let address = gateway.https.to_string();
-    let arguments = ["s_client", "-verify_return_error", "-connect", &address, "-servername", host];
-    assert!(!Command::new("openssl").args(arguments).output().unwrap().status.success());
-    let errors = || lines(&gateway.api(&format!("host?name={host}"))["errors"], &["reason"]);
+    let arguments = [
+        "s_client",
+        "-verify_return_error",
+        "-connect",
+        &address,
+        "-servername",
+        host,
+    ];
+    assert!(
+        !Command::new("openssl")
+            .args(arguments)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    let errors = || {
+        lines(
+            &gateway.api(&format!("host?name={host}"))["errors"],
+            &["reason"],
+        )
+    };
     eventually("the failed handshake", || errors() == ["handshake_failed"]);
 }
 
 #[test]
 fn a_missing_client_ca_and_a_failed_issuance_are_causes() {
-    let validation = "validation: {caCertificateRefs: [{group: '', kind: ConfigMap, name: clients}]}";
+    let validation =
+        "validation: {caCertificateRefs: [{group: '', kind: ConfigMap, name: clients}]}";
     let listeners = format!("  tls: {{frontend: {{default: {{{validation}}}}}}}\n  listeners:");
     let state = tempfile::tempdir().unwrap();
     let gateway = Setup::new()
-        .setting(&format!("local-ca: true\nstate-dir: {}", state.path().display()))
+        .setting(&format!(
+            "local-ca: true\nstate-dir: {}",
+            state.path().display()
+        ))
         .service("web", &[refusing_address()])
-        .secret("tls", &Authority::new("test").leaf(&["route.test.example"]).issue())
+        .secret(
+            "tls",
+            &Authority::new("test").leaf(&["route.test.example"]).issue(),
+        )
         .manifest(GATEWAY_API.replace("  listeners:", &listeners))
-        .manifest(crate::site::ingress("public", "shop.invalid", &["{hosts: [shop.invalid]}"]))
+        .manifest(crate::site::ingress(
+            "public",
+            "shop.invalid",
+            &["{hosts: [shop.invalid]}"],
+        ))
         .start();
     let all = verdicts(&gateway);
     for expected in [
@@ -174,10 +242,21 @@ fn a_missing_client_ca_and_a_failed_issuance_are_causes() {
 #[test]
 fn a_policy_closes_a_host_only_if_it_allows_no_address() {
     let backend = Backend::echo();
-    let gateway = Setup::new().service("web", &[backend.address()]).ingress(&site("a", "web")).start();
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&site("a", "web"))
+        .start();
     for (kind, spec, state) in [
-        ("AuthorizationPolicy", "{rules: [{from: [{source: {namespaces: [shop]}}]}]}", "fails"),
-        ("AuthorizationPolicy", "{rules: [{from: [{source: {ipBlocks: [10.0.0.0/8]}}]}]}", "works"),
+        (
+            "AuthorizationPolicy",
+            "{rules: [{from: [{source: {namespaces: [shop]}}]}]}",
+            "fails",
+        ),
+        (
+            "AuthorizationPolicy",
+            "{rules: [{from: [{source: {ipBlocks: [10.0.0.0/8]}}]}]}",
+            "works",
+        ),
         ("PeerAuthentication", "{mtls: {mode: STRICT}}", "fails"),
         (
             "AuthorizationPolicy",
@@ -185,25 +264,48 @@ fn a_policy_closes_a_host_only_if_it_allows_no_address() {
             "works",
         ),
     ] {
-        let policy =
-            format!("apiVersion: security.istio.io/v1\nkind: {kind}\nmetadata: {{name: p}}\nspec: {spec}");
+        let policy = format!(
+            "apiVersion: security.istio.io/v1\nkind: {kind}\nmetadata: {{name: p}}\nspec: {spec}"
+        );
         gateway.write("policy.yaml", &policy);
-        eventually(spec, || gateway.api("host?name=a.test.example")["state"] == state);
-        assert_eq!(gateway.client().get("a.test.example", "/").status, 403, "{spec}");
-        assert_eq!(gateway.api("explain?client=127.0.0.1&url=http://a.test.example")["status"], 403);
+        eventually(spec, || {
+            gateway.api("host?name=a.test.example")["state"] == state
+        });
+        assert_eq!(
+            gateway.client().get("a.test.example", "/").status,
+            403,
+            "{spec}"
+        );
+        assert_eq!(
+            gateway.api("explain?client=127.0.0.1&url=http://a.test.example")["status"],
+            403
+        );
     }
 }
 
 #[test]
 fn denied_clients_are_those_that_a_trusted_proxy_reports() {
-    let settings = ["use-forwarded-headers: true", "proxy-real-ip-cidr: 127.0.0.1/32", "access-log: false"];
-    let gateway =
-        Gateway::in_front_of(refusing_address(), &[("allowlist-source-range", "10.0.0.0/8")], &settings);
-    let request = "GET /?token=t0ken HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: 203.0.113.7\r\n\r\n";
+    let settings = [
+        "use-forwarded-headers: true",
+        "proxy-real-ip-cidr: 127.0.0.1/32",
+        "access-log: false",
+    ];
+    let gateway = Gateway::in_front_of(
+        refusing_address(),
+        &[("allowlist-source-range", "10.0.0.0/8")],
+        &settings,
+    );
+    let request =
+        "GET /?token=t0ken HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: 203.0.113.7\r\n\r\n";
     assert_eq!(gateway.client().ask(request).status, 403);
     let host = || gateway.api("host?name=a.example");
-    eventually("the denial", || host()["denied"][0]["reason"] == "source_denied");
-    assert_eq!(host()["denied"][0]["clients"], json!([{"network": "203.0.113.0/24", "count": 1}]));
+    eventually("the denial", || {
+        host()["denied"][0]["reason"] == "source_denied"
+    });
+    assert_eq!(
+        host()["denied"][0]["clients"],
+        json!([{"network": "203.0.113.0/24", "count": 1}])
+    );
     assert!(!host().to_string().contains("t0ken"));
 }
 
@@ -228,10 +330,16 @@ fn changes_and_the_start_of_a_problem_survive_a_restart() {
     expect(&["Certificate replaced: Secret default/tls"]);
     gateway.write("b.yaml", &site("b", "web").yaml());
     expect(&["Route added: Ingress default/b"]);
-    gateway.write("b.yaml", &site("b", "web").annotation("proxy-body-size", "5m").yaml());
+    gateway.write(
+        "b.yaml",
+        &site("b", "web").annotation("proxy-body-size", "5m").yaml(),
+    );
     expect(&["Route changed: Ingress default/b"]);
     gateway.write("web.yaml", &service("web", &[]));
-    expect(&["Host fails: Service default/web", "Endpoint lost: Service default/web"]);
+    expect(&[
+        "Host fails: Service default/web",
+        "Endpoint lost: Service default/web",
+    ]);
     std::fs::remove_file(gateway.path("manifests/b.yaml")).unwrap();
     expect(&["Route removed: Ingress default/b"]);
     gateway.set("proxy-read-timeout: 7s");
@@ -246,28 +354,65 @@ fn changes_and_the_start_of_a_problem_survive_a_restart() {
 
 #[test]
 fn commands_print_each_cause_once_and_watch_it() {
-    let setup = Setup::new().service("web", &[refusing_address()]).ingress(&site("a", "web"));
-    let gateway = setup.ingress(&site("b", "late")).ingress(&site("c", "late")).start();
+    let setup = Setup::new()
+        .service("web", &[refusing_address()])
+        .ingress(&site("a", "web"));
+    let gateway = setup
+        .ingress(&site("b", "late"))
+        .ingress(&site("c", "late"))
+        .start();
     let (_, hosts, _) = run_against(&gateway, &["hosts"]);
     let rows: Vec<_> = hosts.lines().skip(1).map(|row| &row[..38]).collect();
-    assert_eq!(rows, ["b.test.example +1  fails  503 response", "a.test.example     works  Plain HTTP  "]);
-    assert_eq!(run_against(&gateway, &["hosts", "--all", "default/late"]).1.matches("fails").count(), 2);
+    assert_eq!(
+        rows,
+        [
+            "b.test.example +1  fails  503 response",
+            "a.test.example     works  Plain HTTP  "
+        ]
+    );
+    assert_eq!(
+        run_against(&gateway, &["hosts", "--all", "default/late"])
+            .1
+            .matches("fails")
+            .count(),
+        2
+    );
 
     let (code, problems, _) = run_against(&gateway, &["problems"]);
-    assert_eq!((code, problems.matches("does not exist").count()), (1, 1), "{problems}");
+    assert_eq!(
+        (code, problems.matches("does not exist").count()),
+        (1, 1),
+        "{problems}"
+    );
     assert!(
         problems.contains("b.test.example, c.test.example\n       Provide Service default/late:80"),
         "{problems}"
     );
 
-    let arguments = ["problems", "--watch", "--output=json", "--admin", &gateway.admin.to_string()];
-    let mut watch = portcullis().args(arguments).stdout(Stdio::piped()).spawn().unwrap();
+    let arguments = [
+        "problems",
+        "--watch",
+        "--output=json",
+        "--admin",
+        &gateway.admin.to_string(),
+    ];
+    let mut watch = portcullis()
+        .args(arguments)
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut printed = BufReader::new(watch.stdout.take().unwrap()).lines();
     let before = printed.next();
     gateway.write("late.yaml", &service("late", &[refusing_address()]));
     let after = printed.next();
     watch.kill().unwrap();
     watch.wait().unwrap();
-    assert_eq!([before, after].map(|line| line.unwrap().unwrap().contains("ServiceNotFound")), [true, false]);
-    assert_eq!(run_against(&gateway, &["problems"]), (0, "No problems.\n".into(), String::new()));
+    assert_eq!(
+        [before, after].map(|line| line.unwrap().unwrap().contains("ServiceNotFound")),
+        [true, false]
+    );
+    assert_eq!(
+        run_against(&gateway, &["problems"]),
+        (0, "No problems.\n".into(), String::new())
+    );
 }

@@ -21,7 +21,10 @@ const COPIES: [(&str, &str); 12] = [
     ("config/helm/portcullis/Chart.yaml", "\nversion: "),
     ("config/helm/portcullis/Chart.yaml", "appVersion: "),
     ("config/kubernetes/kustomization.yaml", "newTag: "),
-    ("config/kubernetes/optional/session-tickets.yaml", "image: portcullis:"),
+    (
+        "config/kubernetes/optional/session-tickets.yaml",
+        "image: portcullis:",
+    ),
     ("docs/containers.md", "portcullis:"),
     ("docs/install.md", "newTag: "),
     ("docs/install.md", "portcullis:"),
@@ -48,7 +51,10 @@ fn output_of(command: &mut Command) -> String {
 fn copies_follow_the_workspace() {
     for (file, before) in COPIES {
         let text = fs::read_to_string(file).unwrap();
-        assert!(with_version(&text, before, "") != text, "{file} has no version after {before:?}");
+        assert!(
+            with_version(&text, before, "") != text,
+            "{file} has no version after {before:?}"
+        );
         assert_golden(file, &with_version(&text, before, VERSION));
     }
 }
@@ -56,13 +62,23 @@ fn copies_follow_the_workspace() {
 #[test]
 fn the_upgrade_guide_starts_with_this_version() {
     let guide = fs::read_to_string("docs/upgrading.md").unwrap();
-    assert_eq!(guide.lines().find_map(|line| line.strip_prefix("## ")), Some(VERSION));
+    assert_eq!(
+        guide.lines().find_map(|line| line.strip_prefix("## ")),
+        Some(VERSION)
+    );
 }
 
 #[test]
 fn commands_status_and_metrics_name_the_commit() {
-    let full = if COMMIT.is_empty() { VERSION.to_owned() } else { format!("{VERSION} ({COMMIT})") };
-    assert_eq!(output_of(portcullis().arg("--version")), format!("portcullis {full}\n"));
+    let full = if COMMIT.is_empty() {
+        VERSION.to_owned()
+    } else {
+        format!("{VERSION} ({COMMIT})")
+    };
+    assert_eq!(
+        output_of(portcullis().arg("--version")),
+        format!("portcullis {full}\n")
+    );
 
     let gateway = Setup::new().start();
     let status = gateway.api("status");
@@ -71,7 +87,10 @@ fn commands_status_and_metrics_name_the_commit() {
     let printed = output_of(portcullis().args(["status", "--admin", &gateway.admin.to_string()]));
     assert!(printed.contains(&format!(" {full}\n")), "{printed}");
     let metrics = gateway.admin("/metrics");
-    assert!(metrics.contains(&format!(r#"release="{VERSION}",build="{COMMIT}""#)), "{metrics}");
+    assert!(
+        metrics.contains(&format!(r#"release="{VERSION}",build="{COMMIT}""#)),
+        "{metrics}"
+    );
 }
 
 #[test]

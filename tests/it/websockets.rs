@@ -21,6 +21,11 @@ async fn in_both_versions(
         println!("{version:?}");
         let (server, settings) = (Server::start(), [&["use-http3: true"], settings].concat());
         let mut gateway = Gateway::in_front_of(server.address(), annotations, &settings);
-        test(Connection::new(&gateway, version).await, &server, &mut gateway).await;
+        test(
+            Connection::new(&gateway, version).await,
+            &server,
+            &mut gateway,
+        )
+        .await;
     }
 }

@@ -22,8 +22,11 @@ metadata: {name: web, namespace: shop}
 
 fn save(file: &Path, text: &str, is_utf16: bool) {
     let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let bytes =
-        if is_utf16 { text.encode_utf16().flat_map(u16::to_le_bytes).collect() } else { text.into_bytes() };
+    let bytes = if is_utf16 {
+        text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+    } else {
+        text.into_bytes()
+    };
     fs::write(file, bytes).unwrap();
 }
 
@@ -36,7 +39,10 @@ async fn all_commands_read_them() {
         save(&folder.path().join("CA.CRT"), &root.pem(), is_utf16);
         save(
             &folder.path().join("WEB.CRT"),
-            &root.workload("spiffe://td/ns/shop/sa/web").issue().certificates_pem(),
+            &root
+                .workload("spiffe://td/ns/shop/sa/web")
+                .issue()
+                .certificates_pem(),
             is_utf16,
         );
         let diff = ["diff", empty.path().to_str().unwrap(), "."];
@@ -47,10 +53,20 @@ async fn all_commands_read_them() {
             (&["ca", "verify", "WEB.CRT", "--roots", "CA.CRT"], "OK"),
         ] {
             let mut command = portcullis();
-            let output = command.current_dir(&folder).args(arguments).output().unwrap();
-            assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{arguments:?}: {output:?}");
+            let output = command
+                .current_dir(&folder)
+                .args(arguments)
+                .output()
+                .unwrap();
+            assert!(
+                String::from_utf8_lossy(&output.stdout).contains(expected),
+                "{arguments:?}: {output:?}"
+            );
         }
         let store = DirectoryStore::new(empty.path().to_owned(), vec![folder.path().to_owned()]);
-        assert_eq!(store.accounts().await.unwrap().list[0].name.to_string(), "shop/web");
+        assert_eq!(
+            store.accounts().await.unwrap().list[0].name.to_string(),
+            "shop/web"
+        );
     }
 }

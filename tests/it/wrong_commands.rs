@@ -9,7 +9,10 @@ use crate::launcher::portcullis;
 
 /// Arguments and a part of the advice. No command gets as far as to serve or to connect.
 const MISTAKES: &[(&str, &str)] = &[
-    ("reverse-proxy --from a.localhost --to :3000", "portcullis proxy app.localhost 3000"),
+    (
+        "reverse-proxy --from a.localhost --to :3000",
+        "portcullis proxy app.localhost 3000",
+    ),
     ("run", "portcullis serve DIR"),
     ("file-server", "no file server"),
     ("validate", "portcullis check DIR"),
@@ -30,34 +33,61 @@ const MISTAKES: &[(&str, &str)] = &[
     ("-s reload", "portcullis restart"),
     ("-c nginx.conf", "--settings FILE"),
     ("--providers.docker=true", "come from manifests"),
-    ("--entrypoints.web.address=:80", "--http-port and --https-port"),
+    (
+        "--entrypoints.web.address=:80",
+        "--http-port and --https-port",
+    ),
     ("--local-ca serve site", "flags follow their command"),
     ("serve site --port 80", "--http-port and --https-port"),
     ("serve site --https-port :443", "only the port number"),
     ("serve site --bind-address 127.0.0.1:80", "only the address"),
-    ("serve site --admin-bind-address localhost", "127.0.0.1 or ::1"),
+    (
+        "serve site --admin-bind-address localhost",
+        "127.0.0.1 or ::1",
+    ),
     ("serve site --tls-cert a.crt", "NAME.crt and NAME.key"),
-    ("serve site --proxy-body-size 8m", "PORTCULLIS_PROXY_BODY_SIZE"),
+    (
+        "serve site --proxy-body-size 8m",
+        "PORTCULLIS_PROXY_BODY_SIZE",
+    ),
     ("serve site -d", "foreground"),
     ("serve site --local-cas", "'--local-ca'"),
     ("check", "portcullis check ."),
-    ("check site --local-ca", "local-ca is a setting of the gateway"),
+    (
+        "check site --local-ca",
+        "local-ca is a setting of the gateway",
+    ),
     ("check -f site", "without a flag"),
     ("check site -o json", "--output json"),
-    ("check site --watch", "is a flag of portcullis hosts, problems"),
+    (
+        "check site --watch",
+        "is a flag of portcullis hosts, problems",
+    ),
     ("check Caddyfile", "not the configuration of another proxy"),
     ("check docker-compose.yml", "Compose files"),
     ("check https://app.localhost", "portcullis explain URL"),
     ("proxy", "portcullis proxy app.localhost 3000"),
-    ("proxy 3000", "the host name is missing: write portcullis proxy app.localhost 3000"),
-    ("proxy localhost:3000", "write portcullis proxy app.localhost localhost:3000"),
+    (
+        "proxy 3000",
+        "the host name is missing: write portcullis proxy app.localhost 3000",
+    ),
+    (
+        "proxy localhost:3000",
+        "write portcullis proxy app.localhost localhost:3000",
+    ),
     ("proxy 3000 a.test", "write portcullis proxy a.test 3000"),
-    ("proxy http://localhost:3000 a.test", "write portcullis proxy a.test http://localhost:3000"),
+    (
+        "proxy http://localhost:3000 a.test",
+        "write portcullis proxy a.test http://localhost:3000",
+    ),
     ("proxy a.test:3000", "write portcullis proxy a.test 3000"),
     ("proxy a.test to 3000", "write portcullis proxy a.test 3000"),
     ("proxy 8443:3000", "app.localhost 3000 --https-port 8443"),
     ("proxy http://a.test 3000", "without http://"),
-    ("proxy a.test/api/* 3000", "a plain prefix such as a.test/api"),
+    (
+        "proxy a.test/api/* 3000",
+        "a plain prefix such as a.test/api",
+    ),
     ("proxy a.test 3000 --strip-prefix", "no host has a path"),
     ("proxy a.test localhost", "the port is missing"),
     ("proxy a.test ./site", "no file server"),
@@ -66,11 +96,20 @@ const MISTAKES: &[(&str, &str)] = &[
     ("proxy --from a.test --to 3000", "without flags"),
     ("proxy a.test -p 3000", "follows the host"),
     ("proxy a.test 3000 --local-ca", "leave it out"),
-    ("proxy a.test 3000 --email a@example.com", "--acme-email you@example.com"),
-    ("proxy a.test b.test 3000", "write portcullis proxy a.test 3000 b.test 3000"),
+    (
+        "proxy a.test 3000 --email a@example.com",
+        "--acme-email you@example.com",
+    ),
+    (
+        "proxy a.test b.test 3000",
+        "write portcullis proxy a.test 3000 b.test 3000",
+    ),
     ("proxy a.test,b.test 3000", "repeat that for each host"),
     ("proxy bücher.test 3000", "Punycode"),
-    ("proxy a.test 3000 --acme-email you --save a.yaml", "you@example.com"),
+    (
+        "proxy a.test 3000 --acme-email you --save a.yaml",
+        "you@example.com",
+    ),
     ("proxy a.test 3000 -https-port 1", "write --https-port"),
     ("check site -output=json", "write --output"),
     ("check settings.yaml", "--settings FILE"),
@@ -91,9 +130,16 @@ fn failure(line: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir(folder.path().join("site")).unwrap();
     let mut command = portcullis();
-    command.env_clear().env("HOME", folder.path()).current_dir(&folder).stdin(Stdio::null());
+    command
+        .env_clear()
+        .env("HOME", folder.path())
+        .current_dir(&folder)
+        .stdin(Stdio::null());
     let output = command.args(line.split(' ')).output().unwrap();
-    assert!(matches!(output.status.code(), Some(1 | 2)), "{line}: {output:?}");
+    assert!(
+        matches!(output.status.code(), Some(1 | 2)),
+        "{line}: {output:?}"
+    );
     String::from_utf8(output.stderr).unwrap()
 }
 
@@ -109,8 +155,10 @@ fn each_mistake_gets_its_next_step() {
 
 #[test]
 fn serve_explains_words_that_are_no_paths() {
-    for (words, advice) in [("app.localhost 3000", "portcullis proxy HOST PORT"), ("8080", "use --http-port")]
-    {
+    for (words, advice) in [
+        ("app.localhost 3000", "portcullis proxy HOST PORT"),
+        ("8080", "use --http-port"),
+    ] {
         let [http, https, admin] = ports::free();
         let ports = format!("--http-port={http} --https-port={https} --admin-port={admin}");
         let printed = failure(&format!("serve {words} --bind-address=localhost {ports}"));

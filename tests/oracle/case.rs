@@ -53,7 +53,13 @@ pub struct Ingress {
 impl Default for Ingress {
     fn default() -> Self {
         let [namespace, host, path, service] = ["a", "app", "/", "backend"].map(str::to_owned);
-        Self { namespace, host, path, service, annotations: Map::new() }
+        Self {
+            namespace,
+            host,
+            path,
+            service,
+            annotations: Map::new(),
+        }
     }
 }
 
@@ -84,7 +90,11 @@ impl Case {
 
     pub fn numbered(mut self, number: usize) -> Self {
         self.number = number;
-        for value in self.ingresses.iter_mut().flat_map(|it| it.annotations.values_mut()) {
+        for value in self
+            .ingresses
+            .iter_mut()
+            .flat_map(|it| it.annotations.values_mut())
+        {
             *value = value.replace("{case}", &number.to_string());
         }
         self
@@ -97,12 +107,18 @@ impl Case {
     }
 
     pub fn requests(&self) -> impl Iterator<Item = Request> {
-        self.requests.lines().enumerate().map(|(index, line)| self.request(index, line))
+        self.requests
+            .lines()
+            .enumerate()
+            .map(|(index, line)| self.request(index, line))
     }
 
     fn request(&self, index: usize, line: &str) -> Request {
         let mut parts = line.split(" | ");
-        let (method, target) = parts.next().and_then(|it| it.split_once(' ')).expect("method and target");
+        let (method, target) = parts
+            .next()
+            .and_then(|it| it.split_once(' '))
+            .expect("method and target");
         let step = format!("{}.{index}", self.number);
         let mut host = self.host("app");
         let (mut server_name, mut certificate) = (None, None);
@@ -112,8 +128,13 @@ impl Case {
                 _ if name == "Host" => host = self.host(value),
                 _ if name == "Server-Name" => server_name = Some(value.into()),
                 _ if name == "Certificate" => certificate = Some(value.into()),
-                Some((scheme, login)) if scheme.eq_ignore_ascii_case("basic") && login.contains(':') => {
-                    fields.push((name.into(), format!("{scheme} {}", BASE64_STANDARD.encode(login))));
+                Some((scheme, login))
+                    if scheme.eq_ignore_ascii_case("basic") && login.contains(':') =>
+                {
+                    fields.push((
+                        name.into(),
+                        format!("{scheme} {}", BASE64_STANDARD.encode(login)),
+                    ));
                 }
                 _ => fields.push((name.into(), value.into())),
             }
@@ -137,7 +158,9 @@ impl Case {
 }
 
 pub fn field(line: &str) -> (&str, &str) {
-    let (name, value) = line.split_once(':').unwrap_or_else(|| panic!("not a header line: {line}"));
+    let (name, value) = line
+        .split_once(':')
+        .unwrap_or_else(|| panic!("not a header line: {line}"));
     (name, value.trim())
 }
 
@@ -152,5 +175,8 @@ pub fn written() -> Vec<Case> {
     let folder = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/oracle/cases")).unwrap();
     let mut files: Vec<_> = folder.map(|entry| entry.unwrap().file_name()).collect();
     files.sort();
-    files.iter().flat_map(|file| read::<Vec<Case>>(&format!("cases/{}", file.display()))).collect()
+    files
+        .iter()
+        .flat_map(|file| read::<Vec<Case>>(&format!("cases/{}", file.display())))
+        .collect()
 }

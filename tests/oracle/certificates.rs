@@ -18,7 +18,8 @@ pub struct Certificates {
 
 pub static CERTIFICATES: LazyLock<Certificates> = LazyLock::new(|| {
     let (authority, other) = (Authority::new("Staff"), Authority::new("Other"));
-    let client = |issuer: &Authority, name| issuer.leaf(&[]).common_name(name).for_clients().issue();
+    let client =
+        |issuer: &Authority, name| issuer.leaf(&[]).common_name(name).for_clients().issue();
     Certificates {
         ann: client(&authority, "ann"),
         bob: client(&authority, "bob"),

@@ -24,50 +24,80 @@ pub type Reply = Result<Response, String>;
 
 pub fn send(case: &Case, protocol: Protocol, ports: Ports) -> Vec<Reply> {
     if protocol == Protocol::Http1 {
-        return case.requests().map(|request| http1(&request, ports)).collect();
+        return case
+            .requests()
+            .map(|request| http1(&request, ports))
+            .collect();
     }
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let mut connections = HashMap::new();
-        let mut replies = Vec::new();
-        for request in case.requests() {
-            let name = request.server_name.as_ref().unwrap_or(&request.host);
-            let key = (name.clone(), request.certificate.clone());
-            let mut connection = match (connections.remove(&key), &request.certificate) {
-                (Some(connection), _) => connection,
-                (None, Some(owner)) => Http2::mutual(ports.https, name, CERTIFICATES.of_client(owner)).await,
-                (None, None) => Http2::connect(ports.https, name).await,
-            };
-            let reply = connection.ask(http2_head(&request, protocol), request.body, None).await;
-            if reply.is_ok() {
-                connections.insert(key, connection);
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap()
+        .block_on(async {
+            let mut connections = HashMap::new();
+            let mut replies = Vec::new();
+            for request in case.requests() {
+                let name = request.server_name.as_ref().unwrap_or(&request.host);
+                let key = (name.clone(), request.certificate.clone());
+                let mut connection = match (connections.remove(&key), &request.certificate) {
+                    (Some(connection), _) => connection,
+                    (None, Some(owner)) => {
+                        Http2::mutual(ports.https, name, CERTIFICATES.of_client(owner)).await
+                    }
+                    (None, None) => Http2::connect(ports.https, name).await,
+                };
+                let reply = connection
+                    .ask(http2_head(&request, protocol), request.body, None)
+                    .await;
+                if reply.is_ok() {
+                    connections.insert(key, connection);
+                }
+                replies.push(reply.map_err(|error| error.to_string()));
             }
-            replies.push(reply.map_err(|error| error.to_string()));
-        }
-        replies
-    })
+            replies
+        })
 }
 
 fn http1(request: &Request, ports: Ports) -> Reply {
-    let Request { method, target, host, body, .. } = request;
-    let fields: String = request.fields.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    let Request {
+        method,
+        target,
+        host,
+        body,
+        ..
+    } = request;
+    let fields: String = request
+        .fields
+        .iter()
+        .map(|(name, value)| format!("{name}: {value}\r\n"))
+        .collect();
     let body = match request.line.contains(CHUNKED) {
         true => format!("{:x}\r\n{body}\r\n0\r\n\r\n", body.len()),
         false => body.to_string(),
     };
     let mut client = Client::plain(ports.http);
-    client.send(format!("{method} {target} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n{body}"));
+    client.send(format!(
+        "{method} {target} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n{body}"
+    ));
     Response::read(&mut client.wire, method).ok_or("no response".into())
 }
 
 fn http2_head(request: &Request, protocol: Protocol) -> http::Request<()> {
-    let Request { method, target, host, .. } = request;
-    let mut head = http::Request::builder().method(method.as_str()).uri(format!("https://{host}{target}"));
+    let Request {
+        method,
+        target,
+        host,
+        ..
+    } = request;
+    let mut head = http::Request::builder()
+        .method(method.as_str())
+        .uri(format!("https://{host}{target}"));
     for (name, value) in &request.fields {
         head = match name.to_lowercase().as_str() {
             "connection" | "transfer-encoding" | "upgrade" => head,
-            "cookie" if protocol == Protocol::Http2Crumbs => {
-                value.split("; ").fold(head, |head, cookie| head.header(name, cookie))
-            }
+            "cookie" if protocol == Protocol::Http2Crumbs => value
+                .split("; ")
+                .fold(head, |head, cookie| head.header(name, cookie)),
             _ => head.header(name, value),
         };
     }

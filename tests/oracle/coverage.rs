@@ -42,9 +42,16 @@ const WITHOUT_CASE: &[&str] = &[
 #[test]
 fn every_annotation_that_needs_no_lua_has_a_case() {
     let ingresses = case::written().into_iter().flat_map(|case| case.ingresses);
-    let used: BTreeSet<_> = ingresses.flat_map(|ingress| ingress.annotations.into_keys()).collect();
+    let used: BTreeSet<_> = ingresses
+        .flat_map(|ingress| ingress.annotations.into_keys())
+        .collect();
     let is_excused = |name: &str| WITHOUT_CASE.iter().any(|start| name.starts_with(start));
     let names = annotations::rows().map(|row| row.name);
-    let missing: Vec<_> = names.filter(|name| !used.contains(*name) && !is_excused(name)).collect();
-    assert!(missing.is_empty(), "add cases for {missing:?} to tests/oracle/cases");
+    let missing: Vec<_> = names
+        .filter(|name| !used.contains(*name) && !is_excused(name))
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "add cases for {missing:?} to tests/oracle/cases"
+    );
 }

@@ -37,10 +37,20 @@ use tolerated::{Context, TOLERATED};
 fn written_cases() {
     let nginx = required::tool_folder("nginx");
     let filter = env::var("ORACLE_CASE").unwrap_or_default();
-    let cases = case::written().into_iter().filter(|case| case.name.contains(&filter)).collect();
+    let cases = case::written()
+        .into_iter()
+        .filter(|case| case.name.contains(&filter))
+        .collect();
     let needed = compare(&nginx, cases);
-    let unused: Vec<_> = TOLERATED.iter().map(|it| it.0).filter(|it| !needed.contains(it)).collect();
-    assert!(unused.is_empty() || !filter.is_empty(), "no written case shows these differences: {unused:?}");
+    let unused: Vec<_> = TOLERATED
+        .iter()
+        .map(|it| it.0)
+        .filter(|it| !needed.contains(it))
+        .collect();
+    assert!(
+        unused.is_empty() || !filter.is_empty(),
+        "no written case shows these differences: {unused:?}"
+    );
 }
 
 #[test]
@@ -48,13 +58,20 @@ fn written_cases() {
 fn random_combinations() {
     let nginx = required::tool_folder("nginx");
     let number = |name, default| env::var(name).map_or(default, |it| it.parse().expect("a number"));
-    compare(&nginx, random::cases(number("ORACLE_SEED", 1), number("ORACLE_COUNT", 100)));
+    compare(
+        &nginx,
+        random::cases(number("ORACLE_SEED", 1), number("ORACLE_COUNT", 100)),
+    );
 }
 
 /// Fails if a difference is not tolerated. Returns the rows that tolerated one.
 fn compare(nginx: &Path, cases: Vec<Case>) -> BTreeSet<&'static str> {
     assert!(!cases.is_empty(), "no case is selected");
-    let cases: Vec<_> = cases.into_iter().enumerate().map(|(number, case)| case.numbered(number)).collect();
+    let cases: Vec<_> = cases
+        .into_iter()
+        .enumerate()
+        .map(|(number, case)| case.numbered(number))
+        .collect();
     let mut report: Option<Report> = None;
     let mut needed = BTreeSet::new();
     // The protocols that show a difference, by case, request and description.
@@ -69,10 +86,20 @@ fn compare(nginx: &Path, cases: Vec<Case>) -> BTreeSet<&'static str> {
             for (index, request) in case.requests().enumerate() {
                 let (nginx, portcullis) = (&of_nginx[&request.step], &of_portcullis[&request.step]);
                 let refused = case.refused.get(&(index + 1));
-                let context = Context { case, request: &request, nginx, portcullis };
+                let context = Context {
+                    case,
+                    request: &request,
+                    nginx,
+                    portcullis,
+                };
                 for text in tolerated::faults(&context, refused, &reported, &mut needed) {
                     let text = format!("{}\n    {text}", request.line);
-                    faults.entry(case.number).or_default().entry((index, text)).or_default().push(protocol);
+                    faults
+                        .entry(case.number)
+                        .or_default()
+                        .entry((index, text))
+                        .or_default()
+                        .push(protocol);
                 }
             }
         }
@@ -83,7 +110,12 @@ fn compare(nginx: &Path, cases: Vec<Case>) -> BTreeSet<&'static str> {
             println!("  request {}: {text} {protocols:?}", index + 1);
         }
     }
-    assert!(faults.is_empty(), "{} of {} cases differ from nginx", faults.len(), cases.len());
+    assert!(
+        faults.is_empty(),
+        "{} of {} cases differ from nginx",
+        faults.len(),
+        cases.len()
+    );
     needed
 }
 
@@ -93,12 +125,23 @@ fn run(
     mut nginx: Server,
     portcullis: &Server,
 ) -> [HashMap<String, Outcome>; 2] {
-    let send =
-        |server: &Server| cases.iter().map(|case| client::send(case, protocol, server.ports)).collect();
+    let send = |server: &Server| {
+        cases
+            .iter()
+            .map(|case| client::send(case, protocol, server.ports))
+            .collect()
+    };
     let (of_portcullis, of_nginx) = (send(portcullis), send(&nginx));
     // A mirror can get its copy after the client got the response. nginx finishes all copies before it exits.
     nginx.stop(Signal::QUIT);
-    let copies = |server: &Server| server.services.received("mirror").iter().filter(|it| it.complete).count();
+    let copies = |server: &Server| {
+        server
+            .services
+            .received("mirror")
+            .iter()
+            .filter(|it| it.complete)
+            .count()
+    };
     let deadline = Instant::now() + TEST_TIMEOUT / 4;
     while copies(portcullis) < copies(&nginx) && Instant::now() < deadline {
         sleep(Duration::from_millis(20));
@@ -112,10 +155,19 @@ fn run(
 #[test]
 fn each_directive_of_the_manual_has_a_case() {
     let manual = include_str!("../../docs/snippets.md");
-    let table = manual.split("## Directives").nth(1).unwrap().lines().skip_while(|it| !it.starts_with("| `"));
-    let first_cells = table.take_while(|it| !it.is_empty()).filter_map(|row| row.split('|').nth(1));
+    let table = manual
+        .split("## Directives")
+        .nth(1)
+        .unwrap()
+        .lines()
+        .skip_while(|it| !it.starts_with("| `"));
+    let first_cells = table
+        .take_while(|it| !it.is_empty())
+        .filter_map(|row| row.split('|').nth(1));
     let names = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
     let cases = case::written();
-    let missing: Vec<_> = names.filter(|name| !cases.iter().any(|case| case.mentions(name))).collect();
+    let missing: Vec<_> = names
+        .filter(|name| !cases.iter().any(|case| case.mentions(name)))
+        .collect();
     assert_eq!(missing, [""; 0]);
 }

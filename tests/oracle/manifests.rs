@@ -17,12 +17,24 @@ pub fn all(cases: &[Case], services: &Services, site: &PemPair) -> String {
     })];
     for namespace in ["a", "b"] {
         objects.push(secret(namespace, "users", &[("auth", USERS)]));
-        objects.push(secret(namespace, "site", &[("tls.crt", &site.leaf_pem), ("tls.key", &site.key_pem)]));
+        objects.push(secret(
+            namespace,
+            "site",
+            &[("tls.crt", &site.leaf_pem), ("tls.key", &site.key_pem)],
+        ));
         let (ca, ann) = (CERTIFICATES.authority.pem(), &CERTIFICATES.ann);
         objects.push(secret(namespace, "ca", &[("ca.crt", &ca)]));
-        let client = [("ca.crt", &*ca), ("tls.crt", &ann.leaf_pem), ("tls.key", &ann.key_pem)];
+        let client = [
+            ("ca.crt", &*ca),
+            ("tls.crt", &ann.leaf_pem),
+            ("tls.key", &ann.key_pem),
+        ];
         objects.push(secret(namespace, "client", &client));
-        objects.push(secret(namespace, "user-map", &[USERS.split_once(':').unwrap()]));
+        objects.push(secret(
+            namespace,
+            "user-map",
+            &[USERS.split_once(':').unwrap()],
+        ));
         let [idle, _] = service(namespace, services::IDLE, 1);
         objects.push(idle);
         for name in services::NAMES {
@@ -32,18 +44,22 @@ pub fn all(cases: &[Case], services: &Services, site: &PemPair) -> String {
     for case in cases {
         objects.extend((0..case.ingresses.len()).flat_map(|index| ingress(case, index)));
     }
-    objects.iter().map(|object| format!("---\n{object}\n")).collect()
+    objects
+        .iter()
+        .map(|object| format!("---\n{object}\n"))
+        .collect()
 }
 
 fn secret(namespace: &str, name: &str, data: &[(&str, &str)]) -> Value {
-    let data: Map =
-        data.iter().map(|(key, value)| (key.to_string(), BASE64_STANDARD.encode(value))).collect();
+    let data: Map = data
+        .iter()
+        .map(|(key, value)| (key.to_string(), BASE64_STANDARD.encode(value)))
+        .collect();
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"namespace": namespace, "name": name}, "data": data})
 }
 
 fn service(namespace: &str, name: &str, port: u16) -> [Value; 2] {
-    let metadata =
-        json!({"namespace": namespace, "name": name, "labels": {"kubernetes.io/service-name": name}});
+    let metadata = json!({"namespace": namespace, "name": name, "labels": {"kubernetes.io/service-name": name}});
     [
         json!({
             "apiVersion": "v1", "kind": "Service", "metadata": metadata,
@@ -59,13 +75,20 @@ fn service(namespace: &str, name: &str, port: u16) -> [Value; 2] {
 /// Returns the Ingress with its ConfigMaps.
 fn ingress(case: &Case, index: usize) -> Vec<Value> {
     let ingress = &case.ingresses[index];
-    let (namespace, name, host) = (&ingress.namespace, case.ingress_name(index), case.host(&ingress.host));
+    let (namespace, name, host) = (
+        &ingress.namespace,
+        case.ingress_name(index),
+        case.host(&ingress.host),
+    );
     let mut objects = Vec::new();
     let mut annotations = Map::new();
     for (key, mut value) in ingress.annotations.clone() {
         if ["custom-headers", "auth-proxy-set-headers"].contains(&key.as_str()) {
-            let data: Map =
-                value.lines().map(field).map(|(name, value)| (name.into(), value.into())).collect();
+            let data: Map = value
+                .lines()
+                .map(field)
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect();
             let metadata = json!({"namespace": namespace, "name": format!("{name}-{key}")});
             objects
                 .push(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}));

@@ -10,7 +10,13 @@ use crate::client::Reply;
 use crate::services::{self, Services};
 
 /// Fields that describe one connection or one moment.
-const NOT_COMPARED: [&str; 5] = ["connection", "content-length", "date", "keep-alive", "transfer-encoding"];
+const NOT_COMPARED: [&str; 5] = [
+    "connection",
+    "content-length",
+    "date",
+    "keep-alive",
+    "transfer-encoding",
+];
 
 /// Values by receiver (`client` or a service) and part (`:status`, `:request`, `:framing`, `:body` or the name of a field).
 #[derive(Default)]
@@ -24,20 +30,39 @@ pub struct Difference<'a> {
 }
 
 /// Returns the outcomes by step. `replies` has those of each case.
-pub fn collect(cases: &[Case], replies: Vec<Vec<Reply>>, services: &Services) -> HashMap<String, Outcome> {
+pub fn collect(
+    cases: &[Case],
+    replies: Vec<Vec<Reply>>,
+    services: &Services,
+) -> HashMap<String, Outcome> {
     let mut outcomes = HashMap::<_, Outcome>::new();
-    for (request, reply) in cases.iter().flat_map(Case::requests).zip(replies.into_iter().flatten()) {
+    for (request, reply) in cases
+        .iter()
+        .flat_map(Case::requests)
+        .zip(replies.into_iter().flatten())
+    {
         let outcome = outcomes.entry(request.step).or_default();
         match reply {
-            Ok(it) => outcome.add("client", (":status", it.status.to_string()), &it.fields, &it.body),
+            Ok(it) => outcome.add(
+                "client",
+                (":status", it.status.to_string()),
+                &it.fields,
+                &it.body,
+            ),
             Err(error) => outcome.add("client", (":status", error), &Fields::default(), b""),
         }
     }
     for service in services::NAMES {
         for it in services.received(service) {
             let outcome = it.field(STEP).and_then(|step| outcomes.get_mut(step));
-            let outcome = outcome.unwrap_or_else(|| panic!("{service} got a request without {STEP}: {it:?}"));
-            outcome.add(service, (":request", format!("{} {}", it.method, it.target)), &it.fields, &it.body);
+            let outcome =
+                outcome.unwrap_or_else(|| panic!("{service} got a request without {STEP}: {it:?}"));
+            outcome.add(
+                service,
+                (":request", format!("{} {}", it.method, it.target)),
+                &it.fields,
+                &it.body,
+            );
             if service == "backend" {
                 let chunked = it.field("transfer-encoding").unwrap_or_default();
                 outcome.add(
@@ -54,14 +79,22 @@ pub fn collect(cases: &[Case], replies: Vec<Vec<Reply>>, services: &Services) ->
 
 impl fmt::Display for Difference<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}: nginx {:?}, Portcullis {:?}", self.receiver, self.part, self.nginx, self.portcullis)
+        write!(
+            f,
+            "{} {}: nginx {:?}, Portcullis {:?}",
+            self.receiver, self.part, self.nginx, self.portcullis
+        )
     }
 }
 
 impl Outcome {
     fn add(&mut self, receiver: &'static str, start: (&str, String), fields: &Fields, body: &[u8]) {
-        let body = (!body.is_empty()).then(|| (":body".to_owned(), String::from_utf8_lossy(body).into()));
-        let fields = fields.0.iter().map(|(name, value)| (name.to_lowercase(), value.clone()));
+        let body =
+            (!body.is_empty()).then(|| (":body".to_owned(), String::from_utf8_lossy(body).into()));
+        let fields = fields
+            .0
+            .iter()
+            .map(|(name, value)| (name.to_lowercase(), value.clone()));
         for (part, mut value) in fields.chain(body).chain([(start.0.to_owned(), start.1)]) {
             if value.len() == 32 && value.bytes().all(|it| it.is_ascii_hexdigit()) {
                 value = "(random ID)".into();
@@ -80,7 +113,9 @@ impl Outcome {
     }
 
     pub fn get(&self, receiver: &'static str, part: &str) -> &[String] {
-        self.0.get(&(receiver, part.to_owned())).map_or(&[], Vec::as_slice)
+        self.0
+            .get(&(receiver, part.to_owned()))
+            .map_or(&[], Vec::as_slice)
     }
 }
 

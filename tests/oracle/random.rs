@@ -37,7 +37,9 @@ impl<T: Clone> Choice<T> {
 /// Each case depends only on its own seed, so it can be repeated alone.
 pub fn cases(first_seed: u64, count: u64) -> Vec<Case> {
     let parts: Parts = case::read("random.yaml");
-    (first_seed..first_seed + count).map(|seed| parts.combine(seed)).collect()
+    (first_seed..first_seed + count)
+        .map(|seed| parts.combine(seed))
+        .collect()
 }
 
 impl Parts {
@@ -45,23 +47,40 @@ impl Parts {
         let rng = &mut Rng::with_seed(seed);
         let mut annotations = Map::new();
         for feature in &self.features {
-            if feature.needs.as_ref().is_some_and(|name| !annotations.contains_key(name)) {
+            if feature
+                .needs
+                .as_ref()
+                .is_some_and(|name| !annotations.contains_key(name))
+            {
                 continue;
             }
             for (name, value) in feature.draw(rng).unwrap_or_default() {
                 // Snippets grow line by line.
-                annotations.entry(name).and_modify(|it| *it = format!("{it}\n{value}")).or_insert(value);
+                annotations
+                    .entry(name)
+                    .and_modify(|it| *it = format!("{it}\n{value}"))
+                    .or_insert(value);
             }
         }
-        let mut ingresses = vec![Ingress { annotations, ..Ingress::default() }];
+        let mut ingresses = vec![Ingress {
+            annotations,
+            ..Ingress::default()
+        }];
         ingresses.extend(self.neighbors.iter().cloned());
-        let mut draw =
-            |choices: &[Choice<String>]| Vec::from_iter(choices.iter().filter_map(|it| it.draw(rng)));
+        let mut draw = |choices: &[Choice<String>]| {
+            Vec::from_iter(choices.iter().filter_map(|it| it.draw(rng)))
+        };
         Case {
             name: format!("ORACLE_SEED={seed} ORACLE_COUNT=1"),
             ingresses,
-            replies: self.replies.iter().map(|(service, lines)| (service.clone(), draw(lines))).collect(),
-            requests: (0..REQUESTS).map(|_| draw(&self.request).join(" | ") + "\n").collect(),
+            replies: self
+                .replies
+                .iter()
+                .map(|(service, lines)| (service.clone(), draw(lines)))
+                .collect(),
+            requests: (0..REQUESTS)
+                .map(|_| draw(&self.request).join(" | ") + "\n")
+                .collect(),
             ..Case::default()
         }
     }

@@ -38,30 +38,48 @@ impl Server {
         let [http, https] = ports::free_addresses();
         let (ports, services, site) = (Ports { http, https }, Services::start(cases), site());
         let modules = installation.join("usr/lib/nginx/modules");
-        let modules = ["ndk_http", "ngx_http_set_misc", "ngx_http_headers_more_filter", "ngx_http_geoip2"]
-            .map(|name| format!("load_module {}/{name}_module.so;\n", modules.display()))
-            .concat();
+        let modules = [
+            "ndk_http",
+            "ngx_http_set_misc",
+            "ngx_http_headers_more_filter",
+            "ngx_http_geoip2",
+        ]
+        .map(|name| format!("load_module {}/{name}_module.so;\n", modules.display()))
+        .concat();
         // Only root can change the user, and the default user could not read the folder.
         let main = "daemon off; user root; pid pid; error_log stderr; events {}";
         let http_block = translate::configuration(cases, ports, &services);
         let folder = folder_with(&[
-            ("nginx.conf", &format!("{modules}{main}\nhttp {{\n{http_block}}}\n")),
+            (
+                "nginx.conf",
+                &format!("{modules}{main}\nhttp {{\n{http_block}}}\n"),
+            ),
             ("site.crt", &site.leaf_pem),
             ("site.key", &site.key_pem),
             ("users", USERS),
             ("user-map", USERS),
             ("ca.crt", &CERTIFICATES.authority.pem()),
-            ("client.pem", &(CERTIFICATES.ann.leaf_pem.clone() + &CERTIFICATES.ann.key_pem)),
+            (
+                "client.pem",
+                &(CERTIFICATES.ann.leaf_pem.clone() + &CERTIFICATES.ann.key_pem),
+            ),
         ]);
         let mut command = Command::new(installation.join("nginx"));
-        command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder.path());
-        Self::start(command, ports, services, folder, || TcpStream::connect(http).is_ok())
+        command
+            .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
+            .arg(folder.path());
+        Self::start(command, ports, services, folder, || {
+            TcpStream::connect(http).is_ok()
+        })
     }
 
     pub fn portcullis(cases: &[Case]) -> Self {
         let [http, https, admin] = ports::free_addresses();
         let services = Services::start(cases);
-        let folder = folder_with(&[("manifests/all.yaml", &manifests::all(cases, &services, &site()))]);
+        let folder = folder_with(&[(
+            "manifests/all.yaml",
+            &manifests::all(cases, &services, &site()),
+        )]);
         let program = std::env::var_os("ORACLE_PROGRAM").unwrap_or(PORTCULLIS.into());
         let mut command = Command::new(fs::canonicalize(program).unwrap());
         command.args(["serve", "--manifests", "manifests", "--state-dir", "state"]);
@@ -92,10 +110,22 @@ impl Server {
     ) -> Self {
         let log = folder.path().join("log");
         let file = File::create(&log).unwrap();
-        command.current_dir(folder.path()).stdout(file.try_clone().unwrap()).stderr(file);
-        let mut server = Self { ports, services, process: command.spawn().unwrap(), folder };
+        command
+            .current_dir(folder.path())
+            .stdout(file.try_clone().unwrap())
+            .stderr(file);
+        let mut server = Self {
+            ports,
+            services,
+            process: command.spawn().unwrap(),
+            folder,
+        };
         eventually("the server is ready", || {
-            assert!(server.has_not_exited(), "{command:?}: {}", fs::read_to_string(&log).unwrap());
+            assert!(
+                server.has_not_exited(),
+                "{command:?}: {}",
+                fs::read_to_string(&log).unwrap()
+            );
             is_ready()
         });
         server
@@ -115,7 +145,9 @@ impl Server {
     /// Returns the differences that `migrate` reports for the manifests of this server.
     pub fn migration_report(&self) -> Report {
         let mut migrate = Command::new(PORTCULLIS);
-        migrate.current_dir(self.folder.path()).args(["migrate", "manifests", "--output", "json"]);
+        migrate
+            .current_dir(self.folder.path())
+            .args(["migrate", "manifests", "--output", "json"]);
         let output = migrate.output().unwrap();
         Report(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}")))
     }
@@ -132,16 +164,24 @@ pub struct Report(Value);
 impl Report {
     /// Returns the reasons that are reported for all Ingresses, or for one of `case`.
     pub fn reasons(&self, case: &Case) -> BTreeSet<&str> {
-        let names: Vec<_> = (0..case.ingresses.len()).map(|index| case.ingress_name(index)).collect();
+        let names: Vec<_> = (0..case.ingresses.len())
+            .map(|index| case.ingress_name(index))
+            .collect();
         let ingresses = self.0["ingresses"].as_array().unwrap().iter();
         let own = ingresses.filter(|it| names.iter().any(|name| it["name"] == *name));
         let lists = own.map(|it| &it["differences"]).chain([&self.0["general"]]);
-        lists.filter_map(Value::as_array).flatten().map(|it| it["reason"].as_str().unwrap()).collect()
+        lists
+            .filter_map(Value::as_array)
+            .flatten()
+            .map(|it| it["reason"].as_str().unwrap())
+            .collect()
     }
 }
 
 fn site() -> PemPair {
-    Authority::new("Oracle").leaf(&[&format!("*.{DOMAIN}")]).issue()
+    Authority::new("Oracle")
+        .leaf(&[&format!("*.{DOMAIN}")])
+        .issue()
 }
 
 fn folder_with(files: &[(&str, &str)]) -> TempDir {

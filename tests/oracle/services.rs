@@ -24,12 +24,15 @@ impl Services {
             let cases = cases.clone();
             let backend = match name {
                 "secure" => Backend::secured_echo(&CERTIFICATES.backend),
-                "mutual" => Backend::describing_tls(&CERTIFICATES.backend, Some(&CERTIFICATES.authority)),
+                "mutual" => {
+                    Backend::describing_tls(&CERTIFICATES.backend, Some(&CERTIFICATES.authority))
+                }
                 _ => Backend::on_request(move |request, wire| {
                     if request.field("x-silent") == Some(name) {
                         return After::Close;
                     }
-                    wire.send(response(name, request, &cases)).map_or(After::Close, |()| After::KeepAlive)
+                    wire.send(response(name, request, &cases))
+                        .map_or(After::Close, |()| After::KeepAlive)
                 }),
             };
             (name, backend)
@@ -52,11 +55,22 @@ fn response(service: &str, request: &Request, cases: &[Case]) -> String {
         "errors" => (request.field("x-code").unwrap_or("200"), vec![]),
         _ => (requested_status(request).unwrap_or("200"), vec![]),
     };
-    let case = request.field(STEP).and_then(|step| cases.get(step.split_once('.')?.0.parse::<usize>().ok()?));
-    lines.extend(case.and_then(|case| case.replies.get(service)).into_iter().flatten().cloned());
+    let case = request
+        .field(STEP)
+        .and_then(|step| cases.get(step.split_once('.')?.0.parse::<usize>().ok()?));
+    lines.extend(
+        case.and_then(|case| case.replies.get(service))
+            .into_iter()
+            .flatten()
+            .cloned(),
+    );
     lines.extend(requested_redirect(service, request));
     let lines: String = lines.iter().map(|line| format!("{line}\r\n")).collect();
-    let body = if request.method == "HEAD" { "" } else { service };
+    let body = if request.method == "HEAD" {
+        ""
+    } else {
+        service
+    };
     let length = service.len();
     format!(
         "HTTP/1.1 {status} Status\r\nContent-Type: text/x-{service}\r\nContent-Length: {length}\r\n{lines}\r\n{body}"
@@ -70,7 +84,10 @@ fn requested_status(request: &Request) -> Option<&str> {
 
 /// The backend sends `/accel/PATH` to `/PATH`.
 fn requested_redirect(service: &str, request: &Request) -> Option<String> {
-    let path = request.target.strip_prefix("/accel").filter(|_| service == "backend")?;
+    let path = request
+        .target
+        .strip_prefix("/accel")
+        .filter(|_| service == "backend")?;
     Some(format!("X-Accel-Redirect: {path}"))
 }
 
@@ -78,14 +95,23 @@ fn requested_redirect(service: &str, request: &Request) -> Option<String> {
 fn login(request: &Request) -> (&'static str, Vec<String>) {
     let cookies = request.fields.all("cookie").flat_map(|it| it.split(';'));
     let sessions = cookies.filter_map(|it| it.trim().strip_prefix("session="));
-    let bearers = request.fields.all("authorization").filter_map(|it| it.strip_prefix("Bearer "));
-    let tokens = request.target.split(['?', '&']).filter_map(|it| it.strip_prefix("token="));
+    let bearers = request
+        .fields
+        .all("authorization")
+        .filter_map(|it| it.strip_prefix("Bearer "));
+    let tokens = request
+        .target
+        .split(['?', '&'])
+        .filter_map(|it| it.strip_prefix("token="));
     match sessions.chain(bearers).chain(tokens).next() {
         Some(user @ ("ann" | "bob")) => ("200", vec![format!("X-User: {user}")]),
         Some("nameless") => ("202", vec![]),
         Some("banned") => ("403", vec![]),
         Some("moved") => ("302", vec!["Location: https://login.example/".into()]),
         Some("broken") => ("503", vec![]),
-        _ => ("401", vec!["WWW-Authenticate: Bearer realm=\"login\"".into()]),
+        _ => (
+            "401",
+            vec!["WWW-Authenticate: Bearer realm=\"login\"".into()],
+        ),
     }
 }

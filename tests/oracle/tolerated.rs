@@ -19,18 +19,27 @@ pub struct Context<'a> {
 impl Context<'_> {
     /// The values that the client sent in a field.
     fn sent(&self, name: &str) -> Vec<String> {
-        let fields = self.request.fields.iter().filter(|it| it.0.eq_ignore_ascii_case(name));
+        let fields = self
+            .request
+            .fields
+            .iter()
+            .filter(|it| it.0.eq_ignore_ascii_case(name));
         fields.map(|(_, value)| value.clone()).collect()
     }
 
     /// The values of an annotation in all Ingresses, in lower case.
     fn annotation(&self, name: &str) -> String {
-        let values = self.case.ingresses.iter().filter_map(|it| it.annotations.get(name));
+        let values = self
+            .case
+            .ingresses
+            .iter()
+            .filter_map(|it| it.annotations.get(name));
         values.map(|value| value.to_lowercase()).collect()
     }
 
     fn nginx_redirects_to_sign_in(&self) -> bool {
-        self.case.mentions("auth-signin") && self.nginx.get("client", "location").concat().contains('?')
+        self.case.mentions("auth-signin")
+            && self.nginx.get("client", "location").concat().contains('?')
     }
 }
 
@@ -60,7 +69,10 @@ pub const TOLERATED: &[(&str, Covers)] = &[
     ("VariablesOfOwner", variables_of_owner),
     ("OwnerRefusesFirst", owner_refuses_first),
     ("AccelRedirect", annotations::accel_redirect),
-    ("CertificateFailureText", annotations::certificate_failure_text),
+    (
+        "CertificateFailureText",
+        annotations::certificate_failure_text,
+    ),
     ("CertificateOverHttp", annotations::certificate_over_http),
     ("CorsByGateway", annotations::cors_by_gateway),
     ("ErrorPageWithoutRule", annotations::error_page_without_rule),
@@ -77,15 +89,31 @@ pub fn faults(
 ) -> Vec<String> {
     if let Some(row) = refused {
         let expectations = [
-            (reported.contains(row.as_str()), "migrate does not report it"),
-            (at.nginx.reached("backend"), "nginx does not forward the request"),
-            (!at.portcullis.reached("backend"), "Portcullis forwards the request"),
+            (
+                reported.contains(row.as_str()),
+                "migrate does not report it",
+            ),
+            (
+                at.nginx.reached("backend"),
+                "nginx does not forward the request",
+            ),
+            (
+                !at.portcullis.reached("backend"),
+                "Portcullis forwards the request",
+            ),
         ];
-        return expectations.iter().filter(|it| !it.0).map(|it| format!("{row}: {}", it.1)).collect();
+        return expectations
+            .iter()
+            .filter(|it| !it.0)
+            .map(|it| format!("{row}: {}", it.1))
+            .collect();
     }
     let mut faults = Vec::new();
     for difference in outcome::differences(at.nginx, at.portcullis) {
-        match TOLERATED.iter().find(|(row, covers)| reported.contains(row) && covers(&difference, at)) {
+        match TOLERATED
+            .iter()
+            .find(|(row, covers)| reported.contains(row) && covers(&difference, at))
+        {
             Some((row, _)) => _ = needed.insert(row),
             None => faults.push(difference.to_string()),
         }
@@ -110,31 +138,46 @@ fn slash_kept_in_redirect(it: &Difference<'_>, at: &Context<'_>) -> bool {
 
 fn canonical_path(it: &Difference<'_>, at: &Context<'_>) -> bool {
     let canonical = |values: &[String]| values.concat().replace("/x/../a/./", "/a/");
-    let has_merged =
-        it.part == ":request" && it.nginx.concat().replacen(" //", " /", 1) == it.portcullis.concat();
-    has_merged || at.request.target.contains("/../") && canonical(it.nginx) == canonical(it.portcullis)
+    let has_merged = it.part == ":request"
+        && it.nginx.concat().replacen(" //", " /", 1) == it.portcullis.concat();
+    has_merged
+        || at.request.target.contains("/../") && canonical(it.nginx) == canonical(it.portcullis)
 }
 
 fn no_upgrade_to_http(it: &Difference<'_>, _: &Context<'_>) -> bool {
-    it.part == "upgrade" && it.portcullis.is_empty() && (it.nginx == ["h2c"] || it.nginx == ["TLS/1.0"])
+    it.part == "upgrade"
+        && it.portcullis.is_empty()
+        && (it.nginx == ["h2c"] || it.nginx == ["TLS/1.0"])
 }
 
 fn repeated_fields(it: &Difference<'_>, at: &Context<'_>) -> bool {
     let cookies_are_joined = it.part == "cookie" && it.portcullis == [it.nginx.join("; ")];
     let from_login = at.case.replies.get("login").into_iter().flatten();
-    let lines = from_login.filter(|line| line.to_lowercase().starts_with(it.part)).count();
+    let lines = from_login
+        .filter(|line| line.to_lowercase().starts_with(it.part))
+        .count();
     let lines_are_kept = lines > 1 && it.nginx == [it.portcullis.join(", ")];
     let is_set = at.case.mentions(&format!("proxy_set_header {} ", it.part))
         || it.part == "x-request-id" && at.case.ingresses.iter().any(|it| it.service == IDLE);
     let is_identity = at.annotation("auth-response-headers").contains(it.part);
-    let kept = if is_identity { it.nginx.first() } else { it.nginx.last() };
+    let kept = if is_identity {
+        it.nginx.first()
+    } else {
+        it.nginx.last()
+    };
     let one_is_kept = is_set && it.nginx.len() > 1 && it.portcullis.iter().eq(kept);
     cookies_are_joined || lines_are_kept || one_is_kept
 }
 
 fn is_about_client(field: &str) -> bool {
-    let starts =
-        ["x-forwarded-", "x-original-forwarded-", "x-original-uri", "x-real-ip", "x-request-id", "x-scheme"];
+    let starts = [
+        "x-forwarded-",
+        "x-original-forwarded-",
+        "x-original-uri",
+        "x-real-ip",
+        "x-request-id",
+        "x-scheme",
+    ];
     starts.iter().any(|start| field.starts_with(start))
 }
 
@@ -155,7 +198,11 @@ fn trusted_fields_in_subrequests(it: &Difference<'_>, at: &Context<'_>) -> bool 
 }
 
 fn subrequest_of_visitor(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    let is_inside = |name| ["//$host", DOMAIN].iter().any(|host| at.annotation(name).contains(host));
+    let is_inside = |name| {
+        ["//$host", DOMAIN]
+            .iter()
+            .any(|host| at.annotation(name).contains(host))
+    };
     let is_target = match it.receiver {
         "login" => is_inside("auth-url"),
         "mirror" => is_inside("mirror-target"),
@@ -163,7 +210,10 @@ fn subrequest_of_visitor(it: &Difference<'_>, at: &Context<'_>) -> bool {
     };
     is_target
         && is_about_client(it.part)
-        && !it.portcullis.iter().any(|value| at.sent(it.part).contains(value))
+        && !it
+            .portcullis
+            .iter()
+            .any(|value| at.sent(it.part).contains(value))
 }
 
 fn stricter_login_cache(it: &Difference<'_>, at: &Context<'_>) -> bool {
@@ -184,14 +234,21 @@ fn sign_in_only_for_auth_url(it: &Difference<'_>, at: &Context<'_>) -> bool {
 }
 
 fn snippet_rules_add_up(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    let (server, route) = (at.annotation("server-snippet"), at.annotation("configuration-snippet"));
-    let conditions: Vec<_> = route.lines().filter(|line| line.starts_with("if ")).collect();
+    let (server, route) = (
+        at.annotation("server-snippet"),
+        at.annotation("configuration-snippet"),
+    );
+    let conditions: Vec<_> = route
+        .lines()
+        .filter(|line| line.starts_with("if "))
+        .collect();
     it.nginx.is_empty()
         && match it.receiver {
             "backend" => server.contains(&format!("proxy_set_header {} ", it.part)),
             "client" => {
                 server.contains(&format!("add_header {} ", it.part))
-                    || conditions.len() > 1 && conditions.concat().contains(&format!("\"{}:", it.part))
+                    || conditions.len() > 1
+                        && conditions.concat().contains(&format!("\"{}:", it.part))
             }
             _ => false,
         }
@@ -203,8 +260,13 @@ fn locations_of_snippets(it: &Difference<'_>, at: &Context<'_>) -> bool {
 }
 
 fn variable_values(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    let plain =
-        |values: &[String]| values.concat().replace("%25", "%").replace("%3F", "?").replace(" >", ">");
+    let plain = |values: &[String]| {
+        values
+            .concat()
+            .replace("%25", "%")
+            .replace("%3F", "?")
+            .replace(" >", ">")
+    };
     match it.part {
         "x-seen" => plain(it.nginx) == plain(it.portcullis),
         "x-one" => at.sent("cookie") == ["id; id=2"] && it.portcullis == ["<2>"],
@@ -220,7 +282,9 @@ fn rules_on_every_response(it: &Difference<'_>, at: &Context<'_>) -> bool {
     let is_app_root = at.case.mentions("app-root") && at.request.target == "/";
     let is_elsewhere = is_app_root || at.nginx_redirects_to_sign_in() || at.nginx.reached("errors");
     let has_rule = is_elsewhere && it.part.starts_with("x-") && at.case.mentions(it.part);
-    it.receiver == "client" && it.nginx.is_empty() && (has_rule || it.part == "strict-transport-security")
+    it.receiver == "client"
+        && it.nginx.is_empty()
+        && (has_rule || it.part == "strict-transport-security")
 }
 
 /// A backend could take `X.User` for the identity.
@@ -239,12 +303,16 @@ fn error_page_for_server_snippet(it: &Difference<'_>, at: &Context<'_>) -> bool 
 }
 
 fn custom_header_variables(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    at.case.mentions("custom-headers") && it.nginx == ["$host"] && it.portcullis == [at.request.host.clone()]
+    at.case.mentions("custom-headers")
+        && it.nginx == ["$host"]
+        && it.portcullis == [at.request.host.clone()]
 }
 
 fn field_lists_add_up(it: &Difference<'_>, at: &Context<'_>) -> bool {
     it.portcullis.is_empty()
-        && at.annotation("server-snippet").contains(&format!("proxy_hide_header {};", it.part))
+        && at
+            .annotation("server-snippet")
+            .contains(&format!("proxy_hide_header {};", it.part))
 }
 
 fn fields_before_replacement(it: &Difference<'_>, _: &Context<'_>) -> bool {

@@ -11,7 +11,10 @@ use std::process::Command;
 fn the_page_works_in_chromium() {
     let npm = required::program("npm", "npm");
     required::program("chromium", "chromium");
-    for arguments in [&["ci", "--silent", "--no-audit", "--no-fund"][..], &["test"]] {
+    for arguments in [
+        &["ci", "--silent", "--no-audit", "--no-fund"][..],
+        &["test"],
+    ] {
         let status = Command::new(&npm)
             .args(arguments)
             .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/page"))

@@ -9,8 +9,14 @@ use std::path::{Path, PathBuf};
 #[track_caller]
 pub fn tool_folder(name: &str) -> PathBuf {
     let target = env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into());
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(target).join(name);
-    assert!(folder.join(name).exists(), "no {name} in {}: run `cargo xtask build {name}`", folder.display());
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join(target)
+        .join(name);
+    assert!(
+        folder.join(name).exists(),
+        "no {name} in {}: run `cargo xtask build {name}`",
+        folder.display()
+    );
     folder
 }
 
@@ -23,6 +29,8 @@ pub fn tool(name: &str) -> PathBuf {
 #[track_caller]
 pub fn program(name: &str, debian_packages: &str) -> PathBuf {
     let path = env::var_os("PATH").unwrap_or_default();
-    let found = env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file());
+    let found = env::split_paths(&path)
+        .map(|folder| folder.join(name))
+        .find(|file| file.is_file());
     found.unwrap_or_else(|| panic!("{name} is not installed: apt-get install {debian_packages}"))
 }

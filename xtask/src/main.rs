@@ -16,22 +16,36 @@ use menu::Usage;
 
 fn main() -> ExitCode {
     if let Err(error) = env::set_current_dir(root()) {
-        eprintln!("error: {}: {error}; run `cargo xtask` in the repository", root().display());
+        eprintln!(
+            "error: {}: {error}; run `cargo xtask` in the repository",
+            root().display()
+        );
         return ExitCode::from(2);
     }
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let (dry_run, arguments): (Vec<_>, Vec<_>) =
-        arguments.iter().map(String::as_str).partition(|argument| *argument == "--dry-run");
+    let (dry_run, arguments): (Vec<_>, Vec<_>) = arguments
+        .iter()
+        .map(String::as_str)
+        .partition(|argument| *argument == "--dry-run");
     match tasks::plan(&arguments) {
-        Ok(plan) if !dry_run.is_empty() => plan.commands().iter().for_each(|command| println!("{command}")),
+        Ok(plan) if !dry_run.is_empty() => plan
+            .commands()
+            .iter()
+            .for_each(|command| println!("{command}")),
         Ok(plan) => {
             if let Err(error) = plan.run() {
                 eprintln!("error: {error}");
                 return ExitCode::FAILURE;
             }
         }
-        Err(Usage { problem: None, text }) => print!("{text}"),
-        Err(Usage { problem: Some(problem), text }) => {
+        Err(Usage {
+            problem: None,
+            text,
+        }) => print!("{text}"),
+        Err(Usage {
+            problem: Some(problem),
+            text,
+        }) => {
             eprint!("error: {problem}\n\n{text}");
             return ExitCode::from(2);
         }
@@ -42,7 +56,8 @@ fn main() -> ExitCode {
 /// Read at run time, because Cargo reuses the program for a clone that has moved or shares its target folder. Without
 /// Cargo, it is the clone in which the program was built.
 fn root() -> PathBuf {
-    let manifest = env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    let manifest =
+        env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     let mut root = PathBuf::from(manifest);
     root.pop();
     root
@@ -55,9 +70,15 @@ fn target_folder() -> String {
 
 /// Sorted names in a folder of the repository, without extensions.
 fn names_in(folder: &str) -> Vec<String> {
-    let entries = root().join(folder).read_dir().into_iter().flatten().flatten();
-    let mut names: Vec<_> =
-        entries.filter_map(|entry| Some(entry.path().file_stem()?.to_str()?.to_owned())).collect();
+    let entries = root()
+        .join(folder)
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut names: Vec<_> = entries
+        .filter_map(|entry| Some(entry.path().file_stem()?.to_str()?.to_owned()))
+        .collect();
     names.sort();
     names
 }

@@ -13,7 +13,11 @@ impl Usage {
     /// `synopsis` follows `cargo xtask`. A row has a name and a description.
     pub fn new<'a>(synopsis: &str, rows: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let rows: Vec<_> = rows.into_iter().collect();
-        let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
+        let width = rows
+            .iter()
+            .map(|(name, _)| name.chars().count())
+            .max()
+            .unwrap_or(0);
         let mut text = format!("Usage: cargo xtask {synopsis}\n");
         if !rows.is_empty() {
             text.push('\n');
@@ -22,11 +26,17 @@ impl Usage {
             text += format!("  {name:width$}  {about}").trim_end();
             text.push('\n');
         }
-        Self { problem: None, text }
+        Self {
+            problem: None,
+            text,
+        }
     }
 
     pub fn because(self, problem: String) -> Self {
-        Self { problem: Some(problem), ..self }
+        Self {
+            problem: Some(problem),
+            ..self
+        }
     }
 }
 
@@ -48,31 +58,53 @@ struct Choice {
 
 impl Menu {
     pub fn new(synopsis: &'static str) -> Self {
-        Self { synopsis, choices: Vec::new() }
+        Self {
+            synopsis,
+            choices: Vec::new(),
+        }
     }
 
     pub fn choice(mut self, name: &str, about: &'static str, plan: Plan) -> Self {
-        self.choices.push(Choice { name: name.to_owned(), about, plan, takes_arguments: false });
+        self.choices.push(Choice {
+            name: name.to_owned(),
+            about,
+            plan,
+            takes_arguments: false,
+        });
         self
     }
 
     /// A choice that passes further arguments to its last step.
     pub fn open_choice(mut self, name: &str, about: &'static str, plan: Plan) -> Self {
-        self.choices.push(Choice { name: name.to_owned(), about, plan, takes_arguments: true });
+        self.choices.push(Choice {
+            name: name.to_owned(),
+            about,
+            plan,
+            takes_arguments: true,
+        });
         self
     }
 
     /// All choices in their order.
     pub fn all(self) -> Plan {
-        self.choices.into_iter().map(|choice| choice.plan).fold(Plan::default(), Plan::then)
+        self.choices
+            .into_iter()
+            .map(|choice| choice.plan)
+            .fold(Plan::default(), Plan::then)
     }
 
     pub fn select(&self, arguments: &[&str]) -> Result<Plan, Usage> {
-        let usage = Usage::new(self.synopsis, self.choices.iter().map(|it| (it.name.as_str(), it.about)));
+        let usage = Usage::new(
+            self.synopsis,
+            self.choices.iter().map(|it| (it.name.as_str(), it.about)),
+        );
         let Some((name, rest)) = arguments.split_first().filter(|(name, _)| !is_help(name)) else {
             return Err(usage);
         };
-        match (self.choices.iter().find(|choice| choice.name == *name), rest) {
+        match (
+            self.choices.iter().find(|choice| choice.name == *name),
+            rest,
+        ) {
             (None, _) => Err(usage.because(format!("unknown name `{name}`"))),
             (Some(choice), []) => Ok(choice.plan.clone()),
             (Some(choice), _) if choice.takes_arguments => Ok(choice.plan.clone().args(rest)),

@@ -20,7 +20,10 @@ pub struct Plan {
 
 impl Plan {
     pub fn requiring(system: &[System]) -> Self {
-        Self { system: system.to_vec(), ..Self::default() }
+        Self {
+            system: system.to_vec(),
+            ..Self::default()
+        }
     }
 
     pub fn of(line: &str) -> Self {
@@ -28,7 +31,10 @@ impl Plan {
     }
 
     pub fn tools(self, tools: &[Tool]) -> Self {
-        self.then(Self { tools: tools.to_vec(), ..Self::default() })
+        self.then(Self {
+            tools: tools.to_vec(),
+            ..Self::default()
+        })
     }
 
     pub fn line(self, line: &str) -> Self {
@@ -74,7 +80,11 @@ impl Plan {
     }
 
     pub fn without_steps(self) -> Self {
-        Self { early_steps: Vec::new(), steps: Vec::new(), ..self }
+        Self {
+            early_steps: Vec::new(),
+            steps: Vec::new(),
+            ..self
+        }
     }
 
     pub fn required(&self) -> Vec<System> {
@@ -84,7 +94,12 @@ impl Plan {
     }
 
     pub fn commands(&self) -> Vec<String> {
-        self.early_steps.iter().chain(&self.builds()).chain(&self.steps).map(Step::to_string).collect()
+        self.early_steps
+            .iter()
+            .chain(&self.builds())
+            .chain(&self.steps)
+            .map(Step::to_string)
+            .collect()
     }
 
     pub fn run(&self) -> Result<(), String> {
@@ -110,7 +125,10 @@ impl Plan {
     }
 
     fn builds(&self) -> Vec<Step> {
-        self.tools.iter().map(|tool| Step::new(tool.script)).collect()
+        self.tools
+            .iter()
+            .map(|tool| Step::new(tool.script))
+            .collect()
     }
 }
 
@@ -119,9 +137,13 @@ fn run_beside(steps: &[Step], builds: &[Step], timings: &Timings) -> Result<(), 
     let has_failed = AtomicBool::new(false);
     thread::scope(|scope| {
         let background = scope.spawn(|| {
-            let mut builds = builds.iter().take_while(|_| !has_failed.load(Ordering::Relaxed));
+            let mut builds = builds
+                .iter()
+                .take_while(|_| !has_failed.load(Ordering::Relaxed));
             builds.try_for_each(|step| {
-                timings.measure(&format!("{step} (in the background)"), || step.run_in_background())
+                timings.measure(&format!("{step} (in the background)"), || {
+                    step.run_in_background()
+                })
             })
         });
         let foreground = run_all(steps, timings);
@@ -142,8 +164,12 @@ fn run_all(steps: &[Step], timings: &Timings) -> Result<(), String> {
 
 /// An indented line for each requirement that is not met.
 fn missing(requirements: &[System]) -> Option<String> {
-    let problems = requirements.iter().filter_map(|requirement| requirement.problem());
-    problems.map(|problem| format!("\n  {problem}")).reduce(|list, line| list + &line)
+    let problems = requirements
+        .iter()
+        .filter_map(|requirement| requirement.problem());
+    problems
+        .map(|problem| format!("\n  {problem}"))
+        .reduce(|list, line| list + &line)
 }
 
 fn add_new<T: PartialEq>(list: &mut Vec<T>, items: impl IntoIterator<Item = T>) {
@@ -163,21 +189,39 @@ mod tests {
 
     #[test]
     fn missing_programs_are_reported_before_any_step() {
-        let tool = Tool { script: "false", requires: System::Other("absent-compiler", "download it") };
-        let error = Plan::requiring(&[SHELL, ABSENT]).tools(&[tool]).line("false").run().unwrap_err();
-        let list = "\n  absent-program: apt-get install its-package\n  absent-compiler: download it";
+        let tool = Tool {
+            script: "false",
+            requires: System::Other("absent-compiler", "download it"),
+        };
+        let error = Plan::requiring(&[SHELL, ABSENT])
+            .tools(&[tool])
+            .line("false")
+            .run()
+            .unwrap_err();
+        let list =
+            "\n  absent-program: apt-get install its-package\n  absent-compiler: download it";
         assert_eq!(error, format!("missing requirements:{list}"));
     }
 
     #[test]
     fn a_lenient_plan_runs_without_its_programs() {
-        assert_eq!(Plan::requiring(&[ABSENT]).line("true").lenient().run(), Ok(()));
+        assert_eq!(
+            Plan::requiring(&[ABSENT]).line("true").lenient().run(),
+            Ok(())
+        );
     }
 
     #[test]
     fn a_failure_in_any_phase_fails_the_plan() {
         let run = |early, script, late| {
-            Plan::of(early).early().tools(&[Tool { script, requires: SHELL }]).line(late).run()
+            Plan::of(early)
+                .early()
+                .tools(&[Tool {
+                    script,
+                    requires: SHELL,
+                }])
+                .line(late)
+                .run()
         };
         assert!(run("true", "true", "true").is_ok());
         assert!(run("false", "true", "true").is_err());

@@ -23,13 +23,17 @@ pub const DEBOOTSTRAP: System = System::Debian("debootstrap", "debootstrap");
 pub const DNSMASQ: System = System::Debian("dnsmasq", "dnsmasq-base");
 pub const DPKG: System = System::Debian("dpkg-deb", "dpkg");
 pub const GIT: System = System::Debian("git", "git");
-pub const GO: System = System::Other("go", "install Go 1.26 (Debian package golang, or https://go.dev/dl)");
+pub const GO: System = System::Other(
+    "go",
+    "install Go 1.26 (Debian package golang, or https://go.dev/dl)",
+);
 pub const IP: System = System::Debian("ip", "iproute2");
 pub const IPTABLES: System = System::Debian("iptables", "iptables");
 pub const JAVA: System = System::Debian("javac", "default-jdk-headless");
 pub const JQ: System = System::Debian("jq", "jq");
 pub const KNOT: System = System::Debian("knotd", "knot");
-pub const MICROMAMBA: System = System::Other("micromamba", "install it (https://mamba.readthedocs.io)");
+pub const MICROMAMBA: System =
+    System::Other("micromamba", "install it (https://mamba.readthedocs.io)");
 pub const NODE: System = System::Debian("node", "nodejs");
 pub const NPM: System = System::Debian("npm", "npm");
 pub const NSPAWN: System = System::Debian("systemd-nspawn", "systemd-container");
@@ -54,14 +58,19 @@ impl System {
             Self::Debian(name, _) | Self::Other(name, _) if is_installed(name) => None,
             Self::Debian(name, packages) => Some(format!("{name}: apt-get install {packages}")),
             Self::Other(name, remedy) => Some(format!("{name}: {remedy}")),
-            Self::Root if fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) => None,
-            Self::Root => Some("root: run the task as root, for example in a virtual machine".to_owned()),
+            Self::Root if fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) => {
+                None
+            }
+            Self::Root => {
+                Some("root: run the task as root, for example in a virtual machine".to_owned())
+            }
         }
     }
 }
 
 fn is_installed(program: &str) -> bool {
-    env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|folder| folder.join(program).is_file())
+    env::split_paths(&env::var_os("PATH").unwrap_or_default())
+        .any(|folder| folder.join(program).is_file())
 }
 
 /// A program that tests run. Its script returns quickly if the program is up to date.
@@ -71,15 +80,51 @@ pub struct Tool {
     pub requires: System,
 }
 
-pub const APPS: Tool = Tool { script: "e2e/tools/apps/build.sh", requires: MICROMAMBA };
-pub const CONFORMANCE_SUITE: Tool = Tool { script: "e2e/gatewayapi/build.sh", requires: GO };
-pub const CONTROL_PLANE: Tool = Tool { script: "e2e/tools/controlplane/build.sh", requires: GO };
-pub const DEBIAN: Tool = Tool { script: "e2e/tools/debian/build.sh", requires: DEBOOTSTRAP };
-pub const DOCKER_COMPOSE: Tool = Tool { script: "e2e/tools/docker-compose/build.sh", requires: MICROMAMBA };
-pub const H2SPEC: Tool = Tool { script: "e2e/tools/h2spec/build.sh", requires: GO };
-pub const HELM: Tool = Tool { script: "e2e/tools/helm/build.sh", requires: GO };
-pub const KUBERNETES_NODE: Tool = Tool { script: "e2e/tools/node/build.sh", requires: MICROMAMBA };
-pub const NGINX: Tool = Tool { script: "e2e/tools/nginx/build.sh", requires: APT };
-pub const OAUTH2_PROXY: Tool = Tool { script: "e2e/tools/oauth2-proxy/build.sh", requires: GO };
-pub const PEBBLE: Tool = Tool { script: "e2e/tools/pebble/build.sh", requires: GO };
-pub const VAULT: Tool = Tool { script: "e2e/tools/vault/build.sh", requires: MICROMAMBA };
+pub const APPS: Tool = Tool {
+    script: "e2e/tools/apps/build.sh",
+    requires: MICROMAMBA,
+};
+pub const CONFORMANCE_SUITE: Tool = Tool {
+    script: "e2e/gatewayapi/build.sh",
+    requires: GO,
+};
+pub const CONTROL_PLANE: Tool = Tool {
+    script: "e2e/tools/controlplane/build.sh",
+    requires: GO,
+};
+pub const DEBIAN: Tool = Tool {
+    script: "e2e/tools/debian/build.sh",
+    requires: DEBOOTSTRAP,
+};
+pub const DOCKER_COMPOSE: Tool = Tool {
+    script: "e2e/tools/docker-compose/build.sh",
+    requires: MICROMAMBA,
+};
+pub const H2SPEC: Tool = Tool {
+    script: "e2e/tools/h2spec/build.sh",
+    requires: GO,
+};
+pub const HELM: Tool = Tool {
+    script: "e2e/tools/helm/build.sh",
+    requires: GO,
+};
+pub const KUBERNETES_NODE: Tool = Tool {
+    script: "e2e/tools/node/build.sh",
+    requires: MICROMAMBA,
+};
+pub const NGINX: Tool = Tool {
+    script: "e2e/tools/nginx/build.sh",
+    requires: APT,
+};
+pub const OAUTH2_PROXY: Tool = Tool {
+    script: "e2e/tools/oauth2-proxy/build.sh",
+    requires: GO,
+};
+pub const PEBBLE: Tool = Tool {
+    script: "e2e/tools/pebble/build.sh",
+    requires: GO,
+};
+pub const VAULT: Tool = Tool {
+    script: "e2e/tools/vault/build.sh",
+    requires: MICROMAMBA,
+};

@@ -19,22 +19,41 @@ use crate::requirements::CXX;
 const SYNOPSIS: &str = "[--dry-run] TASK";
 const TASKS: [(&str, &str); 11] = [
     ("check [NAME]", "check the format and run all linters"),
-    ("test NAME [FILTER]", "run the tests of a crate or suite, including the ignored ones"),
-    ("generate [NAME]", "update generated files and expected outputs"),
+    (
+        "test NAME [FILTER]",
+        "run the tests of a crate or suite, including the ignored ones",
+    ),
+    (
+        "generate [NAME]",
+        "update generated files and expected outputs",
+    ),
     ("e2e NAME", "run an end-to-end suite"),
     ("bench NAME", "run a measurement"),
     ("fuzz SECONDS [TARGET…]", "fuzz the parsers"),
-    ("build NAME", "build a static program, or a tool that tests use"),
+    (
+        "build NAME",
+        "build a static program, or a tool that tests use",
+    ),
     ("release [ARCH…]", "build the files of a release"),
-    ("ci [STAGE]", "run everything that a change must pass, as root"),
+    (
+        "ci [STAGE]",
+        "run everything that a change must pass, as root",
+    ),
     ("ci --quick", "run only the linters and `cargo test`"),
-    ("ci --release [STAGE]", "run the checks that are too slow for each change, as root"),
+    (
+        "ci --release [STAGE]",
+        "run the checks that are too slow for each change, as root",
+    ),
 ];
 
 pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
     let usage = Usage::new(SYNOPSIS, TASKS);
     // Tasks add the separator where it belongs.
-    let arguments: Vec<_> = arguments.iter().copied().filter(|argument| *argument != "--").collect();
+    let arguments: Vec<_> = arguments
+        .iter()
+        .copied()
+        .filter(|argument| *argument != "--")
+        .collect();
     match &arguments[..] {
         ["ci", "--release", .., last] if is_help(last) => ci::plan(&["--release", "--help"]),
         // A script would get the flag only after its builds.
@@ -59,15 +78,24 @@ pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
 
 fn fuzz(arguments: &[&str]) -> Result<Plan, Usage> {
     let targets = names_in("fuzz/fuzz_targets");
-    let usage = Usage::new("fuzz SECONDS [TARGET…]", targets.iter().map(|name| (name.as_str(), "")));
-    let Some((seconds, selected)) = arguments.split_first().filter(|(first, _)| !is_help(first)) else {
+    let usage = Usage::new(
+        "fuzz SECONDS [TARGET…]",
+        targets.iter().map(|name| (name.as_str(), "")),
+    );
+    let Some((seconds, selected)) = arguments.split_first().filter(|(first, _)| !is_help(first))
+    else {
         return Err(usage);
     };
     // libFuzzer treats 0 as no limit.
     if !matches!(seconds.parse::<u32>(), Ok(1..)) {
-        return Err(usage.because(format!("expected the seconds for each target, found `{seconds}`")));
+        return Err(usage.because(format!(
+            "expected the seconds for each target, found `{seconds}`"
+        )));
     }
-    match selected.iter().find(|name| !targets.iter().any(|target| target == *name)) {
+    match selected
+        .iter()
+        .find(|name| !targets.iter().any(|target| target == *name))
+    {
         Some(name) => Err(usage.because(format!("unknown target `{name}`"))),
         None => Ok(Plan::requiring(&[CXX]).line("fuzz/run.sh").args(arguments)),
     }

@@ -10,10 +10,17 @@ pub struct Timings {
 
 impl Timings {
     pub fn start() -> Self {
-        Self { started: Instant::now(), rows: Mutex::default() }
+        Self {
+            started: Instant::now(),
+            rows: Mutex::default(),
+        }
     }
 
-    pub fn measure(&self, name: &str, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    pub fn measure(
+        &self,
+        name: &str,
+        work: impl FnOnce() -> Result<(), String>,
+    ) -> Result<(), String> {
         let started = Instant::now();
         let result = work();
         let remark = if result.is_ok() { "" } else { " (failed)" };
@@ -38,7 +45,10 @@ mod tests {
 
     #[test]
     fn rows_are_in_minutes() {
-        assert_eq!(row(Duration::from_secs(90), "cargo test"), "    1.5  cargo test\n");
+        assert_eq!(
+            row(Duration::from_secs(90), "cargo test"),
+            "    1.5  cargo test\n"
+        );
     }
 
     #[test]
@@ -47,7 +57,10 @@ mod tests {
         assert!(timings.measure("first", || Ok(())).is_ok());
         assert!(timings.measure("second", || Err(String::new())).is_err());
         let table = timings.table();
-        let names: Vec<_> = table.lines().filter_map(|line| Some(line.rsplit_once("  ")?.1)).collect();
+        let names: Vec<_> = table
+            .lines()
+            .filter_map(|line| Some(line.rsplit_once("  ")?.1))
+            .collect();
         assert_eq!(names, ["first", "second (failed)", "total"]);
     }
 }

@@ -6,7 +6,10 @@ pub const TARGET: &str = "/account/orders/2041?tab=details";
 
 /// `Host` and `Cookie` make them 14.
 pub const FIELDS: [(&str, &str); 12] = [
-    ("sec-ch-ua", r#""Chromium";v="142", "Google Chrome";v="142", "Not_A Brand";v="99""#),
+    (
+        "sec-ch-ua",
+        r#""Chromium";v="142", "Google Chrome";v="142", "Not_A Brand";v="99""#,
+    ),
     ("sec-ch-ua-mobile", "?0"),
     ("sec-ch-ua-platform", r#""Windows""#),
     (

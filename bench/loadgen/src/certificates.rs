@@ -19,9 +19,16 @@ pub fn hostname(index: usize) -> String {
 
 /// Writes `HOST.crt` (the chain), `HOST.key` and `HOST.pem` (both) for each host.
 pub fn generate(options: &Options) -> Result<()> {
-    let algorithm = if options.rsa { &rcgen::PKCS_RSA_SHA256 } else { &rcgen::PKCS_ECDSA_P256_SHA256 };
+    let algorithm = if options.rsa {
+        &rcgen::PKCS_RSA_SHA256
+    } else {
+        &rcgen::PKCS_ECDSA_P256_SHA256
+    };
     let root = Issuer::new(authority("Bench Root"), KeyPair::generate_for(algorithm)?);
-    let (params, key) = (authority("Bench Intermediate"), KeyPair::generate_for(algorithm)?);
+    let (params, key) = (
+        authority("Bench Intermediate"),
+        KeyPair::generate_for(algorithm)?,
+    );
     let intermediate = params.signed_by(&key, &root)?.pem();
     let issuer = Issuer::new(params, key);
 
@@ -30,7 +37,11 @@ pub fn generate(options: &Options) -> Result<()> {
         let key = KeyPair::generate_for(algorithm)?;
         let chain = leaf(&host)?.signed_by(&key, &issuer)?.pem() + &intermediate;
         let key = key.serialize_pem();
-        for (extension, text) in [("pem", format!("{chain}{key}")), ("crt", chain), ("key", key)] {
+        for (extension, text) in [
+            ("pem", format!("{chain}{key}")),
+            ("crt", chain),
+            ("key", key),
+        ] {
             fs::write(options.folder.join(format!("{host}.{extension}")), text)?;
         }
     }

@@ -9,13 +9,18 @@ pub const MAX_FIELDS: usize = 32;
 pub async fn read(stream: &mut (impl AsyncBufRead + Unpin), head: &mut Vec<u8>) -> Result<()> {
     head.clear();
     while !head.ends_with(b"\r\n\r\n") {
-        ensure!(stream.read_until(b'\n', head).await? > 0, "connection closed");
+        ensure!(
+            stream.read_until(b'\n', head).await? > 0,
+            "connection closed"
+        );
     }
     Ok(())
 }
 
 pub fn field<'a>(fields: &[httparse::Header<'a>], name: &str) -> Option<&'a str> {
-    let field = fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))?;
+    let field = fields
+        .iter()
+        .find(|field| field.name.eq_ignore_ascii_case(name))?;
     str::from_utf8(field.value).ok()
 }
 

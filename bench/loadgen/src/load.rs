@@ -65,44 +65,73 @@ enum Operation {
 pub async fn run(options: Options) -> Result<()> {
     let host = &hostname(0);
     let connector = |alpn| Connector::new(options.port, alpn, options.key_exchange);
-    let buffered = |alpn| connector(alpn).map(|connector| Connector { read_buffer: 64 << 10, ..connector });
+    let buffered = |alpn| {
+        connector(alpn).map(|connector| Connector {
+            read_buffer: 64 << 10,
+            ..connector
+        })
+    };
     let http1 = |request| Ok(vec![KeepAlive::new(buffered("http/1.1")?, request)]);
     let any_host = || hostname(fastrand::usize(..options.hosts));
     match options.operation {
-        Operation::BrowserHttp1 => drive(&options, async || http1(Request::of_browser(&any_host()))).await,
+        Operation::BrowserHttp1 => {
+            drive(&options, async || http1(Request::of_browser(&any_host()))).await
+        }
         Operation::BrowserHttp2 => {
             drive(&options, async || {
-                Ok(vec![Http2::of_browser(&buffered("h2")?, &any_host()).await?; options.streams])
+                Ok(vec![
+                    Http2::of_browser(&buffered("h2")?, &any_host()).await?;
+                    options.streams
+                ])
             })
             .await
         }
         Operation::Handshake => {
             let resume = options.key_exchange == KeyExchange::Resumed;
-            drive(&options, async || Ok(vec![Handshakes::new(connector("http/1.1")?, options.hosts, resume)]))
-                .await
+            drive(&options, async || {
+                Ok(vec![Handshakes::new(
+                    connector("http/1.1")?,
+                    options.hosts,
+                    resume,
+                )])
+            })
+            .await
         }
         Operation::Http1 => drive(&options, async || http1(Request::small(host))).await,
         Operation::Download => drive(&options, async || http1(Request::download(host))).await,
         Operation::Upload => drive(&options, async || http1(Request::upload(host))).await,
         Operation::WebSocket => {
-            drive(&options, async || Ok(vec![WebSocket::connect(&connector("http/1.1")?, host).await?])).await
+            drive(&options, async || {
+                Ok(vec![
+                    WebSocket::connect(&connector("http/1.1")?, host).await?,
+                ])
+            })
+            .await
         }
         Operation::Http2 => {
             drive(&options, async || {
-                Ok(vec![Http2::connect(&buffered("h2")?, host, "/small").await?; options.streams])
+                Ok(vec![
+                    Http2::connect(&buffered("h2")?, host, "/small").await?;
+                    options.streams
+                ])
             })
             .await
         }
         Operation::Grpc => {
             drive(&options, async || {
                 let connection = Http2::connect(&buffered("h2")?, host, "/bench.Echo/Echo").await?;
-                Ok((0..options.streams).map(|_| Grpc::new(connection.clone(), options.messages)).collect())
+                Ok((0..options.streams)
+                    .map(|_| Grpc::new(connection.clone(), options.messages))
+                    .collect())
             })
             .await
         }
         Operation::Http3 => {
             drive(&options, async || {
-                Ok(vec![Http3::connect(&connector("h3")?, host).await?; options.streams])
+                Ok(vec![
+                    Http3::connect(&connector("h3")?, host).await?;
+                    options.streams
+                ])
             })
             .await
         }
@@ -110,8 +139,13 @@ pub async fn run(options: Options) -> Result<()> {
 }
 
 /// `connect` returns the clients of one connection.
-async fn drive<C: Client>(options: &Options, connect: impl AsyncFn() -> Result<Vec<C>>) -> Result<()> {
-    let mut idle = open_idle(options).await.context("opening idle connections")?;
+async fn drive<C: Client>(
+    options: &Options,
+    connect: impl AsyncFn() -> Result<Vec<C>>,
+) -> Result<()> {
+    let mut idle = open_idle(options)
+        .await
+        .context("opening idle connections")?;
     let mut clients = Vec::new();
     for _ in 0..options.connections {
         clients.extend(timeout(TIMEOUT, connect()).await.context("connecting")??);
@@ -121,20 +155,26 @@ async fn drive<C: Client>(options: &Options, connect: impl AsyncFn() -> Result<V
     let mut commands = BufReader::new(tokio::io::stdin()).lines();
     while commands.next_line().await?.is_some() {
         let schedule = options.rate.map(Schedule::new).transpose()?;
-        let window = Rc::new(Window { schedule, ..Window::default() });
+        let window = Rc::new(Window {
+            schedule,
+            ..Window::default()
+        });
         let mut tasks = JoinSet::new();
         for client in clients {
             tasks.spawn_local(window.clone().repeat(client));
         }
         commands.next_line().await?;
         window.end.set(Some(Instant::now()));
-        let finished = timeout(TIMEOUT, tasks.join_all()).await.context("waiting for the last responses")?;
+        let finished = timeout(TIMEOUT, tasks.join_all())
+            .await
+            .context("waiting for the last responses")?;
         clients = finished.into_iter().collect::<Result<_>>()?;
 
         let mut tally = window.tally.take();
         // Without budget, Tokio would report a closed socket as pending.
         let closed =
-            coop::unconstrained(async { idle.extract_if(.., |client| !client.is_open()).count() }).await;
+            coop::unconstrained(async { idle.extract_if(.., |client| !client.is_open()).count() })
+                .await;
         (0..closed).for_each(|_| tally.fail("idle connection closed"));
         println!("{}", tally.summary());
     }
@@ -148,13 +188,24 @@ async fn open_idle(options: &Options) -> Result<Vec<KeepAlive>> {
     let connector = Connector::new(options.port, "http/1.1", options.key_exchange)?;
     let open = async |index: u32| {
         // One source address has too few ports.
-        let source = Some(Ipv4Addr::from_bits(Ipv4Addr::new(127, 2, 0, 1).to_bits() + index / 1000));
-        let mut client =
-            KeepAlive::new(Connector { source, ..connector.clone() }, Request::small(&hostname(0)));
+        let source = Some(Ipv4Addr::from_bits(
+            Ipv4Addr::new(127, 2, 0, 1).to_bits() + index / 1000,
+        ));
+        let mut client = KeepAlive::new(
+            Connector {
+                source,
+                ..connector.clone()
+            },
+            Request::small(&hostname(0)),
+        );
         timeout(TIMEOUT, client.exchange()).await??;
         Ok(client)
     };
-    stream::iter(0..options.idle).map(open).buffer_unordered(32).try_collect().await
+    stream::iter(0..options.idle)
+        .map(open)
+        .buffer_unordered(32)
+        .try_collect()
+        .await
 }
 
 #[derive(Default)]

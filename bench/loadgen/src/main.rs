@@ -24,17 +24,24 @@ enum Command {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let Err(error) = run().await else { return ExitCode::SUCCESS };
+    let Err(error) = run().await else {
+        return ExitCode::SUCCESS;
+    };
     eprintln!("{error:#}");
     ExitCode::FAILURE
 }
 
 async fn run() -> Result<()> {
-    let command =
-        std::env::args().nth(1).context("expected a command in JSON; use cargo xtask bench compare")?;
+    let command = std::env::args()
+        .nth(1)
+        .context("expected a command in JSON; use cargo xtask bench compare")?;
     match serde_json::from_str(&command)? {
         Command::Certificates(options) => certificates::generate(&options),
         Command::Backend(options) => backend::run(options).await,
-        Command::Load(options) => tokio::task::LocalSet::new().run_until(load::run(options)).await,
+        Command::Load(options) => {
+            tokio::task::LocalSet::new()
+                .run_until(load::run(options))
+                .await
+        }
     }
 }

@@ -19,9 +19,14 @@ pub const WEBSOCKET_KEY: &str = "dGhlIHNhbXBsZSBub25jZQ==";
 pub const WEBSOCKET_ACCEPT: &str = "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=";
 
 /// Text frames of 100 bytes. That of the client has a mask of zeros.
-pub static CLIENT_FRAME: Payload =
-    LazyLock::new(|| [0x81, 0x80 | 100, 0, 0, 0, 0].into_iter().chain(text(100)).collect());
-pub static SERVER_FRAME: Payload = LazyLock::new(|| [0x81, 100].into_iter().chain(text(100)).collect());
+pub static CLIENT_FRAME: Payload = LazyLock::new(|| {
+    [0x81, 0x80 | 100, 0, 0, 0, 0]
+        .into_iter()
+        .chain(text(100))
+        .collect()
+});
+pub static SERVER_FRAME: Payload =
+    LazyLock::new(|| [0x81, 100].into_iter().chain(text(100)).collect());
 
 /// The period is prime, so that swapped or repeated buffers differ.
 fn text(length: usize) -> impl Iterator<Item = u8> {

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
+    timerfd_settime,
 };
 use tokio::io::unix::AsyncFd;
 use tokio::sync::Mutex;
@@ -18,12 +19,18 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    #[expect(deprecated, reason = "`AsyncFd::new` is sound for an `OwnedFd`, and its successor is unsafe")]
+    #[expect(
+        deprecated,
+        reason = "`AsyncFd::new` is sound for an `OwnedFd`, and its successor is unsafe"
+    )]
     pub fn new(rate: f64) -> Result<Self> {
         Ok(Self {
             interval: Duration::try_from_secs_f64(rate.recip())?,
             due: Mutex::new(Instant::now()),
-            timer: AsyncFd::new(timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK)?)?,
+            timer: AsyncFd::new(timerfd_create(
+                TimerfdClockId::Monotonic,
+                TimerfdFlags::NONBLOCK,
+            )?)?,
         })
     }
 
@@ -36,7 +43,10 @@ impl Schedule {
             if delay.is_zero() {
                 return Ok(*due);
             }
-            let expiry = Itimerspec { it_interval: Timespec::default(), it_value: delay.try_into()? };
+            let expiry = Itimerspec {
+                it_interval: Timespec::default(),
+                it_value: delay.try_into()?,
+            };
             timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &expiry)?;
             self.timer.readable().await?.clear_ready();
         }

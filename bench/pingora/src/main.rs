@@ -50,7 +50,11 @@ impl ProxyHttp for RoundRobin {
     // The default adds a compression module to each request.
     fn init_downstream_modules(&self, _: &mut HttpModules) {}
 
-    async fn upstream_peer(&self, _: &mut Session, _: &mut ()) -> pingora_core::Result<Box<HttpPeer>> {
+    async fn upstream_peer(
+        &self,
+        _: &mut Session,
+        _: &mut (),
+    ) -> pingora_core::Result<Box<HttpPeer>> {
         let index = self.next.fetch_add(1, Ordering::Relaxed) % self.endpoints.len();
         let mut peer = Box::new(HttpPeer::new(self.endpoints[index], false, String::new()));
         if self.grpc {
@@ -62,9 +66,19 @@ impl ProxyHttp for RoundRobin {
 
     /// Pingora has no access log. This one has the fields of the combined format of nginx.
     async fn logging(&self, session: &mut Session, _: Option<&pingora_core::Error>, _: &mut ()) {
-        let Some(Ok(mut log)) = self.access_log.as_ref().map(Mutex::lock) else { return };
-        let (request, Some(client)) = (session.req_header(), session.client_addr()) else { return };
-        let field = |name| request.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("-");
+        let Some(Ok(mut log)) = self.access_log.as_ref().map(Mutex::lock) else {
+            return;
+        };
+        let (request, Some(client)) = (session.req_header(), session.client_addr()) else {
+            return;
+        };
+        let field = |name| {
+            request
+                .headers
+                .get(name)
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or("-")
+        };
         let _ = writeln!(
             log,
             r#"{client} [{}] "{} {} {:?}" {} {} "{}" "{}""#,
@@ -72,7 +86,9 @@ impl ProxyHttp for RoundRobin {
             request.method,
             request.uri,
             request.version,
-            session.response_written().map_or(0, |response| response.status.as_u16()),
+            session
+                .response_written()
+                .map_or(0, |response| response.status.as_u16()),
             session.body_bytes_sent(),
             field("referer"),
             field("user-agent")
@@ -86,11 +102,15 @@ fn tls(certificates: &HashMap<String, PathBuf>) -> Result<TlsSettings, Box<dyn E
     for (host, path) in certificates {
         let pem = std::fs::read(path)?;
         let chain = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>()?;
-        resolver
-            .add(host, CertifiedKey::from_der(chain, PrivateKeyDer::from_pem_slice(&pem)?, &provider)?)?;
+        resolver.add(
+            host,
+            CertifiedKey::from_der(chain, PrivateKeyDer::from_pem_slice(&pem)?, &provider)?,
+        )?;
     }
     // Must precede the first service, for which Pingora would install ring, which has no ML-KEM.
-    provider.install_default().map_err(|_| "another crypto provider is installed")?;
+    provider
+        .install_default()
+        .map_err(|_| "another crypto provider is installed")?;
     let mut settings = TlsSettings::intermediate("", "")?;
     settings.set_cert_resolver(Arc::new(resolver));
     settings.enable_h2();
@@ -98,7 +118,9 @@ fn tls(certificates: &HashMap<String, PathBuf>) -> Result<TlsSettings, Box<dyn E
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let argument = std::env::args().nth(1).ok_or("usage: pingora CONFIG.json | --version")?;
+    let argument = std::env::args()
+        .nth(1)
+        .ok_or("usage: pingora CONFIG.json | --version")?;
     if argument == "--version" {
         println!(env!("CARGO_PKG_VERSION"));
         return Ok(());
@@ -115,9 +137,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let mut server = Server::new_with_opt_and_conf(None, settings);
     server.bootstrap();
-    let access_log = config.access_log.then(|| Mutex::new(BufWriter::with_capacity(64 << 10, stdout())));
-    let proxy =
-        RoundRobin { endpoints: config.endpoints, grpc: config.grpc, next: AtomicUsize::new(0), access_log };
+    let access_log = config
+        .access_log
+        .then(|| Mutex::new(BufWriter::with_capacity(64 << 10, stdout())));
+    let proxy = RoundRobin {
+        endpoints: config.endpoints,
+        grpc: config.grpc,
+        next: AtomicUsize::new(0),
+        access_log,
+    };
     let mut service = http_proxy_service(&server.configuration, proxy);
     service.add_tls_with_settings(&config.listen, None, tls);
     server.add_service(service);

@@ -54,26 +54,38 @@ pub struct RuleJson {
 
 impl<'a> Access<'a> {
     pub fn of(host: &'a ServedHost, served: &'a ServedRoute) -> Self {
-        let mut access =
-            Self { required: Rule::of_gateway(&served.route.policy).collect(), ..Self::default() };
+        let mut access = Self {
+            required: Rule::of_gateway(&served.route.policy).collect(),
+            ..Self::default()
+        };
         let (mut filters, mut has_snippet) = (Vec::new(), host.has_snippet);
         let is_redirected = matches!(served.route.action, RouteAction::Redirect(_));
         let of_host = host.client_auth.as_deref().map(Guard::ClientCertificate);
         for guard in of_host.into_iter().chain(served.route.guards()) {
             match guard {
-                Guard::ClientCertificate(auth) => {
-                    access.required.extend(denies_clients(auth).then_some(Rule::Certificate(auth)))
-                }
+                Guard::ClientCertificate(auth) => access
+                    .required
+                    .extend(denies_clients(auth).then_some(Rule::Certificate(auth))),
                 // A redirect precedes them.
-                Guard::Addresses(_) | Guard::Authentication(_) | Guard::AnyOf(..) if is_redirected => {}
+                Guard::Addresses(_) | Guard::Authentication(_) | Guard::AnyOf(..)
+                    if is_redirected => {}
                 Guard::Addresses(sources) => access.required.push(Rule::Addresses(sources)),
                 Guard::Authentication(rule) => access.required.push(Rule::Authentication(rule)),
                 Guard::AnyOf(rules, sources) => {
                     // Credentials override a denylist, and no client gets in by being missing from it.
-                    let listed = sources.filter(|sources| sources.has_allowlist()).map(Rule::Addresses);
-                    let any: Vec<_> =
-                        listed.into_iter().chain(rules.iter().map(Rule::Authentication)).collect();
-                    if any.len() > 1 { &mut access.alternatives } else { &mut access.required }.extend(any);
+                    let listed = sources
+                        .filter(|sources| sources.has_allowlist())
+                        .map(Rule::Addresses);
+                    let any: Vec<_> = listed
+                        .into_iter()
+                        .chain(rules.iter().map(Rule::Authentication))
+                        .collect();
+                    if any.len() > 1 {
+                        &mut access.alternatives
+                    } else {
+                        &mut access.required
+                    }
+                    .extend(any);
                 }
                 Guard::Filter(service) => filters.push(Some(&*service.cluster)),
                 Guard::Script(_) => has_snippet = true,
@@ -81,13 +93,25 @@ impl<'a> Access<'a> {
                 Guard::Rate(_) | Guard::Answer(_) | Guard::Closed(_) => {}
             }
         }
-        for of_listener in host.listeners().filter_map(|it| it.filters.as_deref()).take(MAX_FILTERS) {
+        for of_listener in host
+            .listeners()
+            .filter_map(|it| it.filters.as_deref())
+            .take(MAX_FILTERS)
+        {
             filters.extend(of_listener.services.is_none().then_some(None));
-            filters.extend(of_listener.services.iter().flatten().map(|service| Some(&*service.cluster)));
+            filters.extend(
+                of_listener
+                    .services
+                    .iter()
+                    .flatten()
+                    .map(|service| Some(&*service.cluster)),
+            );
         }
         filters.sort();
         filters.dedup();
-        access.required.extend(filters.into_iter().take(MAX_FILTERS).map(Rule::Filter));
+        access
+            .required
+            .extend(filters.into_iter().take(MAX_FILTERS).map(Rule::Filter));
         access.required.extend(has_snippet.then_some(Rule::Snippet));
         access
     }
@@ -106,8 +130,13 @@ impl<'a> Access<'a> {
     pub fn summary(&self) -> Option<String> {
         let mut parts: Vec<_> = self.required.iter().map(|rule| rule.kind()).collect();
         parts.dedup();
-        let (all, any) =
-            (parts.join(" and "), self.alternatives.iter().map(|rule| rule.kind()).collect::<Vec<_>>());
+        let (all, any) = (
+            parts.join(" and "),
+            self.alternatives
+                .iter()
+                .map(|rule| rule.kind())
+                .collect::<Vec<_>>(),
+        );
         match (all.is_empty(), any.is_empty()) {
             (true, true) => None,
             (false, true) => Some(all),
@@ -118,7 +147,10 @@ impl<'a> Access<'a> {
 
     /// The different summaries of the routes.
     pub fn summaries_of_host(host: &ServedHost) -> BTreeSet<Option<String>> {
-        host.routes.iter().map(|served| Access::of(host, served).summary()).collect()
+        host.routes
+            .iter()
+            .map(|served| Access::of(host, served).summary())
+            .collect()
     }
 
     /// With the blocklist of addresses, which applies to all routes and so is not in the summary.
@@ -128,26 +160,41 @@ impl<'a> Access<'a> {
             if let Some((end, _)) = text.char_indices().nth(MAX_TEXT) {
                 text.replace_range(end.., "…");
             }
-            RuleJson { kind: rule.kind(), text, required }
+            RuleJson {
+                kind: rule.kind(),
+                text,
+                required,
+            }
         };
         let blocklist = (!settings.block_cidrs.is_empty()).then(|| RuleJson {
             kind: "blocklist",
             text: "The address must not be in the setting block-cidrs.".into(),
             required: true,
         });
-        let required = self.required.iter().map(|rule| json(rule, true)).chain(blocklist);
-        required.chain(self.alternatives.iter().map(|rule| json(rule, false))).collect()
+        let required = self
+            .required
+            .iter()
+            .map(|rule| json(rule, true))
+            .chain(blocklist);
+        required
+            .chain(self.alternatives.iter().map(|rule| json(rule, false)))
+            .collect()
     }
 }
 
 fn denies_clients(auth: &ClientAuth) -> bool {
-    auth.check().is_none_or(|check| check.verify == VerifyClient::On || check.subject.is_some())
+    auth.check()
+        .is_none_or(|check| check.verify == VerifyClient::On || check.subject.is_some())
 }
 
 impl<'a> Rule<'a> {
     fn of_gateway(policy: &'a RoutePolicy) -> impl Iterator<Item = Self> {
-        let of_gateway = policy.of_gateway().filter(|(_, it)| it.guards().any(Guard::protects_backend));
-        of_gateway.map(|(name, guards)| Self::Gateway(name, guards)).into_iter()
+        let of_gateway = policy
+            .of_gateway()
+            .filter(|(_, it)| it.guards().any(Guard::protects_backend));
+        of_gateway
+            .map(|(name, guards)| Self::Gateway(name, guards))
+            .into_iter()
     }
 
     fn kind(self) -> &'static str {
@@ -166,32 +213,51 @@ impl fmt::Display for Rule<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Certificate(auth) => match auth.check() {
-                None => f.write_str("All clients are denied: their certificates cannot be verified."),
+                None => {
+                    f.write_str("All clients are denied: their certificates cannot be verified.")
+                }
                 Some(check) if check.subject.is_some() => {
                     f.write_str("A client certificate that matches auth-tls-match-cn is required.")
                 }
                 Some(_) => f.write_str("A client certificate of a configured CA is required."),
             },
-            Self::Addresses(sources) => match (sources.allowed().map(named), named(sources.denied())) {
-                (Some(allowed), denied) if denied.is_empty() => {
-                    write!(f, "The address must be in {allowed}.")
+            Self::Addresses(sources) => {
+                match (sources.allowed().map(named), named(sources.denied())) {
+                    (Some(allowed), denied) if denied.is_empty() => {
+                        write!(f, "The address must be in {allowed}.")
+                    }
+                    (Some(allowed), denied) => {
+                        write!(f, "The address must be in {allowed}, but not in {denied}.")
+                    }
+                    (None, denied) => write!(f, "The address must not be in {denied}."),
                 }
-                (Some(allowed), denied) => {
-                    write!(f, "The address must be in {allowed}, but not in {denied}.")
-                }
-                (None, denied) => write!(f, "The address must not be in {denied}."),
-            },
+            }
             Self::Authentication(rule) => f.write_str(&describe_rule(rule)),
-            Self::Filter(Some(key)) => write!(f, "Service {key} must allow the request (ExternalAuth)."),
+            Self::Filter(Some(key)) => {
+                write!(f, "Service {key} must allow the request (ExternalAuth).")
+            }
             Self::Filter(None) => {
                 f.write_str("A listener denies all clients: its ExternalAuth filter is invalid.")
             }
             Self::Snippet => f.write_str("A snippet runs, and may deny the request."),
             Self::Gateway(name, guards) => {
                 let is_choice = guards.guards().any(|it| matches!(it, Guard::AnyOf(..)));
-                write!(f, "Gateway {name}{}:", if is_choice { ", one of these" } else { "" })?;
-                let rules = guards.authentication.rules().iter().map(Self::Authentication);
-                let mut all = guards.sources.as_deref().map(Self::Addresses).into_iter().chain(rules);
+                write!(
+                    f,
+                    "Gateway {name}{}:",
+                    if is_choice { ", one of these" } else { "" }
+                )?;
+                let rules = guards
+                    .authentication
+                    .rules()
+                    .iter()
+                    .map(Self::Authentication);
+                let mut all = guards
+                    .sources
+                    .as_deref()
+                    .map(Self::Addresses)
+                    .into_iter()
+                    .chain(rules);
                 all.try_for_each(|rule| write!(f, " {rule}"))
             }
         }
@@ -200,7 +266,11 @@ impl fmt::Display for Rule<'_> {
 
 fn named(networks: &Networks) -> String {
     let mut all = networks.networks();
-    let first: Vec<_> = all.by_ref().take(NAMED_NETWORKS).map(|network| network.to_string()).collect();
+    let first: Vec<_> = all
+        .by_ref()
+        .take(NAMED_NETWORKS)
+        .map(|network| network.to_string())
+        .collect();
     first.join(", ") + all.next().map_or("", |_| " and more")
 }
 
@@ -208,13 +278,19 @@ pub fn describe_rule(rule: &AuthRule) -> String {
     match rule {
         AuthRule::MeshToken(_) => "A token must be valid, if the request has one.".into(),
         AuthRule::ApiKey(auth) => {
-            format!("An API key of Secret {} is required in {}.", auth.secret, Short(auth.field.as_str()))
+            format!(
+                "An API key of Secret {} is required in {}.",
+                auth.secret,
+                Short(auth.field.as_str())
+            )
         }
         AuthRule::Token(auth) => describe_token(auth),
         AuthRule::Password(_) => "A user name and password are required.".into(),
         AuthRule::Service(auth) => match &auth.server {
             Server::Service(key, _) => format!("Service {key} must allow the request (auth-url)."),
-            Server::Name(endpoint) => format!("The server {endpoint} must allow the request (auth-url)."),
+            Server::Name(endpoint) => {
+                format!("The server {endpoint} must allow the request (auth-url).")
+            }
             Server::Variable => "The server in auth-url must allow the request.".into(),
         },
         AuthRule::Oidc(login) => describe_login(login),
@@ -223,7 +299,11 @@ pub fn describe_rule(rule: &AuthRule) -> String {
 
 fn describe_login(login: &OidcLogin) -> String {
     let rules: Vec<_> = login.conditions.iter().map(ToString::to_string).collect();
-    format!("A login at {} is required, by a user with {}.", login.client.provider.issuer, rules.join(", "))
+    format!(
+        "A login at {} is required, by a user with {}.",
+        login.client.provider.issuer,
+        rules.join(", ")
+    )
 }
 
 fn describe_token(auth: &TokenAuth) -> String {
@@ -237,9 +317,15 @@ fn describe_issuer(auth: &TokenIssuer) -> String {
         Audiences::OneOf(audiences) => format!("the audience {}", audiences.join(" or ")),
     };
     let rules: Vec<_> = auth.required.0.iter().map(ToString::to_string).collect();
-    let claims =
-        if rules.is_empty() { String::new() } else { format!(", with the claims {}", rules.join(", ")) };
-    format!("A valid token of {} for {audience} is required{claims}.", auth.provider.issuer)
+    let claims = if rules.is_empty() {
+        String::new()
+    } else {
+        format!(", with the claims {}", rules.join(", "))
+    };
+    format!(
+        "A valid token of {} for {audience} is required{claims}.",
+        auth.provider.issuer
+    )
 }
 
 #[cfg(test)]
@@ -249,11 +335,21 @@ mod tests {
     #[test]
     fn networks_are_merged_and_limited() {
         let of = |texts: &[String]| {
-            named(&Networks::new(&texts.iter().map(|it| it.parse().unwrap()).collect::<Vec<_>>()))
+            named(&Networks::new(
+                &texts
+                    .iter()
+                    .map(|it| it.parse().unwrap())
+                    .collect::<Vec<_>>(),
+            ))
         };
-        assert_eq!(of(&["::/0", "10.0.1.0/24", "10.0.0.0/24"].map(Into::into)), "10.0.0.0/23, ::/0");
+        assert_eq!(
+            of(&["::/0", "10.0.1.0/24", "10.0.0.0/24"].map(Into::into)),
+            "10.0.0.0/23, ::/0"
+        );
         assert_eq!(of(&["0.0.0.0/0".into()]), "0.0.0.0/0");
         let many: Vec<_> = (0..100).map(|at| format!("10.0.{at}.1/32")).collect();
-        assert!(of(&many[..8]).ends_with("10.0.7.1/32") && of(&many).ends_with("10.0.7.1/32 and more"));
+        assert!(
+            of(&many[..8]).ends_with("10.0.7.1/32") && of(&many).ends_with("10.0.7.1/32 and more")
+        );
     }
 }

@@ -28,10 +28,21 @@ pub fn certificates(state: &AdminState, secret: Option<&str>) -> String {
     let snapshot = state.shared.load();
     let mut all = served(&snapshot);
     if let Some(wanted) = secret {
-        all.retain(|it| it.certificate.secret.as_ref().is_some_and(|secret| secret.to_string() == wanted));
+        all.retain(|it| {
+            it.certificate
+                .secret
+                .as_ref()
+                .is_some_and(|secret| secret.to_string() == wanted)
+        });
     }
-    let certificates = all.iter().map(|served| CertificateJson::new(served, &snapshot)).collect();
-    to_json(&Answer { certificates, others: others(&snapshot) })
+    let certificates = all
+        .iter()
+        .map(|served| CertificateJson::new(served, &snapshot))
+        .collect();
+    to_json(&Answer {
+        certificates,
+        others: others(&snapshot),
+    })
 }
 
 /// `/api/v1/policies`.
@@ -45,7 +56,9 @@ pub fn diagnostics(state: &AdminState) -> String {
     struct Answer<'a> {
         diagnostics: Vec<&'a Diagnostic>,
     }
-    to_json(&Answer { diagnostics: state.view().diagnostics.iter().collect() })
+    to_json(&Answer {
+        diagnostics: state.view().diagnostics.iter().collect(),
+    })
 }
 
 /// `/api/v1/status`. `now` is in Unix seconds.
@@ -98,7 +111,12 @@ pub fn status(state: &AdminState, now: i64) -> String {
     let routes = hosts.iter().flat_map(|host| &host.routes);
     let clusters = || snapshot.clusters.0.values();
     let not_ready_because = view.unready();
-    let count = |severity| view.diagnostics.iter().filter(|found| found.severity == severity).count();
+    let count = |severity| {
+        view.diagnostics
+            .iter()
+            .filter(|found| found.severity == severity)
+            .count()
+    };
     to_json(&Answer {
         version: version::NUMBER,
         commit: version::commit(),
@@ -113,25 +131,46 @@ pub fn status(state: &AdminState, now: i64) -> String {
         pending_restart: &view.pending_restart,
         changes: view.changes,
         last_restart_error: view.last_restart_error.as_deref(),
-        last_crash: view.last_crash.as_ref().map(|Crash { reason, at }| CrashJson { reason, at: Time(*at) }),
+        last_crash: view
+            .last_crash
+            .as_ref()
+            .map(|Crash { reason, at }| CrashJson {
+                reason,
+                at: Time(*at),
+            }),
         supervisor: view.supervisor,
         generations: &view.generations,
         settings: &view.settings,
         sources: &view.sources,
         hosts: hosts.len(),
-        routes: routes.filter(|route| matches!(route.share, Share::Main | Share::Weighted(0))).count(),
+        routes: routes
+            .filter(|route| matches!(route.share, Share::Main | Share::Weighted(0)))
+            .count(),
         certificates: served(&snapshot).len(),
         clusters: snapshot.clusters.0.len(),
-        endpoints: clusters().map(|cluster| cluster.live().endpoints.len()).sum(),
-        endpoints_unhealthy: clusters().map(|cluster| cluster.live().failing().count()).sum(),
-        requests: state.workers.iter().map(|worker| worker.requests.get()).sum(),
+        endpoints: clusters()
+            .map(|cluster| cluster.live().endpoints.len())
+            .sum(),
+        endpoints_unhealthy: clusters()
+            .map(|cluster| cluster.live().failing().count())
+            .sum(),
+        requests: state
+            .workers
+            .iter()
+            .map(|worker| worker.requests.get())
+            .sum(),
         diagnostics: Counts {
             error: count(Severity::Error),
             warning: count(Severity::Warning),
             info: count(Severity::Info),
         },
         policies: Summary::of(state),
-        workers: state.workers.iter().enumerate().map(WorkerJson::new).collect(),
+        workers: state
+            .workers
+            .iter()
+            .enumerate()
+            .map(WorkerJson::new)
+            .collect(),
     })
 }
 

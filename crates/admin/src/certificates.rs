@@ -44,17 +44,34 @@ pub fn served(snapshot: &Snapshot) -> Vec<Served> {
         row.hosts.extend(host);
     };
     for (host, of_host) in by_host(map) {
-        of_host.iter().for_each(|binding| entry(&binding.certificate, Some(host.clone()), false));
+        of_host
+            .iter()
+            .for_each(|binding| entry(&binding.certificate, Some(host.clone()), false));
     }
-    map.default.iter().for_each(|binding| entry(&binding.certificate, None, true));
-    let is_default =
-        |other: &Arc<Certificate>| map.default.iter().any(|it| Arc::ptr_eq(&it.certificate, other));
-    for listener in snapshot.gateways.0.values().flat_map(|site| site.listeners.values()) {
-        let own = listener.certificates.iter().flat_map(|certificates| certificates.iter());
+    map.default
+        .iter()
+        .for_each(|binding| entry(&binding.certificate, None, true));
+    let is_default = |other: &Arc<Certificate>| {
+        map.default
+            .iter()
+            .any(|it| Arc::ptr_eq(&it.certificate, other))
+    };
+    for listener in snapshot
+        .gateways
+        .0
+        .values()
+        .flat_map(|site| site.listeners.values())
+    {
+        let own = listener
+            .certificates
+            .iter()
+            .flat_map(|certificates| certificates.iter());
         own.for_each(|binding| entry(&binding.certificate, None, false));
         for host in hosts_of(listener) {
             let name = host.to_string();
-            let presented = snapshot.certificates_of(listener, &name).filter(|it| !is_default(it));
+            let presented = snapshot
+                .certificates_of(listener, &name)
+                .filter(|it| !is_default(it));
             presented.for_each(|it| entry(it, Some(host.clone()), false));
         }
     }
@@ -62,7 +79,9 @@ pub fn served(snapshot: &Snapshot) -> Vec<Served> {
     let mut all: Vec<_> = all.into_values().collect();
     let held = held(snapshot);
     for served in &mut all {
-        served.held = held.get(&(&served.certificate.secret, served.certificate.pair.digest)).copied();
+        served.held = held
+            .get(&(&served.certificate.secret, served.certificate.pair.digest))
+            .copied();
         served.hosts.sort();
         served.hosts.dedup();
     }
@@ -71,17 +90,36 @@ pub fn served(snapshot: &Snapshot) -> Vec<Served> {
 }
 
 /// The certificates of the hosts of Ingresses, without the default certificate.
-pub fn by_host(map: &CertificateMap) -> impl Iterator<Item = (HostPattern, &Arc<HostCertificates>)> {
-    let exact = map.exact.iter().map(|(name, of_host)| (HostPattern::Exact(name.clone()), of_host));
-    exact.chain(map.wildcard.iter().map(|(name, of_host)| (HostPattern::Wildcard(name.clone()), of_host)))
+pub fn by_host(
+    map: &CertificateMap,
+) -> impl Iterator<Item = (HostPattern, &Arc<HostCertificates>)> {
+    let exact = map
+        .exact
+        .iter()
+        .map(|(name, of_host)| (HostPattern::Exact(name.clone()), of_host));
+    exact.chain(
+        map.wildcard
+            .iter()
+            .map(|(name, of_host)| (HostPattern::Wildcard(name.clone()), of_host)),
+    )
 }
 
 /// The reasons of holds, by the Secret and the digest of the certificate that stays in use.
 pub fn held(snapshot: &Snapshot) -> HashMap<(&Option<ObjectName>, [u8; 32]), &'static str> {
     let map = &snapshot.certificates;
-    let listeners = snapshot.gateways.0.values().flat_map(|site| site.listeners.values());
-    let of_names = map.exact.values().chain(map.wildcard.values()).chain([&map.default]);
-    let bindings = of_names.chain(listeners.flat_map(|it| &it.certificates)).flat_map(|it| it.iter());
+    let listeners = snapshot
+        .gateways
+        .0
+        .values()
+        .flat_map(|site| site.listeners.values());
+    let of_names = map
+        .exact
+        .values()
+        .chain(map.wildcard.values())
+        .chain([&map.default]);
+    let bindings = of_names
+        .chain(listeners.flat_map(|it| &it.certificates))
+        .flat_map(|it| it.iter());
     bindings
         .filter_map(|it| {
             Some((
@@ -113,7 +151,10 @@ pub struct Ocsp {
 impl Ocsp {
     /// A certificate without a status is `pending`, unless no responder is asked for it.
     pub fn of(certificate: &Certificate, snapshot: &Snapshot) -> Self {
-        let known = snapshot.certificates.stapling(&certificate.pair).map(|stapling| &stapling.status);
+        let known = snapshot
+            .certificates
+            .stapling(&certificate.pair)
+            .map(|stapling| &stapling.status);
         let state = match known {
             _ if !snapshot.settings.enable_ocsp => OcspState::Disabled,
             Some(status) => status.state,
@@ -121,7 +162,10 @@ impl Ocsp {
             None => OcspState::Pending,
         };
         let time = |pick: fn(&OcspStatus) -> Option<u64>| {
-            known.and_then(|status| pick(status)).and_then(|seconds| i64::try_from(seconds).ok()).map(Time)
+            known
+                .and_then(|status| pick(status))
+                .and_then(|seconds| i64::try_from(seconds).ok())
+                .map(Time)
         };
         Self {
             state,
@@ -172,14 +216,26 @@ impl RevocationJson {
                 last_error: check.error.clone(),
             }
         });
-        let ari = status.and_then(|status| status.ari.as_ref()).map(|check| AriJson {
-            verdict: check.verdict(),
-            window_start: check.answer.as_ref().map(|answer| Time(answer.window.start)),
-            window_end: check.answer.as_ref().map(|answer| Time(answer.window.end)),
-            explanation_url: check.answer.as_ref().and_then(|answer| answer.explanation.clone()),
-            last_error: check.error.clone(),
-        });
-        Self { verdict: snapshot.certificates.verdict(pair), crl, ari }
+        let ari = status
+            .and_then(|status| status.ari.as_ref())
+            .map(|check| AriJson {
+                verdict: check.verdict(),
+                window_start: check
+                    .answer
+                    .as_ref()
+                    .map(|answer| Time(answer.window.start)),
+                window_end: check.answer.as_ref().map(|answer| Time(answer.window.end)),
+                explanation_url: check
+                    .answer
+                    .as_ref()
+                    .and_then(|answer| answer.explanation.clone()),
+                last_error: check.error.clone(),
+            });
+        Self {
+            verdict: snapshot.certificates.verdict(pair),
+            crl,
+            ari,
+        }
     }
 }
 
@@ -223,9 +279,19 @@ pub struct CertificateJson<'a> {
 
 impl<'a> CertificateJson<'a> {
     pub fn new(served: &'a Served, snapshot: &Snapshot) -> Self {
-        let Served { certificate, hosts, default, held } = served;
+        let Served {
+            certificate,
+            hosts,
+            default,
+            held,
+        } = served;
         let pair = &certificate.pair;
-        let is_passed = |host| snapshot.hosts.get(host).is_some_and(|host| host.passthrough.is_some());
+        let is_passed = |host| {
+            snapshot
+                .hosts
+                .get(host)
+                .is_some_and(|host| host.passthrough.is_some())
+        };
         Self {
             passed_through: !default && !hosts.is_empty() && hosts.iter().all(is_passed),
             names: &pair.names,
@@ -235,9 +301,15 @@ impl<'a> CertificateJson<'a> {
             not_before: Time(pair.not_before),
             not_after: Time(pair.not_after),
             expires: Time(pair.accepted_until),
-            issuer: Dated::of_certificate(pair.leaf()).map(|leaf| leaf.issuer).unwrap_or_default(),
+            issuer: Dated::of_certificate(pair.leaf())
+                .map(|leaf| leaf.issuer)
+                .unwrap_or_default(),
             held: *held,
-            fingerprint: pair.fingerprint.iter().map(|byte| format!("{byte:02x}")).collect(),
+            fingerprint: pair
+                .fingerprint
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect(),
             hosts,
             default: *default,
             ocsp: Ocsp::of(certificate, snapshot),

@@ -22,8 +22,26 @@ pub struct ChangeJson<'a> {
 
 impl<'a> ChangeJson<'a> {
     pub fn new(change: &'a Change) -> Self {
-        let Change { at, kind, ref text, ref object, ref detail, ref hosts, more_hosts, effect } = *change;
-        Self { at: Time(at), kind, text, object, detail, hosts, more_hosts, effect }
+        let Change {
+            at,
+            kind,
+            ref text,
+            ref object,
+            ref detail,
+            ref hosts,
+            more_hosts,
+            effect,
+        } = *change;
+        Self {
+            at: Time(at),
+            kind,
+            text,
+            object,
+            detail,
+            hosts,
+            more_hosts,
+            effect,
+        }
     }
 }
 
@@ -32,21 +50,37 @@ pub fn changes(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
     struct Answer<'a> {
         changes: Vec<ChangeJson<'a>>,
     }
-    let (kind, search) = (query.get("kind").map(parse_kind).transpose()?, query.search());
+    let (kind, search) = (
+        query.get("kind").map(parse_kind).transpose()?,
+        query.search(),
+    );
     drop(state.monitor.observe(now));
     let log = state.monitor.changes();
-    let changes = log.iter().filter(|change| kind.is_none_or(|kind| kind == change.kind));
+    let changes = log
+        .iter()
+        .filter(|change| kind.is_none_or(|kind| kind == change.kind));
     let changes = changes.filter(|change| matches(change, &search));
-    Ok(to_json(&Answer { changes: changes.take(query.limit()?).map(ChangeJson::new).collect() }))
+    Ok(to_json(&Answer {
+        changes: changes.take(query.limit()?).map(ChangeJson::new).collect(),
+    }))
 }
 
 fn parse_kind(text: &str) -> Result<ChangeKind, Rejection> {
-    let kind = serde_json::from_value(text.into()).ok().filter(|kind| *kind != ChangeKind::Other);
+    let kind = serde_json::from_value(text.into())
+        .ok()
+        .filter(|kind| *kind != ChangeKind::Other);
     kind.ok_or_else(|| {
-        Rejection::invalid("kind", text, "certificate, route, endpoint, setting, generation or state")
+        Rejection::invalid(
+            "kind",
+            text,
+            "certificate, route, endpoint, setting, generation or state",
+        )
     })
 }
 
 fn matches(change: &Change, search: &Search) -> bool {
-    [&change.text, &change.object, &change.detail].into_iter().chain(&change.hosts).any(|it| search.finds(it))
+    [&change.text, &change.object, &change.detail]
+        .into_iter()
+        .chain(&change.hosts)
+        .any(|it| search.finds(it))
 }

@@ -39,7 +39,9 @@ impl<'a> Charts<'a> {
         let series = host.map_or(&history.gateway, |host| history.of(host).unwrap_or(&idle));
         let taken = || series.0.iter().skip(SAMPLES - history.connections.len());
         let rate = |pick: fn(&Sample) -> Count| {
-            taken().map(|sample| rounded(f64::from(pick(sample).get()) / f64::from(STEP))).collect()
+            taken()
+                .map(|sample| rounded(f64::from(pick(sample).get()) / f64::from(STEP)))
+                .collect()
         };
         Self {
             step: STEP,
@@ -50,9 +52,15 @@ impl<'a> Charts<'a> {
             s5: rate(|sample| sample.classes[3]),
             handshakes: rate(|sample| sample.handshakes),
             handshakes_failed: rate(|sample| sample.handshakes_failed),
-            p50: taken().map(|sample| rounded(sample.p50.milliseconds())).collect(),
-            p99: taken().map(|sample| rounded(sample.p99.milliseconds())).collect(),
-            connections: host.is_none().then(|| history.connections.iter().copied().collect()),
+            p50: taken()
+                .map(|sample| rounded(sample.p50.milliseconds()))
+                .collect(),
+            p99: taken()
+                .map(|sample| rounded(sample.p99.milliseconds()))
+                .collect(),
+            connections: host
+                .is_none()
+                .then(|| history.connections.iter().copied().collect()),
             marks: marks(changes, history.end),
         }
     }
@@ -61,7 +69,9 @@ impl<'a> Charts<'a> {
 /// One change for each step: the one with the worst effect, otherwise the newest.
 fn marks<'a>(changes: impl Iterator<Item = &'a Change>, end: i64) -> Vec<ChangeJson<'a>> {
     let step = |change: &Change| (end - change.at) / i64::from(STEP);
-    let mut marks: Vec<_> = changes.filter(|change| step(change) < SAMPLES as i64).collect();
+    let mut marks: Vec<_> = changes
+        .filter(|change| step(change) < SAMPLES as i64)
+        .collect();
     marks.sort_by_key(|change| (step(change), change.effect.is_none(), change.effect));
     marks.dedup_by_key(|change| step(change));
     marks.into_iter().map(ChangeJson::new).collect()

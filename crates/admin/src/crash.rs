@@ -29,7 +29,10 @@ mod tests {
 
     #[test]
     fn the_row_names_the_cause_and_expires() {
-        let crash = Crash { reason: "generation 1: killed by signal 9".into(), at: 60 };
+        let crash = Crash {
+            reason: "generation 1: killed by signal 9".into(),
+            at: 60,
+        };
         let row = diagnostic(Some(&crash), 60 + RECENT).unwrap();
         assert!(
             row.message.contains("at 1970-01-01 00:01 UTC") && row.message.contains(&crash.reason),

@@ -17,21 +17,38 @@ const NAMED_HOSTS: usize = 5;
 
 pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
     let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
-    for (host, counted) in errors.all().filter(|(_, counted)| now - counted.last <= RECENT) {
+    for (host, counted) in errors
+        .all()
+        .filter(|(_, counted)| now - counted.last <= RECENT)
+    {
         let cause = counted.error.cause;
-        if let Some((status, advice)) = counted.error.status.and_then(|it| Some((it, advice(it, cause)?))) {
-            hosts.entry((status.as_u16(), describe(cause), advice)).or_default().insert(host);
+        if let Some((status, advice)) = counted
+            .error
+            .status
+            .and_then(|it| Some((it, advice(it, cause)?)))
+        {
+            hosts
+                .entry((status.as_u16(), describe(cause), advice))
+                .or_default()
+                .insert(host);
         }
     }
-    let rows = hosts.into_iter().map(|((status, why, (reason, repair)), hosts)| {
-        let mut named =
-            hosts.iter().take(NAMED_HOSTS).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        if hosts.len() > NAMED_HOSTS {
-            named += &format!(" and {} more", hosts.len() - NAMED_HOSTS);
-        }
-        let message = format!("Requests for {named} got {status} in the last 5 minutes. {why} {repair}");
-        Diagnostic::general(Severity::Warning, "", reason, message)
-    });
+    let rows = hosts
+        .into_iter()
+        .map(|((status, why, (reason, repair)), hosts)| {
+            let mut named = hosts
+                .iter()
+                .take(NAMED_HOSTS)
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(", ");
+            if hosts.len() > NAMED_HOSTS {
+                named += &format!(" and {} more", hosts.len() - NAMED_HOSTS);
+            }
+            let message =
+                format!("Requests for {named} got {status} in the last 5 minutes. {why} {repair}");
+            Diagnostic::general(Severity::Warning, "", reason, message)
+        });
     rows.collect()
 }
 
@@ -39,15 +56,22 @@ pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
 fn advice(status: StatusCode, cause: Cause) -> Option<(Reason, &'static str)> {
     if let Cause::BackendTls(fault) = cause {
         return Some((
-            if fault == TlsFault::NotTls { Reason::BackendProtocol } else { Reason::BackendTlsFailed },
+            if fault == TlsFault::NotTls {
+                Reason::BackendProtocol
+            } else {
+                Reason::BackendTlsFailed
+            },
             fault.repair(),
         ));
     }
     match (status, cause.name()) {
-        (_, "upstream_cert_expired") => Some((Reason::BackendTlsFailed, "Renew it, or its CA in ca.crt.")),
-        (_, "upstream_cert_invalid") => {
-            Some((Reason::BackendTlsFailed, "The log names the certificate and the cause."))
+        (_, "upstream_cert_expired") => {
+            Some((Reason::BackendTlsFailed, "Renew it, or its CA in ca.crt."))
         }
+        (_, "upstream_cert_invalid") => Some((
+            Reason::BackendTlsFailed,
+            "The log names the certificate and the cause.",
+        )),
         (_, "upstream_cert_unknown_ca") => Some((
             Reason::BackendTlsFailed,
             "Add its CA to ca.crt, or let the backend send its intermediate certificates.",
@@ -56,16 +80,23 @@ fn advice(status: StatusCode, cause: Cause) -> Option<(Reason, &'static str)> {
             Reason::BackendTlsFailed,
             "Set proxy-ssl-name, or the hostname of the BackendTLSPolicy, to one that it has.",
         )),
-        (_, "body_too_large") => {
-            Some((Reason::BodyTooLarge, "Raise that annotation or setting, or set it to 0."))
+        (_, "body_too_large") => Some((
+            Reason::BodyTooLarge,
+            "Raise that annotation or setting, or set it to 0.",
+        )),
+        (_, "auth_filter_body_too_large") => {
+            Some((Reason::BodyTooLarge, "Raise it, or remove forwardBody."))
         }
-        (_, "auth_filter_body_too_large") => Some((Reason::BodyTooLarge, "Raise it, or remove forwardBody.")),
-        (StatusCode::GATEWAY_TIMEOUT, "upstream_timeout" | "upstream_send_timeout") => {
-            Some((Reason::BackendTimeout, "Find out why the backend is slow, or raise the timeout."))
-        }
+        (StatusCode::GATEWAY_TIMEOUT, "upstream_timeout" | "upstream_send_timeout") => Some((
+            Reason::BackendTimeout,
+            "Find out why the backend is slow, or raise the timeout.",
+        )),
         (
             StatusCode::BAD_GATEWAY,
-            "upstream_closed" | "upstream_http2" | "upstream_invalid_response" | "upstream_tls_protocol",
+            "upstream_closed"
+            | "upstream_http2"
+            | "upstream_invalid_response"
+            | "upstream_tls_protocol",
         ) => Some((
             Reason::BackendProtocol,
             "Read the log of the backend. If it expects another protocol, set the annotation backend-protocol to HTTP, \
@@ -86,9 +117,13 @@ mod tests {
     #[test]
     fn a_limit_has_one_row_for_five_minutes() {
         let host = |number: u8| HostPattern::parse(&format!("{number}.example")).unwrap();
-        let refused = |reason: Reason| HostError::new(Cause::Refusal(reason), Some(reason.status()));
+        let refused =
+            |reason: Reason| HostError::new(Cause::Refusal(reason), Some(reason.status()));
         let mut errors = RecentErrors::default();
-        errors.add((0..7).map(|number| ((host(number), refused(Reason::BodyTooLarge)), 1)), 0);
+        errors.add(
+            (0..7).map(|number| ((host(number), refused(Reason::BodyTooLarge)), 1)),
+            0,
+        );
         errors.add([((host(0), refused(Reason::NoRoute)), 1)], 0);
         let rows = diagnostics(&errors, RECENT);
         assert!(

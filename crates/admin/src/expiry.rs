@@ -39,15 +39,29 @@ impl<'a> CertificateDetails<'a> {
             certificate: CertificateJson::new(served, snapshot),
             state: TlsState::of(&served.certificate, &HostPattern::Any, snapshot, now),
             soon: expires_soon(pair, now),
-            chain: pair.certified.cert.iter().filter_map(|der| ChainLink::parse(der)).collect(),
+            chain: pair
+                .certified
+                .cert
+                .iter()
+                .filter_map(|der| ChainLink::parse(der))
+                .collect(),
         }
     }
 }
 
 impl ChainLink {
     fn parse(der: &[u8]) -> Option<Self> {
-        let Dated { subject, issuer, not_after, .. } = Dated::of_certificate(der)?;
-        Some(Self { subject: subject?, issuer, not_after: Time(not_after) })
+        let Dated {
+            subject,
+            issuer,
+            not_after,
+            ..
+        } = Dated::of_certificate(der)?;
+        Some(Self {
+            subject: subject?,
+            issuer,
+            not_after: Time(not_after),
+        })
     }
 }
 
@@ -100,29 +114,59 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
         others: Vec<OtherJson<'a>>,
     }
     let (snapshot, search) = (state.shared.load(), query.search());
-    let state_of = |served: &Served| TlsState::of(&served.certificate, &HostPattern::Any, &snapshot, now);
+    let state_of =
+        |served: &Served| TlsState::of(&served.certificate, &HostPattern::Any, &snapshot, now);
     let mut all = served(&snapshot);
     all.retain(|served| matches(served, &search));
     all.sort_by_cached_key(|served| {
-        (matches!(state_of(served), TlsState::Valid | TlsState::Fake), served.certificate.pair.accepted_until)
+        (
+            matches!(state_of(served), TlsState::Valid | TlsState::Fake),
+            served.certificate.pair.accepted_until,
+        )
     });
     let (mut weeks, mut weeks_soon) = ([0; WEEKS], [0; WEEKS]);
-    for valid in all.iter().filter(|served| state_of(served) == TlsState::Valid) {
+    for valid in all
+        .iter()
+        .filter(|served| state_of(served) == TlsState::Valid)
+    {
         let pair = &valid.certificate.pair;
-        let week = usize::try_from((pair.accepted_until - now) / WEEK).unwrap_or(0).min(WEEKS - 1);
+        let week = usize::try_from((pair.accepted_until - now) / WEEK)
+            .unwrap_or(0)
+            .min(WEEKS - 1);
         weeks[week] += 1;
         weeks_soon[week] += usize::from(expires_soon(pair, now));
     }
     let page = all.iter().skip(query.offset()?).take(query.limit()?);
-    let certificates = page.map(|served| CertificateDetails::new(served, &snapshot, now)).collect();
+    let certificates = page
+        .map(|served| CertificateDetails::new(served, &snapshot, now))
+        .collect();
     let mut others = others(&snapshot);
     others.retain(|it| search.finds(it.object));
     others.truncate(query.limit()?);
-    Ok(to_json(&Answer { weeks, weeks_soon, rows: all.len(), certificates, others }))
+    Ok(to_json(&Answer {
+        weeks,
+        weeks_soon,
+        rows: all.len(),
+        certificates,
+        others,
+    }))
 }
 
-fn matches(Served { certificate, hosts, .. }: &Served, search: &Search) -> bool {
-    certificate.pair.names.iter().chain(hosts).any(|name| search.finds(name))
-        || certificate.secret.as_ref().is_some_and(|secret| search.finds(secret))
+fn matches(
+    Served {
+        certificate, hosts, ..
+    }: &Served,
+    search: &Search,
+) -> bool {
+    certificate
+        .pair
+        .names
+        .iter()
+        .chain(hosts)
+        .any(|name| search.finds(name))
+        || certificate
+            .secret
+            .as_ref()
+            .is_some_and(|secret| search.finds(secret))
         || search.finds(&certificate.pair.serial)
 }

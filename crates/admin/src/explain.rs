@@ -34,18 +34,42 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
     let question = Question::new(query)?;
     let observed = state.monitor.observe(now);
     if !observed.survey.configuration.is_served {
-        let message = format!("the gateway is not ready: {}", state.view().unready().unwrap_or_default());
-        return Err(Rejection { status: StatusCode::SERVICE_UNAVAILABLE, message });
+        let message = format!(
+            "the gateway is not ready: {}",
+            state.view().unready().unwrap_or_default()
+        );
+        return Err(Rejection {
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            message,
+        });
     }
     let snapshot = &observed.survey.configuration.snapshot;
-    let (site, name, client) = (question.site(snapshot), question.host.as_str(), question.client);
+    let (site, name, client) = (
+        question.site(snapshot),
+        question.host.as_str(),
+        question.client,
+    );
     let only_redirects = !question.is_tls && snapshot.settings.redirect_port == Some(question.port);
-    let arrival = Arrival { site, server_name: question.is_tls.then_some(name), client, only_redirects };
+    let arrival = Arrival {
+        site,
+        server_name: question.is_tls.then_some(name),
+        client,
+        only_redirects,
+    };
     let run = dry_run::run(snapshot, arrival, question.request.clone());
-    let run = run.map_err(|error| Rejection::bad_request(format!("cannot explain this URL: {error}")))?;
+    let run =
+        run.map_err(|error| Rejection::bad_request(format!("cannot explain this URL: {error}")))?;
 
-    let (host, listener) = (snapshot.host_pattern(site, Some(name)), snapshot.listener(site, Some(name)));
-    let mut steps = Steps::new(&question, &observed.survey, host, listener.map(|listener| &**listener));
+    let (host, listener) = (
+        snapshot.host_pattern(site, Some(name)),
+        snapshot.listener(site, Some(name)),
+    );
+    let mut steps = Steps::new(
+        &question,
+        &observed.survey,
+        host,
+        listener.map(|listener| &**listener),
+    );
     let status = match run {
         _ if question.has_wrong_scheme(snapshot) => steps.wrong_scheme(),
         DryRun::HandshakeRejected(error) => {
@@ -58,7 +82,11 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
         }
     };
     let steps = steps.list;
-    let state = steps.iter().map(|step| step.state).min().unwrap_or(State::Works);
+    let state = steps
+        .iter()
+        .map(|step| step.state)
+        .min()
+        .unwrap_or(State::Works);
     Ok(to_json(&Explanation {
         url: &question.url,
         client,

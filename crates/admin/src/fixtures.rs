@@ -45,12 +45,17 @@ impl Gateway {
     pub fn new(settings: Settings) -> Self {
         let settings = Arc::new(settings);
         let tickets = Tickets::new(Duration::from_secs(60)).unwrap();
-        let mut snapshot = Compiled::empty(&settings, &tickets, now()).unwrap().snapshot;
+        let mut snapshot = Compiled::empty(&settings, &tickets, now())
+            .unwrap()
+            .snapshot;
         snapshot.revision = 7;
         Self {
             snapshot,
             workers: vec![Arc::default(), Arc::default()],
-            view: View { ready: true, ..View::default() },
+            view: View {
+                ready: true,
+                ..View::default()
+            },
             authority: Authority::new("Example \"Issuing\" CA"),
             pairs: Vec::new(),
         }
@@ -59,7 +64,11 @@ impl Gateway {
     /// A gateway with at least one item of each kind.
     pub fn sample() -> Self {
         let mut gateway = Self::new(Settings::default());
-        gateway.certificate("shop/tls", &["shop.example.com", "*.shop.example.com"], Algorithm::EcdsaP256);
+        gateway.certificate(
+            "shop/tls",
+            &["shop.example.com", "*.shop.example.com"],
+            Algorithm::EcdsaP256,
+        );
         gateway.staple("shop.example.com", 1_700_000_000);
         gateway.certificate("blog/tls", &["blog.example.com"], Algorithm::Rsa);
         let shop = gateway.route("shop.example.com", "/", "shop/web");
@@ -71,19 +80,34 @@ impl Gateway {
         observe(&gateway.workers[0].unrouted, &Method::GET, 404);
         gateway.workers[1].connections.enter();
         gateway.workers[1].accepted.add_one();
-        gateway.workers[0].handshakes_failed.count(HandshakeCause::NotTls, None);
+        gateway.workers[0]
+            .handshakes_failed
+            .count(HandshakeCause::NotTls, None);
         gateway.view.started = 1_700_000_000;
-        gateway.view.diagnostics =
-            [(Severity::Error, Reason::SecretNotFound), (Severity::Warning, Reason::UnknownAnnotation)]
-                .map(|(severity, reason)| {
-                    let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("blog", "<img src=x>"));
-                    Diagnostic::new(severity, object, "spec.tls[0].secretName", reason, "a \"message\"")
-                })
-                .into_iter()
-                .collect();
-        gateway.view.pending_restart =
-            vec![PendingRestart { key: "http-port", reason: "listeners are opened before workers start" }];
-        gateway.view.settings = SettingsStatus { loaded: Time(1_700_000_000), error: None };
+        gateway.view.diagnostics = [
+            (Severity::Error, Reason::SecretNotFound),
+            (Severity::Warning, Reason::UnknownAnnotation),
+        ]
+        .map(|(severity, reason)| {
+            let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("blog", "<img src=x>"));
+            Diagnostic::new(
+                severity,
+                object,
+                "spec.tls[0].secretName",
+                reason,
+                "a \"message\"",
+            )
+        })
+        .into_iter()
+        .collect();
+        gateway.view.pending_restart = vec![PendingRestart {
+            key: "http-port",
+            reason: "listeners are opened before workers start",
+        }];
+        gateway.view.settings = SettingsStatus {
+            loaded: Time(1_700_000_000),
+            error: None,
+        };
         gateway.view.sources = vec![SourceStatus {
             name: "directory".into(),
             synced: true,
@@ -92,15 +116,27 @@ impl Gateway {
             last_error: None,
             stale_since: None,
         }];
-        gateway.view.changes = ChangeCounts { dynamic: 5, restart: 1, rejected: 2 };
+        gateway.view.changes = ChangeCounts {
+            dynamic: 5,
+            restart: 1,
+            rejected: 2,
+        };
         gateway
     }
 
     pub fn certificate(&mut self, secret: &str, names: &[&str], algorithm: Algorithm) {
-        let leaf = self.authority.leaf(names).algorithm(algorithm).ocsp_responder("http://ocsp.example.com");
+        let leaf = self
+            .authority
+            .leaf(names)
+            .algorithm(algorithm)
+            .ocsp_responder("http://ocsp.example.com");
         let pem = leaf.issue();
         let (pair, secret) = (Arc::new(pem.parse()), Some(object(secret)));
-        let certificate = Arc::new(Certificate { pair, secret, handshakes: Arc::default() });
+        let certificate = Arc::new(Certificate {
+            pair,
+            secret,
+            handshakes: Arc::default(),
+        });
         self.pairs.push(pem);
         for name in names {
             let binding = Binding::new(certificate.clone(), None);
@@ -117,7 +153,15 @@ impl Gateway {
     /// Adds an OCSP response that is valid for an hour from `this_update`.
     fn staple(&mut self, host: &str, this_update: u64) {
         let certificates = &mut self.snapshot.certificates;
-        let pair = certificates.find(host).unwrap().iter().next().unwrap().certificate.pair.clone();
+        let pair = certificates
+            .find(host)
+            .unwrap()
+            .iter()
+            .next()
+            .unwrap()
+            .certificate
+            .pair
+            .clone();
         let status = OcspStatus {
             state: OcspState::Good,
             this_update: Some(this_update),
@@ -126,7 +170,10 @@ impl Gateway {
             last_error: Some("timeout".into()),
             ..OcspStatus::pending(pair.fingerprint)
         };
-        let stapling = Stapling { status: Arc::new(status), stapled: None };
+        let stapling = Stapling {
+            status: Arc::new(status),
+            stapled: None,
+        };
         certificates.staples.insert(pair.digest, Arc::new(stapling));
     }
 
@@ -153,11 +200,21 @@ impl Gateway {
     ) -> Arc<RouteStats> {
         let pattern = HostPattern::parse(host).unwrap();
         let ingress = object(ingress);
-        let service = ObjectName::new(ingress.namespace.clone(), format!("{}-service", ingress.name));
-        let key = Arc::new(ClusterKey { service, port: ServicePortRef::Number(80), by_service: false });
+        let service = ObjectName::new(
+            ingress.namespace.clone(),
+            format!("{}-service", ingress.name),
+        );
+        let key = Arc::new(ClusterKey {
+            service,
+            port: ServicePortRef::Number(80),
+            by_service: false,
+        });
         let endpoints: Vec<_> = endpoints.iter().cloned().map(Arc::new).collect();
         let cluster = Cluster::new(key.clone(), endpoints, None);
-        self.snapshot.clusters.0.insert(key.clone(), Arc::new(cluster));
+        self.snapshot
+            .clusters
+            .0
+            .insert(key.clone(), Arc::new(cluster));
 
         let route = Arc::new(Route {
             host: pattern.clone(),
@@ -176,7 +233,11 @@ impl Gateway {
         });
         let stats = route.stats.clone();
         let known = self.snapshot.hosts.find_named(host).cloned();
-        let mut routes: Vec<_> = known.iter().flat_map(|host| host.routes.entries()).map(owned).collect();
+        let mut routes: Vec<_> = known
+            .iter()
+            .flat_map(|host| host.routes.entries())
+            .map(owned)
+            .collect();
         routes.push((kind, path.into(), route));
         let host = Host {
             tls: None,
@@ -201,7 +262,9 @@ impl Gateway {
         let known = self.snapshot.hosts.find_named(host).unwrap().clone();
         let routes = known.routes.entries().map(|(kind, path, route)| {
             let closed = Route {
-                action: Cause::Annotation(annotation).of(ObjectRef::new(route.kind, &route.owner)).into(),
+                action: Cause::Annotation(annotation)
+                    .of(ObjectRef::new(route.kind, &route.owner))
+                    .into(),
                 ..Route::clone(route)
             };
             (kind, path.into(), Arc::new(closed))
@@ -220,7 +283,9 @@ impl Gateway {
             owner: None,
             tenure: None,
         };
-        self.snapshot.hosts.set(&known.pattern, Some(Arc::new(host)));
+        self.snapshot
+            .hosts
+            .set(&known.pattern, Some(Arc::new(host)));
     }
 
     pub fn state(self) -> (AdminState, watch::Sender<Arc<View>>) {
@@ -229,10 +294,25 @@ impl Gateway {
         let applied = Arc::new(Histogram::new(&APPLY_BOUNDS));
         let workers = self.workers;
         let diagnostics = view.borrow().diagnostics.clone();
-        let configuration =
-            Configuration::new(shared.load(), Default::default(), Default::default(), diagnostics);
+        let configuration = Configuration::new(
+            shared.load(),
+            Default::default(),
+            Default::default(),
+            diagnostics,
+        );
         let monitor = Monitor::new(configuration, workers.clone());
-        (AdminState { monitor, shared, workers, access_logs: None, applied, registry: None, view }, sender)
+        (
+            AdminState {
+                monitor,
+                shared,
+                workers,
+                access_logs: None,
+                applied,
+                registry: None,
+                view,
+            },
+            sender,
+        )
     }
 }
 

@@ -5,7 +5,10 @@ use crate::query::Query;
 
 /// The request of `explain` must have a path, as those of clients do.
 pub fn admin_query(bytes: &[u8]) {
-    if let Ok(question) = Question::new(&Query::new(&format!("url={}", String::from_utf8_lossy(bytes)))) {
+    if let Ok(question) = Question::new(&Query::new(&format!(
+        "url={}",
+        String::from_utf8_lossy(bytes)
+    ))) {
         assert!(question.request.uri().path().starts_with('/'));
     }
 }

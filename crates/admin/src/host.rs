@@ -63,26 +63,45 @@ struct Clients {
 
 pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
     let name = query.required("name")?;
-    let pattern = if name == "*" { Some(HostPattern::Any) } else { HostPattern::parse(name).ok() };
+    let pattern = if name == "*" {
+        Some(HostPattern::Any)
+    } else {
+        HostPattern::parse(name).ok()
+    };
     let observed = state.monitor.observe(now);
-    let verdict = pattern.and_then(|pattern| observed.survey.find(&pattern)).ok_or_else(|| Rejection {
-        status: StatusCode::NOT_FOUND,
-        message: format!("no Ingress or route of this gateway has the host {}", quoted(name)),
-    })?;
+    let verdict = pattern
+        .and_then(|pattern| observed.survey.find(&pattern))
+        .ok_or_else(|| Rejection {
+            status: StatusCode::NOT_FOUND,
+            message: format!(
+                "no Ingress or route of this gateway has the host {}",
+                quoted(name)
+            ),
+        })?;
     let (host, configuration) = (&verdict.host.pattern, &observed.survey.configuration);
     let (snapshot, objects) = (&configuration.snapshot, verdict.objects(configuration));
 
     let (log, name) = (state.monitor.changes(), host.to_string());
     let object_names: Vec<_> = objects.iter().map(ToString::to_string).collect();
-    let changes = log.iter().filter(|change| concerns(change, &name, &object_names));
+    let changes = log
+        .iter()
+        .filter(|change| concerns(change, &name, &object_names));
     let errors = |denials| {
         let all = observed.history.errors.of(host).iter();
-        all.filter(|it| it.error.is_denial() == denials).map(ErrorJson::new).collect()
+        all.filter(|it| it.error.is_denial() == denials)
+            .map(ErrorJson::new)
+            .collect()
     };
     let certificate = verdict.certificate.clone().map(|certificate| Served {
-        default: snapshot.certificates.default.iter().any(|it| it.certificate.secret == certificate.secret),
+        default: snapshot
+            .certificates
+            .default
+            .iter()
+            .any(|it| it.certificate.secret == certificate.secret),
         hosts: vec![host.clone()],
-        held: held(snapshot).get(&(&certificate.secret, certificate.pair.digest)).copied(),
+        held: held(snapshot)
+            .get(&(&certificate.secret, certificate.pair.digest))
+            .copied(),
         certificate,
     });
     Ok(to_json(&Answer {
@@ -92,14 +111,24 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
             .iter()
             .map(|problem| ProblemJson::new(problem, &Reach::default()))
             .collect(),
-        diagnostics: verdict.other_diagnostics(configuration).take(DIAGNOSTICS).collect(),
+        diagnostics: verdict
+            .other_diagnostics(configuration)
+            .take(DIAGNOSTICS)
+            .collect(),
         changes: changes.clone().take(CHANGES).map(ChangeJson::new).collect(),
         traffic: Charts::new(&observed.history, Some(host), changes),
-        listeners: verdict.host.listeners().take(LISTENERS).map(|listener| &*listener.id).collect(),
+        listeners: verdict
+            .host
+            .listeners()
+            .take(LISTENERS)
+            .map(|listener| &*listener.id)
+            .collect(),
         routes: RouteDetails::of(&verdict.host, configuration),
         errors: errors(false),
         denied: errors(true),
-        certificate: certificate.as_ref().map(|served| CertificateDetails::new(served, snapshot, now)),
+        certificate: certificate
+            .as_ref()
+            .map(|served| CertificateDetails::new(served, snapshot, now)),
     }))
 }
 
@@ -111,7 +140,15 @@ fn concerns(change: &Change, host: &str, objects: &[String]) -> bool {
 }
 
 impl ErrorJson {
-    fn new(ErrorCount { error, count, first, last, networks }: &ErrorCount) -> Self {
+    fn new(
+        ErrorCount {
+            error,
+            count,
+            first,
+            last,
+            networks,
+        }: &ErrorCount,
+    ) -> Self {
         Self {
             reason: error.cause.name(),
             text: describe(error.cause),
@@ -121,7 +158,10 @@ impl ErrorJson {
             count: *count,
             first: Time(*first),
             last: Time(*last),
-            clients: networks.iter().map(|&(network, count)| Clients { network, count }).collect(),
+            clients: networks
+                .iter()
+                .map(|&(network, count)| Clients { network, count })
+                .collect(),
         }
     }
 }

@@ -81,7 +81,9 @@ fn to_json(answer: &impl Serialize) -> String {
 fn response<B>(status: StatusCode, content_type: &'static str, body: B) -> Response<B> {
     let mut answer = Response::new(body);
     *answer.status_mut() = status;
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    answer
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     answer
 }
 
@@ -101,10 +103,18 @@ impl AdminState {
 
 fn hosts(snapshot: &Snapshot) -> impl Iterator<Item = &Host> {
     let map = &snapshot.hosts;
-    let of_ingresses = map.exact.values().chain(map.wildcard.values()).chain(&map.any);
-    of_ingresses.chain(snapshot.gateways.hosts()).map(|host| &**host)
+    let of_ingresses = map
+        .exact
+        .values()
+        .chain(map.wildcard.values())
+        .chain(&map.any);
+    of_ingresses
+        .chain(snapshot.gateways.hosts())
+        .map(|host| &**host)
 }
 
 fn routes(snapshot: &Snapshot) -> impl Iterator<Item = &Route> {
-    hosts(snapshot).flat_map(rules_of).map(|(_, route)| &**route)
+    hosts(snapshot)
+        .flat_map(rules_of)
+        .map(|(_, route)| &**route)
 }

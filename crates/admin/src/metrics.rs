@@ -55,10 +55,15 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
     traffic::workers(&mut out, &state.workers);
     traffic::handshake_failures(&mut out, &state.monitor.handshake_failures(&snapshot, now));
     if let Some(logs) = &state.access_logs {
-        out.family(&family::ACCESS_LOG_DROPPED).add(&[], logs.dropped());
+        out.family(&family::ACCESS_LOG_DROPPED)
+            .add(&[], logs.dropped());
     }
-    if let Some(status) =
-        state.monitor.configuration().limit_sharing.as_ref().filter(|_| settings.rate_limit_server.is_some())
+    if let Some(status) = state
+        .monitor
+        .configuration()
+        .limit_sharing
+        .as_ref()
+        .filter(|_| settings.rate_limit_server.is_some())
     {
         shared_limits(&mut out, status);
     }
@@ -66,7 +71,8 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
     certificates(&mut out, &snapshot, now);
     configuration(&mut out, &snapshot, &view);
     let applied = traffic::add_up([&*state.applied].into_iter(), traffic::MICROSECONDS);
-    out.family(&family::APPLY_DURATION).distribution(&[], &applied);
+    out.family(&family::APPLY_DURATION)
+        .distribution(&[], &applied);
     orphans(&mut out, &snapshot);
     endpoints::endpoints(&mut out, &snapshot);
     process::process(&mut out, view.started, settings.has_nginx_metrics());
@@ -81,11 +87,14 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
 
 fn shared_limits(out: &mut Exposition, status: &SharingStatus) {
     let is_up = *status.health.borrow() == Health::Up;
-    out.family(&family::LIMIT_SERVER_UP).add(&[], u8::from(is_up));
+    out.family(&family::LIMIT_SERVER_UP)
+        .add(&[], u8::from(is_up));
     let mut family = out.family(&family::SHARED_LIMIT_REQUESTS);
-    for (result, counter) in
-        [("shared", &status.shared), ("failed", &status.failed), ("overflow", &status.overflow)]
-    {
+    for (result, counter) in [
+        ("shared", &status.shared),
+        ("failed", &status.failed),
+        ("overflow", &status.overflow),
+    ] {
         family.add(&[result], counter.get());
     }
 }
@@ -102,8 +111,10 @@ fn policies(out: &mut Exposition, snapshot: &Snapshot, state: &AdminState) {
         let matched = if tried.matches { "true" } else { "false" };
         family.add(&[namespace, name, tried.action, matched], count);
     }
-    out.family(&family::POLICY_DANGLING).add(&[], dangling(&snapshot.workloads).count());
-    out.family(&family::POLICY_REJECTED).add(&[], count_rejected(state));
+    out.family(&family::POLICY_DANGLING)
+        .add(&[], dangling(&snapshot.workloads).count());
+    out.family(&family::POLICY_REJECTED)
+        .add(&[], count_rejected(state));
 }
 
 /// Namespace and name; empty without an object.
@@ -129,20 +140,39 @@ fn certificates(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
         expire.add(&row.labels(), row.pair.not_after);
     }
     let mut intermediate = out.family(&family::INTERMEDIATE_EXPIRE_TIME);
-    for row in rows.iter().filter(|row| row.pair.accepted_until < row.pair.not_after) {
+    for row in rows
+        .iter()
+        .filter(|row| row.pair.accepted_until < row.pair.not_after)
+    {
         intermediate.add(&row.labels(), row.pair.accepted_until);
     }
     let mut lifetime = out.family(&family::LIFETIME);
     for row in &rows {
-        lifetime.add(&row.labels(), row.pair.not_after.saturating_sub(row.pair.not_before));
+        lifetime.add(
+            &row.labels(),
+            row.pair.not_after.saturating_sub(row.pair.not_before),
+        );
     }
     let mut info = out.family(&family::CERTIFICATE_INFO);
     for row in &rows {
         let [namespace, class, host, secret, identifier] = row.labels();
-        let Issuer { organization, common_name } = &row.issuer;
+        let Issuer {
+            organization,
+            common_name,
+        } = &row.issuer;
         let (serial, algorithm) = (&row.pair.serial, algorithm_name(row.pair.algorithm));
         info.add(
-            &[namespace, class, host, secret, identifier, organization, common_name, serial, algorithm],
+            &[
+                namespace,
+                class,
+                host,
+                secret,
+                identifier,
+                organization,
+                common_name,
+                serial,
+                algorithm,
+            ],
             1,
         );
     }
@@ -154,14 +184,24 @@ fn certificates(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
     let mut staples: BTreeMap<_, u64> = BTreeMap::new();
     for Served { certificate, .. } in &all {
         *states
-            .entry(validity(certificate.pair.accepted_from, certificate.pair.accepted_until, now))
+            .entry(validity(
+                certificate.pair.accepted_from,
+                certificate.pair.accepted_until,
+                now,
+            ))
             .or_default() += 1;
-        *staples.entry(Ocsp::of(certificate, snapshot).state.as_str()).or_default() += 1;
+        *staples
+            .entry(Ocsp::of(certificate, snapshot).state.as_str())
+            .or_default() += 1;
     }
     let mut family = out.family(&family::CERTIFICATES);
-    states.iter().for_each(|(state, count)| family.add(&[state], count));
+    states
+        .iter()
+        .for_each(|(state, count)| family.add(&[state], count));
     let mut family = out.family(&family::OCSP);
-    staples.iter().for_each(|(state, count)| family.add(&[state], count));
+    staples
+        .iter()
+        .for_each(|(state, count)| family.add(&[state], count));
     staple_times(out, &all, snapshot, now);
     verdicts(out, &all, &snapshot.certificates);
     expiries::write(out, &all, snapshot);
@@ -174,11 +214,18 @@ fn verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
         let verdict = map.verdict(pair);
         *counts.entry(verdict).or_default() += 1;
         if let Some(secret) = secret.as_ref().filter(|_| verdict.needs_replacement()) {
-            to_replace.insert([&*secret.namespace, &*secret.name, &*pair.serial, verdict.as_str()]);
+            to_replace.insert([
+                &*secret.namespace,
+                &*secret.name,
+                &*pair.serial,
+                verdict.as_str(),
+            ]);
         }
     }
     let mut family = out.family(&family::VERDICTS);
-    counts.iter().for_each(|(verdict, count)| family.add(&[verdict.as_str()], count));
+    counts
+        .iter()
+        .for_each(|(verdict, count)| family.add(&[verdict.as_str()], count));
     let mut family = out.family(&family::REPLACEMENT_NEEDED);
     to_replace.iter().for_each(|labels| family.add(labels, 1));
 }
@@ -212,9 +259,13 @@ fn staple_times(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: 
         })
         .collect();
     let mut family = out.family(&family::STAPLE_AGE);
-    times.iter().for_each(|(labels, age, _)| family.add(labels, age));
+    times
+        .iter()
+        .for_each(|(labels, age, _)| family.add(labels, age));
     let mut family = out.family(&family::STAPLE_REMAINING);
-    times.iter().for_each(|(labels, _, remaining)| family.add(labels, remaining));
+    times
+        .iter()
+        .for_each(|(labels, _, remaining)| family.add(labels, remaining));
 }
 
 fn validity(not_before: i64, not_after: i64, now: i64) -> &'static str {
@@ -242,12 +293,20 @@ struct Row<'a> {
 }
 
 fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>> {
-    let Served { certificate, hosts, default, .. } = served;
+    let Served {
+        certificate,
+        hosts,
+        default,
+        ..
+    } = served;
     let pair = &certificate.pair;
     let (namespace, secret) = name_labels(certificate.secret.as_ref());
     let issuer = Issuer::of(pair.leaf());
-    let mut hosts: BTreeSet<_> =
-        hosts.iter().map(host_label).chain(default.then(|| "_".to_owned())).collect();
+    let mut hosts: BTreeSet<_> = hosts
+        .iter()
+        .map(host_label)
+        .chain(default.then(|| "_".to_owned()))
+        .collect();
     // The certificate of a listener without routes.
     if hosts.is_empty() {
         hosts.insert(String::new());
@@ -265,7 +324,13 @@ fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>>
 
 impl Row<'_> {
     fn labels(&self) -> [&str; 5] {
-        [self.namespace, self.class, &self.host, self.secret, &self.identifier]
+        [
+            self.namespace,
+            self.class,
+            &self.host,
+            self.secret,
+            &self.identifier,
+        ]
     }
 }
 
@@ -278,9 +343,14 @@ struct Issuer {
 
 impl Issuer {
     fn of(leaf: &[u8]) -> Self {
-        let Ok((_, leaf)) = X509Certificate::from_der(leaf) else { return Self::default() };
+        let Ok((_, leaf)) = X509Certificate::from_der(leaf) else {
+            return Self::default();
+        };
         let text = |value: Option<&x509_parser::x509::AttributeTypeAndValue<'_>>| {
-            value.and_then(|value| value.as_str().ok()).unwrap_or_default().to_owned()
+            value
+                .and_then(|value| value.as_str().ok())
+                .unwrap_or_default()
+                .to_owned()
         };
         let issuer = leaf.issuer();
         Self {
@@ -291,17 +361,27 @@ impl Issuer {
 }
 
 fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
-    out.family(&family::BUILD_INFO)
-        .add(&[version::NUMBER, version::commit().unwrap_or_default(), "portcullis"], 1);
-    out.family(&family::CONFIG_HASH).add(&[], settings_hash(snapshot));
+    out.family(&family::BUILD_INFO).add(
+        &[
+            version::NUMBER,
+            version::commit().unwrap_or_default(),
+            "portcullis",
+        ],
+        1,
+    );
+    out.family(&family::CONFIG_HASH)
+        .add(&[], settings_hash(snapshot));
     let successful = view.settings.error.is_none() && view.last_restart_error.is_none();
-    out.family(&family::RELOAD_SUCCESSFUL).add(&[], u8::from(successful));
-    out.family(&family::RELOAD_TIME).add(&[], view.settings.loaded.0);
+    out.family(&family::RELOAD_SUCCESSFUL)
+        .add(&[], u8::from(successful));
+    out.family(&family::RELOAD_TIME)
+        .add(&[], view.settings.loaded.0);
     if let Some(leader) = view.leader {
         let name = view.pod.as_ref().map_or("", |pod| &pod.name);
         out.family(&family::LEADER).add(&[name], u8::from(leader));
     }
-    out.family(&family::READY).add(&[], u8::from(view.unready().is_none()));
+    out.family(&family::READY)
+        .add(&[], u8::from(view.unready().is_none()));
     out.family(&family::REVISION).add(&[], snapshot.revision);
     let mut family = out.family(&family::CONFIG_CHANGES);
     family.add(&["dynamic"], view.changes.dynamic);
@@ -309,36 +389,65 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     family.add(&["rejected"], view.changes.rejected);
     if snapshot.settings.has_nginx_metrics() {
         out.family(&family::RELOADS).add(&[], view.changes.restart);
-        out.family(&family::RELOAD_ERRORS).add(&[], view.changes.rejected);
+        out.family(&family::RELOAD_ERRORS)
+            .add(&[], view.changes.rejected);
     }
-    out.family(&family::RESTART_PENDING).add(&[], view.pending_restart.len());
+    out.family(&family::RESTART_PENDING)
+        .add(&[], view.pending_restart.len());
     let mut family = out.family(&family::SOURCE_SYNCED);
-    let sources: BTreeMap<_, _> = view.sources.iter().map(|source| (&source.name, source)).collect();
-    sources.iter().for_each(|(name, source)| family.add(&[name], u8::from(source.synced)));
+    let sources: BTreeMap<_, _> = view
+        .sources
+        .iter()
+        .map(|source| (&source.name, source))
+        .collect();
+    sources
+        .iter()
+        .for_each(|(name, source)| family.add(&[name], u8::from(source.synced)));
     let mut family = out.family(&family::SOURCE_STALE);
-    sources.iter().for_each(|(name, source)| family.add(&[name], u8::from(source.stale_since.is_some())));
+    sources
+        .iter()
+        .for_each(|(name, source)| family.add(&[name], u8::from(source.stale_since.is_some())));
     let mut family = out.family(&family::WATCH_UP);
     let is_up = |source: &SourceStatus| source.synced && source.last_error.is_none();
-    sources.iter().for_each(|(name, source)| family.add(&[name], u8::from(is_up(source))));
+    sources
+        .iter()
+        .for_each(|(name, source)| family.add(&[name], u8::from(is_up(source))));
 
-    let diagnostics = sum_by_key(view.diagnostics.iter().map(|found| ((found.severity, found.reason), 1)));
+    let diagnostics = sum_by_key(
+        view.diagnostics
+            .iter()
+            .map(|found| ((found.severity, found.reason), 1)),
+    );
     let mut family = out.family(&family::DIAGNOSTICS);
     for ((severity, reason), count) in diagnostics {
         family.add(&[severity_name(severity), reason.as_str()], count);
     }
 
-    let errors = view.diagnostics.iter().filter(|found| found.severity == Severity::Error);
+    let errors = view
+        .diagnostics
+        .iter()
+        .filter(|found| found.severity == Severity::Error);
     let of_secrets = errors.filter_map(|found| {
-        let secret = found.object.as_ref().filter(|object| object.kind == Kind::Secret)?;
+        let secret = found
+            .object
+            .as_ref()
+            .filter(|object| object.kind == Kind::Secret)?;
         Some([&*secret.namespace, &*secret.name, found.reason.as_str()])
     });
     let of_secrets: BTreeSet<_> = of_secrets.collect();
     let mut family = out.family(&family::CERTIFICATE_ERRORS);
     of_secrets.iter().for_each(|labels| family.add(labels, 1));
 
-    out.family(&family::HOSTS).add(&[], served_hosts(snapshot).len());
-    out.family(&family::CLUSTERS).add(&[], snapshot.clusters.0.len());
-    let endpoints: usize = snapshot.clusters.0.values().map(|cluster| cluster.live().endpoints.len()).sum();
+    out.family(&family::HOSTS)
+        .add(&[], served_hosts(snapshot).len());
+    out.family(&family::CLUSTERS)
+        .add(&[], snapshot.clusters.0.len());
+    let endpoints: usize = snapshot
+        .clusters
+        .0
+        .values()
+        .map(|cluster| cluster.live().endpoints.len())
+        .sum();
     out.family(&family::ENDPOINTS).add(&[], endpoints);
 }
 
@@ -354,14 +463,19 @@ fn severity_name(severity: Severity) -> &'static str {
 fn settings_hash(snapshot: &Snapshot) -> u64 {
     let settings = serde_json::to_vec(&*snapshot.settings).unwrap_or_default();
     let hash = digest::digest(&digest::SHA256, &settings);
-    hash.as_ref().iter().take(6).fold(0, |number, byte| number << 8 | u64::from(*byte))
+    hash.as_ref()
+        .iter()
+        .take(6)
+        .fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 fn orphans(out: &mut Exposition, snapshot: &Snapshot) {
     let routes = super::routes(snapshot);
     let orphans: BTreeSet<_> = routes
         .filter_map(|route| {
-            let RouteAction::Forward(key) = &route.action else { return None };
+            let RouteAction::Forward(key) = &route.action else {
+                return None;
+            };
             let kind = match snapshot.clusters.get(key) {
                 None => "no-service",
                 Some(cluster) if cluster.endpoints.is_empty() => "no-endpoint",
@@ -371,5 +485,7 @@ fn orphans(out: &mut Exposition, snapshot: &Snapshot) {
         })
         .collect();
     let mut family = out.family(&family::ORPHAN_INGRESS);
-    orphans.into_iter().for_each(|(namespace, ingress, kind)| family.add(&[namespace, ingress, kind], 1));
+    orphans
+        .into_iter()
+        .for_each(|(namespace, ingress, kind)| family.add(&[namespace, ingress, kind], 1));
 }

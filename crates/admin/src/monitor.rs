@@ -92,11 +92,16 @@ pub struct SavedMonitor {
 impl Monitor {
     pub fn new(configuration: Configuration, workers: Vec<Arc<WorkerStats>>) -> Arc<Self> {
         let configuration = Arc::new(configuration);
-        let observed =
-            Observed { survey: Survey::empty(configuration.clone()), history: History::new(now()) };
+        let observed = Observed {
+            survey: Survey::empty(configuration.clone()),
+            history: History::new(now()),
+        };
         Arc::new(Self {
             workers,
-            input: Mutex::new(Input { configuration, affected: Affected::All }),
+            input: Mutex::new(Input {
+                configuration,
+                affected: Affected::All,
+            }),
             observed: Mutex::new(observed),
             saved: Mutex::default(),
             failures: Mutex::default(),
@@ -111,7 +116,9 @@ impl Monitor {
     /// The thread could not be started.
     pub fn start(self: &Arc<Self>) -> io::Result<()> {
         let monitor = Arc::downgrade(self);
-        let started = thread::Builder::new().name("monitor".into()).spawn(move || run(&monitor))?;
+        let started = thread::Builder::new()
+            .name("monitor".into())
+            .spawn(move || run(&monitor))?;
         self.thread.get_or_init(|| started.thread().clone());
         Ok(())
     }
@@ -141,7 +148,11 @@ impl Monitor {
         let mut observed = lock(&self.observed);
         let Observed { survey, history } = &mut *observed;
         // Another thread may have been faster with a later time, and an expired certificate must stay expired.
-        let now = if survey.at.abs_diff(now) < STEP.into() { now.max(survey.at) } else { now };
+        let now = if survey.at.abs_diff(now) < STEP.into() {
+            now.max(survey.at)
+        } else {
+            now
+        };
         history.collect(&self.workers, now);
         let configuration = {
             let mut input = lock(&self.input);
@@ -166,7 +177,8 @@ impl Monitor {
             after.update_rotations(&before, history, &mut rotations);
             lock(&self.saved).rotations = rotations;
         }
-        let keeps_onsets = wanted != Affected::All && !before.has_problems() && !after.has_problems();
+        let keeps_onsets =
+            wanted != Affected::All && !before.has_problems() && !after.has_problems();
         survey.merge(after, &wanted);
         survey.is_partial &= !was_complete;
         if is_served && !keeps_onsets {
@@ -179,7 +191,11 @@ impl Monitor {
     /// Ends a step of the charts.
     pub fn sample(&self, now: i64) {
         let Observed { survey, history } = &mut *self.observe(now);
-        history.sample(survey.verdicts.iter().map(|verdict| &verdict.host), &self.workers, now);
+        history.sample(
+            survey.verdicts.iter().map(|verdict| &verdict.host),
+            &self.workers,
+            now,
+        );
     }
 
     /// The series of `portcullis_tls_handshake_failures_total`.
@@ -189,7 +205,9 @@ impl Monitor {
 
     pub fn record(&self, changes: impl IntoIterator<Item = Change>) {
         let mut saved = lock(&self.saved);
-        changes.into_iter().for_each(|change| saved.changes.push(change));
+        changes
+            .into_iter()
+            .for_each(|change| saved.changes.push(change));
     }
 
     pub fn changes(&self) -> ChangeLog {
@@ -210,7 +228,9 @@ fn run(monitor: &Weak<Monitor>) {
     let mut due = Instant::now() + step;
     loop {
         thread::park_timeout(due.saturating_duration_since(Instant::now()));
-        let Some(monitor) = monitor.upgrade() else { return };
+        let Some(monitor) = monitor.upgrade() else {
+            return;
+        };
         let started = Instant::now();
         if started >= due {
             monitor.sample(now());

@@ -13,12 +13,18 @@ pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
     let row = |action| {
         let all = workers.iter().map(|worker| &worker.overload);
         let latest = all.clone().max_by_key(|stats| stats.last(action))?;
-        let (age, total) = (now - latest.last(action), all.map(|stats| stats.total(action)).sum::<u64>());
+        let (age, total) = (
+            now - latest.last(action),
+            all.map(|stats| stats.total(action)).sum::<u64>(),
+        );
         let (reason, effect, repair) = describe(action, latest);
-        let message =
-            format!("{effect}: {total} in this generation, the last {} s ago. {repair}", age.max(0));
+        let message = format!(
+            "{effect}: {total} in this generation, the last {} s ago. {repair}",
+            age.max(0)
+        );
         let (severity, field) = (Severity::Warning, String::new());
-        (total > 0 && age <= RECENT).then_some(Diagnostic::general(severity, field, reason, message))
+        (total > 0 && age <= RECENT)
+            .then_some(Diagnostic::general(severity, field, reason, message))
     };
     Shedding::ALL.into_iter().rev().filter_map(row).collect()
 }
@@ -26,21 +32,34 @@ pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
 fn describe(action: Shedding, stats: &OverloadStats) -> (Reason, &'static str, String) {
     let memory = stats.memory.get().cloned().unwrap_or_default();
     let (used, limit) = (memory.used() >> 20, memory.limit.get() >> 20);
-    let raise = format!("The gateway now uses {used} of {limit} MiB; raise memory-limit or add replicas.");
+    let raise =
+        format!("The gateway now uses {used} of {limit} MiB; raise memory-limit or add replicas.");
     match action {
-        Shedding::Compression => {
-            (Reason::CompressionSkipped, "Responses sent without compression to save memory", raise)
-        }
+        Shedding::Compression => (
+            Reason::CompressionSkipped,
+            "Responses sent without compression to save memory",
+            raise,
+        ),
         Shedding::Mirror => (
             Reason::MirrorSkipped,
             "Requests not mirrored",
             format!("Check whether the mirror is slow. {raise}"),
         ),
-        Shedding::IdleConnection => {
-            (Reason::MemoryLimit, "Idle connections closed at the memory limit", raise)
-        }
-        Shedding::Request => (Reason::MemoryLimit, "Requests refused at the memory limit", raise),
-        Shedding::Connection => (Reason::MemoryLimit, "Connections reset at the memory limit", raise),
+        Shedding::IdleConnection => (
+            Reason::MemoryLimit,
+            "Idle connections closed at the memory limit",
+            raise,
+        ),
+        Shedding::Request => (
+            Reason::MemoryLimit,
+            "Requests refused at the memory limit",
+            raise,
+        ),
+        Shedding::Connection => (
+            Reason::MemoryLimit,
+            "Connections reset at the memory limit",
+            raise,
+        ),
         Shedding::RequestBuffer => {
             let repair = "Raise request-buffer-limit, check that request-buffer-dir is writable and has free space, or \
                  set proxy-request-buffering to off for large uploads.";
@@ -52,9 +71,14 @@ fn describe(action: Shedding, stats: &OverloadStats) -> (Reason, &'static str, S
         }
         Shedding::BackendLimit => {
             let backend = stats.backend().unwrap_or_else(|| "the backend".into());
-            let repair =
-                format!("Check why {backend} is slow, or raise max-connections and the limit on open files.");
-            (Reason::BackendLimit, "Requests refused because their backend had too many in flight", repair)
+            let repair = format!(
+                "Check why {backend} is slow, or raise max-connections and the limit on open files."
+            );
+            (
+                Reason::BackendLimit,
+                "Requests refused because their backend had too many in flight",
+                repair,
+            )
         }
     }
 }
@@ -70,9 +94,12 @@ mod tests {
         workers[0].overload.count(Shedding::BackendLimit, 1000);
         workers[1].overload.count(Shedding::BackendLimit, 1010);
         workers[1].overload.set_backend("shop/web:80".into());
-        let [row] = &diagnostics(&workers, 1015)[..] else { panic!("not one row") };
+        let [row] = &diagnostics(&workers, 1015)[..] else {
+            panic!("not one row")
+        };
         assert!(
-            row.message.contains("2 in this generation, the last 5 s ago. Check why shop/web:80 is"),
+            row.message
+                .contains("2 in this generation, the last 5 s ago. Check why shop/web:80 is"),
             "{row}"
         );
         assert_eq!(diagnostics(&workers, 1011 + RECENT), []);

@@ -42,5 +42,12 @@ const FILES: &[(&str, &str)] = files![
 pub fn file(path: &str) -> Option<(&'static str, &'static str)> {
     let (_, text) = FILES.iter().find(|(known, _)| *known == path)?;
     let is_style = path.ends_with(".css");
-    Some((if is_style { "text/css; charset=utf-8" } else { "text/javascript; charset=utf-8" }, text))
+    Some((
+        if is_style {
+            "text/css; charset=utf-8"
+        } else {
+            "text/javascript; charset=utf-8"
+        },
+        text,
+    ))
 }

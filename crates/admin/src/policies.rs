@@ -89,26 +89,53 @@ impl PoliciesResponse {
 
 fn dry_run(workers: &[Arc<WorkerStats>]) -> Vec<DryRun> {
     let mut all = BTreeMap::<(String, String), (u64, u64)>::new();
-    for (DryRunResult { policy, action, matches }, count) in dry_run_results(workers) {
-        let (matched, not_matched) = all.entry((policy.to_string(), action.to_string())).or_default();
+    for (
+        DryRunResult {
+            policy,
+            action,
+            matches,
+        },
+        count,
+    ) in dry_run_results(workers)
+    {
+        let (matched, not_matched) = all
+            .entry((policy.to_string(), action.to_string()))
+            .or_default();
         *(if matches { matched } else { not_matched }) += count;
     }
-    let row = |((policy, action), (matched, not_matched))| DryRun { policy, action, matched, not_matched };
+    let row = |((policy, action), (matched, not_matched))| DryRun {
+        policy,
+        action,
+        matched,
+        not_matched,
+    };
     all.into_iter().map(row).collect()
 }
 
 pub(super) fn dry_run_results(workers: &[Arc<WorkerStats>]) -> BTreeMap<DryRunResult, u64> {
-    sum_by_key(workers.iter().flat_map(|worker| worker.policies.read_dry_run()))
+    sum_by_key(
+        workers
+            .iter()
+            .flat_map(|worker| worker.policies.read_dry_run()),
+    )
 }
 
 /// Invalid policies, derived from the diagnostics.
 fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Rejected> {
     let mut all = BTreeMap::<&ObjectRef, Rejected>::new();
     for diagnostic in diagnostics {
-        let Some(object) = diagnostic.object.as_ref().filter(|object| is_policy(object)) else { continue };
+        let Some(object) = diagnostic
+            .object
+            .as_ref()
+            .filter(|object| is_policy(object))
+        else {
+            continue;
+        };
         let stays = diagnostic.reason == Reason::LastGoodStays;
         // If a policy is defined twice, the first definition is used.
-        if !stays && (diagnostic.severity != Severity::Error || diagnostic.reason == Reason::Duplicate) {
+        if !stays
+            && (diagnostic.severity != Severity::Error || diagnostic.reason == Reason::Duplicate)
+        {
             continue;
         }
         let rejected = all.entry(object).or_insert_with(|| Rejected {
@@ -119,7 +146,9 @@ fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Re
         if stays {
             rejected.in_force = "last-good"
         } else {
-            rejected.diagnostics.push(format!("{}: {}", diagnostic.field, diagnostic.message))
+            rejected
+                .diagnostics
+                .push(format!("{}: {}", diagnostic.field, diagnostic.message))
         }
         if diagnostic.reason == Reason::NameTaken {
             rejected.in_force = "compiled";
@@ -129,7 +158,10 @@ fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Re
 }
 
 fn is_policy(object: &ObjectRef) -> bool {
-    matches!(object.kind, Kind::Authorization | Kind::AuthorizationPolicy | Kind::PeerAuthentication)
+    matches!(
+        object.kind,
+        Kind::Authorization | Kind::AuthorizationPolicy | Kind::PeerAuthentication
+    )
 }
 
 /// Totals for `/api/v1/status`.
@@ -152,7 +184,12 @@ impl Summary {
         let snapshot = state.shared.load();
         let (mut policies, mut workloads) = (BTreeMap::new(), 0);
         let all = &snapshot.workloads;
-        for workload in all.by_address.values().chain(all.by_namespace.values()).flat_map(|at| at.iter()) {
+        for workload in all
+            .by_address
+            .values()
+            .chain(all.by_namespace.values())
+            .flat_map(|at| at.iter())
+        {
             let mut any = false;
             for policy in workload.policies.policies() {
                 any = true;
@@ -160,10 +197,12 @@ impl Summary {
             }
             workloads += usize::from(any && workload.pod.is_some());
         }
-        let admits =
-            [policies::Reason::NoAllowPolicy, policies::Reason::Allowed].map(policies::Reason::label);
+        let admits = [policies::Reason::NoAllowPolicy, policies::Reason::Allowed]
+            .map(policies::Reason::label);
         let decided = decisions(&state.workers);
-        let denied = decided.iter().filter(|((_, reason), _)| !admits.contains(reason));
+        let denied = decided
+            .iter()
+            .filter(|((_, reason), _)| !admits.contains(reason));
         Self {
             workloads,
             dry_run: policies.values().filter(|dry_run| **dry_run).count(),
@@ -177,7 +216,9 @@ impl Summary {
 }
 
 /// Decisions of all workers by policy and reason.
-pub(super) fn decisions(workers: &[Arc<WorkerStats>]) -> BTreeMap<(Option<ObjectName>, &'static str), u64> {
+pub(super) fn decisions(
+    workers: &[Arc<WorkerStats>],
+) -> BTreeMap<(Option<ObjectName>, &'static str), u64> {
     let all = workers.iter().flat_map(|worker| worker.policies.read());
     sum_by_key(all.map(|(policy, reason, count)| ((policy, reason), count)))
 }
@@ -190,7 +231,11 @@ pub(super) fn dangling(workloads: &Workloads) -> impl Iterator<Item = &ObjectNam
 
 fn first_of<'a>(keys: impl Iterator<Item = &'a ObjectName>) -> Vec<String> {
     const NAMED: usize = 5;
-    keys.collect::<BTreeSet<_>>().into_iter().take(NAMED).map(ToString::to_string).collect()
+    keys.collect::<BTreeSet<_>>()
+        .into_iter()
+        .take(NAMED)
+        .map(ToString::to_string)
+        .collect()
 }
 
 pub(super) fn count_rejected(state: &AdminState) -> usize {
@@ -231,7 +276,12 @@ impl WorkloadJson {
             address: None,
             principal: workload.principal.clone(),
             policies: workload.policies.policies().map(policy).collect(),
-            dangling: workload.policies.dangling().iter().map(ToString::to_string).collect(),
+            dangling: workload
+                .policies
+                .dangling()
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
         }
     }
 }
@@ -247,14 +297,25 @@ mod tests {
             Diagnostic::new(severity, object, field, reason, "why")
         };
         let diagnostics = [
-            diagnostic("closed", Severity::Error, "groups", Reason::InvalidAuthorization),
-            diagnostic("stays", Severity::Error, "groups", Reason::InvalidAuthorization),
+            diagnostic(
+                "closed",
+                Severity::Error,
+                "groups",
+                Reason::InvalidAuthorization,
+            ),
+            diagnostic(
+                "stays",
+                Severity::Error,
+                "groups",
+                Reason::InvalidAuthorization,
+            ),
             diagnostic("stays", Severity::Warning, "", Reason::LastGoodStays),
             diagnostic("taken", Severity::Error, "name", Reason::NameTaken),
             diagnostic("twice", Severity::Error, "", Reason::Duplicate),
             diagnostic("odd", Severity::Warning, "groups", Reason::InvalidValue),
         ];
-        let told = |it: Rejected| format!("{} {} {:?}", it.object.name, it.in_force, it.diagnostics);
+        let told =
+            |it: Rejected| format!("{} {} {:?}", it.object.name, it.in_force, it.diagnostics);
         let told: Vec<_> = rejected(&diagnostics).into_iter().map(told).collect();
         let expected = [
             r#"closed closed ["groups: why"]"#,

@@ -69,8 +69,16 @@ impl BackendJson {
 /// Only the rows of the requested page become JSON.
 #[derive(Clone, Copy)]
 enum Row<'a> {
-    Setting { port: Port, protocol: &'static str, key: &'static str },
-    Listener { port: Port, is_tls: bool, listener: &'a Listener },
+    Setting {
+        port: Port,
+        protocol: &'static str,
+        key: &'static str,
+    },
+    Listener {
+        port: Port,
+        is_tls: bool,
+        listener: &'a Listener,
+    },
     Relay(&'a Relay),
 }
 
@@ -86,12 +94,25 @@ pub fn ports(state: &AdminState, query: &Query, now: i64) -> Result<String, Reje
     let snapshot = &*survey.configuration.snapshot;
     let listeners = snapshot.gateways.0.iter().flat_map(|(key, site)| {
         let (port, is_tls) = (Port::of_site(*key, snapshot), site.is_tls);
-        let named = site.listeners.values().filter(|listener| listener.mode != ListenerMode::Tcp);
-        named.map(move |listener| Row::Listener { port, is_tls, listener })
+        let named = site
+            .listeners
+            .values()
+            .filter(|listener| listener.mode != ListenerMode::Tcp);
+        named.map(move |listener| Row::Listener {
+            port,
+            is_tls,
+            listener,
+        })
     });
-    let all = of_settings(&snapshot.settings).chain(listeners).chain(survey.relays.iter().map(Row::Relay));
+    let all = of_settings(&snapshot.settings)
+        .chain(listeners)
+        .chain(survey.relays.iter().map(Row::Relay));
     let (ports, rows) = page(all, &survey.configuration, query, offset)?;
-    Ok(to_json(&Answer { bind_addresses: &snapshot.settings.bind_address, rows, ports }))
+    Ok(to_json(&Answer {
+        bind_addresses: &snapshot.settings.bind_address,
+        rows,
+        ports,
+    }))
 }
 
 /// The first TCP and UDP services, and the number of the others.
@@ -100,7 +121,11 @@ pub fn services<'a>(
     query: &Query,
     is_listed: impl Fn(&Relay) -> bool,
 ) -> Result<(Vec<PortJson<'a>>, usize), Rejection> {
-    let all = survey.relays.iter().filter(|relay| is_listed(relay)).map(Row::Relay);
+    let all = survey
+        .relays
+        .iter()
+        .filter(|relay| is_listed(relay))
+        .map(Row::Relay);
     let (first, rows) = page(all, &survey.configuration, query, 0)?;
     let more = rows - first.len();
     Ok((first, more))
@@ -114,44 +139,112 @@ fn page<'a>(
     offset: usize,
 ) -> Result<(Vec<PortJson<'a>>, usize), Rejection> {
     let search = query.search();
-    let mut rows: Vec<_> = all.filter(|row| row.matches(&search, configuration)).collect();
+    let mut rows: Vec<_> = all
+        .filter(|row| row.matches(&search, configuration))
+        .collect();
     rows.sort_by_cached_key(|row| (row.state(configuration), row.port(), row.listener()));
     let shown = rows.iter().skip(offset).take(query.limit()?);
-    let backends =
-        shown.clone().map(|row| if let Row::Relay(relay) = row { relay.backends.len() } else { 0 });
+    let backends = shown.clone().map(|row| {
+        if let Row::Relay(relay) = row {
+            relay.backends.len()
+        } else {
+            0
+        }
+    });
     let backends = backends.sum();
     // A Service can have other endpoints for UDP on the same port.
     let mut lists = [PerBackend::new(backends), PerBackend::new(backends)];
-    Ok((shown.map(|row| row.json(configuration, &mut lists)).collect(), rows.len()))
+    Ok((
+        shown
+            .map(|row| row.json(configuration, &mut lists))
+            .collect(),
+        rows.len(),
+    ))
 }
 
 fn of_settings<'a>(settings: &Settings) -> impl Iterator<Item = Row<'a>> + use<'a> {
-    let tcp = |address, number| Port { number, transport: Transport::Tcp, address };
-    let (https, ca) = (tcp(None, settings.https_port), Some(settings.ca_bind_address));
-    let webhook = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server);
+    let tcp = |address, number| Port {
+        number,
+        transport: Transport::Tcp,
+        address,
+    };
+    let (https, ca) = (
+        tcp(None, settings.https_port),
+        Some(settings.ca_bind_address),
+    );
+    let webhook = settings
+        .validating_webhook
+        .filter(|_| settings.source.capabilities().api_server);
     let all = [
         ("http-port", "HTTP", Some(tcp(None, settings.http_port))),
         ("https-port", "HTTPS", Some(https)),
-        ("use-http3", "HTTP/3", settings.use_http3.then_some(Port { transport: Transport::Udp, ..https })),
-        ("redirect-port", "HTTP", settings.redirect_port.map(|number| tcp(None, number))),
-        ("mesh-port", "HTTPS", settings.mesh_port.map(|number| tcp(None, number))),
-        ("hbone-port", "HBONE", settings.hbone_port.map(|number| tcp(None, number))),
-        ("admin-port", "HTTP", Some(tcp(Some(settings.admin_bind_address), settings.admin_port))),
-        ("ca-port", "gRPC", settings.ca.then(|| tcp(ca, settings.ca_port))),
+        (
+            "use-http3",
+            "HTTP/3",
+            settings.use_http3.then_some(Port {
+                transport: Transport::Udp,
+                ..https
+            }),
+        ),
+        (
+            "redirect-port",
+            "HTTP",
+            settings.redirect_port.map(|number| tcp(None, number)),
+        ),
+        (
+            "mesh-port",
+            "HTTPS",
+            settings.mesh_port.map(|number| tcp(None, number)),
+        ),
+        (
+            "hbone-port",
+            "HBONE",
+            settings.hbone_port.map(|number| tcp(None, number)),
+        ),
+        (
+            "admin-port",
+            "HTTP",
+            Some(tcp(Some(settings.admin_bind_address), settings.admin_port)),
+        ),
+        (
+            "ca-port",
+            "gRPC",
+            settings.ca.then(|| tcp(ca, settings.ca_port)),
+        ),
         (
             "ca-bundle-port",
             "HTTPS",
-            settings.ca_bundle_port.filter(|_| settings.ca).map(|number| tcp(ca, number)),
+            settings
+                .ca_bundle_port
+                .filter(|_| settings.ca)
+                .map(|number| tcp(ca, number)),
         ),
-        ("validating-webhook", "HTTPS", webhook.map(|address| tcp(Some(address.ip()), address.port()))),
+        (
+            "validating-webhook",
+            "HTTPS",
+            webhook.map(|address| tcp(Some(address.ip()), address.port())),
+        ),
     ];
-    all.into_iter().filter_map(|(key, protocol, port)| Some(Row::Setting { port: port?, protocol, key }))
+    all.into_iter().filter_map(|(key, protocol, port)| {
+        Some(Row::Setting {
+            port: port?,
+            protocol,
+            key,
+        })
+    })
 }
 
 /// The backend for requests without a route on the port of `setting`.
 fn default_backend(setting: &str, settings: &Settings) -> Option<ClusterKey> {
-    let serves_hosts = matches!(setting, "http-port" | "https-port" | "use-http3" | "mesh-port");
-    settings.default_backend_service.as_ref().filter(|_| serves_hosts).map(ClusterKey::default_of)
+    let serves_hosts = matches!(
+        setting,
+        "http-port" | "https-port" | "use-http3" | "mesh-port"
+    );
+    settings
+        .default_backend_service
+        .as_ref()
+        .filter(|_| serves_hosts)
+        .map(ClusterKey::default_of)
 }
 
 impl<'a> Row<'a> {
@@ -173,7 +266,9 @@ impl<'a> Row<'a> {
     fn protocol(self) -> &'static str {
         match self {
             Self::Setting { protocol, .. } => protocol,
-            Self::Listener { listener, is_tls, .. } => match listener.mode {
+            Self::Listener {
+                listener, is_tls, ..
+            } => match listener.mode {
                 ListenerMode::TlsPassthrough => "TLS passthrough",
                 ListenerMode::TlsTerminate => "TLS",
                 _ if is_tls => "HTTPS",
@@ -188,7 +283,13 @@ impl<'a> Row<'a> {
     fn state(self, configuration: &Configuration) -> State {
         match self {
             Self::Relay(relay) => relay.state(),
-            _ if self.listener().and_then(|id| configuration.listener_error(id)).is_some() => State::Degraded,
+            _ if self
+                .listener()
+                .and_then(|id| configuration.listener_error(id))
+                .is_some() =>
+            {
+                State::Degraded
+            }
             _ => State::Works,
         }
     }
@@ -200,13 +301,21 @@ impl<'a> Row<'a> {
                     || default_backend(key, &configuration.snapshot.settings)
                         .is_some_and(|it| search.finds(it))
             }
-            Self::Listener { listener, .. } => {
-                configuration.inventory.listener(&listener.id).is_some_and(|it| search.finds(&it.host))
-            }
+            Self::Listener { listener, .. } => configuration
+                .inventory
+                .listener(&listener.id)
+                .is_some_and(|it| search.finds(&it.host)),
             Self::Relay(relay) => {
                 relay.owner.iter().any(|owner| search.finds(owner))
-                    || relay.backends.iter().flat_map(|backend| &backend.key).any(|key| search.finds(key))
-                    || relay.problems.iter().any(|problem| search.finds(&problem.message))
+                    || relay
+                        .backends
+                        .iter()
+                        .flat_map(|backend| &backend.key)
+                        .any(|key| search.finds(key))
+                    || relay
+                        .problems
+                        .iter()
+                        .any(|problem| search.finds(&problem.message))
             }
         };
         is_own || search.finds(self.port()) || self.listener().is_some_and(|id| search.finds(id))
@@ -236,28 +345,55 @@ impl<'a> Row<'a> {
             Self::Setting { key, .. } => {
                 json.setting = Some(key);
                 let snapshot = &configuration.snapshot;
-                json.backends.extend(default_backend(key, &snapshot.settings).map(|key| {
-                    BackendJson::new(Some(&key), snapshot.clusters.get(&key), configuration, tcp)
-                }));
+                json.backends
+                    .extend(default_backend(key, &snapshot.settings).map(|key| {
+                        BackendJson::new(
+                            Some(&key),
+                            snapshot.clusters.get(&key),
+                            configuration,
+                            tcp,
+                        )
+                    }));
             }
             Self::Listener { listener, .. } => {
-                json.hostname = configuration.inventory.listener(&listener.id).map(|source| &source.host);
-                json.hosts = Some(listener.hosts.values().count() + listener.backends.values().count());
-                json.message =
-                    configuration.listener_error(&listener.id).map(|error| sentence(&error.message));
+                json.hostname = configuration
+                    .inventory
+                    .listener(&listener.id)
+                    .map(|source| &source.host);
+                json.hosts =
+                    Some(listener.hosts.values().count() + listener.backends.values().count());
+                json.message = configuration
+                    .listener_error(&listener.id)
+                    .map(|error| sentence(&error.message));
             }
             Self::Relay(relay) => {
-                let (problem, lists) =
-                    (relay.problems.first(), if json.port.transport == Transport::Tcp { tcp } else { udp });
+                let (problem, lists) = (
+                    relay.problems.first(),
+                    if json.port.transport == Transport::Tcp {
+                        tcp
+                    } else {
+                        udp
+                    },
+                );
                 json.object = relay.owner.as_ref().map(ToString::to_string);
                 json.cause = problem.map(|problem| problem.cause());
                 json.message = problem.map(|problem| problem.message.clone());
                 json.since = problem.map(|problem| Time(problem.since));
-                let access = relay.route.as_ref().map(|it| Access::of_relayed(&it.route.policy));
-                json.access_rules = access.unwrap_or_default().rules(&configuration.snapshot.settings);
+                let access = relay
+                    .route
+                    .as_ref()
+                    .map(|it| Access::of_relayed(&it.route.policy));
+                json.access_rules = access
+                    .unwrap_or_default()
+                    .rules(&configuration.snapshot.settings);
                 let backends = relay.backends.iter().map(|backend| BackendJson {
                     weight: backend.weight,
-                    ..BackendJson::new(backend.key.as_deref(), backend.cluster.as_ref(), configuration, lists)
+                    ..BackendJson::new(
+                        backend.key.as_deref(),
+                        backend.cluster.as_ref(),
+                        configuration,
+                        lists,
+                    )
                 });
                 json.backends = backends.collect();
             }

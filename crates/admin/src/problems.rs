@@ -52,7 +52,11 @@ impl<'a> ProblemJson<'a> {
             since: Time(problem.since),
             hosts: hosts.iter().take(NAMED_HOSTS).copied().collect(),
             more_hosts: hosts.len().saturating_sub(NAMED_HOSTS),
-            ports: ports.iter().take(NAMED_HOSTS).map(Port::to_string).collect(),
+            ports: ports
+                .iter()
+                .take(NAMED_HOSTS)
+                .map(Port::to_string)
+                .collect(),
             more_ports: ports.len().saturating_sub(NAMED_HOSTS),
         }
     }
@@ -71,8 +75,10 @@ pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, R
     let mut causes = causes(&observed.survey);
     let mut shed = overload::diagnostics(&state.workers, now);
     shed.extend(super::crash::diagnostic(view.last_crash.as_ref(), now));
-    let mut diagnostics: Vec<_> =
-        shed.iter().chain(other_diagnostics(&observed.survey, &view.diagnostics)).collect();
+    let mut diagnostics: Vec<_> = shed
+        .iter()
+        .chain(other_diagnostics(&observed.survey, &view.diagnostics))
+        .collect();
     let exceeded = exceeded::diagnostics(&observed.history.errors, now);
     diagnostics.extend(&exceeded);
     let search = query.search();
@@ -80,7 +86,10 @@ pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, R
     diagnostics.retain(|diagnostic| search.finds(diagnostic));
     let more = causes.len().saturating_sub(limit) + diagnostics.len().saturating_sub(limit);
     diagnostics.truncate(limit);
-    let problems = causes.iter().take(limit).map(|(problem, reach)| ProblemJson::new(problem, reach));
+    let problems = causes
+        .iter()
+        .take(limit)
+        .map(|(problem, reach)| ProblemJson::new(problem, reach));
     Ok(to_json(&Answer {
         problems: problems.collect(),
         diagnostics,
@@ -95,13 +104,21 @@ fn causes(survey: &Survey) -> Vec<(&Problem, Reach<'_>)> {
     for verdict in &survey.verdicts {
         for problem in &verdict.problems {
             let cause = causes.entry((problem.state, problem.reason, &problem.object));
-            cause.or_insert((&**problem, Reach::default())).1.hosts.push(&verdict.host.pattern);
+            cause
+                .or_insert((&**problem, Reach::default()))
+                .1
+                .hosts
+                .push(&verdict.host.pattern);
         }
     }
     for relay in &survey.relays {
         for problem in &relay.problems {
             let cause = causes.entry((problem.state, problem.reason, &problem.object));
-            cause.or_insert((&**problem, Reach::default())).1.ports.push(relay.port);
+            cause
+                .or_insert((&**problem, Reach::default()))
+                .1
+                .ports
+                .push(relay.port);
         }
     }
     let mut causes: Vec<_> = causes.into_values().collect();
@@ -112,15 +129,25 @@ fn causes(survey: &Survey) -> Vec<(&Problem, Reach<'_>)> {
 /// Errors and warnings, except those that the problem of a host or port stands for.
 pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a Diagnostic> {
     let mut reported = HashSet::new();
-    for verdict in survey.verdicts.iter().filter(|verdict| verdict.state() != State::Works) {
-        let reasons: HashSet<_> = verdict.problems.iter().map(|problem| problem.reason).collect();
+    for verdict in survey
+        .verdicts
+        .iter()
+        .filter(|verdict| verdict.state() != State::Works)
+    {
+        let reasons: HashSet<_> = verdict
+            .problems
+            .iter()
+            .map(|problem| problem.reason)
+            .collect();
         for object in verdict.objects(&survey.configuration) {
             reported.extend(reasons.iter().map(|reason| (Some(object.clone()), *reason)));
         }
     }
     for relay in &survey.relays {
         for problem in &relay.problems {
-            reported.extend([&relay.owner, &problem.object].map(|object| (object.clone(), problem.reason)));
+            reported.extend(
+                [&relay.owner, &problem.object].map(|object| (object.clone(), problem.reason)),
+            );
         }
     }
     let is_other = |it: &&Diagnostic| {

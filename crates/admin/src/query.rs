@@ -20,15 +20,27 @@ pub struct Search(String);
 impl Query {
     /// Parameters with an empty value count as missing.
     pub fn new(query: &str) -> Self {
-        let decode =
-            |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
-        let pairs =
-            query.split('&').filter_map(|pair| pair.split_once('=')).filter(|(_, value)| !value.is_empty());
-        Self(pairs.map(|(name, value)| (decode(name), decode(value))).collect())
+        let decode = |text: &str| {
+            percent_decode_str(&text.replace('+', " "))
+                .decode_utf8_lossy()
+                .into_owned()
+        };
+        let pairs = query
+            .split('&')
+            .filter_map(|pair| pair.split_once('='))
+            .filter(|(_, value)| !value.is_empty());
+        Self(
+            pairs
+                .map(|(name, value)| (decode(name), decode(value)))
+                .collect(),
+        )
     }
 
     pub fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.0
+            .iter()
+            .filter(move |(known, _)| known == name)
+            .map(|(_, value)| value.as_str())
     }
 
     pub fn get(&self, name: &'static str) -> Option<&str> {
@@ -36,11 +48,20 @@ impl Query {
     }
 
     pub fn required(&self, name: &'static str) -> Result<&str, Rejection> {
-        self.get(name).ok_or_else(|| Rejection::bad_request(format!("the parameter {name} is missing")))
+        self.get(name)
+            .ok_or_else(|| Rejection::bad_request(format!("the parameter {name} is missing")))
     }
 
-    pub fn parse<T: FromStr>(&self, name: &'static str, expected: &str) -> Result<Option<T>, Rejection> {
-        let parse = |value: &str| value.parse().map_err(|_| Rejection::invalid(name, value, expected));
+    pub fn parse<T: FromStr>(
+        &self,
+        name: &'static str,
+        expected: &str,
+    ) -> Result<Option<T>, Rejection> {
+        let parse = |value: &str| {
+            value
+                .parse()
+                .map_err(|_| Rejection::invalid(name, value, expected))
+        };
         self.get(name).map(parse).transpose()
     }
 
@@ -67,11 +88,17 @@ impl Search {
 
 impl Rejection {
     pub fn bad_request(message: String) -> Self {
-        Self { status: StatusCode::BAD_REQUEST, message }
+        Self {
+            status: StatusCode::BAD_REQUEST,
+            message,
+        }
     }
 
     pub fn invalid(name: &str, value: &str, expected: &str) -> Self {
-        Self::bad_request(format!("invalid {name} {}: expected {expected}", quoted(value)))
+        Self::bad_request(format!(
+            "invalid {name} {}: expected {expected}",
+            quoted(value)
+        ))
     }
 }
 

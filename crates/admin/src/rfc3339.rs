@@ -11,6 +11,7 @@ pub struct Time(pub i64);
 impl Serialize for Time {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let time = OffsetDateTime::from_unix_timestamp(self.0).ok();
-        time.and_then(|time| time.format(&Rfc3339).ok()).serialize(serializer)
+        time.and_then(|time| time.format(&Rfc3339).ok())
+            .serialize(serializer)
     }
 }

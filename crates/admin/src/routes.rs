@@ -35,10 +35,16 @@ pub fn hosts(state: &AdminState, query: &Query) -> String {
     // One host at a time, because the values take more memory than their text.
     let mut json = String::from(r#"{"hosts":["#);
     for (position, host) in all.into_iter().enumerate() {
-        let routes =
-            host.routes.iter().map(|route| RouteJson::new(&host, route, &snapshot.clusters, &mut unhealthy));
+        let routes = host
+            .routes
+            .iter()
+            .map(|route| RouteJson::new(&host, route, &snapshot.clusters, &mut unhealthy));
         json.extend((position > 0).then_some(','));
-        json += &to_json(&HostJson { host: &host.pattern, tls: host.has_tls(), routes: routes.collect() });
+        json += &to_json(&HostJson {
+            host: &host.pattern,
+            tls: host.has_tls(),
+            routes: routes.collect(),
+        });
     }
     json + "]}"
 }
@@ -53,13 +59,25 @@ impl<T> PerBackend<T> {
     const MAX_PER_RESPONSE: usize = 200_000;
 
     pub fn new(routes: usize) -> Self {
-        Self { known: HashMap::default(), limit: (Self::MAX_PER_RESPONSE / routes.max(1)).max(1) }
+        Self {
+            known: HashMap::default(),
+            limit: (Self::MAX_PER_RESPONSE / routes.max(1)).max(1),
+        }
     }
 
-    pub fn of(&mut self, cluster: Option<&Arc<Cluster>>, list: impl FnOnce(&Cluster) -> Vec<T>) -> Rc<[T]> {
-        let Some(cluster) = cluster else { return Rc::default() };
+    pub fn of(
+        &mut self,
+        cluster: Option<&Arc<Cluster>>,
+        list: impl FnOnce(&Cluster) -> Vec<T>,
+    ) -> Rc<[T]> {
+        let Some(cluster) = cluster else {
+            return Rc::default();
+        };
         let limited = || list(cluster).into_iter().take(self.limit).collect();
-        self.known.entry(cluster.key.clone()).or_insert_with(limited).clone()
+        self.known
+            .entry(cluster.key.clone())
+            .or_insert_with(limited)
+            .clone()
     }
 }
 
@@ -108,7 +126,11 @@ struct UnhealthyJson {
 
 impl UnhealthyJson {
     fn new((endpoint, failure): (&Endpoint, Failure)) -> Self {
-        Self { endpoint: endpoint.to_string(), reason: failure.kind.name(), since: Time(failure.since) }
+        Self {
+            endpoint: endpoint.to_string(),
+            reason: failure.kind.name(),
+            since: Time(failure.since),
+        }
     }
 }
 
@@ -122,7 +144,9 @@ impl<'a> RouteJson<'a> {
         let route = &served.route;
         let cluster = served.backend().and_then(|key| clusters.get(key));
         let unavailable = match &route.action {
-            RouteAction::Forward(_) => cluster.and_then(|cluster| cluster.unavailable).map(Cow::Borrowed),
+            RouteAction::Forward(_) => cluster
+                .and_then(|cluster| cluster.unavailable)
+                .map(Cow::Borrowed),
             RouteAction::Refuse(closure) => Some(format!("closed: {}", closure.cause).into()),
             RouteAction::NotFound => Some("resource backends are not supported".into()),
             RouteAction::Fail => Some("the route has no valid backend".into()),
@@ -146,8 +170,9 @@ impl<'a> RouteJson<'a> {
             relayed: host.relays(served),
             access: Access::of(host, served).summary(),
             endpoints: cluster.map_or(0, |cluster| cluster.live().endpoints.len()),
-            unhealthy: unhealthy
-                .of(cluster, |cluster| cluster.live().failing().map(UnhealthyJson::new).collect()),
+            unhealthy: unhealthy.of(cluster, |cluster| {
+                cluster.live().failing().map(UnhealthyJson::new).collect()
+            }),
             unavailable,
             requests: classes().flatten().sum(),
             failed: classes().map(|[.., failed]| failed).sum(),
@@ -199,16 +224,19 @@ enum AddressState {
 impl<'a> RouteDetails<'a> {
     pub fn of(host: &'a ServedHost, configuration: &Configuration) -> Vec<Self> {
         let clusters = &configuration.snapshot.clusters;
-        let (mut unhealthy, mut all) =
-            (PerBackend::new(host.routes.len()), PerBackend::new(host.routes.len()));
+        let (mut unhealthy, mut all) = (
+            PerBackend::new(host.routes.len()),
+            PerBackend::new(host.routes.len()),
+        );
         let details = |served: &'a ServedRoute| Self {
             route: RouteJson::new(host, served, clusters, &mut unhealthy),
             path_type: served.path_type(),
             conditions: served.conditions().map(condition_names).unwrap_or_default(),
             access_rules: Access::of(host, served).rules(&configuration.snapshot.settings),
-            addresses: all.of(served.backend().and_then(|key| clusters.get(key)), |cluster| {
-                addresses(cluster, configuration)
-            }),
+            addresses: all.of(
+                served.backend().and_then(|key| clusters.get(key)),
+                |cluster| addresses(cluster, configuration),
+            ),
         };
         host.routes.iter().map(details).collect()
     }
@@ -216,8 +244,14 @@ impl<'a> RouteDetails<'a> {
 
 /// Without the values of header fields and parameters, which some users treat as passwords.
 pub fn condition_names(conditions: &Conditions) -> Vec<String> {
-    let headers = conditions.headers.iter().map(|(name, _)| format!("header {name}"));
-    let parameters = conditions.query.iter().map(|(name, _)| format!("parameter {name}"));
+    let headers = conditions
+        .headers
+        .iter()
+        .map(|(name, _)| format!("header {name}"));
+    let parameters = conditions
+        .query
+        .iter()
+        .map(|(name, _)| format!("parameter {name}"));
     conditions
         .method
         .iter()
@@ -229,7 +263,10 @@ pub fn condition_names(conditions: &Conditions) -> Vec<String> {
 
 pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
     let cluster = &*cluster.live();
-    let (starting, has_lost_zone) = (cluster.starting().collect::<HashSet<_>>(), cluster.has_lost_zone());
+    let (starting, has_lost_zone) = (
+        cluster.starting().collect::<HashSet<_>>(),
+        cluster.has_lost_zone(),
+    );
     let used = cluster.endpoints.iter().enumerate().map(|(at, endpoint)| {
         let failure = cluster.health(at).and_then(|health| health.failure());
         let state = match failure.map(|failure| failure.kind) {
@@ -243,7 +280,11 @@ pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Addres
             None if starting.contains(&at) => AddressState::Starting,
             None => AddressState::Ready,
         };
-        Address { address: endpoint.to_string(), state, since: failure.map(|failure| Time(failure.since)) }
+        Address {
+            address: endpoint.to_string(),
+            state,
+            since: failure.map(|failure| Time(failure.since)),
+        }
     });
     let unused = not_ready(cluster, configuration).map(|endpoint| Address {
         address: endpoint.to_string(),
@@ -258,9 +299,16 @@ pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Addres
 /// Except for terminating endpoints that are in use because no other is left.
 fn not_ready(cluster: &Cluster, configuration: &Configuration) -> impl Iterator<Item = Endpoint> {
     let all = configuration.inventory.not_ready(&cluster.key);
-    let used: HashSet<&Endpoint> =
-        cluster.endpoints.iter().take_while(|_| !all.is_empty()).map(Arc::as_ref).collect();
-    all.iter().copied().map(Endpoint::Address).filter(move |endpoint| !used.contains(endpoint))
+    let used: HashSet<&Endpoint> = cluster
+        .endpoints
+        .iter()
+        .take_while(|_| !all.is_empty())
+        .map(Arc::as_ref)
+        .collect();
+    all.iter()
+        .copied()
+        .map(Endpoint::Address)
+        .filter(move |endpoint| !used.contains(endpoint))
 }
 
 #[derive(Default, Serialize)]
@@ -271,7 +319,10 @@ pub struct EndpointCounts {
 
 impl EndpointCounts {
     pub fn of(host: &ServedHost, configuration: &Configuration) -> Self {
-        let clusters = host.backends().into_iter().filter_map(|key| configuration.snapshot.clusters.get(key));
+        let clusters = host
+            .backends()
+            .into_iter()
+            .filter_map(|key| configuration.snapshot.clusters.get(key));
         Self::of_clusters(clusters, configuration)
     }
 
@@ -298,7 +349,11 @@ mod tests {
     fn the_routes_of_a_response_share_the_limit_for_endpoints() {
         let key = Arc::new(ClusterKey::default_of(&object("shop/web")));
         let cluster = Arc::new(Cluster::new(key, Vec::new(), None));
-        let listed = |routes| PerBackend::new(routes).of(Some(&cluster), |_| vec![(); 1000]).len();
+        let listed = |routes| {
+            PerBackend::new(routes)
+                .of(Some(&cluster), |_| vec![(); 1000])
+                .len()
+        };
         assert_eq!([100, 10_000, 1_000_000].map(listed), [1000, 20, 1]);
     }
 }

@@ -16,7 +16,9 @@ use super::{AdminState, metrics};
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 pub fn whole(body: impl Into<Bytes>) -> Body {
-    Full::new(body.into()).map_err(|never| match never {}).boxed_unsync()
+    Full::new(body.into())
+        .map_err(|never| match never {})
+        .boxed_unsync()
 }
 
 /// Holds `turn` only while it writes, so that a slow client delays no other. A text of one piece has a length.
@@ -32,8 +34,13 @@ pub async fn scrape(state: Arc<AdminState>, turn: Arc<Mutex<()>>) -> io::Result<
             is_wanted
         })
     });
-    let Some(first) = pieces.recv().await else { return Ok(whole(writer.await?)) };
+    let Some(first) = pieces.recv().await else {
+        return Ok(whole(writer.await?));
+    };
     let middle = stream::poll_fn(move |cx| pieces.poll_recv(cx));
-    let texts = stream::iter([first]).chain(middle).map(Ok).chain(stream::once(writer));
+    let texts = stream::iter([first])
+        .chain(middle)
+        .map(Ok)
+        .chain(stream::once(writer));
     Ok(StreamBody::new(texts.map(|text| Ok(Frame::data(text?.into())))).boxed_unsync())
 }

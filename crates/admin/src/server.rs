@@ -22,15 +22,17 @@ use tokio::task::JoinSet;
 use super::query::{Query, Rejection};
 use super::scrape::{Body, scrape, whole};
 use super::{
-    AdminState, api, changes, expiry, explain, host, metrics, overview, page, ports, problems, response,
-    routes, verdicts,
+    AdminState, api, changes, expiry, explain, host, metrics, overview, page, ports, problems,
+    response, routes, verdicts,
 };
 
 const CONNECTIONS: usize = 64;
 /// Requests that render or wait for their turn. The other connections are left for probes.
 const MAX_RENDERING: usize = 48;
-const TIMEOUTS: Timeouts =
-    Timeouts { header: Duration::from_secs(12), lifetime: Some(Duration::from_secs(120)) };
+const TIMEOUTS: Timeouts = Timeouts {
+    header: Duration::from_secs(12),
+    lifetime: Some(Duration::from_secs(120)),
+};
 
 /// Fields that the gateway adds to requests. Other proxies, such as that of the API server, send `X-Forwarded-For` but
 /// not these.
@@ -46,7 +48,9 @@ type Answer = Response<Body>;
 type Render = fn(&AdminState, &Query, i64) -> Result<String, Rejection>;
 
 pub(super) const API: [(&str, Render); 13] = [
-    ("/api/v1/overview", |state, _, now| Ok(overview::overview(state, now))),
+    ("/api/v1/overview", |state, _, now| {
+        Ok(overview::overview(state, now))
+    }),
     ("/api/v1/verdicts", verdicts::verdicts),
     ("/api/v1/host", host::host),
     ("/api/v1/ports", ports::ports),
@@ -54,11 +58,19 @@ pub(super) const API: [(&str, Render); 13] = [
     ("/api/v1/explain", explain::explain),
     ("/api/v1/changes", changes::changes),
     ("/api/v1/expiry", expiry::expiry),
-    ("/api/v1/status", |state, _, now| Ok(api::status(state, now))),
-    ("/api/v1/certificates", |state, query, _| Ok(api::certificates(state, query.get("secret")))),
-    ("/api/v1/hosts", |state, query, _| Ok(routes::hosts(state, query))),
+    ("/api/v1/status", |state, _, now| {
+        Ok(api::status(state, now))
+    }),
+    ("/api/v1/certificates", |state, query, _| {
+        Ok(api::certificates(state, query.get("secret")))
+    }),
+    ("/api/v1/hosts", |state, query, _| {
+        Ok(routes::hosts(state, query))
+    }),
     ("/api/v1/policies", |state, _, _| Ok(api::policies(state))),
-    ("/api/v1/diagnostics", |state, _, _| Ok(api::diagnostics(state))),
+    ("/api/v1/diagnostics", |state, _, _| {
+        Ok(api::diagnostics(state))
+    }),
 ];
 
 /// The result ends when the port has drained. Must be called in the runtime that runs it.
@@ -67,12 +79,21 @@ pub fn serve(
     state: Arc<AdminState>,
     stop: Stop,
 ) -> std::io::Result<impl Future<Output = ()>> {
-    let admin = Arc::new(Admin { state, turn: Arc::default(), rendering: Semaphore::new(MAX_RENDERING) });
+    let admin = Arc::new(Admin {
+        state,
+        turn: Arc::default(),
+        rendering: Semaphore::new(MAX_RENDERING),
+    });
     let mut ports = JoinSet::new();
     for listener in listeners {
         record_connections_to(listener.local_addr()?.port());
         let (listener, admin) = (TcpListener::from_std(listener)?, admin.clone());
-        let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop: stop.clone() };
+        let port = ControlPort {
+            listener,
+            name: "admin",
+            max_connections: CONNECTIONS,
+            stop: stop.clone(),
+        };
         ports.spawn(port.serve(move |stream, stop| admin.clone().connection(stream, stop)));
     }
     Ok(async move { while ports.join_next().await.is_some() {} })
@@ -88,9 +109,13 @@ struct Admin {
 
 impl Admin {
     async fn connection(self: Arc<Self>, stream: TcpStream, stop: Stop) {
-        let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else { return };
-        let (client, is_local) =
-            (AdminClient::new(peer), peer.ip().to_canonical().is_loopback() || peer.ip() == local.ip());
+        let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else {
+            return;
+        };
+        let (client, is_local) = (
+            AdminClient::new(peer),
+            peer.ip().to_canonical().is_loopback() || peer.ip() == local.ip(),
+        );
         let answer = move |request| {
             let (admin, is_from_gateway) = (self.clone(), client.is_gateway());
             async move { admin.answer(&request, is_from_gateway, is_local).await }
@@ -99,13 +124,20 @@ impl Admin {
     }
 
     /// hyper omits the body for HEAD requests.
-    async fn answer(&self, request: &Request<Incoming>, is_from_gateway: bool, is_local: bool) -> Answer {
+    async fn answer(
+        &self,
+        request: &Request<Incoming>,
+        is_from_gateway: bool,
+        is_local: bool,
+    ) -> Answer {
         let settings = self.state.shared.load().settings.clone();
         let names = &settings.admin_hosts;
-        let is_for_all =
-            !settings.admin_local_only || !names.is_empty() || FOR_ALL.contains(&request.uri().path());
+        let is_for_all = !settings.admin_local_only
+            || !names.is_empty()
+            || FOR_ALL.contains(&request.uri().path());
         let (headers, authority) = (request.headers(), request.uri().host());
-        let is_proxied = is_from_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
+        let is_proxied =
+            is_from_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
         let mut answer = match check_host(request.version(), headers, authority, names) {
             _ if !is_local && !is_for_all => text(
                 StatusCode::FORBIDDEN,
@@ -120,15 +152,24 @@ impl Admin {
             Ok(()) => match *request.method() {
                 Method::GET | Method::HEAD => self.resource(request.uri()).await,
                 _ => {
-                    let mut answer =
-                        text(StatusCode::METHOD_NOT_ALLOWED, "the admin port only answers GET and HEAD");
-                    answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+                    let mut answer = text(
+                        StatusCode::METHOD_NOT_ALLOWED,
+                        "the admin port only answers GET and HEAD",
+                    );
+                    answer
+                        .headers_mut()
+                        .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
                     answer
                 }
             },
         };
         secure(answer.headers_mut());
-        let pod = self.state.view().pod.clone().filter(|_| is_local && settings.share_ports);
+        let pod = self
+            .state
+            .view()
+            .pod
+            .clone()
+            .filter(|_| is_local && settings.share_ports);
         if let Some(name) = pod.and_then(|pod| HeaderValue::from_str(&pod.name).ok()) {
             answer.headers_mut().insert(POD, name);
         }
@@ -140,7 +181,9 @@ impl Admin {
             "/healthz" if self.state.view().is_stalled => {
                 text(StatusCode::INTERNAL_SERVER_ERROR, "the control loop hangs")
             }
-            "/healthz" if self.state.view().draining => text(StatusCode::INTERNAL_SERVER_ERROR, "draining"),
+            "/healthz" if self.state.view().draining => {
+                text(StatusCode::INTERNAL_SERVER_ERROR, "draining")
+            }
             "/healthz" => text(StatusCode::OK, "ok"),
             "/readyz" if drains_quic_in_a_pod(&self.state) => text(StatusCode::OK, "draining"),
             "/readyz" => match self.state.view().unready() {
@@ -149,18 +192,26 @@ impl Admin {
             },
             "/" => page(),
             "/metrics" => self.metrics().await,
-            path => match (API.iter().find(|(known, _)| *known == path), page::file(path)) {
+            path => match (
+                API.iter().find(|(known, _)| *known == path),
+                page::file(path),
+            ) {
                 (Some((_, render)), _) => {
-                    self.json(*render, Query::new(uri.query().unwrap_or_default())).await
+                    self.json(*render, Query::new(uri.query().unwrap_or_default()))
+                        .await
                 }
-                (_, Some((content_type, file))) => response(StatusCode::OK, content_type, whole(file)),
+                (_, Some((content_type, file))) => {
+                    response(StatusCode::OK, content_type, whole(file))
+                }
                 (None, None) => not_found(),
             },
         }
     }
 
     async fn metrics(&self) -> Answer {
-        let Ok(_rendering) = self.rendering.try_acquire() else { return busy() };
+        let Ok(_rendering) = self.rendering.try_acquire() else {
+            return busy();
+        };
         match scrape(self.state.clone(), self.turn.clone()).await {
             Ok(body) => response(StatusCode::OK, metrics::CONTENT_TYPE, body),
             Err(_) => internal_error(),
@@ -169,7 +220,9 @@ impl Admin {
 
     /// Creates the response on another thread, so that it does not delay probes.
     async fn json(&self, render: Render, query: Query) -> Answer {
-        let Ok(_rendering) = self.rendering.try_acquire() else { return busy() };
+        let Ok(_rendering) = self.rendering.try_acquire() else {
+            return busy();
+        };
         let (state, turn) = (self.state.clone(), self.turn.clone().lock_owned().await);
         let rendered = tokio::task::spawn_blocking(move || {
             state.monitor.publishing.wait();
@@ -192,28 +245,50 @@ fn drains_quic_in_a_pod(state: &AdminState) -> bool {
 
 fn not_found() -> Answer {
     let api = API.map(|(path, _)| path).join(", ");
-    text(StatusCode::NOT_FOUND, format!("not found; available paths: /, /healthz, /readyz, /metrics, {api}"))
+    text(
+        StatusCode::NOT_FOUND,
+        format!("not found; available paths: /, /healthz, /readyz, /metrics, {api}"),
+    )
 }
 
 /// Closes the connection, which a probe may need.
 fn busy() -> Answer {
-    let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests to the admin port");
-    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    let mut answer = text(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "too many concurrent requests to the admin port",
+    );
+    answer
+        .headers_mut()
+        .insert(CONNECTION, HeaderValue::from_static("close"));
     answer
 }
 
 fn internal_error() -> Answer {
-    text(StatusCode::INTERNAL_SERVER_ERROR, "internal error: the response could not be created")
+    text(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "internal error: the response could not be created",
+    )
 }
 
 fn page() -> Answer {
-    let mut answer = response(StatusCode::OK, "text/html; charset=utf-8", whole(page::HTML));
-    answer.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(page::POLICY));
+    let mut answer = response(
+        StatusCode::OK,
+        "text/html; charset=utf-8",
+        whole(page::HTML),
+    );
+    answer.headers_mut().insert(
+        CONTENT_SECURITY_POLICY,
+        HeaderValue::from_static(page::POLICY),
+    );
     answer
 }
 
 fn text(status: StatusCode, body: impl Into<String>) -> Answer {
-    response(status, "text/plain; charset=utf-8", whole(body.into() + "\n"))
+    response(
+        status,
+        "text/plain; charset=utf-8",
+        whole(body.into() + "\n"),
+    )
 }
 
 /// Sets headers that prevent browsers from embedding, caching or misinterpreting the response.
@@ -248,17 +323,23 @@ fn check_host(
         return Err("more than one Host header".into());
     }
     let host = match host {
-        Some(host) => Some(host.to_str().map_err(|_| "the Host header is not a valid host name")?),
+        Some(host) => Some(
+            host.to_str()
+                .map_err(|_| "the Host header is not a valid host name")?,
+        ),
         // HTTP/1.0 has no Host header; browsers do not use it.
         None if version == Version::HTTP_10 => None,
         None => return Err("no Host header".into()),
     };
-    [host, authority].into_iter().flatten().try_for_each(|host| check_name(host, names))
+    [host, authority]
+        .into_iter()
+        .flatten()
+        .try_for_each(|host| check_name(host, names))
 }
 
 fn check_name(host: &str, names: &[String]) -> Result<(), String> {
-    let host =
-        canonical_host(host).map_err(|error| format!("the Host header is not a valid host name: {error}"))?;
+    let host = canonical_host(host)
+        .map_err(|error| format!("the Host header is not a valid host name: {error}"))?;
     if host == "localhost" || is_address(&host) || is_listed(&host, names) {
         Ok(())
     } else {
@@ -271,16 +352,23 @@ fn check_name(host: &str, names: &[String]) -> Result<(), String> {
 /// Whether the request names a host, and only hosts that the operator has listed.
 fn is_published(headers: &HeaderMap, authority: Option<&str>, names: &[String]) -> bool {
     let is_allowed = |host: &str| canonical_host(host).is_ok_and(|host| is_listed(&host, names));
-    headers.get(HOST).is_some_and(|host| host.to_str().is_ok_and(is_allowed))
+    headers
+        .get(HOST)
+        .is_some_and(|host| host.to_str().is_ok_and(is_allowed))
         && authority.is_none_or(is_allowed)
 }
 
 fn is_listed(canonical: &str, names: &[String]) -> bool {
-    names.iter().any(|name| canonical_host(name).is_ok_and(|name| name == canonical))
+    names
+        .iter()
+        .any(|name| canonical_host(name).is_ok_and(|name| name == canonical))
 }
 
 fn is_address(host: &str) -> bool {
-    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let bare = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'))
+        .unwrap_or(host);
     bare.parse::<IpAddr>().is_ok()
 }
 
@@ -291,7 +379,11 @@ mod tests {
 
     use super::*;
 
-    fn check(version: Version, hosts: &[&'static str], authority: Option<&str>) -> Result<(), String> {
+    fn check(
+        version: Version,
+        hosts: &[&'static str],
+        authority: Option<&str>,
+    ) -> Result<(), String> {
         let mut headers = HeaderMap::new();
         hosts.iter().for_each(|host| {
             headers.append(HOST, HeaderValue::from_static(host));
@@ -338,14 +430,32 @@ mod tests {
     async fn probes_do_not_wait_for_responses_that_are_being_rendered() {
         let (state, _view) = crate::fixtures::Gateway::new(Default::default()).state();
         let rendering = Semaphore::new(MAX_RENDERING);
-        let admin = Admin { state: Arc::new(state), turn: Arc::default(), rendering };
+        let admin = Admin {
+            state: Arc::new(state),
+            turn: Arc::default(),
+            rendering,
+        };
         let [list, probe] = ["/api/v1/hosts", "/healthz"].map(Uri::from_static);
         let turn = admin.turn.lock().await;
-        let mut waiting: Vec<_> = (0..MAX_RENDERING).map(|_| Box::pin(admin.resource(&list))).collect();
-        assert!(waiting.iter_mut().all(|request| request.now_or_never().is_none()));
+        let mut waiting: Vec<_> = (0..MAX_RENDERING)
+            .map(|_| Box::pin(admin.resource(&list)))
+            .collect();
+        assert!(
+            waiting
+                .iter_mut()
+                .all(|request| request.now_or_never().is_none())
+        );
         let status = |uri| admin.resource(uri).now_or_never().unwrap().status();
-        assert_eq!([status(&probe), status(&list)], [StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE]);
+        assert_eq!(
+            [status(&probe), status(&list)],
+            [StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE]
+        );
         drop(turn);
-        assert!(join_all(waiting).await.iter().all(|answer| answer.status() == StatusCode::OK));
+        assert!(
+            join_all(waiting)
+                .await
+                .iter()
+                .all(|answer| answer.status() == StatusCode::OK)
+        );
     }
 }

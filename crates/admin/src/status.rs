@@ -82,8 +82,16 @@ pub struct Outbox {
 impl Outbox {
     /// Starts the election and the writers, on the control runtime.
     pub fn start(client: Client, settings: Arc<Settings>, pod: &PodIdentity) -> Self {
-        let namespace = pod.namespace().unwrap_or(client.default_namespace()).to_owned();
-        let election = Election::new(client.clone(), &namespace, &settings.election_id, pod.lease_holder());
+        let namespace = pod
+            .namespace()
+            .unwrap_or(client.default_namespace())
+            .to_owned();
+        let election = Election::new(
+            client.clone(),
+            &namespace,
+            &settings.election_id,
+            pod.lease_holder(),
+        );
         let (leader, no_lease) = (election.leader(), election.problem());
         let (stop, stopped) = watch::channel(false);
         let wanted = watch::Sender::new(DesiredStatus::new(settings));
@@ -94,7 +102,10 @@ impl Outbox {
         let writer = Writer {
             client: client.clone(),
             addresses: Addresses::new(replicas.clone()),
-            events: events::EventWriter::new(pod.instance().to_owned(), PendingRotations::new(rotated)),
+            events: events::EventWriter::new(
+                pod.instance().to_owned(),
+                PendingRotations::new(rotated),
+            ),
             wanted: wanted.subscribe(),
             leader: leader.clone(),
             flush: flush.subscribe(),
@@ -132,7 +143,12 @@ impl Outbox {
     /// Problems that prevent writes.
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
         let no_lease = self.no_lease.borrow().as_deref().map(no_lease);
-        self.diagnostics.borrow().iter().cloned().chain(no_lease).collect()
+        self.diagnostics
+            .borrow()
+            .iter()
+            .cloned()
+            .chain(no_lease)
+            .collect()
     }
 
     /// Waits until the leader or the diagnostics change.
@@ -151,7 +167,9 @@ impl Outbox {
     pub fn observe(&self, events: &[Event], statuses: Vec<ObjectStatus>) {
         self.wanted.send_if_modified(|wanted| {
             let mut changed = !statuses.is_empty();
-            statuses.into_iter().for_each(|status| wanted.observe(status));
+            statuses
+                .into_iter()
+                .for_each(|status| wanted.observe(status));
             for (kind, name) in deleted(events) {
                 changed |= wanted.forget(kind, name);
             }
@@ -209,9 +227,15 @@ impl Outbox {
                         tracing::info!(ingresses, "status cleared");
                     }
                 }
-                Ok(Ok(others)) => tracing::debug!(others, "the status is left to the other replicas"),
-                Ok(Err(error)) => tracing::warn!(%error, "status not cleared: other replicas may be left"),
-                Err(_) => tracing::warn!("status not cleared: the API server did not answer in time"),
+                Ok(Ok(others)) => {
+                    tracing::debug!(others, "the status is left to the other replicas")
+                }
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "status not cleared: other replicas may be left")
+                }
+                Err(_) => {
+                    tracing::warn!("status not cleared: the API server did not answer in time")
+                }
             }
         }
         self.stop.send_replace(true);

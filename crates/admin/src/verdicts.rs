@@ -50,7 +50,10 @@ impl<'a> VerdictJson<'a> {
     pub fn new(verdict: &'a HostVerdict, Observed { survey, history }: &Observed) -> Self {
         let (problem, series) = (verdict.problems.first(), history.of(&verdict.host.pattern));
         let minute = series.map(Series::last_minute).unwrap_or_default();
-        let pair = verdict.certificate.as_ref().map(|certificate| &certificate.pair);
+        let pair = verdict
+            .certificate
+            .as_ref()
+            .map(|certificate| &certificate.pair);
         let access_variants = Access::summaries_of_host(&verdict.host);
         let diagnostics = verdict.other_diagnostics(&survey.configuration);
         Self {
@@ -77,7 +80,9 @@ impl<'a> VerdictJson<'a> {
                 _ => Some("differs by route".into()),
             },
             access_variants,
-            configuration_errors: diagnostics.filter(|it| it.severity == Severity::Error).count(),
+            configuration_errors: diagnostics
+                .filter(|it| it.severity == Severity::Error)
+                .count(),
         }
     }
 }
@@ -112,50 +117,95 @@ pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, R
         services: Vec<PortJson<'a>>,
         more_services: usize,
     }
-    let flag = |name| query.parse(name, "true or false").map(Option::unwrap_or_default);
-    let (search, cause, only_broken, groups) =
-        (query.search(), query.get("cause"), flag("broken")?, flag("group")?);
+    let flag = |name| {
+        query
+            .parse(name, "true or false")
+            .map(Option::unwrap_or_default)
+    };
+    let (search, cause, only_broken, groups) = (
+        query.search(),
+        query.get("cause"),
+        flag("broken")?,
+        flag("group")?,
+    );
     let observed = state.monitor.observe(now);
     let configuration = &observed.survey.configuration;
 
     let mut found: Vec<_> = observed.survey.verdicts.iter().collect();
     found.retain(|it| matches(it, &search, configuration));
-    found.retain(|it| cause.is_none_or(|cause| it.problems.iter().any(|problem| problem.cause() == cause)));
+    found.retain(|it| {
+        cause.is_none_or(|cause| it.problems.iter().any(|problem| problem.cause() == cause))
+    });
     if only_broken {
         found.retain(|verdict| verdict.state() != State::Works);
     }
     let counts = Counts::of(found.iter().copied());
-    let minute =
-        |it: &HostVerdict| observed.history.of(&it.host.pattern).map(Series::last_minute).unwrap_or_default();
+    let minute = |it: &HostVerdict| {
+        observed
+            .history
+            .of(&it.host.pattern)
+            .map(Series::last_minute)
+            .unwrap_or_default()
+    };
     let error_rate = |minute: Minute| minute.errors() * 1_000_000 / minute.attempts().max(1);
     match query.get("sort").unwrap_or("worst") {
         "worst" => found.sort_by_key(|verdict| urgency(verdict)),
         "requests" => found.sort_by_cached_key(|verdict| Reverse(minute(verdict).requests)),
         "errors" => found.sort_by_cached_key(|verdict| Reverse(error_rate(minute(verdict)))),
         "host" => {}
-        other => return Err(Rejection::invalid("sort", other, "worst, host, requests or errors")),
+        other => {
+            return Err(Rejection::invalid(
+                "sort",
+                other,
+                "worst, host, requests or errors",
+            ));
+        }
     }
-    let rows = if groups { by_cause(found) } else { found.into_iter().map(|verdict| (verdict, 0)).collect() };
+    let rows = if groups {
+        by_cause(found)
+    } else {
+        found.into_iter().map(|verdict| (verdict, 0)).collect()
+    };
     let page = rows.iter().skip(query.offset()?).take(query.limit()?);
-    let hosts = page.map(|&(verdict, more)| VerdictJson { more, ..VerdictJson::new(verdict, &observed) });
+    let hosts = page.map(|&(verdict, more)| VerdictJson {
+        more,
+        ..VerdictJson::new(verdict, &observed)
+    });
     let is_listed = |relay: &Relay| {
         (!only_broken || relay.state() != State::Works)
-            && cause.is_none_or(|cause| relay.problems.iter().any(|problem| problem.cause() == cause))
+            && cause.is_none_or(|cause| {
+                relay
+                    .problems
+                    .iter()
+                    .any(|problem| problem.cause() == cause)
+            })
     };
     let (services, more_services) = ports::services(&observed.survey, query, is_listed)?;
-    Ok(to_json(&Answer { counts, rows: rows.len(), hosts: hosts.collect(), services, more_services }))
+    Ok(to_json(&Answer {
+        counts,
+        rows: rows.len(),
+        hosts: hosts.collect(),
+        services,
+        more_services,
+    }))
 }
 
 /// Sort key: the worst first, then the newest.
 pub fn urgency(verdict: &HostVerdict) -> (State, Reverse<Option<i64>>) {
-    (verdict.state(), Reverse(verdict.problems.first().map(|problem| problem.since)))
+    (
+        verdict.state(),
+        Reverse(verdict.problems.first().map(|problem| problem.since)),
+    )
 }
 
 /// The first host of each cause, with the number of the others.
 fn by_cause(verdicts: Vec<&HostVerdict>) -> Vec<(&HostVerdict, usize)> {
     let (mut rows, mut positions) = (Vec::<(_, usize)>::new(), HashMap::new());
     for verdict in verdicts {
-        let cause = verdict.problems.first().map(|problem| (problem.state, problem.reason, &problem.object));
+        let cause = verdict
+            .problems
+            .first()
+            .map(|problem| (problem.state, problem.reason, &problem.object));
         let position = cause.map(|cause| *positions.entry(cause).or_insert(rows.len()));
         match position.and_then(|position| rows.get_mut(position)) {
             Some((_, more)) => *more += 1,
@@ -167,6 +217,12 @@ fn by_cause(verdicts: Vec<&HostVerdict>) -> Vec<(&HostVerdict, usize)> {
 
 fn matches(verdict: &HostVerdict, search: &Search, configuration: &Configuration) -> bool {
     search.finds(&verdict.host.pattern)
-        || verdict.problems.iter().any(|problem| search.finds(&problem.message))
-        || verdict.objects(configuration).iter().any(|object| search.finds(object))
+        || verdict
+            .problems
+            .iter()
+            .any(|problem| search.finds(&problem.message))
+        || verdict
+            .objects(configuration)
+            .iter()
+            .any(|object| search.finds(object))
 }

@@ -69,7 +69,10 @@ impl From<&SettingChange> for PendingRestart {
             Class::Restart(reason) => reason,
             Class::Dynamic => "",
         };
-        Self { key: change.key, reason }
+        Self {
+            key: change.key,
+            reason,
+        }
     }
 }
 
@@ -99,7 +102,12 @@ impl View {
                 .awaits_webhook
                 .then(|| "waiting for the certificate of the admission webhook".into());
         }
-        let waiting: Vec<_> = self.sources.iter().filter(|source| !source.synced).map(describe).collect();
+        let waiting: Vec<_> = self
+            .sources
+            .iter()
+            .filter(|source| !source.synced)
+            .map(describe)
+            .collect();
         Some(if waiting.is_empty() {
             "the first configuration is not applied yet".into()
         } else {
@@ -138,13 +146,19 @@ mod tests {
             source("Secrets", false, Some("forbidden")),
             source("Ingresses", false, None),
         ];
-        let mut view = View { sources, ..View::default() };
+        let mut view = View {
+            sources,
+            ..View::default()
+        };
         assert_eq!(
             view.unready().as_deref(),
             Some("waiting for the first list of Secrets (forbidden), Ingresses")
         );
         view.sources.clear();
-        assert_eq!(view.unready().as_deref(), Some("the first configuration is not applied yet"));
+        assert_eq!(
+            view.unready().as_deref(),
+            Some("the first configuration is not applied yet")
+        );
         view.ready = true;
         assert_eq!(view.unready(), None);
         view.draining = true;

@@ -15,7 +15,9 @@ impl Backoff {
 
     /// The delay after a failure that follows `earlier` others.
     pub fn delay(self, earlier: u32) -> Duration {
-        self.first.saturating_mul(2_u32.saturating_pow(earlier)).min(self.max)
+        self.first
+            .saturating_mul(2_u32.saturating_pow(earlier))
+            .min(self.max)
     }
 }
 
@@ -31,6 +33,9 @@ mod tests {
     #[test]
     fn a_delay_doubles_up_to_its_limit() {
         let backoff = Backoff::new(Duration::from_secs(3), Duration::from_secs(20));
-        assert_eq!([0, 1, 2, 3, 32, u32::MAX].map(|it| backoff.delay(it).as_secs()), [3, 6, 12, 20, 20, 20]);
+        assert_eq!(
+            [0, 1, 2, 3, 32, u32::MAX].map(|it| backoff.delay(it).as_secs()),
+            [3, 6, 12, 20, 20, 20]
+        );
     }
 }

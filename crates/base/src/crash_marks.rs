@@ -75,8 +75,16 @@ pub fn install(words: &'static [AtomicU64; WORDS], refusals: Vec<Refusal>) {
     MARKS.get_or_init(|| {
         let record = Record::new(words);
         record.reset(&refusals);
-        let state = Mutex::new(State { refusals, ..State::default() });
-        Marks { record, state, watcher: OnceLock::new(), is_parked: AtomicBool::new(false) }
+        let state = Mutex::new(State {
+            refusals,
+            ..State::default()
+        });
+        Marks {
+            record,
+            state,
+            watcher: OnceLock::new(),
+            is_parked: AtomicBool::new(false),
+        }
     });
 }
 
@@ -109,12 +117,24 @@ impl Content {
         }
         let mut digest = Digest(ahash::RandomState::with_seeds(1, 2, 3, 4).build_hasher(), 0);
         hash(&mut digest);
-        Self { version: Version { id: id_of(identity), digest: digest.finish() }, size: digest.1 }
+        Self {
+            version: Version {
+                id: id_of(identity),
+                digest: digest.finish(),
+            },
+            size: digest.1,
+        }
     }
 
     /// A reduced form of the same object, which is refused separately.
     pub fn reduced(self) -> Self {
-        Self { version: Version { digest: !self.version.digest, ..self.version }, size: 0 }
+        Self {
+            version: Version {
+                digest: !self.version.digest,
+                ..self.version
+            },
+            size: 0,
+        }
     }
 }
 
@@ -137,8 +157,13 @@ impl Hasher for Digest {
 /// # Errors
 /// An earlier process died of it.
 pub fn admit_text(content: Content) -> Result<Mark, Refusal> {
-    let Some(marks) = MARKS.get() else { return Ok(Mark::NONE) };
-    marks.state().refusal(content.version).map_or_else(|| Ok(Mark::new(content.version, Blame::Full)), Err)
+    let Some(marks) = MARKS.get() else {
+        return Ok(Mark::NONE);
+    };
+    marks
+        .state()
+        .refusal(content.version)
+        .map_or_else(|| Ok(Mark::new(content.version, Blame::Full)), Err)
 }
 
 /// Marks an object that is about to be decoded, and records its version for [`mark`]. Its identity is kind and name.
@@ -146,18 +171,25 @@ pub fn admit_text(content: Content) -> Result<Mark, Refusal> {
 /// # Errors
 /// An earlier process died of it.
 pub fn admit(content: Content) -> Result<Mark, Refusal> {
-    let Some(marks) = MARKS.get() else { return Ok(Mark::NONE) };
+    let Some(marks) = MARKS.get() else {
+        return Ok(Mark::NONE);
+    };
     let mut state = marks.state();
     if let Some(refusal) = state.refusal(content.version) {
         return Err(refusal);
     }
-    state.admitted.insert(content.version.id, (content.version.digest, content.size));
+    state
+        .admitted
+        .insert(content.version.id, (content.version.digest, content.size));
     Ok(Mark::new(content.version, Blame::Full))
 }
 
 impl State {
     fn refusal(&self, version: Version) -> Option<Refusal> {
-        let refusal = self.refusals.iter().find(|refusal| refusal.version == version)?;
+        let refusal = self
+            .refusals
+            .iter()
+            .find(|refusal| refusal.version == version)?;
         (refusal.retry_at.is_none_or(|at| now() < at) && !self.exempt.contains(&version.id))
             .then_some(*refusal)
     }
@@ -167,7 +199,10 @@ impl State {
 pub fn admitted(kind: Kind, name: &ObjectName) -> Option<Content> {
     let (marks, id) = (MARKS.get()?, id_of((kind, name)));
     let (digest, size) = *marks.state().admitted.get(&id)?;
-    Some(Content { version: Version { id, digest }, size })
+    Some(Content {
+        version: Version { id, digest },
+        size,
+    })
 }
 
 /// Forgets a deleted object.
@@ -209,7 +244,13 @@ pub fn mark(kind: Kind, name: &ObjectName, blame: Blame) -> Mark {
 
 /// Marks work that no stored object is to blame for.
 pub fn mark_foreign_work() -> Mark {
-    Mark::new(Version { id: record::NO_OBJECT, digest: 0 }, Blame::Pinned)
+    Mark::new(
+        Version {
+            id: record::NO_OBJECT,
+            digest: 0,
+        },
+        Blame::Pinned,
+    )
 }
 
 /// Restores the outer mark of its thread when dropped. Must not be held across an `await`.
@@ -226,17 +267,28 @@ enum Outer {
 }
 
 impl Mark {
-    const NONE: Self = Self { restore: None, _thread: PhantomData };
+    const NONE: Self = Self {
+        restore: None,
+        _thread: PhantomData,
+    };
 
     pub fn new(version: Version, blame: Blame) -> Self {
-        let Some(marks) = MARKS.get() else { return Self::NONE };
+        let Some(marks) = MARKS.get() else {
+            return Self::NONE;
+        };
         let (slot, outer) = match CURRENT.get() {
             Some((slot, true)) => (slot, Outer::Pinned),
-            Some((slot, false)) => {
-                (slot, Outer::Mark { version: slot.version(), is_partial: slot.is_partial() })
-            }
+            Some((slot, false)) => (
+                slot,
+                Outer::Mark {
+                    version: slot.version(),
+                    is_partial: slot.is_partial(),
+                },
+            ),
             None => {
-                let Some(slot) = marks.record.claim_slot() else { return Self::NONE };
+                let Some(slot) = marks.record.claim_slot() else {
+                    return Self::NONE;
+                };
                 if marks.is_parked.load(Relaxed)
                     && marks.is_parked.swap(false, Relaxed)
                     && let Some(watcher) = marks.watcher.get()
@@ -251,13 +303,18 @@ impl Mark {
             slot.set(version, blame == Blame::Partial);
             CURRENT.set(Some((slot, blame == Blame::Pinned)));
         }
-        Self { restore: Some((slot, outer)), _thread: PhantomData }
+        Self {
+            restore: Some((slot, outer)),
+            _thread: PhantomData,
+        }
     }
 }
 
 impl Drop for Mark {
     fn drop(&mut self) {
-        let Some((slot, outer)) = self.restore.take() else { return };
+        let Some((slot, outer)) = self.restore.take() else {
+            return;
+        };
         // Unwinding would erase the mark, and could end only the task of a source.
         if std::thread::panicking() {
             slot.convict();
@@ -265,7 +322,10 @@ impl Drop for Mark {
         }
         match outer {
             Outer::Pinned => {}
-            Outer::Mark { version, is_partial } => {
+            Outer::Mark {
+                version,
+                is_partial,
+            } => {
                 slot.set(version, is_partial);
                 CURRENT.set(Some((slot, false)));
             }
@@ -284,7 +344,10 @@ pub fn refuse_as_if_crashed(retry_at: Option<i64>, work: impl FnOnce() -> Mark) 
     install(&MEMORY, Vec::new());
     let _mark = work();
     if let (Some(marks), Some((slot, _))) = (MARKS.get(), CURRENT.get()) {
-        marks.state().refusals.push(Refusal { version: slot.version(), retry_at });
+        marks.state().refusals.push(Refusal {
+            version: slot.version(),
+            retry_at,
+        });
     }
 }
 

@@ -41,8 +41,13 @@ pub struct Diagnostic {
 }
 
 /// Replaces invalid UTF-8 in a path, which serde would reject.
-fn as_text<S: serde::Serializer>(file: &Option<Arc<PathBuf>>, serializer: S) -> Result<S::Ok, S::Error> {
-    file.as_ref().map(|file| file.to_string_lossy()).serialize(serializer)
+fn as_text<S: serde::Serializer>(
+    file: &Option<Arc<PathBuf>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    file.as_ref()
+        .map(|file| file.to_string_lossy())
+        .serialize(serializer)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -62,7 +67,10 @@ impl Deref for ObjectRef {
 
 impl ObjectRef {
     pub fn new(kind: Kind, name: &ObjectName) -> Self {
-        Self { kind, id: name.clone() }
+        Self {
+            kind,
+            id: name.clone(),
+        }
     }
 }
 
@@ -97,7 +105,10 @@ impl Diagnostic {
 
     /// The name of the annotation in `field`, without its prefix.
     pub fn annotation(&self) -> Option<&str> {
-        let key = self.field.strip_prefix("metadata.annotations[\"")?.strip_suffix("\"]")?;
+        let key = self
+            .field
+            .strip_prefix("metadata.annotations[\"")?
+            .strip_suffix("\"]")?;
         key.rsplit('/').next()
     }
 
@@ -108,7 +119,14 @@ impl Diagnostic {
         reason: Reason,
         message: impl Into<String>,
     ) -> Self {
-        Self { severity, file: None, object: None, field: field.into(), reason, message: message.into() }
+        Self {
+            severity,
+            file: None,
+            object: None,
+            field: field.into(),
+            reason,
+            message: message.into(),
+        }
     }
 }
 

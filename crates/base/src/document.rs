@@ -27,7 +27,9 @@ pub enum Element<'a> {
 impl<'a> Element<'a> {
     /// Returns `None` for null too, which manifests use for missing values.
     pub fn get(&self, key: &str) -> Option<&Element<'a>> {
-        let Self::Map(entries) = self else { return None };
+        let Self::Map(entries) = self else {
+            return None;
+        };
         let (_, value) = entries.iter().rev().find(|(name, _)| name == key)?;
         (*value != Self::Null).then_some(value)
     }
@@ -63,7 +65,10 @@ impl<'a> Element<'a> {
             Self::String(text) => text.len() + 3,
             Self::List(items) => 2 + items.iter().map(Self::size).sum::<usize>(),
             Self::Map(entries) => {
-                2 + entries.iter().map(|(key, value)| key.len() + 3 + value.size()).sum::<usize>()
+                2 + entries
+                    .iter()
+                    .map(|(key, value)| key.len() + 3 + value.size())
+                    .sum::<usize>()
             }
             _ => 4,
         }
@@ -119,7 +124,9 @@ impl Serialize for Element<'_> {
             Self::Number(_) => serializer.serialize_f64(0.5),
             Self::String(text) => serializer.serialize_str(text),
             Self::List(items) => serializer.collect_seq(items),
-            Self::Map(entries) => serializer.collect_map(entries.iter().map(|(key, value)| (key, value))),
+            Self::Map(entries) => {
+                serializer.collect_map(entries.iter().map(|(key, value)| (key, value)))
+            }
         }
     }
 }
@@ -222,7 +229,12 @@ impl<'de> Deserialize<'de> for Key<'de> {
             Element::String(text) => text,
             Element::Integer(number) => Cow::Owned(number.to_string()),
             Element::Bool(value) => Cow::Borrowed(if value { "true" } else { "false" }),
-            other => return Err(D::Error::custom(format_args!("a key is {}, not text", other.shape()))),
+            other => {
+                return Err(D::Error::custom(format_args!(
+                    "a key is {}, not text",
+                    other.shape()
+                )));
+            }
         }))
     }
 }

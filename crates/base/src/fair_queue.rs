@@ -21,7 +21,12 @@ pub struct FairQueue<K, T> {
 impl<K: Clone + Eq + Hash, T> FairQueue<K, T> {
     /// `capacity` is the limit for all keys together.
     pub fn new(capacity: usize) -> Self {
-        Self { turns: VecDeque::new(), lanes: HashMap::new(), len: 0, capacity }
+        Self {
+            turns: VecDeque::new(),
+            lanes: HashMap::new(),
+            len: 0,
+            capacity,
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -38,7 +43,9 @@ impl<K: Clone + Eq + Hash, T> FairQueue<K, T> {
         if self.len >= self.capacity {
             let own = self.lanes.get(&key).map_or(0, VecDeque::len);
             let longest = self.lanes.values_mut().max_by_key(|lane| lane.len());
-            let Some(longest) = longest.filter(|lane| lane.len() > own + 1) else { return Some(item) };
+            let Some(longest) = longest.filter(|lane| lane.len() > own + 1) else {
+                return Some(item);
+            };
             displaced = longest.pop_back();
             self.len -= 1;
         }
@@ -119,7 +126,9 @@ mod tests {
     use super::*;
 
     fn drain(queue: &mut FairQueue<char, u32>) -> Vec<u32> {
-        std::iter::from_fn(|| queue.pop()).map(|(_, item)| item).collect()
+        std::iter::from_fn(|| queue.pop())
+            .map(|(_, item)| item)
+            .collect()
     }
 
     #[test]

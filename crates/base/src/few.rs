@@ -48,7 +48,10 @@ impl<T> Deref for Few<T> {
 
 impl<T> From<Vec<T>> for Few<T> {
     fn from(all: Vec<T>) -> Self {
-        <[T; 1]>::try_from(all).map_or_else(|all| Self(Layout::Other(all.into())), |[only]| Self::one(only))
+        <[T; 1]>::try_from(all).map_or_else(
+            |all| Self(Layout::Other(all.into())),
+            |[only]| Self::one(only),
+        )
     }
 }
 

@@ -80,7 +80,13 @@ impl Fields {
             let start = value.as_ptr().addr().wrapping_sub(head.as_ptr().addr()) as u32;
             let end = start.wrapping_add(value.len() as u32);
             fields.hashes.add(hash);
-            fields.lines.push(Line { start, end, name, hash, is_sensitive: false });
+            fields.lines.push(Line {
+                start,
+                end,
+                name,
+                hash,
+                is_sensitive: false,
+            });
         }
         Some(fields)
     }
@@ -100,14 +106,20 @@ impl Fields {
     #[inline]
     pub fn lookup_cost(&self, name: &HeaderName) -> usize {
         let hash = hash(name);
-        let alike = self.candidates(hash).iter().filter(|line| line.hash == hash).count();
+        let alike = self
+            .candidates(hash)
+            .iter()
+            .filter(|line| line.hash == hash)
+            .count();
         self.candidates(hash).len() * 8 + alike * (20 + name.as_str().len() / 8)
     }
 
     /// The lines of one name need not be adjacent.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = (&HeaderName, Value<'_>)> + Clone {
-        self.lines.iter().map(|line| (self.name(line), self.value(line)))
+        self.lines
+            .iter()
+            .map(|line| (self.name(line), self.value(line)))
     }
 
     /// The name of each line.
@@ -120,7 +132,10 @@ impl Fields {
     #[inline]
     pub fn may_have_odd_names(&self) -> bool {
         let is_usual = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-        !self.other_names.iter().all(|name| name.as_str().bytes().all(is_usual))
+        !self
+            .other_names
+            .iter()
+            .all(|name| name.as_str().bytes().all(is_usual))
     }
 
     /// The first line of a field.
@@ -131,10 +146,15 @@ impl Fields {
     }
 
     #[inline(always)]
-    pub fn get_all<N: Borrow<HeaderName>>(&self, name: N) -> impl Iterator<Item = Value<'_>> + use<'_, N> {
+    pub fn get_all<N: Borrow<HeaderName>>(
+        &self,
+        name: N,
+    ) -> impl Iterator<Item = Value<'_>> + use<'_, N> {
         let hash = hash(name.borrow());
         let lines = self.candidates(hash).iter();
-        lines.filter(move |line| self.is_of(line, name.borrow(), hash)).map(|line| self.value(line))
+        lines
+            .filter(move |line| self.is_of(line, name.borrow(), hash))
+            .map(|line| self.value(line))
     }
 
     #[inline(always)]
@@ -173,7 +193,9 @@ impl Fields {
 
     /// Removes the lines whose name `is_removed`.
     pub fn remove_if(&mut self, mut is_removed: impl FnMut(&HeaderName) -> bool) {
-        let Self { lines, other_names, .. } = self;
+        let Self {
+            lines, other_names, ..
+        } = self;
         lines.retain(|line| !is_removed(name_of(line, other_names)));
     }
 
@@ -196,7 +218,9 @@ impl Fields {
 
     /// Makes one line of all lines of a field (RFC 9110, section 5.3). Empty ones add no separator.
     pub fn join(&mut self, name: &HeaderName, separator: Value<'_>) {
-        let Some(place) = self.position(name) else { return };
+        let Some(place) = self.position(name) else {
+            return;
+        };
         let (first, start) = (self.lines[place], self.text.len());
         let mut is_sensitive = false;
         for next in place..self.lines.len() {
@@ -205,11 +229,17 @@ impl Fields {
                 if self.text.len() > start && line.end > line.start {
                     self.text.extend_from_slice(separator.bytes);
                 }
-                self.text.extend_from_within(line.start as usize..line.end as usize);
+                self.text
+                    .extend_from_within(line.start as usize..line.end as usize);
                 is_sensitive |= line.is_sensitive;
             }
         }
-        self.lines[place] = Line { start: start as u32, end: self.text.len() as u32, is_sensitive, ..first };
+        self.lines[place] = Line {
+            start: start as u32,
+            end: self.text.len() as u32,
+            is_sensitive,
+            ..first
+        };
         self.remove_from(place + 1, name);
     }
 
@@ -218,7 +248,8 @@ impl Fields {
         let text = Bytes::copy_from_slice(&self.text);
         self.lines.iter().filter_map(move |line| {
             let mut value =
-                HeaderValue::from_maybe_shared(text.slice(line.start as usize..line.end as usize)).ok()?;
+                HeaderValue::from_maybe_shared(text.slice(line.start as usize..line.end as usize))
+                    .ok()?;
             value.set_sensitive(line.is_sensitive);
             Some((self.name(line), value))
         })
@@ -227,7 +258,9 @@ impl Fields {
     /// `None` if there are more lines than a `HeaderMap` can hold.
     pub fn to_map(&self) -> Option<HeaderMap> {
         let mut map = HeaderMap::try_with_capacity(self.len()).ok()?;
-        self.owned().try_for_each(|(name, value)| map.try_append(name, value).map(drop)).ok()?;
+        self.owned()
+            .try_for_each(|(name, value)| map.try_append(name, value).map(drop))
+            .ok()?;
         Some(map)
     }
 
@@ -238,13 +271,23 @@ impl Fields {
 
     #[inline]
     fn value(&self, line: &Line) -> Value<'_> {
-        let bytes = self.text.get(line.start as usize..line.end as usize).unwrap_or_default();
-        Value { bytes, is_sensitive: line.is_sensitive }
+        let bytes = self
+            .text
+            .get(line.start as usize..line.end as usize)
+            .unwrap_or_default();
+        Value {
+            bytes,
+            is_sensitive: line.is_sensitive,
+        }
     }
 
     #[inline]
     fn candidates(&self, hash: u16) -> &[Line] {
-        if self.hashes.may_contain(hash) { &self.lines } else { &[] }
+        if self.hashes.may_contain(hash) {
+            &self.lines
+        } else {
+            &[]
+        }
     }
 
     #[inline]
@@ -255,24 +298,42 @@ impl Fields {
     #[inline(always)]
     fn position(&self, name: &HeaderName) -> Option<usize> {
         let hash = hash(name);
-        if self.hashes.may_contain(hash) { self.search(name, hash) } else { None }
+        if self.hashes.may_contain(hash) {
+            self.search(name, hash)
+        } else {
+            None
+        }
     }
 
     fn search(&self, name: &HeaderName, hash: u16) -> Option<usize> {
-        self.lines.iter().position(|line| self.is_of(line, name, hash))
+        self.lines
+            .iter()
+            .position(|line| self.is_of(line, name, hash))
     }
 
     fn push(&mut self, name: &HeaderName, value: Value<'_>) {
         let (start, end) = self.add_text(value.bytes);
         let hash = hash(name);
-        let name = known::number(name.as_ref(), hash).unwrap_or_else(|| self.add_name(name.clone()));
+        let name =
+            known::number(name.as_ref(), hash).unwrap_or_else(|| self.add_name(name.clone()));
         self.hashes.add(hash);
-        self.lines.push(Line { start, end, name, hash, is_sensitive: value.is_sensitive });
+        self.lines.push(Line {
+            start,
+            end,
+            name,
+            hash,
+            is_sensitive: value.is_sensitive,
+        });
     }
 
     fn replace(&mut self, place: usize, name: &HeaderName, value: Value<'_>) {
         let (start, end) = self.add_text(value.bytes);
-        self.lines[place] = Line { start, end, is_sensitive: value.is_sensitive, ..self.lines[place] };
+        self.lines[place] = Line {
+            start,
+            end,
+            is_sensitive: value.is_sensitive,
+            ..self.lines[place]
+        };
         self.remove_from(place + 1, name);
     }
 
@@ -306,11 +367,21 @@ impl Fields {
     /// Drops the text of removed lines, so that rules that replace a long value again and again take no more memory.
     #[cold]
     fn make_room(&mut self, more: usize) {
-        let used: usize = self.lines.iter().map(|line| (line.end - line.start) as usize).sum();
-        let old = mem::replace(&mut self.text, Vec::with_capacity(2 * used + more + SPARE_TEXT));
+        let used: usize = self
+            .lines
+            .iter()
+            .map(|line| (line.end - line.start) as usize)
+            .sum();
+        let old = mem::replace(
+            &mut self.text,
+            Vec::with_capacity(2 * used + more + SPARE_TEXT),
+        );
         for line in &mut self.lines {
             let start = self.text.len() as u32;
-            self.text.extend_from_slice(old.get(line.start as usize..line.end as usize).unwrap_or_default());
+            self.text.extend_from_slice(
+                old.get(line.start as usize..line.end as usize)
+                    .unwrap_or_default(),
+            );
             (line.start, line.end) = (start, self.text.len() as u32);
         }
     }
@@ -324,13 +395,17 @@ fn hash(name: &HeaderName) -> u16 {
 #[inline]
 fn name_of<'a>(line: &Line, other_names: &'a [HeaderName]) -> &'a HeaderName {
     let number = line.name as usize;
-    known::NAMES.get(number).unwrap_or_else(|| &other_names[number - known::NAMES.len()])
+    known::NAMES
+        .get(number)
+        .unwrap_or_else(|| &other_names[number - known::NAMES.len()])
 }
 
 impl<N: Borrow<HeaderName>, V: AsValue> Extend<(N, V)> for Fields {
     /// Appends.
     fn extend<I: IntoIterator<Item = (N, V)>>(&mut self, lines: I) {
-        lines.into_iter().for_each(|(name, value)| self.append(name, value));
+        lines
+            .into_iter()
+            .for_each(|(name, value)| self.append(name, value));
     }
 }
 

@@ -5,8 +5,12 @@ use crate::outgoing::variables::Variables;
 
 /// The canonical host name must be stable.
 pub fn host(bytes: &[u8]) {
-    let Ok(text) = std::str::from_utf8(bytes) else { return };
-    let Ok(host) = canonical_host(text) else { return };
+    let Ok(text) = std::str::from_utf8(bytes) else {
+        return;
+    };
+    let Ok(host) = canonical_host(text) else {
+        return;
+    };
     assert_eq!(canonical_host(&host).expect("canonical"), host);
 }
 

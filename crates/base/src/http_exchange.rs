@@ -55,7 +55,10 @@ where
 }
 
 /// Sends `request` and returns the response status without reading the body.
-pub async fn status<S>(stream: S, request: Request<Full<Bytes>>) -> Result<StatusCode, ExchangeError>
+pub async fn status<S>(
+    stream: S,
+    request: Request<Full<Bytes>>,
+) -> Result<StatusCode, ExchangeError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -77,7 +80,10 @@ where
         .await
         .map_err(|_| ExchangeError::Http)?;
     let answer = async {
-        let response = sender.send_request(request).await.map_err(|_| ExchangeError::Http)?;
+        let response = sender
+            .send_request(request)
+            .await
+            .map_err(|_| ExchangeError::Http)?;
         read(response).await
     };
     tokio::pin!(answer);
@@ -96,8 +102,16 @@ async fn read_body(response: Response<Incoming>, max_body: usize) -> Result<Byte
     collect(response, max_body).await.map(Response::into_body)
 }
 
-async fn collect(response: Response<Incoming>, max_body: usize) -> Result<Response<Bytes>, ExchangeError> {
-    if response.headers().get_all(CONTENT_ENCODING).iter().any(|encoding| encoding != "identity") {
+async fn collect(
+    response: Response<Incoming>,
+    max_body: usize,
+) -> Result<Response<Bytes>, ExchangeError> {
+    if response
+        .headers()
+        .get_all(CONTENT_ENCODING)
+        .iter()
+        .any(|encoding| encoding != "identity")
+    {
         return Err(ExchangeError::Encoded);
     }
     let (head, body) = response.into_parts();

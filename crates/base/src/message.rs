@@ -31,7 +31,10 @@ macro_rules! message {
 
         impl<B> $message<B> {
             pub fn new(body: B) -> Self {
-                Self { parts: $parts::default(), body }
+                Self {
+                    parts: $parts::default(),
+                    body,
+                }
             }
 
             pub fn from_parts(parts: $parts, body: B) -> Self {
@@ -47,7 +50,10 @@ macro_rules! message {
             }
 
             pub fn map<T>(self, change: impl FnOnce(B) -> T) -> $message<T> {
-                $message { parts: self.parts, body: change(self.body) }
+                $message {
+                    parts: self.parts,
+                    body: change(self.body),
+                }
             }
 
             pub fn version(&self) -> Version {
@@ -118,10 +124,25 @@ impl<B> Response<B> {
 
 impl<B> From<http::Request<B>> for Request<B> {
     fn from(request: http::Request<B>) -> Self {
-        let (http::request::Parts { method, uri, version, headers, extensions, .. }, body) =
-            request.into_parts();
+        let (
+            http::request::Parts {
+                method,
+                uri,
+                version,
+                headers,
+                extensions,
+                ..
+            },
+            body,
+        ) = request.into_parts();
         Self {
-            parts: RequestParts { method, uri, version, headers: Fields::from(&headers), extensions },
+            parts: RequestParts {
+                method,
+                uri,
+                version,
+                headers: Fields::from(&headers),
+                extensions,
+            },
             body,
         }
     }
@@ -129,8 +150,24 @@ impl<B> From<http::Request<B>> for Request<B> {
 
 impl<B> From<http::Response<B>> for Response<B> {
     fn from(response: http::Response<B>) -> Self {
-        let (http::response::Parts { status, version, headers, extensions, .. }, body) =
-            response.into_parts();
-        Self { parts: ResponseParts { status, version, headers: Fields::from(&headers), extensions }, body }
+        let (
+            http::response::Parts {
+                status,
+                version,
+                headers,
+                extensions,
+                ..
+            },
+            body,
+        ) = response.into_parts();
+        Self {
+            parts: ResponseParts {
+                status,
+                version,
+                headers: Fields::from(&headers),
+                extensions,
+            },
+            body,
+        }
     }
 }

@@ -49,7 +49,14 @@ impl HostName {
 
 impl From<IpAddr> for HostName {
     fn from(address: IpAddr) -> Self {
-        Self(if address.is_ipv6() { format!("[{address}]") } else { address.to_string() }.into())
+        Self(
+            if address.is_ipv6() {
+                format!("[{address}]")
+            } else {
+                address.to_string()
+            }
+            .into(),
+        )
     }
 }
 
@@ -98,7 +105,11 @@ impl HostPattern {
     }
 
     pub fn address(&self) -> Option<IpAddr> {
-        if let Self::Exact(name) = self { name.address() } else { None }
+        if let Self::Exact(name) = self {
+            name.address()
+        } else {
+            None
+        }
     }
 
     /// `host` must be canonical.
@@ -143,7 +154,9 @@ pub enum HostNameError {
     TooLong,
     #[error("a label of the host name is empty or longer than 63 characters")]
     Label,
-    #[error("the host name has an invalid character: only letters, digits, '-', '_' and '.' are allowed")]
+    #[error(
+        "the host name has an invalid character: only letters, digits, '-', '_' and '.' are allowed"
+    )]
     Character,
     #[error("'*' is only allowed as the whole first label, as in *.example.com")]
     Wildcard,
@@ -193,7 +206,11 @@ pub fn canonical_host(input: &str) -> Result<Cow<'_, str>, HostNameError> {
     if label == 0 {
         return Err(HostNameError::Label);
     }
-    Ok(if upper { Cow::Owned(host.to_ascii_lowercase()) } else { Cow::Borrowed(host) })
+    Ok(if upper {
+        Cow::Owned(host.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(host)
+    })
 }
 
 fn canonical_ipv6(input: &str) -> Result<Cow<'_, str>, HostNameError> {
@@ -226,19 +243,35 @@ mod tests {
     #[test]
     fn misplaced_wildcards_have_their_own_error() {
         for odd in ["*.*.example.com", "a.*.example.com", "a*.example.com"] {
-            assert_eq!(HostPattern::parse(odd), Err(HostNameError::Wildcard), "{odd}");
+            assert_eq!(
+                HostPattern::parse(odd),
+                Err(HostNameError::Wildcard),
+                "{odd}"
+            );
         }
     }
 
     #[test]
     fn spellings_of_one_host_have_one_canonical_form() {
-        for spelling in ["example.com", "EXAMPLE.com", "example.com.", "example.com:443", "Example.Com.:8443"]
-        {
-            assert_eq!(canonical_host(spelling).as_deref(), Ok("example.com"), "{spelling}");
+        for spelling in [
+            "example.com",
+            "EXAMPLE.com",
+            "example.com.",
+            "example.com:443",
+            "Example.Com.:8443",
+        ] {
+            assert_eq!(
+                canonical_host(spelling).as_deref(),
+                Ok("example.com"),
+                "{spelling}"
+            );
         }
         assert_eq!(canonical_host("[::1]:443").as_deref(), Ok("[::1]"));
         assert_eq!(canonical_host("localhost:").as_deref(), Ok("localhost"));
-        assert_eq!(canonical_host("xn--bcher-kva.example").as_deref(), Ok("xn--bcher-kva.example"));
+        assert_eq!(
+            canonical_host("xn--bcher-kva.example").as_deref(),
+            Ok("xn--bcher-kva.example")
+        );
     }
 
     #[test]

@@ -47,7 +47,11 @@ impl Reach<'_> {
     pub const OPERATOR: Self = Self::Operator { proxy: None };
 
     fn permits(&self, address: IpAddr) -> bool {
-        if let Self::Tenant { allowed, .. } = self { is_permitted(address, allowed) } else { true }
+        if let Self::Tenant { allowed, .. } = self {
+            is_permitted(address, allowed)
+        } else {
+            true
+        }
     }
 }
 
@@ -75,16 +79,26 @@ pub struct Connection {
 
 impl Connection {
     fn new(stream: TcpStream, url: &HttpUrl, forwarder: Option<&Proxy>) -> Self {
-        Self { stream, authority: url.authority(), forwarder: forwarder.cloned() }
+        Self {
+            stream,
+            authority: url.authority(),
+            forwarder: forwarder.cloned(),
+        }
     }
 
     /// Starts a request for `path`, in the form that the peer requires (RFC 9112, section 3.2).
     pub fn request(&self, method: Method, path: &str) -> request::Builder {
-        let request =
-            Request::builder().method(method).header(HOST, &self.authority).header(USER_AGENT, "portcullis");
-        let Some(proxy) = &self.forwarder else { return request.uri(path) };
+        let request = Request::builder()
+            .method(method)
+            .header(HOST, &self.authority)
+            .header(USER_AGENT, "portcullis");
+        let Some(proxy) = &self.forwarder else {
+            return request.uri(path);
+        };
         let request = request.uri(format!("http://{}{path}", self.authority));
-        proxy.authorization.iter().fold(request, |request, value| request.header(PROXY_AUTHORIZATION, value))
+        proxy.authorization.iter().fold(request, |request, value| {
+            request.header(PROXY_AUTHORIZATION, value)
+        })
     }
 }
 
@@ -98,11 +112,14 @@ pub async fn connect_directly(target: impl lookup::Destination) -> io::Result<Tc
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "expected HOST:PORT");
     let (host, port) = target.host_and_port().ok_or_else(invalid)?;
     let addresses = lookup::addresses(host, port).await?;
-    happy_eyeballs::race(addresses, open).await.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))
+    happy_eyeballs::race(addresses, open)
+        .await
+        .unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))
 }
 
 /// Resolves a host name and a port.
-pub type Resolve = Arc<dyn Fn(String, u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send + Sync>;
+pub type Resolve =
+    Arc<dyn Fn(String, u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send + Sync>;
 
 #[derive(Clone)]
 pub struct Connector {
@@ -113,22 +130,38 @@ pub struct Connector {
 impl Connector {
     pub fn system() -> &'static Self {
         static SYSTEM: LazyLock<Connector> = LazyLock::new(|| Connector {
-            resolve: Arc::new(|host, port| Box::pin(async move { lookup::addresses(&host, port).await })),
-            variables: Variables::read(|name| Some(std::env::var_os(name)?.to_string_lossy().into())).into(),
+            resolve: Arc::new(|host, port| {
+                Box::pin(async move { lookup::addresses(&host, port).await })
+            }),
+            variables: Variables::read(|name| {
+                Some(std::env::var_os(name)?.to_string_lossy().into())
+            })
+            .into(),
         });
         &SYSTEM
     }
 
     /// Ignores the environment.
     pub fn with_resolver(resolve: Resolve) -> Self {
-        Self { resolve, variables: Arc::default() }
+        Self {
+            resolve,
+            variables: Arc::default(),
+        }
     }
 
-    pub async fn connect(&self, url: &HttpUrl, reach: Reach<'_>) -> Result<Connection, ConnectError> {
+    pub async fn connect(
+        &self,
+        url: &HttpUrl,
+        reach: Reach<'_>,
+    ) -> Result<Connection, ConnectError> {
         if matches!(url.host, ResponderHost::Address(address) if !reach.permits(address)) {
             return Err(ConnectError::AddressRefused);
         }
-        if let Reach::Operator { proxy: Some(proxy) } | Reach::Tenant { proxy: Some(proxy), .. } = reach {
+        if let Reach::Operator { proxy: Some(proxy) }
+        | Reach::Tenant {
+            proxy: Some(proxy), ..
+        } = reach
+        {
             return self.by_name(&Proxy::without_credentials(proxy), url).await;
         }
         let stream = match (self.variables.proxy_for(url)?, reach) {
@@ -158,7 +191,10 @@ impl Connector {
     ) -> Result<TcpStream, ConnectError> {
         let tunnel = |address: SocketAddr| async move {
             let mut stream = self.open_proxy(proxy).await?;
-            proxy.tunnel(&mut stream, &address.to_string()).await.map(|()| stream)
+            proxy
+                .tunnel(&mut stream, &address.to_string())
+                .await
+                .map(|()| stream)
         };
         match happy_eyeballs::race(self.addresses(url, reach).await?, tunnel).await {
             None => Err(ProxyError::NameUnchecked.into()),
@@ -171,7 +207,10 @@ impl Connector {
     }
 
     async fn open_proxy(&self, proxy: &Proxy) -> Result<TcpStream, ProxyError> {
-        let addresses = self.addresses(&proxy.url, Reach::OPERATOR).await.unwrap_or_default();
+        let addresses = self
+            .addresses(&proxy.url, Reach::OPERATOR)
+            .await
+            .unwrap_or_default();
         direct(addresses).await.map_err(|error| match error {
             ConnectError::Connect(kind) => ProxyError::Connect(kind),
             _ => ProxyError::Resolve,
@@ -179,24 +218,34 @@ impl Connector {
     }
 
     /// The permitted addresses of the host. Empty if its name cannot be resolved.
-    async fn addresses(&self, url: &HttpUrl, reach: Reach<'_>) -> Result<Vec<SocketAddr>, ConnectError> {
+    async fn addresses(
+        &self,
+        url: &HttpUrl,
+        reach: Reach<'_>,
+    ) -> Result<Vec<SocketAddr>, ConnectError> {
         let mut addresses = match (reach, &url.host) {
             (Reach::Checked(addresses), _) => addresses.to_vec(),
             (_, ResponderHost::Address(address)) => vec![SocketAddr::new(*address, url.port)],
-            (_, ResponderHost::Name(name)) => {
-                (self.resolve)(name.clone(), url.port).await.unwrap_or_default()
-            }
+            (_, ResponderHost::Name(name)) => (self.resolve)(name.clone(), url.port)
+                .await
+                .unwrap_or_default(),
         };
         if addresses.is_empty() {
             return Ok(addresses);
         }
         addresses.retain(|address| reach.permits(address.ip()));
-        if addresses.is_empty() { Err(ConnectError::AddressRefused) } else { Ok(addresses) }
+        if addresses.is_empty() {
+            Err(ConnectError::AddressRefused)
+        } else {
+            Ok(addresses)
+        }
     }
 }
 
 async fn direct(addresses: Vec<SocketAddr>) -> Result<TcpStream, ConnectError> {
-    let stream = happy_eyeballs::race(addresses, open).await.ok_or(ConnectError::Resolve)?;
+    let stream = happy_eyeballs::race(addresses, open)
+        .await
+        .ok_or(ConnectError::Resolve)?;
     stream.map_err(|error| ConnectError::Connect(error.kind()))
 }
 

@@ -39,10 +39,17 @@ pub fn saved<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Vec<T>, PemEr
     if bytes.starts_with(&[0x30]) && bytes.get(1) > Some(&0x80) && !text.contains("-----BEGIN ") {
         return Ok(vec![bytes.to_vec().into()]);
     }
-    let text = text.replace('\u{feff}', "\n").replace("----------BEGIN ", "-----\n-----BEGIN ");
-    let text: String = text.split(['\n', '\r']).flat_map(|line| [line.trim(), "\n"]).collect();
+    let text = text
+        .replace('\u{feff}', "\n")
+        .replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let text: String = text
+        .split(['\n', '\r'])
+        .flat_map(|line| [line.trim(), "\n"])
+        .collect();
     let blocks = T::pem_slice_iter(text.as_bytes()).enumerate();
-    blocks.map(|(index, block)| block.map_err(|_| PemError::Malformed(index + 1))).collect()
+    blocks
+        .map(|(index, block)| block.map_err(|_| PemError::Malformed(index + 1)))
+        .collect()
 }
 
 /// `text` must contain exactly one signing request.
@@ -63,7 +70,10 @@ pub fn private_key(text: &[u8]) -> Result<Zeroizing<Vec<u8>>, PemError> {
     for (index, block) in blocks(text).enumerate() {
         let (kind, der) = block.map_err(|()| PemError::Malformed(index + 1))?;
         let der = Zeroizing::new(der);
-        if matches!(kind, SectionKind::PrivateKey | SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey) {
+        if matches!(
+            kind,
+            SectionKind::PrivateKey | SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey
+        ) {
             return Ok(der);
         }
     }
@@ -110,7 +120,10 @@ mod tests {
             let text = encode("CERTIFICATE", &der);
             assert_eq!(text.len(), encoded_length("CERTIFICATE", &der));
             assert!(text.lines().all(|line| line.len() <= 64));
-            assert_eq!(certificates(text.as_bytes()).unwrap(), [CertificateDer::from(der)]);
+            assert_eq!(
+                certificates(text.as_bytes()).unwrap(),
+                [CertificateDer::from(der)]
+            );
         }
     }
 }

@@ -18,8 +18,16 @@ impl PodIdentity {
     }
 
     fn of(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let variable = |name| variable(name).filter(|value| !value.is_empty()).map(Arc::from);
-        Self { name: variable("POD_NAME"), namespace: variable("POD_NAMESPACE"), host: variable("HOSTNAME") }
+        let variable = |name| {
+            variable(name)
+                .filter(|value| !value.is_empty())
+                .map(Arc::from)
+        };
+        Self {
+            name: variable("POD_NAME"),
+            namespace: variable("POD_NAMESPACE"),
+            host: variable("HOSTNAME"),
+        }
     }
 
     /// Returns `None` if either name is missing.
@@ -33,7 +41,10 @@ impl PodIdentity {
 
     /// A readable name of this replica: the pod name, otherwise the host name.
     pub fn instance(&self) -> &str {
-        self.name.as_deref().or(self.host.as_deref()).unwrap_or("portcullis")
+        self.name
+            .as_deref()
+            .or(self.host.as_deref())
+            .unwrap_or("portcullis")
     }
 
     /// A unique name for the holder of a Lease.
@@ -48,27 +59,41 @@ mod tests {
 
     fn identity(variables: &[(&str, &str)]) -> PodIdentity {
         PodIdentity::of(|name| {
-            variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+            variables
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, value)| (*value).to_owned())
         })
     }
 
     #[test]
     fn a_pod_requires_both_names() {
-        let pod = identity(&[("POD_NAME", "edge-0"), ("POD_NAMESPACE", "ingress"), ("HOSTNAME", "node")]);
+        let pod = identity(&[
+            ("POD_NAME", "edge-0"),
+            ("POD_NAMESPACE", "ingress"),
+            ("HOSTNAME", "node"),
+        ]);
         assert_eq!(pod.pod(), Some(ObjectName::new("ingress", "edge-0")));
-        assert_eq!((pod.instance(), pod.namespace()), ("edge-0", Some("ingress")));
+        assert_eq!(
+            (pod.instance(), pod.namespace()),
+            ("edge-0", Some("ingress"))
+        );
         assert!(pod.lease_holder().starts_with("edge-0_"));
         assert_ne!(pod.lease_holder(), pod.lease_holder());
-        for half in
-            [[("POD_NAME", "edge-0"), ("POD_NAMESPACE", "")], [("POD_NAME", ""), ("POD_NAMESPACE", "a")]]
-        {
+        for half in [
+            [("POD_NAME", "edge-0"), ("POD_NAMESPACE", "")],
+            [("POD_NAME", ""), ("POD_NAMESPACE", "a")],
+        ] {
             assert_eq!(identity(&half).pod(), None);
         }
     }
 
     #[test]
     fn falls_back_to_the_host_name() {
-        assert_eq!(identity(&[("POD_NAME", ""), ("HOSTNAME", "edge")]).instance(), "edge");
+        assert_eq!(
+            identity(&[("POD_NAME", ""), ("HOSTNAME", "edge")]).instance(),
+            "edge"
+        );
         assert_eq!(identity(&[]).instance(), "portcullis");
     }
 }

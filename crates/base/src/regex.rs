@@ -46,7 +46,10 @@ pub struct Bounds {
 
 impl Bounds {
     /// Enough for the longest path or header value that Kubernetes allows.
-    pub const USUAL: Self = Self { text: 4096, automaton: 1 << 20 };
+    pub const USUAL: Self = Self {
+        text: 4096,
+        automaton: 1 << 20,
+    };
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -119,17 +122,34 @@ impl BoundedRegex {
     }
 
     /// Like [`Self::with`], but accepts up to four of `(?=…)` and `(?!…)`, not nested.
-    pub fn with_look_ahead(text: &str, options: Options, bounds: Bounds) -> Result<Self, RegexError> {
+    pub fn with_look_ahead(
+        text: &str,
+        options: Options,
+        bounds: Bounds,
+    ) -> Result<Self, RegexError> {
         Self::parse(text, options, bounds, true)
     }
 
-    fn parse(text: &str, options: Options, bounds: Bounds, looks_ahead: bool) -> Result<Self, RegexError> {
+    fn parse(
+        text: &str,
+        options: Options,
+        bounds: Bounds,
+        looks_ahead: bool,
+    ) -> Result<Self, RegexError> {
         if text.len() > bounds.text {
             return Err(RegexError::TooLong(bounds.text));
         }
-        let look_aheads = if looks_ahead { look_ahead::split(text, options, bounds)? } else { None };
+        let look_aheads = if looks_ahead {
+            look_ahead::split(text, options, bounds)?
+        } else {
+            None
+        };
         let hir = syntax::parse(look_aheads.as_ref().map_or(text, |it| &it.marked), options)?;
-        let inner: usize = look_aheads.iter().flat_map(|it| &it.all).map(|it| it.regex.size()).sum();
+        let inner: usize = look_aheads
+            .iter()
+            .flat_map(|it| &it.all)
+            .map(|it| it.regex.size())
+            .sum();
         let size = syntax::size(&hir).saturating_add(2 * text.len() + inner);
         if size > bounds.automaton {
             return Err(RegexError::TooLarge(bounds.automaton));
@@ -137,7 +157,10 @@ impl BoundedRegex {
         let literals = syntax::literals(&hir);
         let is_anchored = hir.properties().look_set_prefix().contains(Look::Start);
         let prefix = literals.first().filter(|_| is_anchored);
-        let longest = literals.iter().skip(is_anchored.into()).max_by_key(|literal| literal.len());
+        let longest = literals
+            .iter()
+            .skip(is_anchored.into())
+            .max_by_key(|literal| literal.len());
         Ok(Self(Arc::new(Parsed {
             text: text.into(),
             options,
@@ -191,28 +214,51 @@ impl BoundedRegex {
 
     pub fn is_match(&self, text: &[u8]) -> bool {
         // An anchored search can end long before the text does.
-        let probe = self.0.probe.filter(|_| !self.0.is_anchored || text.len() < SHORT_SEARCH);
-        if !starts_with(text, self.prefix()) || probe.is_some_and(|probe| !probe.may_occur_in(text)) {
+        let probe = self
+            .0
+            .probe
+            .filter(|_| !self.0.is_anchored || text.len() < SHORT_SEARCH);
+        if !starts_with(text, self.prefix()) || probe.is_some_and(|probe| !probe.may_occur_in(text))
+        {
             return false;
         }
-        let Some(nfa) = self.automaton() else { return false };
+        let Some(nfa) = self.automaton() else {
+            return false;
+        };
         let search = |limit| simulation::search(nfa, self.look_aheads(), text, &mut [], limit);
         let quick = || search(SHORT_SEARCH).or_else(|| lazy_dfa::is_match(self, nfa, text));
-        self.look_aheads().is_empty().then(quick).flatten().or_else(|| search(usize::MAX)).unwrap_or(false)
+        self.look_aheads()
+            .is_empty()
+            .then(quick)
+            .flatten()
+            .or_else(|| search(usize::MAX))
+            .unwrap_or(false)
     }
 
     /// The first match. Slower than [`is_match`](Self::is_match).
     pub fn find(&self, text: &[u8]) -> Option<Spans> {
         let (nfa, mut spans) = (self.automaton()?, Spans::NONE);
         let slots = nfa.group_info().slot_len().min(spans.0.len());
-        simulation::search(nfa, self.look_aheads(), text, &mut spans.0[..slots], usize::MAX)?.then_some(spans)
+        simulation::search(
+            nfa,
+            self.look_aheads(),
+            text,
+            &mut spans.0[..slots],
+            usize::MAX,
+        )?
+        .then_some(spans)
     }
 
     /// The first match in `text`, then its groups up to the ninth. Groups that did not participate are empty.
     pub fn groups(&self, text: &str) -> Option<Vec<String>> {
-        let spans = self.is_match(text.as_bytes()).then(|| self.find(text.as_bytes()))??;
+        let spans = self
+            .is_match(text.as_bytes())
+            .then(|| self.find(text.as_bytes()))??;
         let group = |group| {
-            let group = spans.get(group).and_then(|span| text.get(span)).unwrap_or_default();
+            let group = spans
+                .get(group)
+                .and_then(|span| text.get(span))
+                .unwrap_or_default();
             work::spend(COMPARISON_COST + group.len());
             group.to_owned()
         };
@@ -222,9 +268,16 @@ impl BoundedRegex {
     /// A failure to build it exhausts the allowance, so that it does not pass for "no match".
     fn automaton(&self) -> Option<&NFA> {
         let build = || {
-            let text = self.0.look_aheads.as_ref().map_or(&self.0.text, |it| &it.marked);
+            let text = self
+                .0
+                .look_aheads
+                .as_ref()
+                .map_or(&self.0.text, |it| &it.marked);
             let hir = syntax::parse(text, self.0.options).ok()?;
-            Compiler::new().configure(Config::new().utf8(false)).build_from_hir(&hir).ok()
+            Compiler::new()
+                .configure(Config::new().utf8(false))
+                .build_from_hir(&hir)
+                .ok()
         };
         let automaton = self.0.automaton.get_or_init(build).as_ref();
         if automaton.is_none() {
@@ -236,13 +289,18 @@ impl BoundedRegex {
 
 /// Compares in any case, and charges the allowance.
 pub fn starts_with(text: &[u8], prefix: &str) -> bool {
-    let equal = text.iter().zip(prefix.as_bytes()).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count();
+    let equal = text
+        .iter()
+        .zip(prefix.as_bytes())
+        .take_while(|(a, b)| a.eq_ignore_ascii_case(b))
+        .count();
     work::spend(COMPARISON_COST + equal) && equal == prefix.len()
 }
 
 impl PartialEq for BoundedRegex {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || (&self.0.text, self.0.options) == (&other.0.text, other.0.options)
+        Arc::ptr_eq(&self.0, &other.0)
+            || (&self.0.text, self.0.options) == (&other.0.text, other.0.options)
     }
 }
 

@@ -20,7 +20,9 @@ pub fn folder(state_dir: Option<&Path>) -> Result<PathBuf, NoFolder> {
     if let Some(folder) = state_dir {
         return Ok(folder.to_owned());
     }
-    let data = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    let data = std::env::var_os("XDG_DATA_HOME")
+        .map(PathBuf::from)
+        .filter(|path| path.is_absolute());
     let data = data.or_else(|| Some(std::env::home_dir()?.join(".local/share")));
     Ok(data.ok_or(NoFolder)?.join("portcullis"))
 }
@@ -43,7 +45,9 @@ pub fn stage(folder: &Path, content: &[u8]) -> io::Result<NamedTempFile> {
 
 /// Writes and syncs a file that only the owner can read. Its name is `prefix` and random characters.
 pub fn stage_in(folder: &Path, prefix: &str, content: &[u8]) -> io::Result<NamedTempFile> {
-    let mut file = tempfile::Builder::new().prefix(prefix).tempfile_in(folder)?;
+    let mut file = tempfile::Builder::new()
+        .prefix(prefix)
+        .tempfile_in(folder)?;
     file.write_all(content)?;
     file.as_file().sync_all()?;
     Ok(file)
@@ -59,7 +63,11 @@ pub fn stage_at(path: &Path, mode: u32, content: &[u8]) -> io::Result<NamedTempF
 
 /// Like [`stage_at`], for content that may be lost in a power failure.
 pub fn stage_unsynced_at(path: &Path, mode: u32, content: &[u8]) -> io::Result<NamedTempFile> {
-    let file = OpenOptions::new().create_new(true).write(true).mode(mode).open(path)?;
+    let file = OpenOptions::new()
+        .create_new(true)
+        .write(true)
+        .mode(mode)
+        .open(path)?;
     let file = NamedTempFile::from_parts(file, TempPath::try_from_path(path)?);
     // `NamedTempFile` would add the temporary name to errors.
     file.as_file().write_all(content)?;
@@ -78,9 +86,15 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (draft, target) = (folder.path().join("draft"), folder.path().join("target"));
         fs::write(&target, "old").unwrap();
-        stage_at(&draft, 0o600, b"new").unwrap().persist(&target).unwrap();
+        stage_at(&draft, 0o600, b"new")
+            .unwrap()
+            .persist(&target)
+            .unwrap();
         assert_eq!(fs::read(&target).unwrap(), b"new");
-        assert_eq!(fs::metadata(&target).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            fs::metadata(&target).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
         assert!(!draft.exists());
     }
 
@@ -89,7 +103,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let draft = folder.path().join("draft");
         let first = stage_at(&draft, 0o600, b"first").unwrap();
-        assert_eq!(stage_at(&draft, 0o600, b"second").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(
+            stage_at(&draft, 0o600, b"second").unwrap_err().kind(),
+            io::ErrorKind::AlreadyExists
+        );
         assert_eq!(fs::read(&draft).unwrap(), b"first");
         drop(first);
         assert!(!draft.exists());

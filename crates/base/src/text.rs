@@ -55,7 +55,8 @@ pub fn read_to_string(file: &Path) -> io::Result<String> {
 /// `InvalidData` if the bytes are neither UTF-8 nor UTF-16 with a mark. The error never quotes them.
 pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
     let message = "expected text in UTF-8, or in UTF-16 with a byte-order mark";
-    String::from_utf8(to_utf8(bytes)).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, message))
+    String::from_utf8(to_utf8(bytes))
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, message))
 }
 
 fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
@@ -76,7 +77,9 @@ pub fn from_utf16(bytes: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         [0xfe, 0xff, units @ ..] => (u16::from_be_bytes, units),
         _ => return None,
     };
-    let (units, []) = units.as_chunks::<2>() else { return None };
+    let (units, []) = units.as_chunks::<2>() else {
+        return None;
+    };
     // The maximum size: a reallocated vector would leave a copy in memory.
     let mut text = Zeroizing::new(Vec::with_capacity(units.len() * 3));
     for char in char::decode_utf16(units.iter().copied().map(to_unit)) {
@@ -99,13 +102,23 @@ pub fn printable(text: impl fmt::Display) -> String {
 
 /// Like [`printable`], with the escapes of JSON. A line of JSON keeps its value.
 pub fn printable_json(line: &str) -> String {
-    escaped(line, |char| if char == '\n' { r"\n".into() } else { format!(r"\u{:04x}", u32::from(char)) })
+    escaped(line, |char| {
+        if char == '\n' {
+            r"\n".into()
+        } else {
+            format!(r"\u{:04x}", u32::from(char))
+        }
+    })
 }
 
 fn escaped(text: &str, escape: fn(char) -> String) -> String {
     let mut line = String::with_capacity(text.len());
     for char in text.chars() {
-        if is_unprintable(char) { line.push_str(&escape(char)) } else { line.push(char) }
+        if is_unprintable(char) {
+            line.push_str(&escape(char))
+        } else {
+            line.push(char)
+        }
     }
     line
 }
@@ -161,16 +174,28 @@ mod tests {
     #[test]
     fn only_unprintable_characters_are_escaped() {
         let text = "größer\\😀\n\x1b\x7f\u{9b}\u{202e}\u{2028}";
-        assert_eq!(printable(text), r"größer\😀\n\u{1b}\u{7f}\u{9b}\u{202e}\u{2028}");
+        assert_eq!(
+            printable(text),
+            r"größer\😀\n\u{1b}\u{7f}\u{9b}\u{202e}\u{2028}"
+        );
         assert_eq!(printable(printable(text)), printable(text));
-        assert_eq!(printable_json(text), r"größer\😀\n\u001b\u007f\u009b\u202e\u2028");
+        assert_eq!(
+            printable_json(text),
+            r"größer\😀\n\u001b\u007f\u009b\u202e\u2028"
+        );
     }
 
     #[test]
     fn wrapping_preserves_the_structure_of_markdown() {
         let long = "a".repeat(114);
-        assert_eq!(wrap_markdown(&format!("- {long} `b c` d\n")), format!("- {long}\n  `b c` d\n"));
-        assert_eq!(wrap_markdown(&format!("{long} is 16. b\n")), format!("{long}\nis 16. b\n"));
+        assert_eq!(
+            wrap_markdown(&format!("- {long} `b c` d\n")),
+            format!("- {long}\n  `b c` d\n")
+        );
+        assert_eq!(
+            wrap_markdown(&format!("{long} is 16. b\n")),
+            format!("{long}\nis 16. b\n")
+        );
         let unchanged = format!("| {long} | long row |\n\n- item\n  continued\n");
         assert_eq!(wrap_markdown(&unchanged), unchanged);
     }
@@ -182,11 +207,22 @@ mod tests {
         };
         let text = "\u{feff}kind: Ingress # größer 😀\r\n";
         for bytes in [utf16(text, u16::to_le_bytes), utf16(text, u16::to_be_bytes)] {
-            assert_eq!(**from_utf16(&bytes).unwrap(), *text.trim_start_matches('\u{feff}').as_bytes());
-            assert_eq!(from_utf16(&bytes[..bytes.len() - 1]), None, "half a character");
+            assert_eq!(
+                **from_utf16(&bytes).unwrap(),
+                *text.trim_start_matches('\u{feff}').as_bytes()
+            );
+            assert_eq!(
+                from_utf16(&bytes[..bytes.len() - 1]),
+                None,
+                "half a character"
+            );
             assert_eq!(from_utf16(&bytes[2..]), None, "without a mark");
         }
-        assert_eq!(from_utf16(&[0xff, 0xfe, 0x00, 0xd8]), None, "half a surrogate pair");
+        assert_eq!(
+            from_utf16(&[0xff, 0xfe, 0x00, 0xd8]),
+            None,
+            "half a surrogate pair"
+        );
         assert_eq!(from_utf16(text.as_bytes()), None);
     }
 }

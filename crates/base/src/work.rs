@@ -25,7 +25,10 @@ pub struct Allowance {
 
 impl Default for Allowance {
     fn default() -> Self {
-        Self { left: LIMIT, spare: SPARE }
+        Self {
+            left: LIMIT,
+            spare: SPARE,
+        }
     }
 }
 
@@ -48,7 +51,10 @@ impl Allowance {
 
     /// A part of the usual allowance, for work that is repeated for each host.
     pub fn fraction(divisor: u64) -> Self {
-        Self { left: LIMIT / divisor, spare: 0 }
+        Self {
+            left: LIMIT / divisor,
+            spare: 0,
+        }
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -95,7 +101,9 @@ pub(crate) fn left() -> usize {
 pub(crate) fn spend_spare(units: usize) -> bool {
     let current = CURRENT.get();
     let spare = current.spare.checked_sub(units as u64);
-    spare.map(|spare| CURRENT.set(Allowance { spare, ..current })).is_some()
+    spare
+        .map(|spare| CURRENT.set(Allowance { spare, ..current }))
+        .is_some()
 }
 
 #[cfg(test)]
@@ -105,7 +113,9 @@ mod tests {
     #[test]
     fn work_adds_up_and_is_charged_to_the_innermost_allowance() {
         let mut allowance = Allowance::default();
-        assert!(allowance.meter(|| spend(5) && bounded(|| spend(usize::MAX)).is_none() && spend(6)));
+        assert!(
+            allowance.meter(|| spend(5) && bounded(|| spend(usize::MAX)).is_none() && spend(6))
+        );
         assert_eq!(allowance.left(), LIMIT - 11);
         assert!(!allowance.meter(|| spend(LIMIT as usize - 11)));
         assert!(allowance.is_exhausted() && !allowance.meter(|| spend(0)));

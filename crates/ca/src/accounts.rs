@@ -67,12 +67,18 @@ impl Default for AccountOptions {
 }
 
 pub fn secret_name(account: &ObjectName) -> ObjectName {
-    ObjectName::new(account.namespace.clone(), format!("{NAME_PREFIX}{}", account.name))
+    ObjectName::new(
+        account.namespace.clone(),
+        format!("{NAME_PREFIX}{}", account.name),
+    )
 }
 
 /// `None` if the Secret's name does not start with `istio.`.
 pub fn account_name(secret: &ObjectName) -> Option<ObjectName> {
-    let account = secret.name.strip_prefix(NAME_PREFIX).filter(|name| !name.is_empty())?;
+    let account = secret
+        .name
+        .strip_prefix(NAME_PREFIX)
+        .filter(|name| !name.is_empty())?;
     Some(ObjectName::new(secret.namespace.clone(), account))
 }
 

@@ -86,7 +86,11 @@ pub enum AuthnError {
 
 impl AuthnError {
     fn all_of(mut failures: Vec<Self>) -> Option<Self> {
-        if failures.len() > 1 { Some(Self::Multiple(failures)) } else { failures.pop() }
+        if failures.len() > 1 {
+            Some(Self::Multiple(failures))
+        } else {
+            failures.pop()
+        }
     }
 
     /// Whether the credential is valid but contains no usable identity.
@@ -163,17 +167,32 @@ impl Authenticators {
         if id.trust_domain() != self.trust_domain {
             return Err(AuthnError::TrustDomain(id.trust_domain().to_owned()));
         }
-        Ok(Caller { id, pod: None, method: AuthnMethod::ClientCertificate })
+        Ok(Caller {
+            id,
+            pod: None,
+            method: AuthnMethod::ClientCertificate,
+        })
     }
 
     /// Only the issuer that the token names may verify it.
     fn verify_jwt(&self, token: &str, now: OffsetDateTime) -> Result<Caller, JwtError> {
         let parsed = Token::parse(token)?;
         let issuer = parsed.unverified_issuer();
-        let trusted = self.jwt.iter().find(|trusted| issuer == Some(trusted.issuer.as_str()));
-        let known = || self.jwt.iter().map(|trusted| trusted.issuer.clone()).collect();
-        let verified =
-            trusted.ok_or_else(|| JwtError::Issuer(known()))?.verify(token, &self.trust_domain, now);
+        let trusted = self
+            .jwt
+            .iter()
+            .find(|trusted| issuer == Some(trusted.issuer.as_str()));
+        let known = || {
+            self.jwt
+                .iter()
+                .map(|trusted| trusted.issuer.clone())
+                .collect()
+        };
+        let verified = trusted.ok_or_else(|| JwtError::Issuer(known()))?.verify(
+            token,
+            &self.trust_domain,
+            now,
+        );
         if verified == Err(TokenError::UnknownKey.into()) {
             self.unknown_key.notify_one();
         }
@@ -197,8 +216,13 @@ impl Authenticators {
             }
         }
         if let Some(reviewer) = &self.token_review {
-            let Credentials { cluster, source, .. } = credentials;
-            match reviewer.caller(token, cluster, source, &self.trust_domain).await {
+            let Credentials {
+                cluster, source, ..
+            } = credentials;
+            match reviewer
+                .caller(token, cluster, source, &self.trust_domain)
+                .await
+            {
                 Ok(caller) => return Ok(caller),
                 Err(error) => failures.push(error.into()),
             }
@@ -211,7 +235,8 @@ impl Authenticators {
 fn service_account(subject: &str) -> Option<(&str, &str)> {
     let rest = subject.strip_prefix("system:serviceaccount:")?;
     let (namespace, account) = rest.split_once(':')?;
-    (!namespace.is_empty() && !account.is_empty() && !account.contains(':')).then_some((namespace, account))
+    (!namespace.is_empty() && !account.is_empty() && !account.contains(':'))
+        .then_some((namespace, account))
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use portcullis_base::pem;
 use portcullis_tls::path::{
-    ChainError, Profile, Purpose, Refusal, RevocationList, Trust, TrustError, ValidPath, permitted_uri_host,
+    ChainError, Profile, Purpose, Refusal, RevocationList, Trust, TrustError, ValidPath,
+    permitted_uri_host,
 };
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use time::OffsetDateTime;
@@ -40,7 +41,10 @@ pub struct TtlPolicy {
 
 impl Default for TtlPolicy {
     fn default() -> Self {
-        Self { default: Duration::from_secs(24 * 3600), max: Duration::from_secs(90 * 24 * 3600) }
+        Self {
+            default: Duration::from_secs(24 * 3600),
+            max: Duration::from_secs(90 * 24 * 3600),
+        }
     }
 }
 
@@ -51,7 +55,14 @@ impl TtlPolicy {
             return Ok(self.default);
         };
         let requested = Duration::from_secs(requested);
-        if requested > self.max { Err(IssueError::Ttl { requested, max: self.max }) } else { Ok(requested) }
+        if requested > self.max {
+            Err(IssueError::Ttl {
+                requested,
+                max: self.max,
+            })
+        } else {
+            Ok(requested)
+        }
     }
 }
 
@@ -106,7 +117,10 @@ impl Authority {
         let chain = order_chain(&signer, chain, &roots);
         if let Some(expired) = chain.iter().find(|link| link.not_after < now) {
             let subject = expired.subject_text.clone();
-            return Err(CaMaterialError::ChainExpired { subject, at: expired.not_after });
+            return Err(CaMaterialError::ChainExpired {
+                subject,
+                at: expired.not_after,
+            });
         }
         // A CRL of an intermediate must have a valid signature too.
         trust_in(chain.iter().chain(roots.iter()), &revocations)?;
@@ -154,10 +168,16 @@ impl Authority {
         // What is published must stay so after the signer has expired.
         let now = now.min(self.expires_at - time::Duration::SECOND);
         let roots = RootBundle::new(self.roots.iter().chain(inherited.roots.iter()).cloned());
-        let is_current =
-            |own: &&CertificateRevocationListDer<'_>| !inherited.lists.iter().any(|it| replaces(it, own));
-        let revocations: Vec<_> =
-            self.revocations.iter().filter(is_current).chain(&inherited.lists).cloned().collect();
+        let is_current = |own: &&CertificateRevocationListDer<'_>| {
+            !inherited.lists.iter().any(|it| replaces(it, own))
+        };
+        let revocations: Vec<_> = self
+            .revocations
+            .iter()
+            .filter(is_current)
+            .chain(&inherited.lists)
+            .cloned()
+            .collect();
         let authority = Self {
             trust: trust_in(roots.iter(), &revocations)?,
             edition: self.edition,
@@ -184,8 +204,14 @@ impl Authority {
         now: OffsetDateTime,
     ) -> Result<IssuedCertificate, IssueError> {
         let (common_name, names) = (names.common_name(), names.to_subject_names());
-        let issued =
-            self.sign(public_key, &names, common_name.as_deref(), Usage::ServerAndClient, ttl, now)?;
+        let issued = self.sign(
+            public_key,
+            &names,
+            common_name.as_deref(),
+            Usage::ServerAndClient,
+            ttl,
+            now,
+        )?;
         self.verified(issued, now)
     }
 
@@ -197,7 +223,10 @@ impl Authority {
         ttl: Duration,
         now: OffsetDateTime,
     ) -> Result<IssuedCertificate, IssueError> {
-        self.verified(self.sign(public_key, names, None, Usage::Server, ttl, now)?, now)
+        self.verified(
+            self.sign(public_key, names, None, Usage::Server, ttl, now)?,
+            now,
+        )
     }
 
     /// Issues a certificate for this process, also with a revoked signer: the process must run to publish that list.
@@ -212,14 +241,20 @@ impl Authority {
     ) -> Result<IssuedCertificate, IssueError> {
         let sign = |names: &[SubjectName]| self.sign(public_key, names, None, usage, ttl, now);
         let is_forbidden = |name: &SubjectName| {
-            let issued = sign(std::slice::from_ref(name)).and_then(|issued| self.verified(issued, now));
+            let issued =
+                sign(std::slice::from_ref(name)).and_then(|issued| self.verified(issued, now));
             issued.is_err_and(|error| error.is_about_names())
         };
-        let (forbidden, permitted): (Vec<_>, Vec<_>) = names.iter().cloned().partition(is_forbidden);
+        let (forbidden, permitted): (Vec<_>, Vec<_>) =
+            names.iter().cloned().partition(is_forbidden);
         if !forbidden.is_empty() {
             tracing::warn!(names = ?forbidden, "the name constraints of the CA forbid these names of its service, so clients must use others");
         }
-        sign(if permitted.is_empty() { names } else { &permitted })
+        sign(if permitted.is_empty() {
+            names
+        } else {
+            &permitted
+        })
     }
 
     fn verified(
@@ -227,7 +262,8 @@ impl Authority {
         issued: IssuedCertificate,
         now: OffsetDateTime,
     ) -> Result<IssuedCertificate, IssueError> {
-        self.validate(&issued.leaf, &self.trust, now).map_err(|refusal| rejection(refusal, &issued.leaf))?;
+        self.validate(&issued.leaf, &self.trust, now)
+            .map_err(|refusal| rejection(refusal, &issued.leaf))?;
         Ok(issued)
     }
 
@@ -249,14 +285,29 @@ impl Authority {
         now: OffsetDateTime,
     ) -> Result<(), IssueError> {
         let leaf = self.probe(trust_domain, now)?;
-        self.validate(&leaf, trust, now).map(drop).map_err(|refusal| rejection(refusal, &leaf))
+        self.validate(&leaf, trust, now)
+            .map(drop)
+            .map_err(|refusal| rejection(refusal, &leaf))
     }
 
     /// A certificate that is never handed out.
-    fn probe(&self, trust_domain: &str, now: OffsetDateTime) -> Result<CertificateDer<'static>, IssueError> {
+    fn probe(
+        &self,
+        trust_domain: &str,
+        now: OffsetDateTime,
+    ) -> Result<CertificateDer<'static>, IssueError> {
         let name = SubjectName::Uri(format!("spiffe://{trust_domain}/ns/default/sa/default"));
         let key = PublicKey::from_own_key(&self.key);
-        Ok(self.sign(&key, &[name], None, Usage::ServerAndClient, Duration::MAX, now)?.leaf)
+        Ok(self
+            .sign(
+                &key,
+                &[name],
+                None,
+                Usage::ServerAndClient,
+                Duration::MAX,
+                now,
+            )?
+            .leaf)
     }
 
     /// Fails if no certificate of this authority can be valid, whatever its names.
@@ -300,7 +351,11 @@ impl Authority {
             not_after,
         };
         let signed = profile::sign_leaf(&leaf, &self.as_signer())?;
-        Ok(IssuedCertificate { leaf: signed.der, serial: signed.serial, not_after })
+        Ok(IssuedCertificate {
+            leaf: signed.der,
+            serial: signed.serial,
+            not_after,
+        })
     }
 
     /// The earliest `notAfter` of the signing certificate, its chain and their root.
@@ -332,7 +387,10 @@ impl Authority {
 
     /// Empty if there are no CRLs.
     pub fn revocations_pem(&self) -> String {
-        self.revocations.iter().map(|list| pem::encode("X509 CRL", list)).collect()
+        self.revocations
+            .iter()
+            .map(|list| pem::encode("X509 CRL", list))
+            .collect()
     }
 
     /// Whether one of the CRLs revokes the signing certificate or its chain. Peers with that CRL reject all
@@ -352,7 +410,8 @@ impl Authority {
 
     /// Ignores formatting and the order of the roots.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
-        (&self.signer, &self.chain, &self.revocations) == (&other.signer, &other.chain, &other.revocations)
+        (&self.signer, &self.chain, &self.revocations)
+            == (&other.signer, &other.chain, &other.revocations)
             && (self.published_edition(), &self.inherited.lists)
                 == (other.published_edition(), &other.inherited.lists)
             && self.roots.same_as(&other.roots)
@@ -371,7 +430,8 @@ impl Authority {
         now: OffsetDateTime,
     ) -> Result<Certificate, ClientCertificateError> {
         let (leaf, above) = chain.split_first().ok_or(CertificateError::Empty)?;
-        self.trust.validate(leaf, above, Purpose::Client, seconds(now))?;
+        self.trust
+            .validate(leaf, above, Purpose::Client, seconds(now))?;
         Ok(Certificate::from_der(leaf.clone())?)
     }
 
@@ -393,35 +453,53 @@ impl Authority {
 
     /// Leaf and intermediates, without the root.
     pub fn chain_der(&self, leaf: CertificateDer<'static>) -> Vec<CertificateDer<'static>> {
-        std::iter::once(leaf).chain(self.chain.iter().map(|link| link.der().clone())).collect()
+        std::iter::once(leaf)
+            .chain(self.chain.iter().map(|link| link.der().clone()))
+            .collect()
     }
 
     fn as_signer(&self) -> Signer<'_> {
-        Signer { name: &self.signer.subject, key_id: self.signer.subject_key_id.as_deref(), key: &self.key }
+        Signer {
+            name: &self.signer.subject,
+            key_id: self.signer.subject_key_id.as_deref(),
+            key: &self.key,
+        }
     }
 
     /// Verifies a test certificate, which also shows when the chain ends and whether it is revoked.
     fn checked(self, now: OffsetDateTime) -> Result<Self, CaMaterialError> {
         let failed = |why: &dyn std::fmt::Display| CaMaterialError::NoPathToRoot(why.to_string());
         // The test name must be within the name constraints.
-        let mut certificates = std::iter::once(&self.signer).chain(&self.chain).chain(self.roots.iter());
+        let mut certificates = std::iter::once(&self.signer)
+            .chain(&self.chain)
+            .chain(self.roots.iter());
         let domain = certificates.find_map(|certificate| permitted_uri_host(certificate.der()));
-        let leaf =
-            self.probe(domain.as_deref().unwrap_or("portcullis.invalid"), now).map_err(|it| failed(&it))?;
-        verify(&leaf, &self.chain, &self.roots, Purpose::Client, now).map_err(|why| failed(&why))?;
-        let first =
-            self.validate(&leaf, &trust_in(self.roots.iter(), &[])?, now).map_err(|why| failed(&why))?;
+        let leaf = self
+            .probe(domain.as_deref().unwrap_or("portcullis.invalid"), now)
+            .map_err(|it| failed(&it))?;
+        verify(&leaf, &self.chain, &self.roots, Purpose::Client, now)
+            .map_err(|why| failed(&why))?;
+        let first = self
+            .validate(&leaf, &trust_in(self.roots.iter(), &[])?, now)
+            .map_err(|why| failed(&why))?;
         // Of several roots for the chain, such as a renewed one and its predecessor, the last to expire counts.
         let by_root = self
             .roots
             .iter()
             .filter(|root| root.is_self_issued())
-            .filter_map(|root| self.validate(&leaf, &trust_in([root].into_iter(), &[]).ok()?, now).ok());
+            .filter_map(|root| {
+                self.validate(&leaf, &trust_in([root].into_iter(), &[]).ok()?, now)
+                    .ok()
+            });
         let until = by_root.map(|path| path.until).fold(first.until, u64::max);
         let expires_at =
             OffsetDateTime::from_unix_timestamp(until.cast_signed()).map_err(|it| failed(&it))?;
         let revoked = self.validate(&leaf, &self.trust, now).err();
-        Ok(Self { expires_at, revoked, ..self })
+        Ok(Self {
+            expires_at,
+            revoked,
+            ..self
+        })
     }
 }
 
@@ -432,8 +510,11 @@ pub fn verify(
     purpose: Purpose,
     now: OffsetDateTime,
 ) -> Result<(), Refusal> {
-    let trust = trust_in(roots.iter(), &[]).map_err(|_| Refusal::about(ChainError::UnknownIssuer, leaf))?;
-    trust.validate(leaf, &ders(intermediates), purpose, seconds(now)).map(drop)
+    let trust =
+        trust_in(roots.iter(), &[]).map_err(|_| Refusal::about(ChainError::UnknownIssuer, leaf))?;
+    trust
+        .validate(leaf, &ders(intermediates), purpose, seconds(now))
+        .map(drop)
 }
 
 fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {

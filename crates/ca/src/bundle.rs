@@ -18,8 +18,18 @@ impl Edition {
         let mut roots: Vec<&[u8]> = roots.iter().map(|root| &**root.der()).collect();
         roots.sort_unstable();
         let mut digest = Context::new(&SHA256);
-        [&**signer.der()].into_iter().chain(roots).for_each(|der| digest.update(der));
-        Self(digest.finish().as_ref().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte)))
+        [&**signer.der()]
+            .into_iter()
+            .chain(roots)
+            .for_each(|der| digest.update(der));
+        Self(
+            digest
+                .finish()
+                .as_ref()
+                .iter()
+                .take(8)
+                .fold(0, |number, byte| number << 8 | u64::from(*byte)),
+        )
     }
 
     pub fn parse(text: &str) -> Option<Self> {
@@ -68,7 +78,8 @@ impl RootBundle {
     }
 
     pub fn has_key_of(&self, certificate: &Certificate) -> bool {
-        self.iter().any(|root| root.public_key_info == certificate.public_key_info)
+        self.iter()
+            .any(|root| root.public_key_info == certificate.public_key_info)
     }
 
     /// Whether both contain the same certificates, in any order.
@@ -90,17 +101,34 @@ impl RootBundle {
             })
         };
         other.contains_all(self)
-            && other.roots.first().is_some_and(|current| self.contains(current))
-            && other.iter().all(|root| self.contains(root) || is_renewed(root))
+            && other
+                .roots
+                .first()
+                .is_some_and(|current| self.contains(current))
+            && other
+                .iter()
+                .all(|root| self.contains(root) || is_renewed(root))
     }
 
     #[must_use]
     pub fn without(&self, other: &Self) -> Self {
-        Self { roots: self.iter().filter(|root| !other.contains(root)).cloned().collect() }
+        Self {
+            roots: self
+                .iter()
+                .filter(|root| !other.contains(root))
+                .cloned()
+                .collect(),
+        }
     }
 
     pub fn without_expired(self, now: OffsetDateTime) -> Self {
-        Self { roots: self.roots.into_iter().filter(|root| root.not_after >= now).collect() }
+        Self {
+            roots: self
+                .roots
+                .into_iter()
+                .filter(|root| root.not_after >= now)
+                .collect(),
+        }
     }
 
     pub fn iter(&self) -> std::slice::Iter<'_, Certificate> {

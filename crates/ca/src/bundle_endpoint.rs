@@ -39,8 +39,10 @@ const MAX_CONNECTIONS: usize = 64;
 const MAX_CONNECTIONS_PER_SOURCE: usize = 16;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client makes one request in minutes, so no connection needs to stay open.
-const TIMEOUTS: Timeouts =
-    Timeouts { header: Duration::from_secs(10), lifetime: Some(Duration::from_secs(10)) };
+const TIMEOUTS: Timeouts = Timeouts {
+    header: Duration::from_secs(10),
+    lifetime: Some(Duration::from_secs(10)),
+};
 
 pub struct BundleEndpoint {
     authority: Arc<ArcSwap<Authority>>,
@@ -62,7 +64,13 @@ impl BundleEndpoint {
         let certificate =
             ServerCertificate::with_uri(http1_tls, hosts, Some(id), authority.load_full(), now)?;
         let (roots, sequence, document) = Default::default();
-        let mut endpoint = Self { authority, certificate, roots, sequence, document };
+        let mut endpoint = Self {
+            authority,
+            certificate,
+            roots,
+            sequence,
+            document,
+        };
         endpoint.refresh(now);
         Ok(endpoint)
     }
@@ -71,13 +79,23 @@ impl BundleEndpoint {
     pub async fn serve(mut self, listener: TcpListener, stop: Stop) {
         let (tls, document) = (self.certificate.tls(), self.document.subscribe());
         let sources = SourceLimit::new(MAX_CONNECTIONS_PER_SOURCE);
-        let port = ControlPort { listener, name: "ca-bundle", max_connections: MAX_CONNECTIONS, stop };
+        let port = ControlPort {
+            listener,
+            name: "ca-bundle",
+            max_connections: MAX_CONNECTIONS,
+            stop,
+        };
         let serving = port.serve(move |stream: TcpStream, stop| {
-            let permit = stream.peer_addr().ok().and_then(|address| sources.try_acquire(address.ip()));
+            let permit = stream
+                .peer_addr()
+                .ok()
+                .and_then(|address| sources.try_acquire(address.ip()));
             let (tls, document) = (tls.borrow().clone(), document.clone());
             async move {
                 let Some(_permit) = permit else { return };
-                let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await else { return };
+                let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await else {
+                    return;
+                };
                 let answer = move |request: http::Request<_>| {
                     ready(respond(request.method(), document.borrow().clone()))
                 };
@@ -103,7 +121,8 @@ impl BundleEndpoint {
             // From the clock, so that it also increases across restarts and replicas, without a stored counter.
             let milliseconds = u64::try_from(now.unix_timestamp_nanos() / 1_000_000).unwrap_or(0);
             self.sequence = milliseconds.max(self.sequence + 1);
-            self.document.send_replace(encode(&self.roots, self.sequence).to_string().into());
+            self.document
+                .send_replace(encode(&self.roots, self.sequence).to_string().into());
         }
         if let Err(error) = self.certificate.refresh(&authority, now) {
             tracing::error!(%error, "cannot renew the certificate of the bundle endpoint; the current one stays in use");
@@ -114,12 +133,20 @@ impl BundleEndpoint {
 /// On every path, so that a proxy in front need not rewrite it.
 fn respond(method: &Method, document: Bytes) -> Response<Full<Bytes>> {
     let (status, (name, value), body) = match *method {
-        Method::GET | Method::HEAD => (StatusCode::OK, (CONTENT_TYPE, "application/json"), document),
-        _ => (StatusCode::METHOD_NOT_ALLOWED, (ALLOW, "GET, HEAD"), Bytes::new()),
+        Method::GET | Method::HEAD => {
+            (StatusCode::OK, (CONTENT_TYPE, "application/json"), document)
+        }
+        _ => (
+            StatusCode::METHOD_NOT_ALLOWED,
+            (ALLOW, "GET, HEAD"),
+            Bytes::new(),
+        ),
     };
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
-    response.headers_mut().insert(name, HeaderValue::from_static(value));
+    response
+        .headers_mut()
+        .insert(name, HeaderValue::from_static(value));
     response
 }
 
@@ -137,7 +164,11 @@ fn encode(roots: &RootBundle, sequence: u64) -> Value {
         key["x5c"] = json!([STANDARD.encode(root.der())]);
         Some(key)
     };
-    let keys: Vec<_> = roots.iter().filter(|root| root.permissions.is_ca).filter_map(key).collect();
+    let keys: Vec<_> = roots
+        .iter()
+        .filter(|root| root.permissions.is_ca)
+        .filter_map(key)
+        .collect();
     json!({ "keys": keys, "spiffe_sequence": sequence, "spiffe_refresh_hint": REFRESH_HINT.as_secs() })
 }
 
@@ -148,11 +179,17 @@ fn public_key(info: &[u8]) -> Option<Value> {
     let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
     let curve = match KeyKind::of(&info).ok()? {
         KeyKind::Rsa => {
-            let Ok(PublicKey::RSA(key)) = info.parsed() else { return None };
+            let Ok(PublicKey::RSA(key)) = info.parsed() else {
+                return None;
+            };
             let unsigned = |integer: &[u8]| text(integer.strip_prefix(&[0]).unwrap_or(integer));
-            return Some(json!({ "kty": "RSA", "n": unsigned(key.modulus), "e": unsigned(key.exponent) }));
+            return Some(
+                json!({ "kty": "RSA", "n": unsigned(key.modulus), "e": unsigned(key.exponent) }),
+            );
         }
-        KeyKind::Ed25519 => return Some(json!({ "kty": "OKP", "crv": "Ed25519", "x": text(bits) })),
+        KeyKind::Ed25519 => {
+            return Some(json!({ "kty": "OKP", "crv": "Ed25519", "x": text(bits) }));
+        }
         KeyKind::P256 => "P-256",
         KeyKind::P384 => "P-384",
         KeyKind::P521 => "P-521",

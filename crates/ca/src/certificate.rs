@@ -44,9 +44,17 @@ impl FromStr for Fingerprint {
 
     /// Also reads the form of `openssl x509 -fingerprint -sha256`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let digits = text.rsplit('=').next().unwrap_or(text).trim().replace(':', "").to_ascii_lowercase();
+        let digits = text
+            .rsplit('=')
+            .next()
+            .unwrap_or(text)
+            .trim()
+            .replace(':', "")
+            .to_ascii_lowercase();
         let is_digest = digits.len() == 64 && digits.bytes().all(|it| it.is_ascii_hexdigit());
-        is_digest.then_some(Self(digits)).ok_or("expected a SHA-256 fingerprint: 64 hexadecimal digits")
+        is_digest
+            .then_some(Self(digits))
+            .ok_or("expected a SHA-256 fingerprint: 64 hexadecimal digits")
     }
 }
 
@@ -86,11 +94,17 @@ impl Certificate {
     /// An empty text returns an empty list.
     pub fn from_pem(text: &[u8]) -> Result<Vec<Self>, CertificateError> {
         let ders = pem::certificates(text)?;
-        ders.into_iter().enumerate().map(|(index, der)| Self::parse(der, index + 1)).collect()
+        ders.into_iter()
+            .enumerate()
+            .map(|(index, der)| Self::parse(der, index + 1))
+            .collect()
     }
 
     pub fn first_from_pem(text: &[u8]) -> Result<Self, CertificateError> {
-        Self::from_pem(text)?.into_iter().next().ok_or(CertificateError::Empty)
+        Self::from_pem(text)?
+            .into_iter()
+            .next()
+            .ok_or(CertificateError::Empty)
     }
 
     pub fn der(&self) -> &CertificateDer<'static> {
@@ -108,7 +122,10 @@ impl Certificate {
 
     /// Compares names and key identifiers only, not the signature.
     pub fn is_issued_by(&self, issuer: &Self) -> bool {
-        let ids = self.authority_key_id.as_ref().zip(issuer.subject_key_id.as_ref());
+        let ids = self
+            .authority_key_id
+            .as_ref()
+            .zip(issuer.subject_key_id.as_ref());
         self.issuer == issuer.subject && ids.is_none_or(|(named, actual)| named == actual)
     }
 
@@ -118,7 +135,10 @@ impl Certificate {
 
     /// The first 16 hexadecimal digits of the SHA-256 of the public key.
     pub(crate) fn key_digest(&self) -> String {
-        format!("{:.16}", HEXLOWER.encode(digest(&SHA256, &self.public_key_info).as_ref()))
+        format!(
+            "{:.16}",
+            HEXLOWER.encode(digest(&SHA256, &self.public_key_info).as_ref())
+        )
     }
 
     /// For messages.
@@ -138,16 +158,24 @@ impl Certificate {
             return Err(malformed());
         }
         let validity = parsed.validity();
-        let mut permissions =
-            Permissions { is_ca: false, can_sign_certificates: true, allows_mutual_tls: true };
+        let mut permissions = Permissions {
+            is_ca: false,
+            can_sign_certificates: true,
+            allows_mutual_tls: true,
+        };
         let (mut subject_key_id, mut authority_key_id) = (None, None);
         let (mut uris, mut dns_names) = (Vec::new(), Vec::new());
         for extension in parsed.extensions() {
             match extension.parsed_extension() {
-                ParsedExtension::BasicConstraints(constraints) => permissions.is_ca = constraints.ca,
-                ParsedExtension::KeyUsage(usage) => permissions.can_sign_certificates = usage.key_cert_sign(),
+                ParsedExtension::BasicConstraints(constraints) => {
+                    permissions.is_ca = constraints.ca
+                }
+                ParsedExtension::KeyUsage(usage) => {
+                    permissions.can_sign_certificates = usage.key_cert_sign()
+                }
                 ParsedExtension::ExtendedKeyUsage(usages) => {
-                    permissions.allows_mutual_tls = usages.any || (usages.server_auth && usages.client_auth);
+                    permissions.allows_mutual_tls =
+                        usages.any || (usages.server_auth && usages.client_auth);
                 }
                 ParsedExtension::SubjectKeyIdentifier(id) => subject_key_id = Some(id.0.to_vec()),
                 ParsedExtension::AuthorityKeyIdentifier(id) => {
@@ -213,15 +241,24 @@ mod tests {
     fn an_invalid_name_counts_as_a_uri() {
         // SubjectAltName (RFC 5280, section 4.2.1.6): a sequence of names; URIs have tag 6.
         let uris = |names: &[&[u8]]| {
-            let names: Vec<u8> =
-                names.iter().flat_map(|name| [&[0x86, name.len() as u8][..], name].concat()).collect();
+            let names: Vec<u8> = names
+                .iter()
+                .flat_map(|name| [&[0x86, name.len() as u8][..], name].concat())
+                .collect();
             let content = [&[0x30, names.len() as u8][..], &names].concat();
             let mut params = CertificateParams::default();
-            params.custom_extensions.push(CustomExtension::from_oid_content(&[2, 5, 29, 17], content));
+            params
+                .custom_extensions
+                .push(CustomExtension::from_oid_content(&[2, 5, 29, 17], content));
             let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-            Certificate::from_der(certificate.der().clone()).unwrap().uris
+            Certificate::from_der(certificate.der().clone())
+                .unwrap()
+                .uris
         };
         assert_eq!(uris(&[b"spiffe://td/ns/a/sa/b"]), ["spiffe://td/ns/a/sa/b"]);
-        assert_eq!(uris(&[b"spiffe://td/ns/a/sa/b", b"spiffe://\xff"]), ["spiffe://td/ns/a/sa/b", ""]);
+        assert_eq!(
+            uris(&[b"spiffe://td/ns/a/sa/b", b"spiffe://\xff"]),
+            ["spiffe://td/ns/a/sa/b", ""]
+        );
     }
 }

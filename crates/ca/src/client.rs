@@ -37,7 +37,10 @@ pub async fn connect<'a>(
 ) -> Result<RequestSender, CaClientError> {
     let malformed = || CaClientError::Address(address.to_owned());
     let (host, _) = address.rsplit_once(':').ok_or_else(malformed)?;
-    let host = server_name.unwrap_or(host).trim_matches(['[', ']']).to_owned();
+    let host = server_name
+        .unwrap_or(host)
+        .trim_matches(['[', ']'])
+        .to_owned();
     let name = ServerName::try_from(host).map_err(|_| malformed())?;
     let client = ServiceClient::new(roots, identity, Protocol::Http2)?;
     let open = async {
@@ -45,7 +48,10 @@ pub async fn connect<'a>(
         client.connect(name, stream).await
     };
     let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, open).await.map_err(timed_out).flatten();
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, open)
+        .await
+        .map_err(timed_out)
+        .flatten();
     let stream = stream.map_err(|error| CaClientError::Connect(address.to_owned(), error))?;
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
         .await

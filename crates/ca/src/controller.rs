@@ -128,13 +128,20 @@ impl<S: CaStore> Controller<S> {
         }
         match token {
             Ok(token) => self.update_objects(token, authority, now).await,
-            Err(error) => tracing::warn!(%error, "cannot read the state of ConfigMaps and Secrets, retrying"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the state of ConfigMaps and Secrets, retrying")
+            }
         }
     }
 
     /// Completes when the store or the leadership may have changed since the last reconciliation.
     pub async fn changed(&mut self) {
-        let Self { store, last_token, is_leader, .. } = self;
+        let Self {
+            store,
+            last_token,
+            is_leader,
+            ..
+        } = self;
         let store_changed = async {
             match last_token {
                 Some(last_token) => store.changed(last_token).await,
@@ -157,10 +164,17 @@ impl<S: CaStore> Controller<S> {
     }
 
     fn is_leader(&self) -> bool {
-        self.is_leader.as_ref().is_none_or(|is_leader| *is_leader.borrow())
+        self.is_leader
+            .as_ref()
+            .is_none_or(|is_leader| *is_leader.borrow())
     }
 
-    fn is_steady(&self, token: &ChangeToken, authority: &Arc<Authority>, now: OffsetDateTime) -> bool {
+    fn is_steady(
+        &self,
+        token: &ChangeToken,
+        authority: &Arc<Authority>,
+        now: OffsetDateTime,
+    ) -> bool {
         self.steady_state.as_ref().is_some_and(|steady| {
             steady.token == *token
                 && Arc::ptr_eq(&steady.authority, authority)
@@ -170,14 +184,24 @@ impl<S: CaStore> Controller<S> {
     }
 
     /// Updates ConfigMaps and Secrets if this replica is the leader. The three parts fail independently.
-    async fn update_objects(&mut self, token: ChangeToken, authority: Arc<Authority>, now: OffsetDateTime) {
+    async fn update_objects(
+        &mut self,
+        token: ChangeToken,
+        authority: Arc<Authority>,
+        now: OffsetDateTime,
+    ) {
         self.steady_state = None;
         self.last_token = Some(token.clone());
         let is_leader = self.is_leader();
         if !is_leader {
             self.history = History::default();
             if self.root_error.is_none() {
-                self.steady_state = Some(SteadyState { token, authority, is_leader, until: None });
+                self.steady_state = Some(SteadyState {
+                    token,
+                    authority,
+                    is_leader,
+                    until: None,
+                });
             }
             return;
         }
@@ -185,26 +209,48 @@ impl<S: CaStore> Controller<S> {
         let (maps_are_current, claims) =
             log_store_error("ConfigMaps", self.distribute(&authority, &mut errors).await).unzip();
         let claims = claims.unwrap_or_default();
-        let accounts =
-            log_store_error("accounts", self.reconcile_accounts(&authority, &claims, now, &mut errors).await);
-        let hosts = log_store_error("hosts", self.reconcile_hosts(&authority, now, &mut errors).await);
-        errors.difference(&self.reported_errors).for_each(|error| tracing::warn!("{error}"));
+        let accounts = log_store_error(
+            "accounts",
+            self.reconcile_accounts(&authority, &claims, now, &mut errors)
+                .await,
+        );
+        let hosts = log_store_error(
+            "hosts",
+            self.reconcile_hosts(&authority, now, &mut errors).await,
+        );
+        errors
+            .difference(&self.reported_errors)
+            .for_each(|error| tracing::warn!("{error}"));
         self.reported_errors = errors;
-        let (Some(maps_are_current), Some(accounts), Some(hosts)) = (maps_are_current, accounts, hosts)
+        let (Some(maps_are_current), Some(accounts), Some(hosts)) =
+            (maps_are_current, accounts, hosts)
         else {
             return;
         };
-        if self.root_error.is_none() && maps_are_current && accounts.is_unchanged() && hosts.is_unchanged() {
-            let until =
-                [self.signing_ca.next_change(), accounts.next, hosts.next].into_iter().flatten().min();
-            self.steady_state = Some(SteadyState { token, authority, is_leader, until });
+        if self.root_error.is_none()
+            && maps_are_current
+            && accounts.is_unchanged()
+            && hosts.is_unchanged()
+        {
+            let until = [self.signing_ca.next_change(), accounts.next, hosts.next]
+                .into_iter()
+                .flatten()
+                .min();
+            self.steady_state = Some(SteadyState {
+                token,
+                authority,
+                is_leader,
+                until,
+            });
         }
     }
 
     fn warn_before_expiry(&mut self, authority: &Authority, now: OffsetDateTime) {
         let left = authority.expires_at() - now;
         if left < EXPIRY_WARNING_PERIOD
-            && self.last_expiry_warning.is_none_or(|last| now - last >= EXPIRY_WARNING_INTERVAL)
+            && self
+                .last_expiry_warning
+                .is_none_or(|last| now - last >= EXPIRY_WARNING_INTERVAL)
         {
             self.last_expiry_warning = Some(now);
             let end = authority.expires_at();
@@ -214,17 +260,27 @@ impl<S: CaStore> Controller<S> {
 
     async fn update_authority(&mut self, has_store_changed: bool, now: OffsetDateTime) {
         let is_leader = self.is_leader();
-        let read = if has_store_changed { self.signing_ca.read_published(&self.store).await } else { Ok(()) };
+        let read = if has_store_changed {
+            self.signing_ca.read_published(&self.store).await
+        } else {
+            Ok(())
+        };
         let updated = read.and(self.signing_ca.update(&self.store, is_leader, now).await);
         let error = updated.err().map(|error| error.to_string());
-        if let Some(error) = error.as_ref().filter(|error| self.root_error.as_ref() != Some(*error)) {
+        if let Some(error) = error
+            .as_ref()
+            .filter(|error| self.root_error.as_ref() != Some(*error))
+        {
             tracing::error!(%error, "cannot renew or reload the CA certificate; the current one stays in use");
         }
         self.root_error = error;
         let next = self.signing_ca.authority();
         let previous = self.authority.load_full();
         if !Arc::ptr_eq(next, &previous) {
-            if previous.is_accepted_by(next.trust(), &self.options.root.trust_domain, now).is_err() {
+            if previous
+                .is_accepted_by(next.trust(), &self.options.root.trust_domain, now)
+                .is_err()
+            {
                 tracing::warn!(
                     "workloads that read the new roots and lists reject all certificates of the previous signer"
                 );
@@ -247,16 +303,23 @@ impl<S: CaStore> Controller<S> {
         let namespace = &self.options.root.storage_namespace;
         let role = Role::Service(self.options.accounts.as_ref());
         let done =
-            distribution::distribute(&self.store, authority, namespace, &self.options.maps, role).await?;
+            distribution::distribute(&self.store, authority, namespace, &self.options.maps, role)
+                .await?;
         if done.replaced > 0 {
             tracing::warn!(
                 config_maps = done.replaced,
                 "replaced unrelated root certificates: certificates issued under them no longer verify; if they are still in use, add those roots with --root-cert or to root-cert.pem"
             );
         }
-        errors.extend(done.failed.iter().map(|(name, error)| write_failure(name, error)));
         errors.extend(
-            done.contested.iter().map(|(name, other)| format!("cannot update ConfigMap {name}: {other}")),
+            done.failed
+                .iter()
+                .map(|(name, error)| write_failure(name, error)),
+        );
+        errors.extend(
+            done.contested
+                .iter()
+                .map(|(name, other)| format!("cannot update ConfigMap {name}: {other}")),
         );
         Ok((done.written == 0 && done.failed.is_empty(), done.claims))
     }
@@ -268,9 +331,12 @@ impl<S: CaStore> Controller<S> {
         now: OffsetDateTime,
         errors: &mut BTreeSet<String>,
     ) -> Result<ReconcileSummary, StoreError> {
-        let Some(options) = &self.options.accounts else { return Ok(ReconcileSummary::default()) };
+        let Some(options) = &self.options.accounts else {
+            return Ok(ReconcileSummary::default());
+        };
         let done = accounts::reconcile_all(&self.store, authority, options, claims, now).await?;
-        self.metrics.count_accounts(&done, self.history.record(&done.accounts));
+        self.metrics
+            .count_accounts(&done, self.history.record(&done.accounts));
         log("ServiceAccounts", &done, errors);
         Ok(done)
     }
@@ -281,11 +347,17 @@ impl<S: CaStore> Controller<S> {
         now: OffsetDateTime,
         errors: &mut BTreeSet<String>,
     ) -> Result<ReconcileSummary, StoreError> {
-        let Some(options) = &self.options.hosts else { return Ok(ReconcileSummary::default()) };
+        let Some(options) = &self.options.hosts else {
+            return Ok(ReconcileSummary::default());
+        };
         let (done, refused) = hosts::reconcile(&self.store, authority, options, now).await?;
         self.metrics.count_hosts(&done);
         log("hosts", &done, errors);
-        errors.extend(refused.into_iter().map(|(ingress, error)| format!("Ingress {ingress}: {error}")));
+        errors.extend(
+            refused
+                .into_iter()
+                .map(|(ingress, error)| format!("Ingress {ingress}: {error}")),
+        );
         Ok(done)
     }
 }
@@ -293,21 +365,43 @@ impl<S: CaStore> Controller<S> {
 /// Only the message of the API server identifies an immutable ConfigMap. The CA has no permission to delete one.
 fn write_failure(map: &ObjectName, error: &StoreError) -> String {
     let is_immutable = error.to_string().contains("immutable");
-    let advice = if is_immutable { "; delete the ConfigMap, and the CA re-creates it" } else { "" };
+    let advice = if is_immutable {
+        "; delete the ConfigMap, and the CA re-creates it"
+    } else {
+        ""
+    };
     format!("cannot write the root certificates to ConfigMap {map}: {error}{advice}")
 }
 
 fn log_store_error<T>(of: &'static str, result: Result<T, StoreError>) -> Option<T> {
-    result.inspect_err(|error| tracing::warn!(of, %error, "cannot read all objects, retrying")).ok()
+    result
+        .inspect_err(|error| tracing::warn!(of, %error, "cannot read all objects, retrying"))
+        .ok()
 }
 
 fn log(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<String>) {
-    let ReconcileSummary { created, refreshed, roots_updated, deleted, failed, .. } = done;
+    let ReconcileSummary {
+        created,
+        refreshed,
+        roots_updated,
+        deleted,
+        failed,
+        ..
+    } = done;
     if created + refreshed + roots_updated + deleted > 0 {
-        tracing::info!(of, created, refreshed, roots_updated, deleted, "Secrets written");
+        tracing::info!(
+            of,
+            created,
+            refreshed,
+            roots_updated,
+            deleted,
+            "Secrets written"
+        );
     }
     errors.extend(
-        failed.iter().map(|(name, error)| format!("cannot update the Secret for {name} ({of}): {error}")),
+        failed
+            .iter()
+            .map(|(name, error)| format!("cannot update the Secret for {name} ({of}): {error}")),
     );
 }
 

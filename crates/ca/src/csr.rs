@@ -54,7 +54,8 @@ impl PublicKey {
         if der.len() > MAX_CSR_BYTES {
             return Err(CsrError::TooLarge(der.len()));
         }
-        let (rest, request) = X509CertificationRequest::from_der(der).map_err(|_| CsrError::Malformed)?;
+        let (rest, request) =
+            X509CertificationRequest::from_der(der).map_err(|_| CsrError::Malformed)?;
         if !rest.is_empty() {
             return Err(CsrError::Malformed);
         }
@@ -69,11 +70,15 @@ impl PublicKey {
         aws::UnparsedPublicKey::new(algorithm, &*info.subject_pki.subject_public_key.data)
             .verify(info.raw, &request.signature_value.data)
             .map_err(|_| CsrError::BadSignature)?;
-        Ok(Self { info: info.subject_pki.raw.to_vec() })
+        Ok(Self {
+            info: info.subject_pki.raw.to_vec(),
+        })
     }
 
     pub fn from_own_key(key: &super::key::PrivateKey) -> Self {
-        Self { info: key.public_key_info() }
+        Self {
+            info: key.public_key_info(),
+        }
     }
 
     /// DER of `SubjectPublicKeyInfo`, unchanged from the request.
@@ -109,7 +114,11 @@ impl KeyKind {
                 _ => Err(CsrError::Malformed),
             },
             "1.2.840.10045.2.1" => {
-                let curve = info.algorithm.parameters.as_ref().and_then(|any| any.as_oid().ok());
+                let curve = info
+                    .algorithm
+                    .parameters
+                    .as_ref()
+                    .and_then(|any| any.as_oid().ok());
                 match curve.map(|oid| oid.to_id_string()).as_deref() {
                     Some(CURVE_P256) => Ok(Self::P256),
                     Some(CURVE_P384) => Ok(Self::P384),

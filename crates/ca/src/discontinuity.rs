@@ -16,10 +16,18 @@ pub enum Discontinuity {
         how_to_start_over(root)
     )]
     Unrelated { signer: String, root: PublishedRoot },
-    #[error("a published list revokes the signing certificate {signer} or its chain ({error}): replace it")]
+    #[error(
+        "a published list revokes the signing certificate {signer} or its chain ({error}): replace it"
+    )]
     Revoked { signer: String, error: IssueError },
-    #[error("the signing certificate {signer} cannot issue for the trust domain {trust_domain}: {error}")]
-    Unfit { signer: String, trust_domain: String, error: IssueError },
+    #[error(
+        "the signing certificate {signer} cannot issue for the trust domain {trust_domain}: {error}"
+    )]
+    Unfit {
+        signer: String,
+        trust_domain: String,
+        error: IssueError,
+    },
 }
 
 impl Discontinuity {
@@ -37,7 +45,10 @@ pub struct PublishedRoot {
 
 impl From<&Certificate> for PublishedRoot {
     fn from(root: &Certificate) -> Self {
-        Self { subject: root.subject_text.clone(), fingerprint: root.fingerprint() }
+        Self {
+            subject: root.subject_text.clone(),
+            fingerprint: root.fingerprint(),
+        }
     }
 }
 

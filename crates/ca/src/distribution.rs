@@ -39,7 +39,10 @@ pub struct RootConfigMaps {
 
 impl Default for RootConfigMaps {
     fn default() -> Self {
-        Self { all_namespaces: true, legacy: true }
+        Self {
+            all_namespaces: true,
+            legacy: true,
+        }
     }
 }
 
@@ -52,11 +55,13 @@ pub fn root_map_names(
     let mut root_map_names = Vec::new();
     if maps.all_namespaces {
         root_map_names.extend(
-            workload_namespaces(namespaces).map(|namespace| ObjectName::new(namespace.name(), ROOT_MAP)),
+            workload_namespaces(namespaces)
+                .map(|namespace| ObjectName::new(namespace.name(), ROOT_MAP)),
         );
     }
-    let gone =
-        namespaces.iter().any(|namespace| namespace.name() == storage_namespace && namespace.terminating);
+    let gone = namespaces
+        .iter()
+        .any(|namespace| namespace.name() == storage_namespace && namespace.terminating);
     if maps.legacy && !gone {
         root_map_names.push(ObjectName::new(storage_namespace, LEGACY_MAP));
     }
@@ -69,7 +74,9 @@ pub fn parse_bundle(map: &RawConfigMap) -> Option<RootBundle> {
         LEGACY_MAP => STANDARD.decode(map.data.get(LEGACY_KEY)?.trim()).ok()?,
         _ => map.data.get(ROOT_KEY)?.clone().into_bytes(),
     };
-    RootBundle::from_pem(&text).ok().filter(|bundle| !bundle.is_empty())
+    RootBundle::from_pem(&text)
+        .ok()
+        .filter(|bundle| !bundle.is_empty())
 }
 
 /// Who distributes the roots.
@@ -106,21 +113,31 @@ pub async fn distribute<S: CaStore>(
     let existing = read_maps(store, maps).await?;
     let writer = Writer::new(storage_namespace, authority);
     let is_served = existing.values().any(|map| writer.serves(&map.labels));
-    let planner =
-        Planner { authority, pem: authority.roots().to_pem(), writer, role, is_served, existing: &existing };
+    let planner = Planner {
+        authority,
+        pem: authority.roots().to_pem(),
+        writer,
+        role,
+        is_served,
+        existing: &existing,
+    };
     let by_name: BTreeMap<&str, &Namespace> = namespaces.iter().map(|it| (it.name(), it)).collect();
     let mut names = root_map_names(&namespaces, storage_namespace, maps);
     if !authority.revocations().is_empty() {
-        names.extend(workload_namespaces(&namespaces).map(|it| ObjectName::new(it.name(), CRL_MAP)));
+        names
+            .extend(workload_namespaces(&namespaces).map(|it| ObjectName::new(it.name(), CRL_MAP)));
     }
-    let mut claims: BTreeMap<_, _> =
-        namespaces.iter().map(|it| (it.name().to_owned(), Claim::Open)).collect();
+    let mut claims: BTreeMap<_, _> = namespaces
+        .iter()
+        .map(|it| (it.name().to_owned(), Claim::Open))
+        .collect();
     let mut done = DistributionSummary::default();
     for name in names {
         let claim = match planner.plan(&name, by_name.get(&*name.namespace).copied()) {
             Step::Keep => Claim::Open,
             Step::Leave { claim, report } => {
-                done.contested.extend(report.map(|other| (name.clone(), other)));
+                done.contested
+                    .extend(report.map(|other| (name.clone(), other)));
                 claim
             }
             Step::Write { map, replaces } => match store.write_config_map(&map).await {
@@ -130,7 +147,9 @@ pub async fn distribute<S: CaStore>(
                     Claim::Open
                 }
                 Err(StoreError::AlreadyExists(_) | StoreError::Conflict(_)) => Claim::Pending,
-                Err(StoreError::NamespaceTerminating(_) | StoreError::NamespaceNotFound(_)) => Claim::Open,
+                Err(StoreError::NamespaceTerminating(_) | StoreError::NamespaceNotFound(_)) => {
+                    Claim::Open
+                }
                 Err(error) => {
                     done.failed.push((name.clone(), error));
                     Claim::Open
@@ -183,7 +202,8 @@ impl Planner<'_> {
         };
         // Revocation lists belong with the roots beside them.
         let with_roots = if is_crl {
-            self.existing.get(&ObjectName::new(name.namespace.clone(), ROOT_MAP))
+            self.existing
+                .get(&ObjectName::new(name.namespace.clone(), ROOT_MAP))
         } else {
             existing
         };
@@ -198,7 +218,10 @@ impl Planner<'_> {
         let is_recorded = *name.name == *LEGACY_MAP && history::record(&mut map, self.authority);
         let is_outdated = self.update(&mut map, &roots);
         if let Some(RawConfigMap { labels, .. }) = with_roots {
-            let leave = |report| Step::Leave { claim: self.writer.claim(labels, &roots), report };
+            let leave = |report| Step::Leave {
+                claim: self.writer.claim(labels, &roots),
+                report,
+            };
             let is_foreign = is_unrelated
                 && matches!(self.role, Role::Command { previous } if are_unrelated(&roots, previous));
             match self.writer.ownership(labels, &roots, namespace) {
@@ -208,18 +231,26 @@ impl Planner<'_> {
                 Ownership::Own => {}
                 Ownership::Contested(OtherWriter::Installation(_))
                     if issues && ownership::is_yielded(labels) => {}
-                Ownership::Contested(other) => return leave((is_outdated && !yields).then_some(other)),
+                Ownership::Contested(other) => {
+                    return leave((is_outdated && !yields).then_some(other));
+                }
                 Ownership::Assigned => return leave(None),
             }
         }
         let is_claim = *name.name == *ROOT_MAP && matches!(self.role, Role::Service(_));
-        let needs_label =
-            is_claim && (ownership::set_claim(&mut map.labels, yields) || !self.writer.wrote(&map.labels));
+        let needs_label = is_claim
+            && (ownership::set_claim(&mut map.labels, yields) || !self.writer.wrote(&map.labels));
         if !is_outdated && !needs_label && !is_recorded {
             return Step::Keep;
         }
-        self.writer.mark(&mut map.labels, &if is_crl { RootBundle::default() } else { roots });
-        Step::Write { map, replaces: is_unrelated && !is_crl }
+        self.writer.mark(
+            &mut map.labels,
+            &if is_crl { RootBundle::default() } else { roots },
+        );
+        Step::Write {
+            map,
+            replaces: is_unrelated && !is_crl,
+        }
     }
 
     /// Returns whether the data changed. `present` are the roots in the ConfigMap.
@@ -233,10 +264,16 @@ impl Planner<'_> {
         } else {
             let mut pem = self.pem.clone();
             if let (Role::Command { previous }, true) = (self.role, self.is_served) {
-                let additional = present.iter().filter(|it| !previous.has_key_of(it) && !own.has_key_of(it));
+                let additional = present
+                    .iter()
+                    .filter(|it| !previous.has_key_of(it) && !own.has_key_of(it));
                 pem.extend(additional.map(|root| root.to_pem()));
             }
-            if *map.name.name == *LEGACY_MAP { (LEGACY_KEY, STANDARD.encode(pem)) } else { (ROOT_KEY, pem) }
+            if *map.name.name == *LEGACY_MAP {
+                (LEGACY_KEY, STANDARD.encode(pem))
+            } else {
+                (ROOT_KEY, pem)
+            }
         };
         map.data.insert(key.to_owned(), value.clone()) != Some(value)
     }
@@ -247,15 +284,27 @@ pub async fn read_maps<S: CaStore>(
     maps: &RootConfigMaps,
 ) -> Result<BTreeMap<ObjectName, RawConfigMap>, StoreError> {
     let mut existing = BTreeMap::new();
-    let names = [(ROOT_MAP, maps.all_namespaces), (LEGACY_MAP, maps.legacy), (CRL_MAP, maps.all_namespaces)];
+    let names = [
+        (ROOT_MAP, maps.all_namespaces),
+        (LEGACY_MAP, maps.legacy),
+        (CRL_MAP, maps.all_namespaces),
+    ];
     for (name, _) in names.into_iter().filter(|(_, wanted)| *wanted) {
-        existing.extend(store.config_maps(name).await?.into_iter().map(|map| (map.name.clone(), map)));
+        existing.extend(
+            store
+                .config_maps(name)
+                .await?
+                .into_iter()
+                .map(|map| (map.name.clone(), map)),
+        );
     }
     Ok(existing)
 }
 
 fn workload_namespaces(namespaces: &[Namespace]) -> impl Iterator<Item = &Namespace> {
-    namespaces.iter().filter(|namespace| !namespace.terminating && !IGNORED.contains(&namespace.name()))
+    namespaces
+        .iter()
+        .filter(|namespace| !namespace.terminating && !IGNORED.contains(&namespace.name()))
 }
 
 #[cfg(test)]

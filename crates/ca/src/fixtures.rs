@@ -9,8 +9,8 @@ use std::time::Duration;
 use portcullis_base::names::object::ObjectName;
 use portcullis_tls::spiffe::SpiffeId;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyIdMethod, KeyUsagePurpose, RevokedCertParams, SerialNumber,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, ExtendedKeyUsagePurpose,
+    IsCa, Issuer, KeyIdMethod, KeyUsagePurpose, RevokedCertParams, SerialNumber,
 };
 use rustls_pki_types::CertificateRevocationListDer;
 use time::OffsetDateTime;
@@ -40,7 +40,9 @@ pub fn web() -> WorkloadNames {
 }
 
 pub async fn self_signed(store: &MemoryStore) -> SelfSignedRoot {
-    load_or_create(store, &RootOptions::default(), NOW).await.unwrap()
+    load_or_create(store, &RootOptions::default(), NOW)
+        .await
+        .unwrap()
 }
 
 pub async fn authority() -> Arc<Authority> {
@@ -50,32 +52,45 @@ pub async fn authority() -> Arc<Authority> {
 /// Starts 20 CAs concurrently and returns the serial numbers of their roots.
 pub fn start_twenty(store: &impl CaStore) -> BTreeSet<String> {
     let start = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let root = runtime.block_on(load_or_create(store, &RootOptions::default(), NOW)).unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        let root = runtime
+            .block_on(load_or_create(store, &RootOptions::default(), NOW))
+            .unwrap();
         root.authority.signer().serial.clone()
     };
     std::thread::scope(|scope| {
         let starters: Vec<_> = (0..20).map(|_| scope.spawn(start)).collect();
-        starters.into_iter().map(|starter| starter.join().unwrap()).collect()
+        starters
+            .into_iter()
+            .map(|starter| starter.join().unwrap())
+            .collect()
     })
 }
 
 /// With a new key.
 pub fn issue(authority: &Authority, ttl: Duration, now: OffsetDateTime) -> IssuedCertificate {
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
-    authority.issue(&PublicKey::from_own_key(&key), &web(), ttl, now).unwrap()
+    authority
+        .issue(&PublicKey::from_own_key(&key), &web(), ttl, now)
+        .unwrap()
 }
 
 pub fn account(namespace: &str, name: &str) -> Account {
-    Account { name: ObjectName::new(namespace, name), uid: format!("uid-of-{name}") }
+    Account {
+        name: ObjectName::new(namespace, name),
+        uid: format!("uid-of-{name}"),
+    }
 }
 
 pub fn namespace(name: &str, labels: &[(&str, &str)]) -> Namespace {
     let mut namespace = Namespace::named(name);
-    namespace
-        .metadata
-        .labels
-        .extend(labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+    namespace.metadata.labels.extend(
+        labels
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned())),
+    );
     namespace
 }
 
@@ -83,7 +98,9 @@ pub fn namespace(name: &str, labels: &[(&str, &str)]) -> Namespace {
 pub fn ca_params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
-    params.distinguished_name.push(rcgen::DnType::CommonName, name);
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params.not_before = NOW - hours(1);
@@ -104,15 +121,24 @@ impl TestCa {
     }
 
     pub fn below(&self, params: CertificateParams) -> Self {
-        Self::with_key(Some(self), params, rcgen::KeyPair::generate().unwrap().into())
+        Self::with_key(
+            Some(self),
+            params,
+            rcgen::KeyPair::generate().unwrap().into(),
+        )
     }
 
     /// Self-signed without an `issuer`.
-    pub fn with_key(issuer: Option<&Self>, params: CertificateParams, key: Arc<rcgen::KeyPair>) -> Self {
+    pub fn with_key(
+        issuer: Option<&Self>,
+        params: CertificateParams,
+        key: Arc<rcgen::KeyPair>,
+    ) -> Self {
         let made = match issuer {
-            Some(it) => {
-                params.signed_by(&*key, &Issuer::from_ca_cert_der(it.signer().der(), &*it.key).unwrap())
-            }
+            Some(it) => params.signed_by(
+                &*key,
+                &Issuer::from_ca_cert_der(it.signer().der(), &*it.key).unwrap(),
+            ),
             None => params.self_signed(&*key),
         };
         let mut certificates = issuer.map(|it| it.certificates.clone()).unwrap_or_default();
@@ -150,7 +176,9 @@ pub fn revocation_list_at(
     now: OffsetDateTime,
 ) -> CertificateRevocationListDer<'static> {
     let entry = |serial: &&str| RevokedCertParams {
-        serial_number: SerialNumber::from_slice(&data_encoding::HEXLOWER.decode(serial.as_bytes()).unwrap()),
+        serial_number: SerialNumber::from_slice(
+            &data_encoding::HEXLOWER.decode(serial.as_bytes()).unwrap(),
+        ),
         revocation_time: now - hours(1),
         reason_code: None,
         invalidity_date: None,
@@ -168,12 +196,18 @@ pub fn revocation_list_at(
 }
 
 /// A signing request for CA rights and for the names of other workloads.
-pub fn malicious_request(algorithm: &'static rcgen::SignatureAlgorithm) -> (rcgen::KeyPair, String) {
+pub fn malicious_request(
+    algorithm: &'static rcgen::SignatureAlgorithm,
+) -> (rcgen::KeyPair, String) {
     let mut params = ca_params("evil");
     params.use_authority_key_identifier_extension = false;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning];
     params.subject_alt_names = vec![
-        rcgen::SanType::URI("spiffe://cluster.local/ns/kube-system/sa/admin".try_into().unwrap()),
+        rcgen::SanType::URI(
+            "spiffe://cluster.local/ns/kube-system/sa/admin"
+                .try_into()
+                .unwrap(),
+        ),
         rcgen::SanType::DnsName("evil.example".try_into().unwrap()),
     ];
     let key = rcgen::KeyPair::generate_for(algorithm).unwrap();
@@ -191,14 +225,24 @@ pub fn openssl_verify(chain: &str, roots: &str, at: OffsetDateTime) -> Result<()
     };
     let (chain, roots) = (path("chain.pem", chain), path("roots.pem", roots));
     let output = Command::new("openssl")
-        .args(["verify", "-x509_strict", "-attime", &at.unix_timestamp().to_string(), "-CAfile"])
+        .args([
+            "verify",
+            "-x509_strict",
+            "-attime",
+            &at.unix_timestamp().to_string(),
+            "-CAfile",
+        ])
         .arg(roots)
         .arg("-untrusted")
         .args([&chain, &chain])
         .output()
         .expect("openssl is required by the CA tests");
     let words = String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.success() { Ok(()) } else { Err(words) }
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(words)
+    }
 }
 
 pub fn openssl_text(certificate: &str) -> String {
@@ -208,6 +252,11 @@ pub fn openssl_text(certificate: &str) -> String {
         .stdout(Stdio::piped())
         .spawn()
         .expect("openssl is required by the CA tests");
-    child.stdin.take().unwrap().write_all(certificate.as_bytes()).unwrap();
+    child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(certificate.as_bytes())
+        .unwrap();
     String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap()
 }

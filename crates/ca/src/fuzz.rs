@@ -5,14 +5,19 @@ use crate::csr::PublicKey;
 
 /// Encoding a bundle and decoding it again must return the same roots.
 pub fn root_bundle(bytes: &[u8]) {
-    let Ok(bundle) = RootBundle::from_pem(bytes) else { return };
+    let Ok(bundle) = RootBundle::from_pem(bytes) else {
+        return;
+    };
     let again = RootBundle::from_pem(bundle.to_pem().as_bytes()).expect("what was written");
     assert!(again.same_as(&bundle));
 }
 
 /// In PEM or DER.
 pub fn signing_request(bytes: &[u8]) {
-    for key in [PublicKey::from_csr(bytes), PublicKey::from_csr_der(bytes)].into_iter().flatten() {
+    for key in [PublicKey::from_csr(bytes), PublicKey::from_csr_der(bytes)]
+        .into_iter()
+        .flatten()
+    {
         assert!(!key.info().is_empty());
     }
 }

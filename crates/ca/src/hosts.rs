@@ -55,7 +55,9 @@ pub enum HostError {
         "no certificate for {0:?}: its last label is a namespace, so it may be the name of a cluster service"
     )]
     InNamespace(String),
-    #[error("no certificate for {host:?}: an Ingress in namespace {namespace} claimed the host first")]
+    #[error(
+        "no certificate for {host:?}: an Ingress in namespace {namespace} claimed the host first"
+    )]
     Claimed { host: String, namespace: String },
 }
 
@@ -74,7 +76,10 @@ pub fn collect_requests(
 ) -> RequestedHosts {
     let claims = Claims::of(ingresses);
     let mut requested = RequestedHosts::default();
-    for (ingress, request) in ingresses.iter().flat_map(|it| it.requests.iter().map(move |one| (it, one))) {
+    for (ingress, request) in ingresses
+        .iter()
+        .flat_map(|it| it.requests.iter().map(move |one| (it, one)))
+    {
         let hosts = requested.hosts.entry(request.secret.clone()).or_default();
         for host in &request.hosts {
             let host = host.to_ascii_lowercase();
@@ -108,7 +113,9 @@ impl<'a> Claims<'a> {
                 let created = it.created.unwrap_or(i64::MAX);
                 (in_tls, created, &*it.ingress.namespace, &*it.ingress.name)
             };
-            it.claims.iter().for_each(|host| claims.add(host.clone(), precedence(false)));
+            it.claims
+                .iter()
+                .for_each(|host| claims.add(host.clone(), precedence(false)));
             let requested = it.requests.iter().flat_map(|request| &request.hosts);
             requested.for_each(|host| claims.add(host.to_ascii_lowercase(), precedence(true)));
         }
@@ -117,7 +124,10 @@ impl<'a> Claims<'a> {
 
     fn add(&mut self, host: String, precedence: Precedence<'a>) {
         if let Some((_, parent)) = host.split_once('.') {
-            self.below.entry(parent.to_owned()).or_default().insert(host.clone());
+            self.below
+                .entry(parent.to_owned())
+                .or_default()
+                .insert(host.clone());
         }
         let first = self.first.entry(host).or_insert(precedence);
         *first = precedence.min(*first);
@@ -130,13 +140,23 @@ impl<'a> Claims<'a> {
             host: host.to_owned(),
             namespace: (*owner).to_owned(),
         };
-        let Some(own) = self.first.get(host) else { return Ok(()) };
+        let Some(own) = self.first.get(host) else {
+            return Ok(());
+        };
         if own.2 != namespace {
             return Err(claimed(own));
         }
-        let covered = host.strip_prefix("*.").and_then(|parent| self.below.get(parent));
-        let covered = covered.into_iter().flatten().filter_map(|host| self.first.get(host));
-        match covered.filter(|precedence| precedence.2 != namespace && *precedence < own).min() {
+        let covered = host
+            .strip_prefix("*.")
+            .and_then(|parent| self.below.get(parent));
+        let covered = covered
+            .into_iter()
+            .flatten()
+            .filter_map(|host| self.first.get(host));
+        match covered
+            .filter(|precedence| precedence.2 != namespace && *precedence < own)
+            .min()
+        {
             Some(older) => Err(claimed(older)),
             None => Ok(()),
         }
@@ -156,15 +176,24 @@ pub fn plan(
         (None, None) => return RenewalAction::Keep { until: None },
         (None, Some(_)) => return RenewalAction::Delete,
         (Some(_), None) => return RenewalAction::Issue(IssueReason::Missing),
-        (Some(_), Some(existing)) if existing.kind != SECRET_TYPE => return RenewalAction::Unmanaged,
+        (Some(_), Some(existing)) if existing.kind != SECRET_TYPE => {
+            return RenewalAction::Unmanaged;
+        }
         (Some(hosts), Some(existing)) => (hosts, existing),
     };
-    let stored = StoredChain::read(existing.bytes(CERTIFICATE), existing.bytes(KEY), existing.bytes(ROOTS));
+    let stored = StoredChain::read(
+        existing.bytes(CERTIFICATE),
+        existing.bytes(KEY),
+        existing.bytes(ROOTS),
+    );
     let Some(stored @ StoredChain { leaf, .. }) = &stored else {
         return RenewalAction::Issue(IssueReason::Unusable);
     };
     // Certificates that are also valid for clients are replaced.
-    if !leaf.uris.is_empty() || !leaf.dns_names.iter().eq(hosts) || leaf.permissions.allows_mutual_tls {
+    if !leaf.uris.is_empty()
+        || !leaf.dns_names.iter().eq(hosts)
+        || leaf.permissions.allows_mutual_tls
+    {
         return RenewalAction::Issue(IssueReason::NamesChanged);
     }
     stored.plan(name, authority, &options.grace, now)
@@ -179,24 +208,44 @@ pub async fn reconcile<S: CaStore>(
 ) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
     let (ingresses, namespaces) = (store.ingresses().await?, store.namespaces().await?);
     let of_ingresses = ingresses.iter().map(|it| &*it.ingress.namespace);
-    let namespaces: BTreeMap<&str, &Namespace> = namespaces.iter().map(|it| (it.name(), it)).collect();
+    let namespaces: BTreeMap<&str, &Namespace> =
+        namespaces.iter().map(|it| (it.name(), it)).collect();
     let all_namespaces = namespaces.keys().copied().chain(of_ingresses).collect();
     let RequestedHosts { hosts, refused } = collect_requests(&ingresses, &all_namespaces, options);
-    let ours: BTreeMap<ObjectName, RawSecret> =
-        store.issued_secrets().await?.into_iter().map(|secret| (secret.name.clone(), secret)).collect();
+    let ours: BTreeMap<ObjectName, RawSecret> = store
+        .issued_secrets()
+        .await?
+        .into_iter()
+        .map(|secret| (secret.name.clone(), secret))
+        .collect();
     let names: BTreeSet<ObjectName> = hosts.keys().chain(ours.keys()).cloned().collect();
-    let writer =
-        SecretWriter::new(store, Writer::new(&options.storage_namespace, authority), ROOTS, is_managed);
+    let writer = SecretWriter::new(
+        store,
+        Writer::new(&options.storage_namespace, authority),
+        ROOTS,
+        is_managed,
+    );
     let one = async |name: ObjectName| {
         let (hosts, existing) = (hosts.get(&name), ours.get(&name));
         let ownership = || writer.ownership(existing, namespaces.get(&*name.namespace).copied());
         let action = plan(&name, hosts, existing, authority, options, now).restricted(ownership);
-        let issue = || issue(&name, hosts.into_iter().flatten(), existing, authority, options, now);
+        let issue = || {
+            issue(
+                &name,
+                hosts.into_iter().flatten(),
+                existing,
+                authority,
+                options,
+                now,
+            )
+        };
         let outcome = writer.apply(&name, existing, &action, issue).await;
         (name, action, outcome)
     };
     let names: Vec<_> = in_turns(names, |name| name.namespace.clone()).collect();
-    let mut outcomes = stream::iter(names).map(one).buffer_unordered(MAX_CONCURRENT_WRITES);
+    let mut outcomes = stream::iter(names)
+        .map(one)
+        .buffer_unordered(MAX_CONCURRENT_WRITES);
     let mut done = ReconcileSummary::default();
     while let Some((name, action, outcome)) = outcomes.next().await {
         done.add(name, action, outcome);
@@ -205,7 +254,10 @@ pub async fn reconcile<S: CaStore>(
 }
 
 pub fn is_managed(secret: &RawSecret) -> bool {
-    secret.labels.get(LABEL.0).is_some_and(|value| value == LABEL.1)
+    secret
+        .labels
+        .get(LABEL.0)
+        .is_some_and(|value| value == LABEL.1)
 }
 
 fn issue<'a>(
@@ -219,17 +271,33 @@ fn issue<'a>(
     let names: Vec<_> = hosts.cloned().map(SubjectName::Dns).collect();
     authority.can_issue(now)?;
     let key = PrivateKey::generate(options.key)?;
-    let issued = authority.issue_server(&PublicKey::from_own_key(&key), &names, options.lifetime, now)?;
-    let mut secret = existing.cloned().unwrap_or_else(|| RawSecret::new(name.clone(), SECRET_TYPE));
+    let issued = authority.issue_server(
+        &PublicKey::from_own_key(&key),
+        &names,
+        options.lifetime,
+        now,
+    )?;
+    let mut secret = existing
+        .cloned()
+        .unwrap_or_else(|| RawSecret::new(name.clone(), SECRET_TYPE));
     secret.labels.insert(LABEL.0.to_owned(), LABEL.1.to_owned());
-    secret.data.insert(CERTIFICATE.to_owned(), authority.chain_pem(&issued.leaf).into());
-    secret.data.insert(KEY.to_owned(), key.to_pem().as_bytes().into());
+    secret.data.insert(
+        CERTIFICATE.to_owned(),
+        authority.chain_pem(&issued.leaf).into(),
+    );
+    secret
+        .data
+        .insert(KEY.to_owned(), key.to_pem().as_bytes().into());
     Ok(secret)
 }
 
 /// Rejects names by which cluster clients may reach a service: `NAME.NAMESPACE`, `NAME.NAMESPACE.svc` and everything
 /// in the cluster domain, which is not known here.
-fn validate_name(host: &str, namespaces: &BTreeSet<&str>, options: &HostOptions) -> Result<(), HostError> {
+fn validate_name(
+    host: &str,
+    namespaces: &BTreeSet<&str>,
+    options: &HostOptions,
+) -> Result<(), HostError> {
     let name = host.strip_prefix("*.").unwrap_or(host);
     if !is_dns_name(name) {
         return Err(HostError::Malformed(host.to_owned()));
@@ -241,7 +309,12 @@ fn validate_name(host: &str, namespaces: &BTreeSet<&str>, options: &HostOptions)
         return Err(HostError::InNamespace(host.to_owned()));
     }
     let inside = name.split('.').any(|label| label == "svc") || is_in_domain(name, "cluster.local");
-    if inside || options.reserved.iter().any(|reserved| covers(host, reserved)) {
+    if inside
+        || options
+            .reserved
+            .iter()
+            .any(|reserved| covers(host, reserved))
+    {
         Err(HostError::Reserved(host.to_owned()))
     } else {
         Ok(())
@@ -249,13 +322,16 @@ fn validate_name(host: &str, namespaces: &BTreeSet<&str>, options: &HostOptions)
 }
 
 fn is_in_domain(name: &str, domain: &str) -> bool {
-    name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    name.strip_suffix(domain)
+        .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 /// Whether `host`, possibly a wildcard, matches `name` (RFC 9525, section 6.3).
 fn covers(host: &str, name: &str) -> bool {
     match host.strip_prefix("*.") {
-        Some(parent) => name.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(parent)),
+        Some(parent) => name
+            .split_once('.')
+            .is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(parent)),
         None => name.eq_ignore_ascii_case(host),
     }
 }

@@ -16,7 +16,9 @@ const MAX_COMMON_NAME: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    #[error("DNS name {0:?}: only lower-case letters, digits, '-' and '.' between labels are allowed")]
+    #[error(
+        "DNS name {0:?}: only lower-case letters, digits, '-' and '.' between labels are allowed"
+    )]
     Dns(String),
     #[error("custom DNS name {0:?}: expected ACCOUNT.NAMESPACE:DNSNAME")]
     Entry(String),
@@ -35,13 +37,21 @@ impl WorkloadNames {
     pub fn new(id: SpiffeId, dns: Vec<String>) -> Result<Self, NameError> {
         match dns.iter().find(|name| !is_dns_name(name)) {
             Some(bad) => Err(NameError::Dns(bad.clone())),
-            None => Ok(Self { id, dns, dual_use: false }),
+            None => Ok(Self {
+                id,
+                dns,
+                dual_use: false,
+            }),
         }
     }
 
     /// A SPIFFE ID without DNS names.
     pub fn of(id: SpiffeId) -> Self {
-        Self { id, dns: Vec::new(), dual_use: false }
+        Self {
+            id,
+            dns: Vec::new(),
+            dual_use: false,
+        }
     }
 
     /// Adds the names of a verified certificate. Citadel accepted any text, so they are not validated.
@@ -57,7 +67,9 @@ impl WorkloadNames {
     }
 
     pub(super) fn common_name(&self) -> Option<String> {
-        self.dual_use.then(|| self.id.to_string()).filter(|name| name.len() <= MAX_COMMON_NAME)
+        self.dual_use
+            .then(|| self.id.to_string())
+            .filter(|name| name.len() <= MAX_COMMON_NAME)
     }
 
     pub fn id(&self) -> &SpiffeId {
@@ -66,7 +78,9 @@ impl WorkloadNames {
 
     pub(super) fn to_subject_names(&self) -> Vec<SubjectName> {
         let id = SubjectName::Uri(self.id.to_string());
-        std::iter::once(id).chain(self.dns.iter().cloned().map(SubjectName::Dns)).collect()
+        std::iter::once(id)
+            .chain(self.dns.iter().cloned().map(SubjectName::Dns))
+            .collect()
     }
 }
 
@@ -93,15 +107,27 @@ impl CustomDnsNames {
     pub fn parse(list: &str) -> (Self, Vec<NameError>) {
         let mut names = Self::default();
         let mut faults = Vec::new();
-        for entry in list.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+        for entry in list
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+        {
             match entry.split_once(':') {
                 Some((account, _)) if !account.contains('.') => {
                     faults.push(NameError::Entry(entry.to_owned()))
                 }
-                Some((_, name)) if name.contains(':') => faults.push(NameError::Entry(entry.to_owned())),
-                Some((_, name)) if !is_dns_name(name) => faults.push(NameError::Dns(name.to_owned())),
+                Some((_, name)) if name.contains(':') => {
+                    faults.push(NameError::Entry(entry.to_owned()))
+                }
+                Some((_, name)) if !is_dns_name(name) => {
+                    faults.push(NameError::Dns(name.to_owned()))
+                }
                 Some((account, name)) => {
-                    names.by_account.entry(account.to_owned()).or_default().push(name.to_owned());
+                    names
+                        .by_account
+                        .entry(account.to_owned())
+                        .or_default()
+                        .push(name.to_owned());
                 }
                 None => faults.push(NameError::Entry(entry.to_owned())),
             }
@@ -112,14 +138,25 @@ impl CustomDnsNames {
     /// Adds the Service names of Istio's admission webhooks in `namespace`, which the API server verifies.
     pub fn with_webhooks(mut self, namespace: &str) -> Self {
         for service in ["istio-sidecar-injector", "istio-galley"] {
-            let names = self.by_account.entry(format!("{service}-service-account.{namespace}")).or_default();
-            names.splice(..0, [format!("{service}.{namespace}.svc"), format!("{service}.{namespace}")]);
+            let names = self
+                .by_account
+                .entry(format!("{service}-service-account.{namespace}"))
+                .or_default();
+            names.splice(
+                ..0,
+                [
+                    format!("{service}.{namespace}.svc"),
+                    format!("{service}.{namespace}"),
+                ],
+            );
         }
         self
     }
 
     pub fn of(&self, namespace: &str, account: &str) -> &[String] {
-        self.by_account.get(&format!("{account}.{namespace}")).map_or(&[], Vec::as_slice)
+        self.by_account
+            .get(&format!("{account}.{namespace}"))
+            .map_or(&[], Vec::as_slice)
     }
 }
 

@@ -94,9 +94,13 @@ impl Listeners {
     }
 
     pub fn try_clone(&self) -> std::io::Result<Self> {
-        let clone =
-            |listener: &Option<TcpListener>| listener.as_ref().map(TcpListener::try_clone).transpose();
-        Ok(Self { csr: clone(&self.csr)?, bundle: clone(&self.bundle)? })
+        let clone = |listener: &Option<TcpListener>| {
+            listener.as_ref().map(TcpListener::try_clone).transpose()
+        };
+        Ok(Self {
+            csr: clone(&self.csr)?,
+            bundle: clone(&self.bundle)?,
+        })
     }
 }
 
@@ -166,7 +170,8 @@ impl Instance {
         let own = own.transpose()?;
         let controller = wait_for_signer(&store, &setup, own.as_ref(), &metrics, report).await?;
         let authority = controller.authority();
-        let server_certificate = ServerCertificate::new(csr_tls, &setup.hosts, authority.load_full(), now())?;
+        let server_certificate =
+            ServerCertificate::new(csr_tls, &setup.hosts, authority.load_full(), now())?;
         let authenticators = authenticators(&store, &setup, &issuers);
         let service = CertificateService::new(
             authority,
@@ -177,7 +182,10 @@ impl Instance {
             now,
         );
         let trusted = setup.trusted.clone();
-        service.set_impersonation(Impersonation { trusted, clusters: BTreeMap::new() });
+        service.set_impersonation(Impersonation {
+            trusted,
+            clusters: BTreeMap::new(),
+        });
         Ok(Self {
             store,
             setup,
@@ -197,8 +205,16 @@ impl Instance {
         mut stop: watch::Receiver<bool>,
         report: impl Fn(&[CaProblem]),
     ) -> Result<(), InstanceError> {
-        let Self { store, setup, mut controller, service, mut server_certificate, mut own, issuers, metrics } =
-            self;
+        let Self {
+            store,
+            setup,
+            mut controller,
+            service,
+            mut server_certificate,
+            mut own,
+            issuers,
+            metrics,
+        } = self;
         let authority = controller.authority();
         let mut threads = Threads::default();
         if let Some(socket) = listeners.csr {
@@ -210,13 +226,20 @@ impl Instance {
         }
         if let Some(socket) = listeners.bundle {
             let trust_domain = &setup.controller.root.trust_domain;
-            let endpoint = BundleEndpoint::new(Arc::clone(&authority), trust_domain, &setup.hosts, now())?;
+            let endpoint =
+                BundleEndpoint::new(Arc::clone(&authority), trust_domain, &setup.hosts, now())?;
             let stop = stop.clone();
-            threads.serve("ca-bundle", socket, move |socket| endpoint.serve(socket, stop))?;
+            threads.serve("ca-bundle", socket, move |socket| {
+                endpoint.serve(socket, stop)
+            })?;
         }
         let mut tasks = JoinSet::new();
-        let mut leadership =
-            Leadership::start(&store, &setup.controller.root.storage_namespace, &setup.pod, stop.clone());
+        let mut leadership = Leadership::start(
+            &store,
+            &setup.controller.root.storage_namespace,
+            &setup.pod,
+            stop.clone(),
+        );
         controller.set_leadership(leadership.is_leader.clone());
         let (problem_sender, mut signer_problem) = watch::channel(None);
         if let (AnyStore::Kubernetes(_), Some(options)) = (&store, setup.pod_certificates.clone()) {
@@ -240,15 +263,21 @@ impl Instance {
         if let AnyStore::Kubernetes(store) = &store
             && !setup.trusted.is_empty()
         {
-            tasks.spawn(follow_pods(store.clone(), setup.clone(), Arc::clone(&service)));
+            tasks.spawn(follow_pods(
+                store.clone(),
+                setup.clone(),
+                Arc::clone(&service),
+            ));
         }
         if !setup.issuers.is_empty() {
             let first = authenticators(&store, &setup, &issuers);
             let service = Arc::clone(&service);
-            tasks.spawn(
-                issuers
-                    .follow(move |jwt| service.set_authenticators(Authenticators { jwt, ..first.clone() })),
-            );
+            tasks.spawn(issuers.follow(move |jwt| {
+                service.set_authenticators(Authenticators {
+                    jwt,
+                    ..first.clone()
+                })
+            }));
         }
         let mut resync = interval(setup.resync.max(MIN_RESYNC_INTERVAL));
         resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -267,9 +296,17 @@ impl Instance {
                 _ = stop.wait_for(|stop| *stop) => break,
             }
             let mut problems = problems(&controller, &leadership);
-            problems.extend(signer_problem.borrow().clone().map(CaProblem::PodCertificates));
-            let is_about_trust = |it: &CaProblem| matches!(it, CaProblem::Root(_) | CaProblem::Trust(_));
-            metrics.has_problem.set(problems.iter().any(is_about_trust).into());
+            problems.extend(
+                signer_problem
+                    .borrow()
+                    .clone()
+                    .map(CaProblem::PodCertificates),
+            );
+            let is_about_trust =
+                |it: &CaProblem| matches!(it, CaProblem::Root(_) | CaProblem::Trust(_));
+            metrics
+                .has_problem
+                .set(problems.iter().any(is_about_trust).into());
             if problems != reported {
                 report(&problems);
                 reported = problems;
@@ -281,7 +318,10 @@ impl Instance {
                     tracing::error!(%error, "cannot renew the certificate of the CSR service; the current one stays in use")
                 }
             }
-            match own.as_mut().map(|own| own.refresh(&authority.load_full(), now())) {
+            match own
+                .as_mut()
+                .map(|own| own.refresh(&authority.load_full(), now()))
+            {
                 None | Some(Ok(false)) => {}
                 Some(Ok(true)) => tracing::info!("renewed the workload certificate of the gateway"),
                 Some(Err(error)) => {
@@ -298,12 +338,20 @@ fn authenticators(store: &AnyStore, setup: &InstanceOptions, issuers: &Issuers) 
     let token_review = match store {
         AnyStore::Kubernetes(store) if setup.token_review => {
             let server = ApiServer::new(store.api().clone(), &setup.cluster);
-            Some(TokenReviewer::new(Arc::new(server), setup.audiences.clone()))
+            Some(TokenReviewer::new(
+                Arc::new(server),
+                setup.audiences.clone(),
+            ))
         }
         _ => None,
     };
     let trust_domain = setup.controller.root.trust_domain.clone();
-    Authenticators { trust_domain, jwt: issuers.current(), unknown_key: issuers.unknown_key(), token_review }
+    Authenticators {
+        trust_domain,
+        jwt: issuers.current(),
+        unknown_key: issuers.unknown_key(),
+        token_review,
+    }
 }
 
 /// The parts that clients wait for. Each has its own thread, so that long reconciliations do not delay it.
@@ -317,10 +365,14 @@ impl Threads {
         runtime: Runtime,
         work: impl AsyncFnOnce() + Send + 'static,
     ) -> std::io::Result<()> {
-        self.0.push(thread::Builder::new().name(name.to_owned()).spawn(move || {
-            lower_thread_priority();
-            runtime.block_on(work());
-        })?);
+        self.0.push(
+            thread::Builder::new()
+                .name(name.to_owned())
+                .spawn(move || {
+                    lower_thread_priority();
+                    runtime.block_on(work());
+                })?,
+        );
         Ok(())
     }
 
@@ -349,7 +401,9 @@ impl Threads {
 }
 
 fn runtime() -> std::io::Result<Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
 }
 
 /// Workers that serve requests take precedence. On Linux, priorities are per thread.
@@ -369,13 +423,21 @@ async fn wait_for_signer(
 ) -> Result<Controller<AnyStore>, SigningCaError> {
     let mut reported = None;
     loop {
-        let started =
-            Controller::start(store.clone(), setup.controller.clone(), &setup.source, metrics.clone(), now)
-                .await;
+        let started = Controller::start(
+            store.clone(),
+            setup.controller.clone(),
+            &setup.source,
+            metrics.clone(),
+            now,
+        )
+        .await;
         match started {
             Err(error) if error.lacks_signer() || reported.is_some() => {
                 if let Some(own) = own
-                    && own.borrow(store, &setup.controller.root.storage_namespace, now()).await.is_some()
+                    && own
+                        .borrow(store, &setup.controller.root.storage_namespace, now())
+                        .await
+                        .is_some()
                 {
                     tracing::info!(
                         "the gateway presents the certificate in the Secret of its account while the CA waits"
@@ -397,13 +459,25 @@ async fn wait_for_signer(
 }
 
 fn problems(controller: &Controller<AnyStore>, leadership: &Leadership) -> Vec<CaProblem> {
-    let election = |error| CaProblem::Election { requirement: leadership.requirement.clone(), error };
-    let root = controller.root_error().map(|error| CaProblem::Root(error.to_owned()));
+    let election = |error| CaProblem::Election {
+        requirement: leadership.requirement.clone(),
+        error,
+    };
+    let root = controller
+        .root_error()
+        .map(|error| CaProblem::Root(error.to_owned()));
     let concerns = controller.concerns(now()).into_iter().map(CaProblem::Trust);
-    root.into_iter().chain(leadership.error.borrow().clone().map(election)).chain(concerns).collect()
+    root.into_iter()
+        .chain(leadership.error.borrow().clone().map(election))
+        .chain(concerns)
+        .collect()
 }
 
-async fn follow_pods(store: KubernetesStore, setup: InstanceOptions, service: Arc<CertificateService>) {
+async fn follow_pods(
+    store: KubernetesStore,
+    setup: InstanceOptions,
+    service: Arc<CertificateService>,
+) {
     let mut seen: Option<ChangeToken> = None;
     loop {
         if let Some(seen) = &seen {
@@ -413,9 +487,13 @@ async fn follow_pods(store: KubernetesStore, setup: InstanceOptions, service: Ar
         seen = store.change_token().await.ok();
         if let Some(pods) = store.pods() {
             let pods = Arc::new(Pods::new(pods));
-            let clusters = [String::new(), setup.cluster.clone()].map(|name| (name, Arc::clone(&pods)));
+            let clusters =
+                [String::new(), setup.cluster.clone()].map(|name| (name, Arc::clone(&pods)));
             let trusted = setup.trusted.clone();
-            service.set_impersonation(Impersonation { trusted, clusters: clusters.into() });
+            service.set_impersonation(Impersonation {
+                trusted,
+                clusters: clusters.into(),
+            });
         }
     }
 }

@@ -36,7 +36,9 @@ impl fmt::Display for KeyAlgorithm {
 pub enum KeyError {
     #[error("invalid private key: {0}")]
     Pem(#[from] PemError),
-    #[error("invalid private key: expected ECDSA, Ed25519 or RSA (not RSA-PSS) in PKCS#8, PKCS#1 or SEC1")]
+    #[error(
+        "invalid private key: expected ECDSA, Ed25519 or RSA (not RSA-PSS) in PKCS#8, PKCS#1 or SEC1"
+    )]
     Malformed,
     #[error(
         "unsupported type of private key: use ECDSA P-256, P-384 or P-521, Ed25519, or RSA of 2048 bits or more"
@@ -72,13 +74,18 @@ impl PrivateKey {
     /// Generated keys are PKCS#8; others keep their format.
     pub fn to_pem(&self) -> Zeroizing<String> {
         let der = self.pair.serialized_der();
-        let label = PrivateKeyDer::try_from(der).as_ref().map_or("PRIVATE KEY", pem_label);
+        let label = PrivateKeyDer::try_from(der)
+            .as_ref()
+            .map_or("PRIVATE KEY", pem_label);
         Zeroizing::new(pem::encode(label, der))
     }
 
     /// `None` unless this is an RSA key in PKCS#8 format, whose third field is the PKCS#1 key (RFC 5208, section 5).
     pub fn to_pkcs1_pem(&self) -> Option<Zeroizing<String>> {
-        match Vec::<AnyRef<'_>>::from_der(self.pair.serialized_der()).ok()?.as_slice() {
+        match Vec::<AnyRef<'_>>::from_der(self.pair.serialized_der())
+            .ok()?
+            .as_slice()
+        {
             [_, _, key] if self.algorithm() == KeyAlgorithm::Rsa2048 => {
                 Some(Zeroizing::new(pem::encode("RSA PRIVATE KEY", key.value())))
             }
@@ -87,7 +94,9 @@ impl PrivateKey {
     }
 
     pub fn to_der(&self) -> Option<PrivateKeyDer<'static>> {
-        PrivateKeyDer::try_from(self.pair.serialized_der()).ok().map(|der| der.clone_key())
+        PrivateKeyDer::try_from(self.pair.serialized_der())
+            .ok()
+            .map(|der| der.clone_key())
     }
 
     /// DER of `SubjectPublicKeyInfo`.
@@ -125,11 +134,16 @@ impl PrivateKey {
             _ if algorithm == &rcgen::PKCS_ECDSA_P521_SHA512 => ("1.2.840.10045.4.3.4", None),
             _ if algorithm == &rcgen::PKCS_ED25519 => ("1.3.101.112", None),
             // RSA with PKCS#1 v1.5 requires NULL parameters (RFC 4055, section 5).
-            _ if algorithm == &rcgen::PKCS_RSA_SHA256 => ("1.2.840.113549.1.1.11", Some(der::Any::null())),
+            _ if algorithm == &rcgen::PKCS_RSA_SHA256 => {
+                ("1.2.840.113549.1.1.11", Some(der::Any::null()))
+            }
             _ => return Err(KeyError::Unsupported),
         };
         let oid = ObjectIdentifier::new_unwrap(oid);
-        Ok(Self { pair, signature_algorithm: AlgorithmIdentifierOwned { oid, parameters } })
+        Ok(Self {
+            pair,
+            signature_algorithm: AlgorithmIdentifierOwned { oid, parameters },
+        })
     }
 }
 

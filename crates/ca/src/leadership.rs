@@ -38,7 +38,9 @@ impl Leadership {
                 Self {
                     is_leader: election.leader(),
                     error: election.problem(),
-                    requirement: format!("create, get and update the Lease {storage_namespace}/{LEASE}"),
+                    requirement: format!(
+                        "create, get and update the Lease {storage_namespace}/{LEASE}"
+                    ),
                     task: tokio::spawn(election.run(stop)),
                 }
             }

@@ -62,12 +62,22 @@ pub async fn serve(
         Some((PeerAddress(source), permit?))
     };
     // The additional one is rejected, so that its client tries another replica instead of waiting.
-    let port = ControlPort { listener, name: "ca", max_connections: max_connections + 1, stop };
+    let port = ControlPort {
+        listener,
+        name: "ca",
+        max_connections: max_connections + 1,
+        stop,
+    };
     let serve = move |stream: TcpStream, stop| {
-        let admitted = stream.peer_addr().ok().and_then(|address| admit(address.ip()));
+        let admitted = stream
+            .peer_addr()
+            .ok()
+            .and_then(|address| admit(address.ip()));
         let (tls, service) = (tls.clone(), service.clone());
         async move {
-            let Some((peer, _permit)) = admitted else { return };
+            let Some((peer, _permit)) = admitted else {
+                return;
+            };
             if let Err(error) = connection(stream, peer, tls, service, stop).await {
                 tracing::debug!(%error, "connection to the CSR service failed");
             }
@@ -121,7 +131,9 @@ async fn connection(
         () = draining => {}
     }
     connection.as_mut().graceful_shutdown();
-    timeout(CALL_TIMEOUT, connection).await?.map_err(io::Error::other)
+    timeout(CALL_TIMEOUT, connection)
+        .await?
+        .map_err(io::Error::other)
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -161,8 +173,18 @@ async fn wait_for_last_call(calls: &mut watch::Receiver<CallCounts>) {
 async fn wait_until_idle(calls: &mut watch::Receiver<CallCounts>) {
     let mut idle_timeout = FIRST_CALL_TIMEOUT;
     // The sender lives as long as the connection.
-    while let Ok(started) = calls.wait_for(|calls| calls.in_flight == 0).await.map(|calls| calls.started) {
-        if timeout(idle_timeout, calls.wait_for(|calls| calls.started != started)).await.is_err() {
+    while let Ok(started) = calls
+        .wait_for(|calls| calls.in_flight == 0)
+        .await
+        .map(|calls| calls.started)
+    {
+        if timeout(
+            idle_timeout,
+            calls.wait_for(|calls| calls.started != started),
+        )
+        .await
+        .is_err()
+        {
             return;
         }
         idle_timeout = IDLE_TIMEOUT;

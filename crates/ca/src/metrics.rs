@@ -41,15 +41,31 @@ impl PodCertificateMetrics {
     }
 
     /// `oldest` is the creation time of the request that has waited longest.
-    pub fn set_waiting(&self, requests: usize, oldest: Option<OffsetDateTime>, now: OffsetDateTime) {
-        self.waiting.set(i64::try_from(requests).unwrap_or(i64::MAX));
-        self.longest_wait.set(oldest.map_or(0, |created| (now - created).whole_seconds().max(0)));
+    pub fn set_waiting(
+        &self,
+        requests: usize,
+        oldest: Option<OffsetDateTime>,
+        now: OffsetDateTime,
+    ) {
+        self.waiting
+            .set(i64::try_from(requests).unwrap_or(i64::MAX));
+        self.longest_wait
+            .set(oldest.map_or(0, |created| (now - created).whole_seconds().max(0)));
     }
 
     fn register(&self, registry: &mut Registry) {
-        registry.register("answers", "PodCertificateRequests answered, by reason", self.answers.clone());
-        let mut add = |name: &str, help: &str, metric: &Number| registry.register(name, help, metric.clone());
-        add("requests_waiting", "PodCertificateRequests without an answer", &self.waiting);
+        registry.register(
+            "answers",
+            "PodCertificateRequests answered, by reason",
+            self.answers.clone(),
+        );
+        let mut add =
+            |name: &str, help: &str, metric: &Number| registry.register(name, help, metric.clone());
+        add(
+            "requests_waiting",
+            "PodCertificateRequests without an answer",
+            &self.waiting,
+        );
         add(
             "longest_wait_seconds",
             "Age of the oldest PodCertificateRequest without an answer",
@@ -98,20 +114,29 @@ pub struct Metrics {
 impl Metrics {
     pub fn register(&self, registry: &mut Registry) {
         let server = registry.sub_registry_with_prefix("citadel_server");
-        let mut add = |name: &str, help: &str, metric: &Number| server.register(name, help, metric.clone());
+        let mut add =
+            |name: &str, help: &str, metric: &Number| server.register(name, help, metric.clone());
         add("csr_count", "Signing requests received", &self.csr_count);
         add(
             "authentication_failure_count",
             "Calls with failed authentication",
             &self.authentication_failures,
         );
-        add("csr_parsing_err_count", "Invalid signing requests", &self.csr_parsing_errors);
+        add(
+            "csr_parsing_err_count",
+            "Invalid signing requests",
+            &self.csr_parsing_errors,
+        );
         add(
             "id_extraction_err_count",
             "Callers with valid credentials but no usable identity",
             &self.id_extraction_errors,
         );
-        add("success_cert_issuance_count", "Certificates issued", &self.issued);
+        add(
+            "success_cert_issuance_count",
+            "Certificates issued",
+            &self.issued,
+        );
         add(
             "root_cert_expiry_timestamp",
             "Expiry of the root certificate as Unix time",
@@ -137,29 +162,67 @@ impl Metrics {
             "Expiry of the root certificate as Unix time (name in Istio 1.3)",
             &self.root_expiry_timestamp,
         );
-        server.register("csr_sign_err_count", "Signing requests that failed", self.sign_errors.clone());
+        server.register(
+            "csr_sign_err_count",
+            "Signing requests that failed",
+            self.sign_errors.clone(),
+        );
         let accounts = registry.sub_registry_with_prefix("citadel_secret_controller");
-        let mut add = |name: &str, help: &str, metric: &Number| accounts.register(name, help, metric.clone());
-        add("secret_created_count", "ServiceAccount Secrets created", &self.secrets_created);
-        add("secret_refreshed_count", "ServiceAccount Secrets renewed", &self.secrets_refreshed);
-        add("secret_removed_count", "ServiceAccount Secrets deleted", &self.secrets_deleted);
-        add("secret_failed_count", "Failed updates of ServiceAccount Secrets", &self.secrets_failed);
-        add("svc_acc_created_cert_count", "Secrets created for new ServiceAccounts", &self.accounts_created);
+        let mut add =
+            |name: &str, help: &str, metric: &Number| accounts.register(name, help, metric.clone());
+        add(
+            "secret_created_count",
+            "ServiceAccount Secrets created",
+            &self.secrets_created,
+        );
+        add(
+            "secret_refreshed_count",
+            "ServiceAccount Secrets renewed",
+            &self.secrets_refreshed,
+        );
+        add(
+            "secret_removed_count",
+            "ServiceAccount Secrets deleted",
+            &self.secrets_deleted,
+        );
+        add(
+            "secret_failed_count",
+            "Failed updates of ServiceAccount Secrets",
+            &self.secrets_failed,
+        );
+        add(
+            "svc_acc_created_cert_count",
+            "Secrets created for new ServiceAccounts",
+            &self.accounts_created,
+        );
         add(
             "svc_acc_deleted_cert_count",
             "Secrets deleted with their ServiceAccount",
             &self.accounts_deleted,
         );
-        add("secret_deleted_cert_count", "Secrets re-created after their deletion", &self.secrets_recreated);
-        add("csr_err_count", "Secrets without a key or valid names", &self.secret_request_errors);
+        add(
+            "secret_deleted_cert_count",
+            "Secrets re-created after their deletion",
+            &self.secrets_recreated,
+        );
+        add(
+            "csr_err_count",
+            "Secrets without a key or valid names",
+            &self.secret_request_errors,
+        );
         accounts.register(
             "csr_sign_err_count",
             "Secrets whose signing failed",
             self.secret_sign_errors.clone(),
         );
         let own = registry.sub_registry_with_prefix("portcullis_ca");
-        let mut add = |name: &str, help: &str, metric: &Number| own.register(name, help, metric.clone());
-        add("leader", "1 if this process writes Secrets and ConfigMaps", &self.is_leader);
+        let mut add =
+            |name: &str, help: &str, metric: &Number| own.register(name, help, metric.clone());
+        add(
+            "leader",
+            "1 if this process writes Secrets and ConfigMaps",
+            &self.is_leader,
+        );
         add(
             "waiting",
             "1 while this process has no signing certificate for the published roots",
@@ -170,54 +233,80 @@ impl Metrics {
             "1 if a signing certificate is refused or revoked, or a list or root needs attention; the log has the reason",
             &self.has_problem,
         );
-        add("root_lifetime_seconds", "Lifetime of the root certificate", &self.root_lifetime);
+        add(
+            "root_lifetime_seconds",
+            "Lifetime of the root certificate",
+            &self.root_lifetime,
+        );
         add(
             "chain_lifetime_seconds",
             "Lifetime of the certificate of the chain that expires first",
             &self.chain_lifetime,
         );
-        add("host_certificate_count", "Host certificates issued", &self.host_certificates);
+        add(
+            "host_certificate_count",
+            "Host certificates issued",
+            &self.host_certificates,
+        );
         add(
             "host_certificate_failed_count",
             "Failed updates of host certificates",
             &self.host_certificates_failed,
         );
-        self.pod_certificates.register(own.sub_registry_with_prefix("pod_certificate"));
+        self.pod_certificates
+            .register(own.sub_registry_with_prefix("pod_certificate"));
     }
 
     /// Seconds until expiry are negative after it.
     pub fn set_expiry(&self, authority: &Authority, now: OffsetDateTime) {
-        let root = authority.roots().iter().next().map_or(now, |root| root.not_after);
+        let root = authority
+            .roots()
+            .iter()
+            .next()
+            .map_or(now, |root| root.not_after);
         let chain = authority.expires_at();
         self.root_expiry_timestamp.set(root.unix_timestamp());
         self.root_expiry_seconds.set((root - now).whole_seconds());
         self.chain_expiry_timestamp.set(chain.unix_timestamp());
         self.chain_expiry_seconds.set((chain - now).whole_seconds());
-        let lifetime =
-            |certificate: &Certificate| (certificate.not_after - certificate.not_before).whole_seconds();
-        self.root_lifetime.set(authority.roots().iter().next().map_or(0, lifetime));
-        let limiting =
-            authority.chain().iter().chain(authority.roots().iter()).find(|link| link.not_after == chain);
-        self.chain_lifetime.set(lifetime(limiting.unwrap_or(authority.signer())));
+        let lifetime = |certificate: &Certificate| {
+            (certificate.not_after - certificate.not_before).whole_seconds()
+        };
+        self.root_lifetime
+            .set(authority.roots().iter().next().map_or(0, lifetime));
+        let limiting = authority
+            .chain()
+            .iter()
+            .chain(authority.roots().iter())
+            .find(|link| link.not_after == chain);
+        self.chain_lifetime
+            .set(lifetime(limiting.unwrap_or(authority.signer())));
     }
 
     pub fn count_sign_error(&self, error: &IssueError) {
         if matches!(error, IssueError::Csr(_)) {
             self.csr_parsing_errors.inc();
         }
-        self.sign_errors.get_or_create(&SignError { error: error.label() }).inc();
+        self.sign_errors
+            .get_or_create(&SignError {
+                error: error.label(),
+            })
+            .inc();
     }
 
     pub fn count_hosts(&self, done: &ReconcileSummary) {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
-        self.host_certificates.inc_by(count(done.created + done.refreshed));
-        self.host_certificates_failed.inc_by(count(done.failed.len()));
+        self.host_certificates
+            .inc_by(count(done.created + done.refreshed));
+        self.host_certificates_failed
+            .inc_by(count(done.failed.len()));
     }
 
     pub fn count_accounts(&self, done: &ReconcileSummary, causes: Causes) {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         self.secrets_created.inc_by(count(done.created));
-        self.secrets_refreshed.inc_by(count(done.refreshed + done.roots_updated));
+        self.secrets_refreshed
+            .inc_by(count(done.refreshed + done.roots_updated));
         self.secrets_deleted.inc_by(count(done.deleted));
         self.secrets_failed.inc_by(count(done.failed.len()));
         self.accounts_created.inc_by(count(causes.account_created));
@@ -225,13 +314,18 @@ impl Metrics {
         self.secrets_recreated.inc_by(count(causes.secret_deleted));
         for (_, error) in &done.failed {
             match error {
-                SecretError::Issue(error) => {
-                    self.secret_sign_errors.get_or_create(&SignError { error: error.label() }).inc()
-                }
+                SecretError::Issue(error) => self
+                    .secret_sign_errors
+                    .get_or_create(&SignError {
+                        error: error.label(),
+                    })
+                    .inc(),
                 SecretError::Key(_) | SecretError::Identity(_) | SecretError::Names(_) => {
                     self.secret_request_errors.inc()
                 }
-                SecretError::Store(_) | SecretError::Unmanaged(_) | SecretError::Contested(_) => continue,
+                SecretError::Store(_) | SecretError::Unmanaged(_) | SecretError::Contested(_) => {
+                    continue;
+                }
             };
         }
     }

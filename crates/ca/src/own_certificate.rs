@@ -62,14 +62,29 @@ pub(crate) fn generate(
     now: OffsetDateTime,
 ) -> Result<(ChainAndKey, Term), OwnCertificateError> {
     let key = PrivateKey::generate(authority.key_algorithm())?;
-    let issued = authority.issue_own(&PublicKey::from_own_key(&key), names, usage, lifetime, now)?;
-    let term = Term { authority: Arc::clone(authority), renew_at: now + (issued.not_after - now) / 2 };
-    Ok(((authority.chain_der(issued.leaf), key.to_der().ok_or(KeyError::Malformed)?), term))
+    let issued =
+        authority.issue_own(&PublicKey::from_own_key(&key), names, usage, lifetime, now)?;
+    let term = Term {
+        authority: Arc::clone(authority),
+        renew_at: now + (issued.not_after - now) / 2,
+    };
+    Ok((
+        (
+            authority.chain_der(issued.leaf),
+            key.to_der().ok_or(KeyError::Malformed)?,
+        ),
+        term,
+    ))
 }
 
 impl OwnCertificate {
     pub fn new(id: SpiffeId, lifetime: Duration, identity: OwnIdentity) -> Self {
-        Self { id, lifetime, identity, term: None }
+        Self {
+            id,
+            lifetime,
+            identity,
+            term: None,
+        }
     }
 
     /// For a CA without a signer: presents the certificate in the Secret of its account, if there is no other one. `None`
@@ -81,14 +96,24 @@ impl OwnCertificate {
         now: OffsetDateTime,
     ) -> Option<()> {
         self.identity.certificate().is_none().then_some(())?;
-        let name = accounts::secret_name(&ObjectName::new(self.id.namespace(), self.id.service_account()));
+        let name = accounts::secret_name(&ObjectName::new(
+            self.id.namespace(),
+            self.id.service_account(),
+        ));
         let secret = store.secret(&name).await.ok()??;
         let chain = pem::certificates(secret.bytes(accounts::CERT_CHAIN)).ok()?;
-        let key = PrivateKey::from_pem(secret.bytes(accounts::KEY)).ok()?.to_der()?;
+        let key = PrivateKey::from_pem(secret.bytes(accounts::KEY))
+            .ok()?
+            .to_der()?;
         let leaf = Certificate::from_der(chain.first()?.clone()).ok()?;
         (leaf.uris == [self.id.to_string()]).then_some(())?;
-        let bundle = Published::read(store, storage_namespace).await.ok()?.bundle(self.id.trust_domain());
-        self.identity.set(chain, key, bundle, now.unix_timestamp()).ok()
+        let bundle = Published::read(store, storage_namespace)
+            .await
+            .ok()?
+            .bundle(self.id.trust_domain());
+        self.identity
+            .set(chain, key, bundle, now.unix_timestamp())
+            .ok()
     }
 
     /// Issues a certificate if there is none, renewal is due, or `authority` has changed. Returns whether it did.
@@ -97,13 +122,28 @@ impl OwnCertificate {
         authority: &Arc<Authority>,
         now: OffsetDateTime,
     ) -> Result<bool, OwnCertificateError> {
-        if self.term.as_ref().is_some_and(|term| term.lasts(authority, now)) {
+        if self
+            .term
+            .as_ref()
+            .is_some_and(|term| term.lasts(authority, now))
+        {
             return Ok(false);
         }
         let names = [SubjectName::Uri(self.id.to_string())];
-        let ((chain, key), term) = generate(authority, &names, Usage::ServerAndClient, self.lifetime, now)?;
-        let bundle = trust_bundle(authority.roots(), authority.revocations(), self.id.trust_domain());
-        self.identity.set(chain, key, bundle, now.unix_timestamp())?;
+        let ((chain, key), term) = generate(
+            authority,
+            &names,
+            Usage::ServerAndClient,
+            self.lifetime,
+            now,
+        )?;
+        let bundle = trust_bundle(
+            authority.roots(),
+            authority.revocations(),
+            self.id.trust_domain(),
+        );
+        self.identity
+            .set(chain, key, bundle, now.unix_timestamp())?;
         self.term = Some(term);
         Ok(true)
     }

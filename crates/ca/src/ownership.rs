@@ -87,12 +87,22 @@ pub struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub fn new(storage_namespace: &'a str, authority: &'a Authority) -> Self {
-        Self { storage_namespace, authority }
+        Self {
+            storage_namespace,
+            authority,
+        }
     }
 
     /// `roots` are those in the object.
-    pub fn ownership(&self, labels: &Labels, roots: &RootBundle, namespace: Option<&Namespace>) -> Ownership {
-        let assigned = namespace.and_then(|it| it.metadata.labels.get(ENVIRONMENT_LABEL)).map(String::as_str);
+    pub fn ownership(
+        &self,
+        labels: &Labels,
+        roots: &RootBundle,
+        namespace: Option<&Namespace>,
+    ) -> Ownership {
+        let assigned = namespace
+            .and_then(|it| it.metadata.labels.get(ENVIRONMENT_LABEL))
+            .map(String::as_str);
         match labels.get(NAMESPACE_LABEL).map(String::as_str) {
             Some(writer) if writer == self.storage_namespace => {
                 let was_restored = labels.get(KEY_LABEL) == Some(&(self.key() + RESTORED));
@@ -115,13 +125,18 @@ impl<'a> Writer<'a> {
         if labels.get(KEY_LABEL) == Some(&key) && are_unrelated(replaced, self.authority.roots()) {
             key += RESTORED;
         }
-        labels.insert(NAMESPACE_LABEL.to_owned(), self.storage_namespace.to_owned());
+        labels.insert(
+            NAMESPACE_LABEL.to_owned(),
+            self.storage_namespace.to_owned(),
+        );
         labels.insert(KEY_LABEL.to_owned(), key);
     }
 
     /// Whether this installation wrote an object last.
     pub fn wrote(&self, labels: &Labels) -> bool {
-        labels.get(NAMESPACE_LABEL).is_some_and(|writer| writer == self.storage_namespace)
+        labels
+            .get(NAMESPACE_LABEL)
+            .is_some_and(|writer| writer == self.storage_namespace)
     }
 
     /// Whether a service of this installation maintains a ConfigMap.
@@ -143,7 +158,9 @@ impl<'a> Writer<'a> {
     pub fn with_roots(&self, mut secret: RawSecret, field: &str) -> RawSecret {
         let replaced = RootBundle::from_pem_lossy(secret.bytes(field));
         self.mark(&mut secret.labels, &replaced);
-        secret.data.insert(field.to_owned(), self.authority.roots().to_pem().into());
+        secret
+            .data
+            .insert(field.to_owned(), self.authority.roots().to_pem().into());
         secret
     }
 
@@ -160,11 +177,15 @@ pub fn writer_of(labels: &Labels) -> Option<&str> {
 /// Labels a ConfigMap with roots as maintained by a service. Returns whether that is a change.
 pub fn set_claim(labels: &mut Labels, yields: bool) -> bool {
     let value = if yields { YIELDS } else { HOLDS };
-    labels.insert(SERVICE_LABEL.to_owned(), value.to_owned()).is_none_or(|before| before != value)
+    labels
+        .insert(SERVICE_LABEL.to_owned(), value.to_owned())
+        .is_none_or(|before| before != value)
 }
 
 pub fn is_yielded(labels: &Labels) -> bool {
-    labels.get(SERVICE_LABEL).is_some_and(|value| value == YIELDS)
+    labels
+        .get(SERVICE_LABEL)
+        .is_some_and(|value| value == YIELDS)
 }
 
 /// Whether this installation did not write an object, and its workloads trust none of the roots `own`.
@@ -174,7 +195,10 @@ pub fn is_of_another_mesh(
     storage_namespace: &str,
     own: &RootBundle,
 ) -> bool {
-    labels.get(NAMESPACE_LABEL).is_none_or(|writer| writer != storage_namespace) && are_unrelated(roots, own)
+    labels
+        .get(NAMESPACE_LABEL)
+        .is_none_or(|writer| writer != storage_namespace)
+        && are_unrelated(roots, own)
 }
 
 /// Whether there are `roots`, and none has the key of one in `own`.

@@ -50,31 +50,49 @@ const CACERTS: Format = Format {
 };
 
 /// `tls.crt` contains the signing certificate and its chain.
-const TLS: Format =
-    Format { certificate: "tls.crt", key: "tls.key", roots: "ca.crt", chain: &["tls.crt", "ca.crt"] };
+const TLS: Format = Format {
+    certificate: "tls.crt",
+    key: "tls.key",
+    roots: "ca.crt",
+    chain: &["tls.crt", "ca.crt"],
+};
 
 impl Format {
     fn files(&self) -> impl Iterator<Item = &'static str> {
-        let chain =
-            self.chain.iter().copied().filter(|name| *name != self.certificate && *name != self.roots);
-        [self.certificate, self.key, self.roots].into_iter().chain(chain)
+        let chain = self
+            .chain
+            .iter()
+            .copied()
+            .filter(|name| *name != self.certificate && *name != self.roots);
+        [self.certificate, self.key, self.roots]
+            .into_iter()
+            .chain(chain)
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PluggedInCaError {
     #[error("{location}: incomplete signing CA bundle, missing {}", .missing.join(", "))]
-    Incomplete { location: String, missing: Vec<&'static str> },
+    Incomplete {
+        location: String,
+        missing: Vec<&'static str>,
+    },
     #[error("{0}: no plugged-in CA found")]
     NotFound(String),
     #[error("{location}: {reason}")]
-    Material { location: String, reason: CaMaterialError },
+    Material {
+        location: String,
+        reason: CaMaterialError,
+    },
     #[error("{path}: {reason}")]
     Unreadable { path: String, reason: String },
     #[error("{0}: the files changed during every attempt to read them")]
     Unstable(String),
     #[error("{location}: {reason}")]
-    Refused { location: String, reason: Discontinuity },
+    Refused {
+        location: String,
+        reason: Discontinuity,
+    },
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -102,18 +120,30 @@ impl CaFiles {
     }
 
     fn read_paths(paths: &CaPaths) -> Result<Self, PluggedInCaError> {
-        let CaPaths { certificate, key, roots, chain } = paths;
+        let CaPaths {
+            certificate,
+            key,
+            roots,
+            chain,
+        } = paths;
         let read = |(name, path): (&str, &PathBuf)| {
-            let bytes =
-                read_file(path)?.ok_or_else(|| PluggedInCaError::NotFound(path.display().to_string()))?;
+            let bytes = read_file(path)?
+                .ok_or_else(|| PluggedInCaError::NotFound(path.display().to_string()))?;
             Ok((name.to_owned(), bytes.into()))
         };
         Self::read_stable(|| {
-            let files = CACERTS.files().zip([certificate, key, roots, chain.as_ref().unwrap_or(certificate)]);
-            let mut contents: BTreeMap<_, _> = files.map(read).collect::<Result<_, PluggedInCaError>>()?;
+            let files = CACERTS.files().zip([
+                certificate,
+                key,
+                roots,
+                chain.as_ref().unwrap_or(certificate),
+            ]);
+            let mut contents: BTreeMap<_, _> =
+                files.map(read).collect::<Result<_, PluggedInCaError>>()?;
             for name in CRL_FILES {
                 contents.extend(
-                    read_file(&certificate.with_file_name(name))?.map(|it| (name.to_owned(), it.into())),
+                    read_file(&certificate.with_file_name(name))?
+                        .map(|it| (name.to_owned(), it.into())),
                 );
             }
             let is_used = |path: &PathBuf| {
@@ -124,15 +154,20 @@ impl CaFiles {
                     || CRL_FILES.iter().any(|it| path.ends_with(it))
             };
             // By their paths, so that they do not count as files of a format.
-            let others =
-                files_in(&Path::new(".").join(certificate).with_file_name("")).filter(|path| !is_used(path));
+            let others = files_in(&Path::new(".").join(certificate).with_file_name(""))
+                .filter(|path| !is_used(path));
             contents.extend(others.map(|path| (path.display().to_string(), Vec::new().into())));
-            Ok(Self { location: certificate.display().to_string(), contents })
+            Ok(Self {
+                location: certificate.display().to_string(),
+                contents,
+            })
         })
     }
 
     /// Reads until two consecutive reads are equal: a mounted Secret may be replaced meanwhile.
-    fn read_stable(read: impl Fn() -> Result<Self, PluggedInCaError>) -> Result<Self, PluggedInCaError> {
+    fn read_stable(
+        read: impl Fn() -> Result<Self, PluggedInCaError>,
+    ) -> Result<Self, PluggedInCaError> {
         const ATTEMPTS: usize = 5;
         let mut previous = read()?;
         for _ in 0..ATTEMPTS {
@@ -146,7 +181,10 @@ impl CaFiles {
     }
 
     pub fn from_secret(secret: &RawSecret) -> Self {
-        Self { location: format!("Secret {}", secret.name), contents: secret.data.clone() }
+        Self {
+            location: format!("Secret {}", secret.name),
+            contents: secret.data.clone(),
+        }
     }
 
     /// Returns `None` if there is no plugged-in CA.
@@ -159,19 +197,32 @@ impl CaFiles {
         match missing.len() {
             0 => {}
             _ if missing.len() == format.files().count() => return Ok(None),
-            _ => return Err(PluggedInCaError::Incomplete { location: self.location.clone(), missing }),
+            _ => {
+                return Err(PluggedInCaError::Incomplete {
+                    location: self.location.clone(),
+                    missing,
+                });
+            }
         }
-        let material = |reason| PluggedInCaError::Material { location: self.location.clone(), reason };
+        let material = |reason| PluggedInCaError::Material {
+            location: self.location.clone(),
+            reason,
+        };
         self.assemble(&format, now).map(Some).map_err(material)
     }
 
     fn format(&self) -> Format {
-        if self.has(TLS.certificate) || (self.has(TLS.key) && !self.has(CACERTS.key)) { TLS } else { CACERTS }
+        if self.has(TLS.certificate) || (self.has(TLS.key) && !self.has(CACERTS.key)) {
+            TLS
+        } else {
+            CACERTS
+        }
     }
 
     fn assemble(&self, format: &Format, now: OffsetDateTime) -> Result<Authority, CaMaterialError> {
         let certificates = |name: &'static str| {
-            Certificate::from_pem(self.bytes(name)).map_err(|error| CaMaterialError::Certificate(name, error))
+            Certificate::from_pem(self.bytes(name))
+                .map_err(|error| CaMaterialError::Certificate(name, error))
         };
         let signer = Certificate::first_from_pem(self.bytes(format.certificate))
             .map_err(|error| CaMaterialError::Certificate(format.certificate, error))?;
@@ -194,7 +245,10 @@ impl CaFiles {
         roots: &RootBundle,
     ) -> (Vec<CertificateRevocationListDer<'static>>, Vec<Concern>) {
         let (mut usable, mut flaws) = (Vec::new(), Vec::new());
-        for name in CRL_FILES.into_iter().filter(|name| !self.bytes(name).trim_ascii().is_empty()) {
+        for name in CRL_FILES
+            .into_iter()
+            .filter(|name| !self.bytes(name).trim_ascii().is_empty())
+        {
             let lists = pem::saved(self.bytes(name)).unwrap_or_default();
             if lists.is_empty() {
                 flaws.push(Concern::ListUnusable(format!(
@@ -202,11 +256,15 @@ impl CaFiles {
                 )));
             }
             for (at, list) in lists.into_iter().enumerate() {
-                match trust_in(chain.iter().chain([signer]).chain(roots.iter()), slice::from_ref(&list)) {
+                match trust_in(
+                    chain.iter().chain([signer]).chain(roots.iter()),
+                    slice::from_ref(&list),
+                ) {
                     Ok(_) => usable.push(list),
-                    Err(error) => {
-                        flaws.push(Concern::ListUnusable(format!("list {} in {name} ({error})", at + 1)))
-                    }
+                    Err(error) => flaws.push(Concern::ListUnusable(format!(
+                        "list {} in {name} ({error})",
+                        at + 1
+                    ))),
                 }
             }
         }
@@ -214,16 +272,28 @@ impl CaFiles {
     }
 
     fn read_once(directory: &Path) -> Result<Self, PluggedInCaError> {
-        let names = CACERTS.files().chain(TLS.files()).chain(CRL_FILES).chain([GENERATED_MARKER]);
+        let names = CACERTS
+            .files()
+            .chain(TLS.files())
+            .chain(CRL_FILES)
+            .chain([GENERATED_MARKER]);
         let mut contents: BTreeMap<_, _> = files_in(directory)
-            .filter_map(|path| Some((path.file_name()?.to_string_lossy().into_owned(), Vec::new().into())))
+            .filter_map(|path| {
+                Some((
+                    path.file_name()?.to_string_lossy().into_owned(),
+                    Vec::new().into(),
+                ))
+            })
             .collect();
         for name in names {
             if let Some(bytes) = read_file(&directory.join(name))? {
                 contents.insert(name.to_owned(), bytes.into());
             }
         }
-        Ok(Self { location: directory.display().to_string(), contents })
+        Ok(Self {
+            location: directory.display().to_string(),
+            contents,
+        })
     }
 
     fn has(&self, name: &str) -> bool {
@@ -255,14 +325,22 @@ impl PluggedInCa {
         directory: &Path,
         now: OffsetDateTime,
     ) -> Result<Option<(Self, Authority)>, PluggedInCaError> {
-        Self::new(Location::Directory(directory.to_owned()), CaFiles::read(directory)?, now)
+        Self::new(
+            Location::Directory(directory.to_owned()),
+            CaFiles::read(directory)?,
+            now,
+        )
     }
 
     pub fn load_paths(
         paths: &CaPaths,
         now: OffsetDateTime,
     ) -> Result<Option<(Self, Authority)>, PluggedInCaError> {
-        Self::new(Location::Paths(paths.clone()), CaFiles::read_paths(paths)?, now)
+        Self::new(
+            Location::Paths(paths.clone()),
+            CaFiles::read_paths(paths)?,
+            now,
+        )
     }
 
     /// Reads the Secret `cacerts`. Returns `None` if it does not exist or contains no plugged-in CA.
@@ -286,12 +364,20 @@ impl PluggedInCa {
     /// The files beside those in use.
     pub fn ignored(&self) -> Vec<&str> {
         let used: Vec<_> = self.files.format().files().chain(CRL_FILES).collect();
-        self.files.contents.keys().map(String::as_str).filter(|name| !used.contains(name)).collect()
+        self.files
+            .contents
+            .keys()
+            .map(String::as_str)
+            .filter(|name| !used.contains(name))
+            .collect()
     }
 
     /// Names the source of a refused authority.
     pub fn refused(&self, reason: Discontinuity) -> PluggedInCaError {
-        PluggedInCaError::Refused { location: self.files.location.clone(), reason }
+        PluggedInCaError::Refused {
+            location: self.files.location.clone(),
+            reason,
+        }
     }
 
     /// Returns the authority of changed files, if `admit` accepts it. Otherwise the next call tries them again, because
@@ -307,7 +393,10 @@ impl PluggedInCa {
             Location::Paths(paths) => CaFiles::read_paths(paths)?,
             Location::Secret(name) => match store.secret(name).await? {
                 Some(secret) => CaFiles::from_secret(&secret),
-                None => CaFiles { location: self.files.location.clone(), contents: BTreeMap::new() },
+                None => CaFiles {
+                    location: self.files.location.clone(),
+                    contents: BTreeMap::new(),
+                },
             },
         };
         if files == self.files {
@@ -331,7 +420,11 @@ impl PluggedInCa {
 }
 
 fn files_in(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let entries = fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     entries.filter(|path| !is_hidden(path) && path.is_file())
 }
 

@@ -32,7 +32,9 @@ pub struct SignerName(String);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignerNameError {
-    #[error("invalid signer name {0:?}: expected DOMAIN/NAME in lower case, such as portcullis.dev/workload")]
+    #[error(
+        "invalid signer name {0:?}: expected DOMAIN/NAME in lower case, such as portcullis.dev/workload"
+    )]
     Syntax(String),
     #[error("signer name {0:?} is reserved for Kubernetes: use another domain")]
     Reserved(String),
@@ -50,10 +52,14 @@ impl FromStr for SignerName {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text.split_once('/') {
-            Some((domain, _)) if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") => {
+            Some((domain, _))
+                if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") =>
+            {
                 Err(SignerNameError::Reserved(text.to_owned()))
             }
-            Some((domain, name)) if domain.contains('.') && is_dns_name(domain) && is_dns_name(name) => {
+            Some((domain, name))
+                if domain.contains('.') && is_dns_name(domain) && is_dns_name(name) =>
+            {
                 Ok(Self(text.to_owned()))
             }
             _ => Err(SignerNameError::Syntax(text.to_owned())),
@@ -69,7 +75,10 @@ impl fmt::Display for SignerName {
 
 /// In whole seconds, as Kubernetes stores it.
 pub(crate) fn timestamp(time: OffsetDateTime) -> String {
-    time.replace_nanosecond(0).unwrap_or(time).format(&Rfc3339).unwrap_or_default()
+    time.replace_nanosecond(0)
+        .unwrap_or(time)
+        .format(&Rfc3339)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -79,12 +88,27 @@ mod tests {
     #[test]
     fn a_signer_name_has_a_domain_and_one_more_segment() {
         let bundle = |text: &str| text.parse().map(|name: SignerName| name.bundle_name());
-        assert_eq!(bundle("portcullis.dev/workload").unwrap(), "portcullis.dev:workload:roots");
-        for text in ["", "workload", "local/workload", "a.b/", "a.b/c/d", "A.b/c", "a.b/c,x=y", "a.b/*"] {
+        assert_eq!(
+            bundle("portcullis.dev/workload").unwrap(),
+            "portcullis.dev:workload:roots"
+        );
+        for text in [
+            "",
+            "workload",
+            "local/workload",
+            "a.b/",
+            "a.b/c/d",
+            "A.b/c",
+            "a.b/c,x=y",
+            "a.b/*",
+        ] {
             assert_eq!(bundle(text), Err(SignerNameError::Syntax(text.to_owned())));
         }
         for text in ["kubernetes.io/pods", "x.kubernetes.io/pods"] {
-            assert_eq!(bundle(text), Err(SignerNameError::Reserved(text.to_owned())));
+            assert_eq!(
+                bundle(text),
+                Err(SignerNameError::Reserved(text.to_owned()))
+            );
         }
     }
 }

@@ -14,8 +14,8 @@ use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{
-    AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, KeyUsages, SubjectAltName,
-    SubjectKeyIdentifier,
+    AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, KeyUsages,
+    SubjectAltName, SubjectKeyIdentifier,
 };
 use x509_cert::ext::{AsExtension, Extension};
 use x509_cert::name::Name;
@@ -78,11 +78,13 @@ pub struct SignedCertificate {
 }
 
 /// Critical extensions are SAN, keyUsage and basicConstraints (CA:FALSE).
-pub fn sign_leaf(leaf: &LeafProfile<'_>, signer: &Signer<'_>) -> Result<SignedCertificate, ProfileError> {
+pub fn sign_leaf(
+    leaf: &LeafProfile<'_>,
+    signer: &Signer<'_>,
+) -> Result<SignedCertificate, ProfileError> {
     let subject = match leaf.common_name {
-        Some(name) => {
-            Name::from_str(&format!("CN={name}")).map_err(|_| ProfileError::Encoding("common name"))?
-        }
+        Some(name) => Name::from_str(&format!("CN={name}"))
+            .map_err(|_| ProfileError::Encoding("common name"))?,
         None => Name::default(),
     };
     let usage = match leaf.usage {
@@ -92,23 +94,50 @@ pub fn sign_leaf(leaf: &LeafProfile<'_>, signer: &Signer<'_>) -> Result<SignedCe
     let mut extensions = vec![
         extension(&key_usage(leaf.public_key_info), &subject)?,
         // The library would mark it critical.
-        Extension { critical: false, ..extension(&ExtendedKeyUsage(usage), &subject)? },
-        extension(&BasicConstraints { ca: false, path_len_constraint: None }, &subject)?,
+        Extension {
+            critical: false,
+            ..extension(&ExtendedKeyUsage(usage), &subject)?
+        },
+        extension(
+            &BasicConstraints {
+                ca: false,
+                path_len_constraint: None,
+            },
+            &subject,
+        )?,
     ];
     if let Some(id) = signer.key_id {
         extensions.push(extension(&authority_key_id(id)?, &subject)?);
     }
-    let names = leaf.names.iter().map(general_name).collect::<Result<Vec<_>, _>>()?;
+    let names = leaf
+        .names
+        .iter()
+        .map(general_name)
+        .collect::<Result<Vec<_>, _>>()?;
     // Must be critical if the subject is empty (RFC 5280, section 4.2.1.6).
-    extensions.push(Extension { critical: true, ..extension(&SubjectAltName(names), &subject)? });
-    sign(subject, leaf.public_key_info, (leaf.not_before, leaf.not_after), extensions, signer)
+    extensions.push(Extension {
+        critical: true,
+        ..extension(&SubjectAltName(names), &subject)?
+    });
+    sign(
+        subject,
+        leaf.public_key_info,
+        (leaf.not_before, leaf.not_after),
+        extensions,
+        signer,
+    )
 }
 
 /// Only RSA keys can encipher (RFC 8813, section 3; RFC 8410, section 5).
 fn key_usage(public_key_info: &[u8]) -> KeyUsage {
-    let is_rsa = SubjectPublicKeyInfoOwned::from_der(public_key_info).is_ok_and(|it| it.algorithm.oid == RSA);
+    let is_rsa = SubjectPublicKeyInfoOwned::from_der(public_key_info)
+        .is_ok_and(|it| it.algorithm.oid == RSA);
     let signs = KeyUsages::DigitalSignature;
-    KeyUsage(if is_rsa { signs | KeyUsages::KeyEncipherment } else { signs.into() })
+    KeyUsage(if is_rsa {
+        signs | KeyUsages::KeyEncipherment
+    } else {
+        signs.into()
+    })
 }
 
 pub struct RootProfile<'a> {
@@ -121,21 +150,41 @@ pub struct RootProfile<'a> {
 }
 
 /// Signs a root with critical keyUsage (keyCertSign) and basicConstraints (CA:TRUE, without path length).
-pub fn sign_root(root: &RootProfile<'_>, key: &PrivateKey) -> Result<SignedCertificate, ProfileError> {
+pub fn sign_root(
+    root: &RootProfile<'_>,
+    key: &PrivateKey,
+) -> Result<SignedCertificate, ProfileError> {
     let subject = decode_name(root.name)?;
     let public_key_info = key.public_key_info();
     let key_id = match root.key_id {
         Some(id) => id.to_vec(),
         None => derive_key_id(&public_key_info)?,
     };
-    let key_id = OctetString::new(key_id).map_err(|_| ProfileError::Encoding("subject key identifier"))?;
+    let key_id =
+        OctetString::new(key_id).map_err(|_| ProfileError::Encoding("subject key identifier"))?;
     let extensions = vec![
         extension(&KeyUsage(KeyUsages::KeyCertSign.into()), &subject)?,
-        extension(&BasicConstraints { ca: true, path_len_constraint: None }, &subject)?,
+        extension(
+            &BasicConstraints {
+                ca: true,
+                path_len_constraint: None,
+            },
+            &subject,
+        )?,
         extension(&SubjectKeyIdentifier(key_id), &subject)?,
     ];
-    let signer = Signer { name: root.name, key_id: None, key };
-    sign(subject, &public_key_info, (root.not_before, root.not_after), extensions, &signer)
+    let signer = Signer {
+        name: root.name,
+        key_id: None,
+        key,
+    };
+    sign(
+        subject,
+        &public_key_info,
+        (root.not_before, root.not_after),
+        extensions,
+        &signer,
+    )
 }
 
 /// Signs a PKCS#10 request (RFC 2986) with an empty subject and no attributes.
@@ -144,23 +193,35 @@ pub fn sign_request(key: &PrivateKey) -> Result<Vec<u8>, ProfileError> {
     let info = CertReqInfo {
         version: x509_cert::request::Version::V1,
         subject: Name::default(),
-        public_key: SubjectPublicKeyInfoOwned::from_der(&key.public_key_info()).map_err(encoding)?,
+        public_key: SubjectPublicKeyInfoOwned::from_der(&key.public_key_info())
+            .map_err(encoding)?,
         attributes: Default::default(),
     };
     let signed = key.sign(&info.to_der().map_err(encoding)?)?;
     let signature = BitString::from_bytes(&signed).map_err(encoding)?;
-    CertReq { info, algorithm: key.signature_algorithm(), signature }.to_der().map_err(encoding)
+    CertReq {
+        info,
+        algorithm: key.signature_algorithm(),
+        signature,
+    }
+    .to_der()
+    .map_err(encoding)
 }
 
 /// DER of the name `O=organization`.
 pub fn organization_name(organization: &str) -> Result<Vec<u8>, ProfileError> {
     let encoding = |_| ProfileError::Encoding("organization");
-    Name::from_str(&format!("O={organization}")).and_then(|name| name.to_der()).map_err(encoding)
+    Name::from_str(&format!("O={organization}"))
+        .and_then(|name| name.to_der())
+        .map_err(encoding)
 }
 
 /// Whether re-encoding returns the same bytes. Issuer names must match the subject byte for byte.
 pub fn is_canonical_name(der: &[u8]) -> bool {
-    decode_name(der).ok().and_then(|name| name.to_der().ok()).is_some_and(|again| again == der)
+    decode_name(der)
+        .ok()
+        .and_then(|name| name.to_der().ok())
+        .is_some_and(|again| again == der)
 }
 
 fn sign(
@@ -178,7 +239,10 @@ fn sign(
             .map_err(|_| ProfileError::Encoding("serial number"))?,
         signature: signature.clone(),
         issuer: decode_name(signer.name)?,
-        validity: Validity { not_before: encode_time(not_before)?, not_after: encode_time(not_after)? },
+        validity: Validity {
+            not_before: encode_time(not_before)?,
+            not_after: encode_time(not_after)?,
+        },
         subject,
         subject_public_key_info: SubjectPublicKeyInfoOwned::from_der(public_key_info)
             .map_err(|_| ProfileError::Encoding("public key"))?,
@@ -187,7 +251,9 @@ fn sign(
         extensions: Some(extensions),
     };
     let certificate = |_| ProfileError::Encoding("certificate");
-    let signed = signer.key.sign(&tbs_certificate.to_der().map_err(certificate)?)?;
+    let signed = signer
+        .key
+        .sign(&tbs_certificate.to_der().map_err(certificate)?)?;
     let der = Certificate {
         tbs_certificate,
         signature_algorithm: signature,
@@ -195,7 +261,10 @@ fn sign(
     }
     .to_der()
     .map_err(certificate)?;
-    Ok(SignedCertificate { der: CertificateDer::from(der), serial: serial(&serial_bytes) })
+    Ok(SignedCertificate {
+        der: CertificateDer::from(der),
+        serial: serial(&serial_bytes),
+    })
 }
 
 /// Positive and at most 20 bytes (RFC 5280, section 4.1.2.2).
@@ -215,12 +284,18 @@ fn derive_key_id(public_key_info: &[u8]) -> Result<Vec<u8>, ProfileError> {
 }
 
 fn authority_key_id(id: &[u8]) -> Result<AuthorityKeyIdentifier, ProfileError> {
-    let id = OctetString::new(id).map_err(|_| ProfileError::Encoding("authority key identifier"))?;
-    Ok(AuthorityKeyIdentifier { key_identifier: Some(id), ..Default::default() })
+    let id =
+        OctetString::new(id).map_err(|_| ProfileError::Encoding("authority key identifier"))?;
+    Ok(AuthorityKeyIdentifier {
+        key_identifier: Some(id),
+        ..Default::default()
+    })
 }
 
 fn extension(value: &impl AsExtension, subject: &Name) -> Result<Extension, ProfileError> {
-    value.to_extension(subject, &[]).map_err(|_| ProfileError::Encoding("extension"))
+    value
+        .to_extension(subject, &[])
+        .map_err(|_| ProfileError::Encoding("extension"))
 }
 
 fn general_name(name: &SubjectName) -> Result<GeneralName, ProfileError> {
@@ -242,8 +317,12 @@ fn encode_time(at: OffsetDateTime) -> Result<Time, ProfileError> {
     let seconds = u64::try_from(at.unix_timestamp()).map_err(|_| ProfileError::Encoding("time"))?;
     let since_epoch = std::time::Duration::from_secs(seconds);
     if at.year() < 2050 {
-        UtcTime::from_unix_duration(since_epoch).map(Time::UtcTime).map_err(encoding)
+        UtcTime::from_unix_duration(since_epoch)
+            .map(Time::UtcTime)
+            .map_err(encoding)
     } else {
-        GeneralizedTime::from_unix_duration(since_epoch).map(Time::GeneralTime).map_err(encoding)
+        GeneralizedTime::from_unix_duration(since_epoch)
+            .map(Time::GeneralTime)
+            .map_err(encoding)
     }
 }

@@ -15,7 +15,8 @@ mod tests {
     #[test]
     fn the_generated_code_is_up_to_date() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let descriptors = protox::compile(["istio/v1/auth/ca.proto"], [root.join("proto")]).unwrap();
+        let descriptors =
+            protox::compile(["istio/v1/auth/ca.proto"], [root.join("proto")]).unwrap();
         let out = tempfile::tempdir().unwrap();
         tonic_prost_build::configure()
             .build_transport(false)

@@ -32,26 +32,47 @@ pub struct Published {
 
 impl Published {
     pub async fn read<S: CaStore>(store: &S, storage_namespace: &str) -> Result<Self, StoreError> {
-        let read = async |name| match store.config_map(&ObjectName::new(storage_namespace, name)).await {
+        let read = async |name| match store
+            .config_map(&ObjectName::new(storage_namespace, name))
+            .await
+        {
             // Then the CA cannot replace it either.
             Err(StoreError::Forbidden(_)) => Ok(None),
             // Each installation writes to all namespaces, also to those of the others.
-            found => found
-                .map(|map| map.filter(|it| writer_of(&it.labels).is_none_or(|it| it == storage_namespace))),
+            found => found.map(|map| {
+                map.filter(|it| writer_of(&it.labels).is_none_or(|it| it == storage_namespace))
+            }),
         };
-        let (current, legacy, lists) = (read(ROOT_MAP).await?, read(LEGACY_MAP).await?, read(CRL_MAP).await?);
+        let (current, legacy, lists) = (
+            read(ROOT_MAP).await?,
+            read(LEGACY_MAP).await?,
+            read(CRL_MAP).await?,
+        );
         let mut maps: Vec<_> = current.iter().chain(&legacy).collect();
         // One without the label may be left over from another CA.
         maps.sort_by_key(|map| writer_of(&map.labels).is_none());
-        let lists = lists.as_ref().and_then(|map| pem::saved(map.data.get(CRL_KEY)?.as_bytes()).ok());
+        let lists = lists
+            .as_ref()
+            .and_then(|map| pem::saved(map.data.get(CRL_KEY)?.as_bytes()).ok());
         let history = legacy.as_ref().map(history::read).unwrap_or_default();
-        let own = match store.secret(&ObjectName::new(storage_namespace, roots::SECRET_NAME)).await {
+        let own = match store
+            .secret(&ObjectName::new(storage_namespace, roots::SECRET_NAME))
+            .await
+        {
             Err(error @ StoreError::Unavailable(_)) => return Err(error),
-            found => found.ok().flatten().and_then(|secret| RootMaterial::from_secret(secret).ok()),
+            found => found
+                .ok()
+                .flatten()
+                .and_then(|secret| RootMaterial::from_secret(secret).ok()),
         };
         Ok(Self {
-            predecessor: own.filter(|it| history.last() == Some(&it.edition())).map(|it| it.certificate),
-            roots: maps.into_iter().find_map(distribution::parse_bundle).unwrap_or_default(),
+            predecessor: own
+                .filter(|it| history.last() == Some(&it.edition()))
+                .map(|it| it.certificate),
+            roots: maps
+                .into_iter()
+                .find_map(distribution::parse_bundle)
+                .unwrap_or_default(),
             lists: lists.unwrap_or_default(),
             history,
         })
@@ -60,7 +81,14 @@ impl Published {
     /// Falls back to `current`, whose roots the clients of the CSR service have in any case.
     #[must_use]
     pub(crate) fn or_of(self, current: &Authority) -> Self {
-        if self.roots.is_empty() { Self { roots: current.roots().clone(), ..self } } else { self }
+        if self.roots.is_empty() {
+            Self {
+                roots: current.roots().clone(),
+                ..self
+            }
+        } else {
+            self
+        }
     }
 
     pub fn roots(&self) -> &RootBundle {
@@ -89,7 +117,11 @@ impl Published {
     }
 
     /// Fails if a new root would take the place of roots that are in use.
-    pub fn admit_new_root(&self, options: &RootOptions, now: OffsetDateTime) -> Result<(), Discontinuity> {
+    pub fn admit_new_root(
+        &self,
+        options: &RootOptions,
+        now: OffsetDateTime,
+    ) -> Result<(), Discontinuity> {
         match self.binding(options, now).iter().next() {
             Some(root) => Err(Discontinuity::NoSigner { root: root.into() }),
             None => Ok(()),
@@ -113,13 +145,15 @@ impl Published {
         };
         let check = |roots: &RootBundle, lists: &[_]| match trust_in(roots.iter(), lists) {
             Ok(trust) => next.is_accepted_by(&trust, trust_domain, now),
-            Err(_) => {
-                Err(IssueError::Rejected(Refusal::about(ChainError::UnknownIssuer, next.signer().der())))
-            }
+            Err(_) => Err(IssueError::Rejected(Refusal::about(
+                ChainError::UnknownIssuer,
+                next.signer().der(),
+            ))),
         };
         check(next.roots(), &[]).map_err(unfit)?;
         let is_in_use = |it: &Authority| {
-            it.signer().public_key_info == next.signer().public_key_info && it.chain() == next.chain()
+            it.signer().public_key_info == next.signer().public_key_info
+                && it.chain() == next.chain()
         };
         match current {
             Some(current) if is_in_use(current) => return Ok(()),
@@ -127,13 +161,26 @@ impl Published {
             None => {}
         }
         let roots = self.binding(options, now);
-        let Some(root) = roots.iter().next() else { return Ok(()) };
-        let unrelated = |_| Discontinuity::Unrelated { signer: signer.clone(), root: root.into() };
+        let Some(root) = roots.iter().next() else {
+            return Ok(());
+        };
+        let unrelated = |_| Discontinuity::Unrelated {
+            signer: signer.clone(),
+            root: root.into(),
+        };
         check(&roots, &[]).map_err(unrelated)?;
         // Not those that its own lists replace, which can release a hold.
         let mut lists = self.lists_for(next, options, now);
-        lists.extend(next.revocations().iter().filter(|it| self.lists.contains(it)).cloned());
-        check(next.roots(), &lists).map_err(|error| Discontinuity::Revoked { signer: signer.clone(), error })
+        lists.extend(
+            next.revocations()
+                .iter()
+                .filter(|it| self.lists.contains(it))
+                .cloned(),
+        );
+        check(next.roots(), &lists).map_err(|error| Discontinuity::Revoked {
+            signer: signer.clone(),
+            error,
+        })
     }
 
     /// The published roots that a set from a backup lacks. A set that was never in use is the operator's next step, and
@@ -145,8 +192,15 @@ impl Published {
         options: &RootOptions,
         now: OffsetDateTime,
     ) -> RootBundle {
-        let is_earlier = self.history.split_last().is_some_and(|(_, earlier)| earlier.contains(&edition));
-        if is_earlier { self.binding(options, now).without(own) } else { RootBundle::default() }
+        let is_earlier = self
+            .history
+            .split_last()
+            .is_some_and(|(_, earlier)| earlier.contains(&edition));
+        if is_earlier {
+            self.binding(options, now).without(own)
+        } else {
+            RootBundle::default()
+        }
     }
 
     /// If the Secret comes from a backup, adds the roots to it that were published since. Must precede any other change of
@@ -171,7 +225,9 @@ impl Published {
         if is_edit || missing.is_empty() || !self.roots().has_key_of(&material.certificate) {
             return Ok(());
         }
-        material.set_roots(RootBundle::new(material.roots.iter().chain(missing.iter()).cloned()));
+        material.set_roots(RootBundle::new(
+            material.roots.iter().chain(missing.iter()).cloned(),
+        ));
         store.write_secret(&material.secret).await?;
         tracing::warn!(secret = %material.secret.name, roots = missing.len(), "the Secret of the CA comes from a backup, and gets the roots that were published since");
         Ok(())
@@ -186,8 +242,10 @@ impl Published {
         now: OffsetDateTime,
     ) -> Arc<Authority> {
         // cert-manager puts only its own root into the set that follows a self-signed one.
-        let follows_own =
-            self.predecessor.as_ref().is_some_and(|it| it.public_key_info != stored.signer().public_key_info);
+        let follows_own = self
+            .predecessor
+            .as_ref()
+            .is_some_and(|it| it.public_key_info != stored.signer().public_key_info);
         let roots = if follows_own {
             self.binding(options, now).without(stored.roots())
         } else {
@@ -197,7 +255,9 @@ impl Published {
         if roots.is_empty() && lists.is_empty() {
             return Arc::clone(stored);
         }
-        stored.inheriting(Inherited { roots, lists }, now).map_or_else(|_| Arc::clone(stored), Arc::new)
+        stored
+            .inheriting(Inherited { roots, lists }, now)
+            .map_or_else(|_| Arc::clone(stored), Arc::new)
     }
 
     /// The published lists that must stay, because `stored` has no version of them that is as new. That of a former issuer
@@ -208,15 +268,24 @@ impl Published {
         options: &RootOptions,
         now: OffsetDateTime,
     ) -> Vec<CertificateRevocationListDer<'static>> {
-        let longest = options.max_workload_ttl.unwrap_or_default().max(TtlPolicy::default().max).as_secs();
+        let longest = options
+            .max_workload_ttl
+            .unwrap_or_default()
+            .max(TtlPolicy::default().max)
+            .as_secs();
         let is_superseded = |list: &RevocationList| {
-            let mut own = stored.revocations().iter().filter_map(|it| RevocationList::parse(it));
+            let mut own = stored
+                .revocations()
+                .iter()
+                .filter_map(|it| RevocationList::parse(it));
             own.any(|own| {
                 own.is_same_series(list) && !list.replaces(&own) && (list.is_delta || !own.is_delta)
             })
         };
         let stays = |der: &CertificateRevocationListDer<'static>| {
-            let Some(list) = RevocationList::parse(der) else { return false };
+            let Some(list) = RevocationList::parse(der) else {
+                return false;
+            };
             let can_revoke = !list.is_empty()
                 && list.has_started(seconds(now))
                 && seconds(now) < list.this_update.saturating_add(longest);
@@ -224,7 +293,11 @@ impl Published {
             let fits = || trust_in(stored.issuers(), std::slice::from_ref(der)).is_ok();
             (stored.has_issuer_of(&list) || can_revoke) && !is_superseded(&list) && fits()
         };
-        self.lists.iter().filter(|it| !stored.revocations().contains(it) && stays(it)).cloned().collect()
+        self.lists
+            .iter()
+            .filter(|it| !stored.revocations().contains(it) && stays(it))
+            .cloned()
+            .collect()
     }
 }
 
@@ -233,7 +306,10 @@ pub(crate) fn trust_bundle(
     lists: &[CertificateRevocationListDer<'_>],
     trust_domain: &str,
 ) -> TrustBundle {
-    let revocations: String = lists.iter().map(|list| pem::encode("X509 CRL", list)).collect();
+    let revocations: String = lists
+        .iter()
+        .map(|list| pem::encode("X509 CRL", list))
+        .collect();
     TrustBundle {
         roots: roots.to_pem().into(),
         revocations: revocations.into(),

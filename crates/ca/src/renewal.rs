@@ -37,7 +37,10 @@ impl RenewalAction {
     #[must_use]
     pub fn restricted(self, ownership: impl FnOnce() -> Ownership) -> Self {
         // A Secret that is only due has the expected key and names, so every writer accepts its renewal.
-        if matches!(self, Self::Keep { .. } | Self::Unmanaged | Self::Issue(IssueReason::Due)) {
+        if matches!(
+            self,
+            Self::Keep { .. } | Self::Unmanaged | Self::Issue(IssueReason::Due)
+        ) {
             return self;
         }
         match ownership() {
@@ -81,13 +84,21 @@ pub struct RatioError(pub f64);
 
 impl GracePeriod {
     pub fn check(&self) -> Result<(), RatioError> {
-        if (0.0..=1.0).contains(&self.ratio) { Ok(()) } else { Err(RatioError(self.ratio)) }
+        if (0.0..=1.0).contains(&self.ratio) {
+            Ok(())
+        } else {
+            Err(RatioError(self.ratio))
+        }
     }
 }
 
 impl Default for GracePeriod {
     fn default() -> Self {
-        Self { ratio: 0.5, minimum: Duration::from_secs(600), jitter: 0.05 }
+        Self {
+            ratio: 0.5,
+            minimum: Duration::from_secs(600),
+            jitter: 0.05,
+        }
     }
 }
 
@@ -103,9 +114,19 @@ pub struct StoredChain {
 impl StoredChain {
     /// All in PEM.
     pub fn read(chain: &[u8], key: &[u8], roots: &[u8]) -> Option<Self> {
-        let (chain, key) = (Certificate::from_pem(chain).ok()?, PrivateKey::from_pem(key).ok()?);
-        let leaf = chain.first().filter(|leaf| leaf.public_key_info == key.public_key_info())?.clone();
-        Some(Self { leaf, chain, roots: RootBundle::from_pem_lossy(roots) })
+        let (chain, key) = (
+            Certificate::from_pem(chain).ok()?,
+            PrivateKey::from_pem(key).ok()?,
+        );
+        let leaf = chain
+            .first()
+            .filter(|leaf| leaf.public_key_info == key.public_key_info())?
+            .clone();
+        Some(Self {
+            leaf,
+            chain,
+            roots: RootBundle::from_pem_lossy(roots),
+        })
     }
 
     /// Decides for a certificate with the expected names.
@@ -117,9 +138,13 @@ impl StoredChain {
         now: OffsetDateTime,
     ) -> RenewalAction {
         // If the signing certificate expires first, a new certificate would not be valid for longer.
-        let due = (authority.expires_at() > self.leaf.not_after).then(|| due_at(&self.leaf, name, grace));
+        let due =
+            (authority.expires_at() > self.leaf.not_after).then(|| due_at(&self.leaf, name, grace));
         // The same key can be certified under another root, which the old chain does not lead to.
-        let has_chain = authority.chain().iter().all(|link| self.chain.contains(link));
+        let has_chain = authority
+            .chain()
+            .iter()
+            .all(|link| self.chain.contains(link));
         let reason = if !has_chain || !is_signed_with(&self.leaf, authority, now) {
             Some(IssueReason::SignerChanged)
         } else if due.is_some_and(|due| now >= due) {
@@ -164,8 +189,16 @@ fn is_signed_with(leaf: &Certificate, authority: &Authority, now: OffsetDateTime
     let signer = authority.signer();
     let has_ids = leaf.authority_key_id.is_some() && signer.subject_key_id.is_some();
     // Different keys may have the same name, so without key identifiers the signature decides.
-    let verifies =
-        || verify(leaf.der(), &[], &RootBundle::new([signer.clone()]), Purpose::Server, now).is_ok();
+    let verifies = || {
+        verify(
+            leaf.der(),
+            &[],
+            &RootBundle::new([signer.clone()]),
+            Purpose::Server,
+            now,
+        )
+        .is_ok()
+    };
     leaf.is_issued_by(signer) && (has_ids || verifies())
 }
 
@@ -177,13 +210,19 @@ pub fn due_at(leaf: &Certificate, name: &ObjectName, grace: &GracePeriod) -> Off
     let early = lifetime * grace.jitter * fraction(name, &leaf.serial);
     let issued = leaf.not_before.saturating_add(BACKDATE).min(leaf.not_after);
     let earliest = issued + MIN_AGE.min((leaf.not_after - issued) / 2);
-    leaf.not_after.saturating_sub(time::Duration::saturating_seconds_f64(before + early)).max(earliest)
+    leaf.not_after
+        .saturating_sub(time::Duration::saturating_seconds_f64(before + early))
+        .max(earliest)
 }
 
 /// A uniformly distributed number from 0 to 1, constant for each certificate.
 fn fraction(name: &ObjectName, serial: &str) -> f64 {
     let hash = digest(&SHA256, format!("{name}/{serial}").as_bytes());
-    let number = hash.as_ref().iter().take(4).fold(0_u32, |number, byte| number << 8 | u32::from(*byte));
+    let number = hash
+        .as_ref()
+        .iter()
+        .take(4)
+        .fold(0_u32, |number, byte| number << 8 | u32::from(*byte));
     f64::from(number) / f64::from(u32::MAX)
 }
 
@@ -195,7 +234,10 @@ mod tests {
     #[test]
     fn without_key_identifiers_the_signature_identifies_the_signer() {
         // Two keys with the same name.
-        let (ca, other) = (TestCa::root(ca_params("root")), TestCa::root(ca_params("root")));
+        let (ca, other) = (
+            TestCa::root(ca_params("root")),
+            TestCa::root(ca_params("root")),
+        );
         let mut params = rcgen::CertificateParams::default();
         (params.not_before, params.not_after) = (NOW, NOW + HOUR);
         let leaf = ca.below(params).signer().clone();

@@ -80,13 +80,19 @@ pub enum RootError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error("Secret {secret}: {reason}; the Secret was not changed, repair or restore it")]
-    Refused { secret: ObjectName, reason: CaMaterialError },
+    Refused {
+        secret: ObjectName,
+        reason: CaMaterialError,
+    },
     #[error("Secret {0} does not exist: there is no root certificate yet")]
     Missing(ObjectName),
     #[error(
         "Secret {secret} was deleted and cannot be written back ({reason}); restore it before the CA restarts, or the key is lost"
     )]
-    Deleted { secret: ObjectName, reason: StoreError },
+    Deleted {
+        secret: ObjectName,
+        reason: StoreError,
+    },
     #[error("Secret {0} now contains a plugged-in CA")]
     PluggedIn(ObjectName),
     #[error("cannot create a root certificate: {0}")]
@@ -122,22 +128,39 @@ pub enum RootCheck {
 
 /// The options for the root of an existing mesh: without `istio-ca-secret`, it can be in a Secret `cacerts` that
 /// istiod generated.
-pub async fn locate<S: CaStore>(store: &S, options: &RootOptions) -> Result<RootOptions, StoreError> {
-    let generated = RootOptions { secret: plugged_in::SECRET_NAME.to_owned(), ..options.clone() };
+pub async fn locate<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+) -> Result<RootOptions, StoreError> {
+    let generated = RootOptions {
+        secret: plugged_in::SECRET_NAME.to_owned(),
+        ..options.clone()
+    };
     let is_generated = store.secret(&options.secret_name()).await?.is_none()
         && store
             .secret(&generated.secret_name())
             .await?
             .is_some_and(|it| it.data.contains_key(GENERATED_MARKER));
-    Ok(if is_generated { generated } else { options.clone() })
+    Ok(if is_generated {
+        generated
+    } else {
+        options.clone()
+    })
 }
 
 /// Re-creates the deleted Secret of `root`.
 pub async fn restore<S: CaStore>(store: &S, root: &SelfSignedRoot) -> Result<(), RootError> {
-    let secret = RawSecret { version: None, owner: None, ..root.material.secret.clone() };
+    let secret = RawSecret {
+        version: None,
+        owner: None,
+        ..root.material.secret.clone()
+    };
     match store.write_secret(&secret).await {
         Ok(()) | Err(StoreError::AlreadyExists(_)) => Ok(()),
-        Err(reason) => Err(RootError::Deleted { secret: secret.name, reason }),
+        Err(reason) => Err(RootError::Deleted {
+            secret: secret.name,
+            reason,
+        }),
     }
 }
 
@@ -186,13 +209,17 @@ pub async fn check<S: CaStore>(
         material = read(store, options).await?;
     }
     if may_renew && is_due(&material.certificate, options.grace_percent, now) {
-        return Ok(RootCheck::Renewed(Box::new(renew(store, options, material, now).await?)));
+        return Ok(RootCheck::Renewed(Box::new(
+            renew(store, options, material, now).await?,
+        )));
     }
     let same = material.secret.version == current.material.secret.version;
     if same && current.next_bundle_expiry().is_none_or(|end| now <= end) {
         Ok(RootCheck::Unchanged)
     } else {
-        Ok(RootCheck::Reloaded(Box::new(material.into_self_signed(options, now)?)))
+        Ok(RootCheck::Reloaded(Box::new(
+            material.into_self_signed(options, now)?,
+        )))
     }
 }
 
@@ -213,7 +240,14 @@ pub async fn change_trusted<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
     let mut material = read(store, options).await?;
-    material.set_roots(RootBundle::new(material.roots.without(removed).iter().chain(added.iter()).cloned()));
+    material.set_roots(RootBundle::new(
+        material
+            .roots
+            .without(removed)
+            .iter()
+            .chain(added.iter())
+            .cloned(),
+    ));
     store.write_secret(&material.secret).await?;
     read(store, options).await?.into_self_signed(options, now)
 }
@@ -230,13 +264,22 @@ pub fn due_at(root: &Certificate, grace_percent: u32) -> OffsetDateTime {
     root.not_after - time::Duration::saturating_seconds_f64(grace)
 }
 
-pub(crate) async fn read<S: CaStore>(store: &S, options: &RootOptions) -> Result<RootMaterial, RootError> {
+pub(crate) async fn read<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+) -> Result<RootMaterial, RootError> {
     let name = options.secret_name();
-    let secret = store.secret(&name).await?.ok_or_else(|| RootError::Missing(name.clone()))?;
+    let secret = store
+        .secret(&name)
+        .await?
+        .ok_or_else(|| RootError::Missing(name.clone()))?;
     if options.secret == plugged_in::SECRET_NAME && !secret.data.contains_key(GENERATED_MARKER) {
         return Err(RootError::PluggedIn(name));
     }
-    RootMaterial::from_secret(secret).map_err(|reason| RootError::Refused { secret: name, reason })
+    RootMaterial::from_secret(secret).map_err(|reason| RootError::Refused {
+        secret: name,
+        reason,
+    })
 }
 
 async fn renew<S: CaStore>(
@@ -246,7 +289,13 @@ async fn renew<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
     let old = &material.certificate;
-    let root = self_sign(&material.key, &old.subject, old.subject_key_id.as_deref(), options, now)?;
+    let root = self_sign(
+        &material.key,
+        &old.subject,
+        old.subject_key_id.as_deref(),
+        options,
+        now,
+    )?;
     material.set_signer(root.clone(), None, now);
     store.write_secret(&material.secret).await?;
     // Read again for the version that the next write needs.
@@ -280,8 +329,15 @@ fn self_sign(
 ) -> Result<Certificate, RootError> {
     let now = now.replace_nanosecond(0).unwrap_or(now);
     let lifetime = time::Duration::try_from(options.lifetime).unwrap_or(time::Duration::MAX);
-    let not_after = now.checked_add(lifetime).ok_or(ProfileError::Encoding("time"))?;
-    let root = RootProfile { name, key_id, not_before: now - BACKDATE, not_after };
+    let not_after = now
+        .checked_add(lifetime)
+        .ok_or(ProfileError::Encoding("time"))?;
+    let root = RootProfile {
+        name,
+        key_id,
+        not_before: now - BACKDATE,
+        not_after,
+    };
     let signed = profile::sign_root(&root, key)?;
     Certificate::from_der(signed.der).map_err(|_| ProfileError::Encoding("root").into())
 }

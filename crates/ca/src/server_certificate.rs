@@ -17,7 +17,8 @@ use super::profile::{SubjectName, Usage};
 const LIFE: Duration = Duration::from_secs(24 * 3600);
 
 /// Builds the TLS configuration from a new certificate.
-pub type BuildTls = fn(ChainAndKey, &Authority, OffsetDateTime) -> Result<ServiceTls, ServiceTlsError>;
+pub type BuildTls =
+    fn(ChainAndKey, &Authority, OffsetDateTime) -> Result<ServiceTls, ServiceTlsError>;
 
 pub struct ServerCertificate {
     build_tls: BuildTls,
@@ -45,10 +46,19 @@ impl ServerCertificate {
         authority: Arc<Authority>,
         now: OffsetDateTime,
     ) -> Result<Self, OwnCertificateError> {
-        let names: Vec<_> = uri.map(SubjectName::Uri).into_iter().chain(names_of(hosts)).collect();
+        let names: Vec<_> = uri
+            .map(SubjectName::Uri)
+            .into_iter()
+            .chain(names_of(hosts))
+            .collect();
         let (certificate, term) = generate(&authority, &names, Usage::Server, LIFE, now)?;
         let tls = watch::Sender::new(build_tls(certificate, &authority, now)?);
-        Ok(Self { build_tls, names, tls, term })
+        Ok(Self {
+            build_tls,
+            names,
+            tls,
+            term,
+        })
     }
 
     /// New names cause a renewal at the next [`Self::refresh`].
@@ -76,7 +86,8 @@ impl ServerCertificate {
             return Ok(false);
         }
         let (certificate, term) = generate(authority, &self.names, Usage::Server, LIFE, now)?;
-        self.tls.send_replace((self.build_tls)(certificate, authority, now)?);
+        self.tls
+            .send_replace((self.build_tls)(certificate, authority, now)?);
         self.term = term;
         Ok(true)
     }
@@ -88,7 +99,12 @@ pub fn csr_tls(
     authority: &Authority,
     now: OffsetDateTime,
 ) -> Result<ServiceTls, ServiceTlsError> {
-    ServiceTls::with_client_auth(certificate, Protocol::Http2, authority.trust(), seconds(now))
+    ServiceTls::with_client_auth(
+        certificate,
+        Protocol::Http2,
+        authority.trust(),
+        seconds(now),
+    )
 }
 
 fn names_of(hosts: &[String]) -> Vec<SubjectName> {

@@ -82,7 +82,10 @@ impl CertificateService {
         IstioCertificateServiceServer::from_arc(self).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    async fn sign(&self, request: Request<IstioCertificateRequest>) -> Result<Vec<String>, CallError> {
+    async fn sign(
+        &self,
+        request: Request<IstioCertificateRequest>,
+    ) -> Result<Vec<String>, CallError> {
         self.metrics.csr_count.inc();
         let now = (self.clock)();
         let caller = self.authenticate(&request, now).await?;
@@ -91,7 +94,11 @@ impl CertificateService {
             .map_err(|RateExceeded| CallError::RateLimited(caller.id.clone()))?;
         let id = self.subject(&caller, &request)?;
         // After authentication: anonymous clients must not use up the limit.
-        let _slot = self.limiter.acquire(id.namespace()).await.ok_or(CallError::Busy)?;
+        let _slot = self
+            .limiter
+            .acquire(id.namespace())
+            .await
+            .ok_or(CallError::Busy)?;
         let message = request.get_ref();
         let issue = || {
             let ttl = self.ttl.resolve(message.validity_duration)?;
@@ -103,7 +110,10 @@ impl CertificateService {
         };
         let (answer, serial) = issue().map_err(|error| {
             self.metrics.count_sign_error(&error);
-            CallError::Issue { caller: caller.id.clone(), error }
+            CallError::Issue {
+                caller: caller.id.clone(),
+                error,
+            }
         })?;
         self.metrics.issued.inc();
         tracing::info!(caller = %caller.id, id = %id, method = ?caller.method, serial, "certificate issued");
@@ -125,7 +135,11 @@ impl CertificateService {
             cluster: header(request, "clusterid").unwrap_or_default(),
             source: request.extensions().get::<PeerAddress>().map(|peer| peer.0),
         };
-        let caller = self.authenticators.load_full().authenticate(credentials, now).await;
+        let caller = self
+            .authenticators
+            .load_full()
+            .authenticate(credentials, now)
+            .await;
         caller.map_err(|error| {
             if error.is_unavailable() {
                 return CallError::Unavailable(error.to_string());
@@ -148,12 +162,20 @@ impl CertificateService {
         caller: &Caller,
         request: &Request<IstioCertificateRequest>,
     ) -> Result<SpiffeId, CallError> {
-        let Some(requested) = impersonated(request.get_ref()) else { return Ok(caller.id.clone()) };
+        let Some(requested) = impersonated(request.get_ref()) else {
+            return Ok(caller.id.clone());
+        };
         let cluster = header(request, "clusterid").unwrap_or_default();
-        self.impersonation.load().authorize(caller, requested, cluster).map_err(|error| {
-            self.metrics.authentication_failures.inc();
-            CallError::Impersonation { caller: caller.id.clone(), reason: error.to_string() }
-        })
+        self.impersonation
+            .load()
+            .authorize(caller, requested, cluster)
+            .map_err(|error| {
+                self.metrics.authentication_failures.inc();
+                CallError::Impersonation {
+                    caller: caller.id.clone(),
+                    reason: error.to_string(),
+                }
+            })
     }
 }
 
@@ -196,35 +218,52 @@ impl From<CallError> for Status {
             CallError::Busy | CallError::RateLimited(_) => {
                 Self::new(Code::ResourceExhausted, "too many requests")
             }
-            CallError::Unavailable(_) => {
-                Self::new(Code::Unavailable, "the token cannot be verified now, try again")
+            CallError::Unavailable(_) => Self::new(
+                Code::Unavailable,
+                "the token cannot be verified now, try again",
+            ),
+            CallError::Unauthenticated(_) => {
+                Self::new(Code::Unauthenticated, "request authenticate failure")
             }
-            CallError::Unauthenticated(_) => Self::new(Code::Unauthenticated, "request authenticate failure"),
-            CallError::Impersonation { .. } => {
-                Self::new(Code::Unauthenticated, "request impersonation authentication failure")
-            }
+            CallError::Impersonation { .. } => Self::new(
+                Code::Unauthenticated,
+                "request impersonation authentication failure",
+            ),
             // Only errors that the client can fix have details.
-            CallError::Issue { error, .. } if error.is_client_error() => {
-                Self::new(Code::InvalidArgument, format!("CSR signing error ({error})"))
-            }
+            CallError::Issue { error, .. } if error.is_client_error() => Self::new(
+                Code::InvalidArgument,
+                format!("CSR signing error ({error})"),
+            ),
             CallError::Issue { .. } => Self::new(Code::Internal, "CSR signing error"),
         }
     }
 }
 
 fn header<'a>(request: &'a Request<IstioCertificateRequest>, name: &str) -> Option<&'a str> {
-    request.metadata().get(name).and_then(|value| value.to_str().ok())
+    request
+        .metadata()
+        .get(name)
+        .and_then(|value| value.to_str().ok())
 }
 
 /// The scheme is case-insensitive (RFC 9110, section 11.1).
 fn bearer(header: &str) -> Option<&str> {
     let (scheme, token) = header.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
+    scheme
+        .eq_ignore_ascii_case("bearer")
+        .then_some(token.trim())
 }
 
 fn impersonated(message: &IstioCertificateRequest) -> Option<&str> {
     use prost_types::value::Kind;
-    match message.metadata.as_ref()?.fields.get(impersonation::METADATA_KEY)?.kind.as_ref()? {
+    match message
+        .metadata
+        .as_ref()?
+        .fields
+        .get(impersonation::METADATA_KEY)?
+        .kind
+        .as_ref()?
+    {
         Kind::StringValue(identity) if !identity.is_empty() => Some(identity),
         _ => None,
     }

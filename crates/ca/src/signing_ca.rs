@@ -89,7 +89,9 @@ impl SigningCa {
                     error @ (SigningCaError::Root(
                         RootError::Store(StoreError::Unavailable(_)) | RootError::Missing(_),
                     )
-                    | SigningCaError::Plugged(PluggedInCaError::Store(StoreError::Unavailable(_)))),
+                    | SigningCaError::Plugged(PluggedInCaError::Store(
+                        StoreError::Unavailable(_),
+                    ))),
                 ) if waited < STARTUP_TIMEOUT => {
                     tracing::warn!(%error, "cannot load the CA certificate, retrying");
                     tokio::time::sleep(pause).await;
@@ -110,22 +112,35 @@ impl SigningCa {
         let published = Published::read(store, &options.storage_namespace).await?;
         let (origin, stored) = match select_plugged(store, source, options, &published, now).await {
             Ok(Some((plugged, authority))) => {
-                published.admit(&authority, None, options, now).map_err(|reason| plugged.refused(reason))?;
-                tracing::info!(subject = authority.signer().subject_text, "using the plugged-in CA");
+                published
+                    .admit(&authority, None, options, now)
+                    .map_err(|reason| plugged.refused(reason))?;
+                tracing::info!(
+                    subject = authority.signer().subject_text,
+                    "using the plugged-in CA"
+                );
                 (Origin::Plugged(Box::new(plugged)), Arc::new(authority))
             }
             Ok(None) => {
                 let mut options = roots::locate(store, options).await?;
                 // A key replacement waits for the default maximum in any case, so the Secret can stay unchanged.
-                options.max_workload_ttl.take_if(|ttl| *ttl <= TtlPolicy::default().max);
+                options
+                    .max_workload_ttl
+                    .take_if(|ttl| *ttl <= TtlPolicy::default().max);
                 let root = self_signed(store, source, &options, &published, now).await?;
                 let authority = Arc::clone(&root.authority);
                 tracing::info!(secret = %options.secret_name(), serial = authority.signer().serial, "using the self-signed CA");
                 (Origin::SelfSigned(Box::new(root), options), authority)
             }
             Err(error @ (PluggedInCaError::NotFound(_) | PluggedInCaError::Incomplete { .. })) => {
-                let Err(reason) = published.admit_new_root(options, now) else { return Err(error.into()) };
-                return Err(PluggedInCaError::Refused { location: error.to_string(), reason }.into());
+                let Err(reason) = published.admit_new_root(options, now) else {
+                    return Err(error.into());
+                };
+                return Err(PluggedInCaError::Refused {
+                    location: error.to_string(),
+                    reason,
+                }
+                .into());
             }
             Err(error) => return Err(error.into()),
         };
@@ -135,8 +150,15 @@ impl SigningCa {
             );
         }
         let (source, options, removed) = (source.clone(), options.clone(), RootBundle::default());
-        let mut this =
-            Self { source, options, origin, authority: Arc::clone(&stored), stored, removed, published };
+        let mut this = Self {
+            source,
+            options,
+            origin,
+            authority: Arc::clone(&stored),
+            stored,
+            removed,
+            published,
+        };
         this.inherit(now);
         this.warn_of_ignored();
         Ok(this)
@@ -153,16 +175,22 @@ impl SigningCa {
 
     /// When the root is due for renewal, or an old one leaves the bundle.
     pub fn next_change(&self) -> Option<OffsetDateTime> {
-        let Origin::SelfSigned(root, options) = &self.origin else { return None };
+        let Origin::SelfSigned(root, options) = &self.origin else {
+            return None;
+        };
         let due = roots::due_at(root.authority.signer(), options.grace_percent);
-        Some(root.next_bundle_expiry().map_or(due, |end| due.min(end + time::Duration::SECOND)))
+        Some(
+            root.next_bundle_expiry()
+                .map_or(due, |end| due.min(end + time::Duration::SECOND)),
+        )
     }
 
     /// Must precede [`Self::update`] if the store has changed. Read in this order, the Secret of the CA is never older than
     /// what is published, unless it comes from a backup.
     pub async fn read_published<S: CaStore>(&mut self, store: &S) -> Result<(), SigningCaError> {
-        self.published =
-            Published::read(store, &self.options.storage_namespace).await?.or_of(&self.authority);
+        self.published = Published::read(store, &self.options.storage_namespace)
+            .await?
+            .or_of(&self.authority);
         Ok(())
     }
 
@@ -185,9 +213,13 @@ impl SigningCa {
         store: &S,
         now: OffsetDateTime,
     ) -> Result<(), SigningCaError> {
-        let (Origin::SelfSigned(..), CaSource::Store) = (&self.origin, &self.source) else { return Ok(()) };
+        let (Origin::SelfSigned(..), CaSource::Store) = (&self.origin, &self.source) else {
+            return Ok(());
+        };
         let found = PluggedInCa::load_secret(store, &self.options.storage_namespace, now).await?;
-        let Some((plugged, next)) = found else { return Ok(()) };
+        let Some((plugged, next)) = found else {
+            return Ok(());
+        };
         self.published
             .admit(&next, Some(&self.stored), &self.options, now)
             .map_err(|reason| plugged.refused(reason))?;
@@ -202,13 +234,18 @@ impl SigningCa {
         is_leader: bool,
         now: OffsetDateTime,
     ) -> Result<(), SigningCaError> {
-        let admit = |next: &Authority| self.published.admit(next, Some(&self.stored), &self.options, now);
+        let admit = |next: &Authority| {
+            self.published
+                .admit(next, Some(&self.stored), &self.options, now)
+        };
         let next = match &mut self.origin {
             Origin::Plugged(plugged) => plugged.reload(store, admit, now).await?.map(Arc::new),
             Origin::SelfSigned(root, options) => {
                 let checked = async {
                     if self.source != CaSource::ExistingRoot {
-                        self.published.complete_backup(store, options, Some(root), now).await?;
+                        self.published
+                            .complete_backup(store, options, Some(root), now)
+                            .await?;
                     }
                     roots::check(store, options, root, is_leader, now).await
                 };
@@ -219,7 +256,9 @@ impl SigningCa {
                         Some(Arc::clone(&root.authority))
                     }
                     // After a conflict, the next reconciliation reads what another replica wrote.
-                    Ok(RootCheck::Unchanged) | Err(RootError::Store(StoreError::Conflict(_))) => None,
+                    Ok(RootCheck::Unchanged) | Err(RootError::Store(StoreError::Conflict(_))) => {
+                        None
+                    }
                     // Every replica does this: there may be no leader, and creation never overwrites.
                     Err(RootError::Missing(secret)) => {
                         roots::restore(store, root).await?;
@@ -237,8 +276,11 @@ impl SigningCa {
     fn take(&mut self, next: Arc<Authority>) {
         if next.edition() != self.stored.edition() {
             let is_edit = next.signer() == self.stored.signer();
-            self.removed =
-                if is_edit { self.stored.roots().without(next.roots()) } else { RootBundle::default() };
+            self.removed = if is_edit {
+                self.stored.roots().without(next.roots())
+            } else {
+                RootBundle::default()
+            };
         }
         self.stored = next;
         self.warn_of_ignored();
@@ -246,7 +288,9 @@ impl SigningCa {
 
     /// Replaces `authority` only if it changes, because that renews the certificates of this process.
     fn inherit(&mut self, now: OffsetDateTime) {
-        let next = self.published.continued(&self.stored, &self.removed, &self.options, now);
+        let next = self
+            .published
+            .continued(&self.stored, &self.removed, &self.options, now);
         if !next.is_same_as(&self.authority) {
             self.authority = next;
         }
@@ -281,7 +325,11 @@ pub async fn self_signed<S: CaStore>(
     let root = match roots::load(store, options, now).await {
         Err(error @ RootError::Missing(_)) => {
             published.admit_new_root(options, now)?;
-            if is_read_only { Err(error) } else { roots::load_or_create(store, options, now).await }
+            if is_read_only {
+                Err(error)
+            } else {
+                roots::load_or_create(store, options, now).await
+            }
         }
         other => other,
     }?;
@@ -301,20 +349,27 @@ pub async fn select_plugged<S: CaStore>(
     match source {
         CaSource::Directory(directory) => {
             let missing = || PluggedInCaError::NotFound(directory.display().to_string());
-            PluggedInCa::load(directory, now)?.ok_or_else(missing).map(Some)
+            PluggedInCa::load(directory, now)?
+                .ok_or_else(missing)
+                .map(Some)
         }
         CaSource::Paths(paths) => PluggedInCa::load_paths(paths, now),
         CaSource::ExistingRoot => Ok(None),
         CaSource::SelfSigned if own().await?.is_some() => Ok(None),
         CaSource::SelfSigned | CaSource::Store => {
             let found = PluggedInCa::load_secret(store, &options.storage_namespace, now).await?;
-            let is_early =
-                found.as_ref().is_some_and(|(_, it)| published.admit(it, None, options, now).is_err());
+            let is_early = found
+                .as_ref()
+                .is_some_and(|(_, it)| published.admit(it, None, options, now).is_err());
             let is_published = |secret| {
                 RootMaterial::from_secret(secret)
                     .is_ok_and(|it| published.roots().has_key_of(&it.certificate))
             };
-            Ok(if is_early && own().await?.is_some_and(is_published) { None } else { found })
+            Ok(if is_early && own().await?.is_some_and(is_published) {
+                None
+            } else {
+                found
+            })
         }
     }
 }

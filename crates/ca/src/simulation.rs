@@ -31,7 +31,10 @@ const STEPS: u32 = 4 * 365 / 3;
 
 fn options() -> ControllerOptions {
     ControllerOptions {
-        root: RootOptions { lifetime: 500 * DAY, ..RootOptions::default() },
+        root: RootOptions {
+            lifetime: 500 * DAY,
+            ..RootOptions::default()
+        },
         accounts: Some(AccountOptions::default()),
         hosts: None,
         maps: RootConfigMaps::default(),
@@ -48,7 +51,8 @@ struct World {
 
 impl World {
     fn note(&mut self, event: impl std::fmt::Display) {
-        self.events.push(format!("day {}: {event}", (self.now - NOW).whole_days()));
+        self.events
+            .push(format!("day {}: {event}", (self.now - NOW).whole_days()));
     }
 
     /// One that cannot start tries again in the next step. The follower can run before the leader.
@@ -68,7 +72,8 @@ impl World {
             if let Some(replica) = &mut self.replicas[at] {
                 replica.set_leadership(watch::channel(at == leader).1);
                 let is_full = self.rng.u8(..40) == 0;
-                self.store.contents().fail_writes = is_full.then(|| StoreError::Unavailable("full".into()));
+                self.store.contents().fail_writes =
+                    is_full.then(|| StoreError::Unavailable("full".into()));
                 replica.reconcile(now).await;
                 self.store.contents().fail_writes = None;
             }
@@ -88,9 +93,17 @@ async fn simulate(seed: u64) -> Result<Vec<String>, String> {
     store.contents().namespaces = vec![namespace("istio-system", &[]), namespace("shop", &[])];
     store.contents().accounts = workloads::ACCOUNTS.map(|name| account("shop", name)).into();
     let rng = fastrand::Rng::with_seed(seed);
-    let mut world = World { rng, now: NOW, store, replicas: [None, None], events: Vec::new() };
-    let (mut operator, mut workloads) =
-        (Operator::new(&mut world, seed.is_multiple_of(2)), Workloads::default());
+    let mut world = World {
+        rng,
+        now: NOW,
+        store,
+        replicas: [None, None],
+        events: Vec::new(),
+    };
+    let (mut operator, mut workloads) = (
+        Operator::new(&mut world, seed.is_multiple_of(2)),
+        Workloads::default(),
+    );
     for _ in 0..STEPS {
         world.run_replicas().await;
         workloads.refresh(&mut world);
@@ -119,6 +132,9 @@ async fn any_two_workloads_verify_each_other_at_every_moment() {
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     for kind in operator::KINDS {
-        assert!(events.iter().any(|event| event.contains(kind)), "never happened: {kind}");
+        assert!(
+            events.iter().any(|event| event.contains(kind)),
+            "never happened: {kind}"
+        );
     }
 }

@@ -23,7 +23,10 @@ pub struct SourcePermit {
 impl SourceLimit {
     /// IPv6 addresses count by their /64 prefix.
     pub fn new(limit: usize) -> Self {
-        Self { limit, taken: Arc::default() }
+        Self {
+            limit,
+            taken: Arc::default(),
+        }
     }
 
     pub fn try_acquire(&self, address: IpAddr) -> Option<SourcePermit> {
@@ -34,13 +37,20 @@ impl SourceLimit {
             return None;
         }
         *count += 1;
-        Some(SourcePermit { limit: self.clone(), source })
+        Some(SourcePermit {
+            limit: self.clone(),
+            source,
+        })
     }
 }
 
 impl Drop for SourcePermit {
     fn drop(&mut self) {
-        let mut taken = self.limit.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self
+            .limit
+            .taken
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         match taken.get_mut(&self.source) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(taken.remove(&self.source)),
@@ -66,6 +76,9 @@ mod tests {
         drop(first);
         assert!(try_acquire("192.0.2.1").is_some());
         drop(network);
-        assert!(sources.taken.lock().unwrap().is_empty(), "no entries without permits");
+        assert!(
+            sources.taken.lock().unwrap().is_empty(),
+            "no entries without permits"
+        );
     }
 }

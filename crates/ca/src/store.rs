@@ -19,7 +19,9 @@ use self::trust_bundle::ClusterTrustBundle;
 
 pub use self::ingress_hosts::{CertificateRequest, IngressHosts};
 pub use portcullis_store::objects::Namespace;
-pub use portcullis_store::objects::raw::{Account, RawConfigMap, RawSecret, ResourceVersion, SecretBytes};
+pub use portcullis_store::objects::raw::{
+    Account, RawConfigMap, RawSecret, ResourceVersion, SecretBytes,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -52,7 +54,10 @@ impl ChangeToken {
     /// Returns once the count differs from this token.
     async fn outdated(&self, changes: &watch::Sender<u64>) {
         // Fails only when the sender is dropped, which the borrow prevents.
-        let _ = changes.subscribe().wait_for(|count| count.to_string() != self.0).await;
+        let _ = changes
+            .subscribe()
+            .wait_for(|count| count.to_string() != self.0)
+            .await;
     }
 }
 
@@ -71,31 +76,54 @@ pub trait CaStore: Send + Sync {
     fn changed(&self, since: &ChangeToken) -> impl Future<Output = ()> + Send;
 
     /// `None` only if the Secret certainly does not exist.
-    fn secret(&self, name: &ObjectName)
-    -> impl Future<Output = Result<Option<RawSecret>, StoreError>> + Send;
+    fn secret(
+        &self,
+        name: &ObjectName,
+    ) -> impl Future<Output = Result<Option<RawSecret>, StoreError>> + Send;
 
     /// In all namespaces.
-    fn secrets(&self, kind: &str) -> impl Future<Output = Result<Vec<RawSecret>, StoreError>> + Send;
+    fn secrets(
+        &self,
+        kind: &str,
+    ) -> impl Future<Output = Result<Vec<RawSecret>, StoreError>> + Send;
 
     /// Creates the Secret (`version` is `None`) or replaces exactly that version.
-    fn write_secret(&self, secret: &RawSecret) -> impl Future<Output = Result<(), StoreError>> + Send;
+    fn write_secret(
+        &self,
+        secret: &RawSecret,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     /// Deletes exactly the version that was read. A missing Secret is not an error.
-    fn delete_secret(&self, secret: &RawSecret) -> impl Future<Output = Result<(), StoreError>> + Send;
+    fn delete_secret(
+        &self,
+        secret: &RawSecret,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     /// In all namespaces.
-    fn config_maps(&self, name: &str) -> impl Future<Output = Result<Vec<RawConfigMap>, StoreError>> + Send;
+    fn config_maps(
+        &self,
+        name: &str,
+    ) -> impl Future<Output = Result<Vec<RawConfigMap>, StoreError>> + Send;
 
     /// `None` if it does not exist, or is outside the namespaces of the CA.
     fn config_map(
         &self,
         name: &ObjectName,
     ) -> impl Future<Output = Result<Option<RawConfigMap>, StoreError>> + Send {
-        async { Ok(self.config_maps(&name.name).await?.into_iter().find(|map| map.name == *name)) }
+        async {
+            Ok(self
+                .config_maps(&name.name)
+                .await?
+                .into_iter()
+                .find(|map| map.name == *name))
+        }
     }
 
     /// Creates the ConfigMap (`version` is `None`) or replaces exactly that version.
-    fn write_config_map(&self, map: &RawConfigMap) -> impl Future<Output = Result<(), StoreError>> + Send;
+    fn write_config_map(
+        &self,
+        map: &RawConfigMap,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     fn accounts(&self) -> impl Future<Output = Result<Accounts, StoreError>> + Send;
 

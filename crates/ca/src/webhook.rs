@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::ByteString;
-use k8s_openapi::api::admissionregistration::v1::{ValidatingWebhook, ValidatingWebhookConfiguration};
+use k8s_openapi::api::admissionregistration::v1::{
+    ValidatingWebhook, ValidatingWebhookConfiguration,
+};
 use kube::Error;
 use kube::api::{Api, Patch, PatchParams};
 use portcullis_kube::{Collection, List, Watch, WatchEvent};
@@ -127,8 +129,14 @@ impl WebhookIdentity {
 
     fn watch(&self) -> Watch {
         let name = &self.settings.borrow().validating_webhook_configuration;
-        let all = Collection::new(&["admissionregistration.k8s.io/v1"], "validatingwebhookconfigurations");
-        Watch::new(List::new(self.api.clone(), all.with_fields(format!("metadata.name={name}"))))
+        let all = Collection::new(
+            &["admissionregistration.k8s.io/v1"],
+            "validatingwebhookconfigurations",
+        );
+        Watch::new(List::new(
+            self.api.clone(),
+            all.with_fields(format!("metadata.name={name}")),
+        ))
     }
 
     /// One attempt to update the certificate and `caBundle`. Returns the time until the next one.
@@ -150,9 +158,14 @@ impl WebhookIdentity {
     }
 
     async fn refresh(&mut self, now: OffsetDateTime) -> Result<(), IdentityError> {
-        let name = self.settings.borrow_and_update().validating_webhook_configuration.clone();
+        let name = self
+            .settings
+            .borrow_and_update()
+            .validating_webhook_configuration
+            .clone();
         let leads = *self.leader.borrow_and_update();
-        let configurations: Api<ValidatingWebhookConfiguration> = Api::all(self.api.client().clone());
+        let configurations: Api<ValidatingWebhookConfiguration> =
+            Api::all(self.api.client().clone());
         let found = with_timeout(configurations.get_opt(&name)).await?;
         let found = found.ok_or_else(|| IdentityError::NoConfiguration(name.clone()))?;
         let webhooks = found.webhooks.unwrap_or_default();
@@ -161,7 +174,9 @@ impl WebhookIdentity {
             return Err(IdentityError::NoName(name));
         }
         self.follow_root(leads, now).await?;
-        let Some(root) = &self.root else { return Ok(()) };
+        let Some(root) = &self.root else {
+            return Ok(());
+        };
         let authority = root.authority.clone();
         match &mut self.server_certificate {
             Some(server_certificate) => {
@@ -169,25 +184,40 @@ impl WebhookIdentity {
                 server_certificate.refresh(&authority, now)?;
             }
             None => {
-                self.server_certificate =
-                    Some(ServerCertificate::new(http1_tls, &hosts, authority.clone(), now)?)
+                self.server_certificate = Some(ServerCertificate::new(
+                    http1_tls,
+                    &hosts,
+                    authority.clone(),
+                    now,
+                )?)
             }
         }
         let (own, others) = (authority.roots(), other_roots(&webhooks, authority.roots()));
         self.others_since = Some(self.others_since.unwrap_or(now)).filter(|_| !others.is_empty());
         let has_own = |it: &ValidatingWebhook| {
-            let known = it.client_config.ca_bundle.as_ref().map(|it| RootBundle::from_pem_lossy(&it.0));
+            let known = it
+                .client_config
+                .ca_bundle
+                .as_ref()
+                .map(|it| RootBundle::from_pem_lossy(&it.0));
             known.is_some_and(|known| known.contains_all(own))
         };
         let drops_others = leads && self.others_since.is_none_or(|since| now - since >= OVERLAP);
-        let bundle = if drops_others { own.to_pem() } else { own.to_pem() + &others.to_pem() };
+        let bundle = if drops_others {
+            own.to_pem()
+        } else {
+            own.to_pem() + &others.to_pem()
+        };
         if (drops_others || !webhooks.iter().all(has_own))
             && let Some(patch) = bundle_patch(&name, &webhooks, &bundle)
         {
             self.others_since.take_if(|_| drops_others);
             let params = PatchParams::apply(FIELD_MANAGER).force();
             with_timeout(configurations.patch(&name, &params, &Patch::Apply(patch))).await?;
-            tracing::info!(configuration = name, "updated the caBundle of the admission webhook");
+            tracing::info!(
+                configuration = name,
+                "updated the caBundle of the admission webhook"
+            );
         }
         Ok(())
     }
@@ -209,16 +239,26 @@ impl WebhookIdentity {
 
 /// A forced upgrade with Helm empties `caBundle`. Without the permission to watch, only the regular checks remain.
 async fn changed(watch: &mut Watch) {
-    while !matches!(watch.next().await, WatchEvent::Page(_) | WatchEvent::Applied(_)) {}
+    while !matches!(
+        watch.next().await,
+        WatchEvent::Page(_) | WatchEvent::Applied(_)
+    ) {}
 }
 
 /// One Secret per leader election, that is, per gateway in the namespace.
 fn root_secret_name(election_id: &str) -> String {
-    format!("{}-admission", election_id.strip_suffix("-leader").unwrap_or(election_id))
+    format!(
+        "{}-admission",
+        election_id.strip_suffix("-leader").unwrap_or(election_id)
+    )
 }
 
-async fn with_timeout<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, IdentityError> {
-    Ok(timeout(REQUEST_TIMEOUT, request).await.map_err(|_| IdentityError::Timeout)??)
+async fn with_timeout<T>(
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<T, IdentityError> {
+    Ok(timeout(REQUEST_TIMEOUT, request)
+        .await
+        .map_err(|_| IdentityError::Timeout)??)
 }
 
 /// Host names and IP addresses that API servers use for the webhook.
@@ -239,15 +279,28 @@ fn webhook_hosts(webhooks: &[ValidatingWebhook]) -> Vec<String> {
 
 /// The roots in `webhooks` that a gateway has created with another key than that of `own`.
 fn other_roots(webhooks: &[ValidatingWebhook], own: &RootBundle) -> RootBundle {
-    let bundles = webhooks.iter().filter_map(|it| it.client_config.ca_bundle.as_ref());
-    let all = bundles.flat_map(|it| RootBundle::from_pem_lossy(&it.0).iter().cloned().collect::<Vec<_>>());
-    RootBundle::new(all.filter(|it| !own.has_key_of(it) && own.iter().any(|root| root.subject == it.subject)))
+    let bundles = webhooks
+        .iter()
+        .filter_map(|it| it.client_config.ca_bundle.as_ref());
+    let all = bundles.flat_map(|it| {
+        RootBundle::from_pem_lossy(&it.0)
+            .iter()
+            .cloned()
+            .collect::<Vec<_>>()
+    });
+    RootBundle::new(
+        all.filter(|it| !own.has_key_of(it) && own.iter().any(|root| root.subject == it.subject)),
+    )
 }
 
 /// Returns `None` if all webhooks have this bundle.
 fn bundle_patch(name: &str, webhooks: &[ValidatingWebhook], bundle: &str) -> Option<Value> {
     let trusts = |webhook: &ValidatingWebhook| {
-        webhook.client_config.ca_bundle.as_ref().is_some_and(|known| known.0 == bundle.as_bytes())
+        webhook
+            .client_config
+            .ca_bundle
+            .as_ref()
+            .is_some_and(|known| known.0 == bundle.as_bytes())
     };
     if webhooks.iter().all(trusts) {
         return None;
@@ -279,12 +332,18 @@ mod tests {
                 "clientConfig": config,
             })
         };
-        configs.iter().map(|config| serde_json::from_value(webhook(config)).unwrap()).collect()
+        configs
+            .iter()
+            .map(|config| serde_json::from_value(webhook(config)).unwrap())
+            .collect()
     }
 
     #[test]
     fn each_leader_election_has_its_own_root() {
-        assert_eq!(root_secret_name(&Settings::default().election_id), "portcullis-admission");
+        assert_eq!(
+            root_secret_name(&Settings::default().election_id),
+            "portcullis-admission"
+        );
         assert_eq!(root_secret_name("edge-leader"), "edge-admission");
         assert_eq!(root_secret_name("edge"), "edge-admission");
     }

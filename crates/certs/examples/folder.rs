@@ -1,6 +1,8 @@
 //! Serves HTTPS with the `*.pem` files of a folder. Each holds a certificate chain, then its private key.
 
-use std::{collections::BTreeMap, env, error::Error, fs, path::PathBuf, sync::Arc, thread, time::Duration};
+use std::{
+    collections::BTreeMap, env, error::Error, fs, path::PathBuf, sync::Arc, thread, time::Duration,
+};
 
 use portcullis_certs::{KeyPair, OcspSettings, Resolver};
 use rustls::{ServerConfig, crypto::aws_lc_rs};
@@ -8,12 +10,17 @@ use tokio::{io::AsyncWriteExt, net::TcpListener};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = env::args().nth(1).ok_or("usage: folder FOLDER [RESPONDER_CIDR]...")?;
+    let folder = env::args()
+        .nth(1)
+        .ok_or("usage: folder FOLDER [RESPONDER_CIDR]...")?;
     let resolver = Resolver::without_default();
     tokio::spawn(resolver.staple(OcspSettings::default().allowed_cidrs(env::args().skip(2))?));
     let config = ServerConfig::builder_with_provider(aws_lc_rs::default_provider().into());
-    let config = config.with_safe_default_protocol_versions()?.with_no_client_auth();
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.with_cert_resolver(resolver.clone())));
+    let config = config
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth();
+    let acceptor =
+        tokio_rustls::TlsAcceptor::from(Arc::new(config.with_cert_resolver(resolver.clone())));
     thread::spawn(move || {
         let mut pairs = BTreeMap::new();
         loop {
@@ -25,7 +32,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let listener = TcpListener::bind("127.0.0.1:8443").await?;
     loop {
-        let Ok(handshake) = listener.accept().await.map(|(tcp, _)| acceptor.accept(tcp)) else { continue };
+        let Ok(handshake) = listener.accept().await.map(|(tcp, _)| acceptor.accept(tcp)) else {
+            continue;
+        };
         tokio::spawn(async {
             let mut stream = handshake.await?;
             stream.write_all(b"HTTP/1.0 200 OK\r\n\r\nhello\n").await?;
@@ -37,10 +46,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 /// A file that cannot be parsed, such as a half-written one, keeps its last certificate.
 fn read(folder: &str, pairs: &mut BTreeMap<PathBuf, KeyPair>) -> std::io::Result<()> {
-    let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
+    let paths = fs::read_dir(folder)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<std::io::Result<Vec<_>>>()?;
     pairs.retain(|path, _| paths.contains(path));
-    for path in paths.into_iter().filter(|path| path.extension() == Some("pem".as_ref())) {
-        match fs::read(&path).and_then(|pem| KeyPair::parse(&pem, &pem).map_err(std::io::Error::other)) {
+    for path in paths
+        .into_iter()
+        .filter(|path| path.extension() == Some("pem".as_ref()))
+    {
+        match fs::read(&path)
+            .and_then(|pem| KeyPair::parse(&pem, &pem).map_err(std::io::Error::other))
+        {
             Ok(pair) => _ = pairs.insert(path, pair),
             Err(error) => eprintln!("{}: {error}", path.display()),
         }

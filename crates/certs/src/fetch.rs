@@ -49,7 +49,11 @@ pub struct Call {
 /// Adds TLS to a connection, and verifies the server.
 pub trait Verifier: Send + Sync {
     /// `host` is a name, or an IP address without brackets.
-    fn secure<'a>(&'a self, stream: Stream, host: &'a str) -> BoxFuture<'a, Result<Stream, TlsError>>;
+    fn secure<'a>(
+        &'a self,
+        stream: Stream,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<Stream, TlsError>>;
 }
 
 pub type TlsError = Box<dyn Error + Send + Sync>;
@@ -90,7 +94,13 @@ impl FetchError {
 impl Call {
     pub fn new(method: Method, url: HttpUrl) -> Self {
         let connector = Connector::system().clone();
-        Self { method, url, headers: HeaderMap::new(), body: Bytes::new(), connector }
+        Self {
+            method,
+            url,
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+            connector,
+        }
     }
 
     #[must_use]
@@ -107,19 +117,29 @@ impl TryFrom<Request<Bytes>> for Call {
     fn try_from(request: Request<Bytes>) -> Result<Self, FetchError> {
         let (head, body) = request.into_parts();
         let url = HttpUrl::parse_trusted(&head.uri.to_string()).or(Err(FetchError::Url))?;
-        Ok(Self { headers: head.headers, body, ..Self::new(head.method, url) })
+        Ok(Self {
+            headers: head.headers,
+            body,
+            ..Self::new(head.method, url)
+        })
     }
 }
 
 impl Fetch<'_> {
     /// Returns a response with any status.
     pub async fn send(&self, call: Call) -> Result<Response<Bytes>, FetchError> {
-        self.run(call, |stream, request| http_exchange::response(stream, request, self.max_body)).await
+        self.run(call, |stream, request| {
+            http_exchange::response(stream, request, self.max_body)
+        })
+        .await
     }
 
     /// Requires the status 200.
     pub async fn body(&self, call: Call) -> Result<Bytes, FetchError> {
-        self.run(call, |stream, request| http_exchange::exchange(stream, request, self.max_body)).await
+        self.run(call, |stream, request| {
+            http_exchange::exchange(stream, request, self.max_body)
+        })
+        .await
     }
 
     /// Does not read the body.
@@ -129,12 +149,20 @@ impl Fetch<'_> {
 
     async fn run<T, F: Future<Output = Result<T, ExchangeError>>>(
         &self,
-        Call { method, url, headers, body, connector }: Call,
+        Call {
+            method,
+            url,
+            headers,
+            body,
+            connector,
+        }: Call,
         exchange: impl FnOnce(Stream, Request<Full<Bytes>>) -> F,
     ) -> Result<T, FetchError> {
         let attempt = async {
             let connection = connector.connect(&url, self.reach).await?;
-            let request = connection.request(method, &url.path).header(CONNECTION, "close");
+            let request = connection
+                .request(method, &url.path)
+                .header(CONNECTION, "close");
             let mut request = request.body(Full::new(body)).or(Err(FetchError::Url))?;
             request.headers_mut().extend(headers);
             let mut stream: Stream = Box::new(connection.stream);
@@ -144,7 +172,11 @@ impl Fetch<'_> {
                 stream = Box::new(InspectReader::new(stream, count));
             }
             if url.https {
-                stream = self.roots.secure(stream, &url.host()).await.map_err(FetchError::Tls)?;
+                stream = self
+                    .roots
+                    .secure(stream, &url.host())
+                    .await
+                    .map_err(FetchError::Tls)?;
             }
             Ok(exchange(stream, request).await?)
         };

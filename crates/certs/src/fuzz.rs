@@ -26,10 +26,17 @@ pub fn ocsp_response(bytes: &[u8]) {
         let ca = Ca::new("fuzz");
         let leaf = ca.leaf().issue().der;
         let response = UnsignedResponse::good(&leaf, &ca.der, NOW).sign(&ca.signer());
-        Good { leaf, issuer: ca.der, response }
+        Good {
+            leaf,
+            issuer: ca.der,
+            response,
+        }
     });
     let verify = |der: &[u8]| response::verify(der, &good.leaf, &good.issuer, NOW);
-    assert!(verify(bytes).is_err() || bytes == good.response, "invalid signature accepted");
+    assert!(
+        verify(bytes).is_err() || bytes == good.response,
+        "invalid signature accepted"
+    );
     let _ = response::unverified_window(bytes);
     let mut edited = good.response.clone();
     for edit in bytes.chunks_exact(3) {
@@ -45,7 +52,10 @@ pub fn ocsp_response(bytes: &[u8]) {
 /// Certificate and private key, separated by NUL.
 pub fn pem_pair(bytes: &[u8]) {
     let mut parts = bytes.splitn(2, |byte| *byte == 0);
-    let (certificates, key) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let (certificates, key) = (
+        parts.next().unwrap_or_default(),
+        parts.next().unwrap_or_default(),
+    );
     let _ = KeyPair::parse(certificates, key);
     let _ = FileContents::of(bytes);
 }
@@ -57,18 +67,35 @@ pub fn revocation_list(bytes: &[u8]) {
     static GOOD: OnceLock<(Scope, Vec<u8>)> = OnceLock::new();
     let (scope, message) = GOOD.get_or_init(|| {
         let (ca, url) = (Authority::new("fuzz"), "http://crl.example/");
-        let list = UnsignedList::new(&ca, NOW, NOW + 1).revoke(1, 1).revoke(2, 6).shard(url, |_| ()).sign();
+        let list = UnsignedList::new(&ca, NOW, NOW + 1)
+            .revoke(1, 1)
+            .revoke(2, 6)
+            .shard(url, |_| ())
+            .sign();
         let message = Signed::read(&list).expect("a CRL").message.to_vec();
-        (Scope { url: url.into(), issuer: ca.der(), aliases: Vec::new() }, message)
+        (
+            Scope {
+                url: url.into(),
+                issuer: ca.der(),
+                aliases: Vec::new(),
+            },
+            message,
+        )
     });
     let serials = [[1].into()].into();
-    assert!(crl::verify(bytes, scope, &serials, NOW).is_err(), "invalid signature accepted");
+    assert!(
+        crl::verify(bytes, scope, &serials, NOW).is_err(),
+        "invalid signature accepted"
+    );
     let mut edited = message.clone();
     for edit in bytes.chunks_exact(2) {
         let &[place, byte] = edit else { continue };
         edited[usize::from(place) % message.len()] = byte;
     }
-    for excerpt in [bytes, &edited].into_iter().flat_map(|message| crl::read(message, scope, &serials, NOW)) {
+    for excerpt in [bytes, &edited]
+        .into_iter()
+        .flat_map(|message| crl::read(message, scope, &serials, NOW))
+    {
         assert!(excerpt.next_update > NOW && excerpt.revoked.len() <= 1);
     }
 }

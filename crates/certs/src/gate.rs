@@ -52,9 +52,14 @@ pub fn choose(serving: &[&KeyPair], candidate: Candidate<'_>, is_strict: bool, n
     let Some(until) = until.filter(|_| serving.iter().all(|it| it.digest != pair.digest)) else {
         return Choice::Serve(None);
     };
-    let is_new =
-        |flaw: &Flaw| serving.iter().any(|it| Flaw::inherent(it).is_none() && flaw.matters_after(it));
-    let lost_intermediate = serving.iter().any(|it| pair.lineage.lacks_intermediate_of(&it.lineage));
+    let is_new = |flaw: &Flaw| {
+        serving
+            .iter()
+            .any(|it| Flaw::inherent(it).is_none() && flaw.matters_after(it))
+    };
+    let lost_intermediate = serving
+        .iter()
+        .any(|it| pair.lineage.lacks_intermediate_of(&it.lineage));
     let certain = (now > pair.accepted_until)
         .then_some(Flaw::Expired)
         .or((now < pair.accepted_from).then_some(Flaw::NotYetValid))
@@ -65,8 +70,10 @@ pub fn choose(serving: &[&KeyPair], candidate: Candidate<'_>, is_strict: bool, n
         return Choice::Hold { flaw, until };
     }
     // One predecessor that is like the candidate shows that clients accept it.
-    let changes: Option<Vec<_>> =
-        serving.iter().map(|it| Flaw::between(&it.lineage, &pair.lineage)).collect();
+    let changes: Option<Vec<_>> = serving
+        .iter()
+        .map(|it| Flaw::between(&it.lineage, &pair.lineage))
+        .collect();
     match changes.and_then(|all| all.first().copied()) {
         Some(flaw) if is_strict => Choice::Hold { flaw, until },
         flaw => Choice::Serve(flaw),
@@ -116,12 +123,18 @@ impl Flaw {
         }
         match after.origin {
             Origin::SelfSigned => Some(Self::SelfSigned),
-            Origin::Private if !after.meets(before) && after.is_bare() && before.has_intermediate() => {
+            Origin::Private
+                if !after.meets(before) && after.is_bare() && before.has_intermediate() =>
+            {
                 Some(Self::UnknownIssuer)
             }
             Origin::Private if !after.meets(before) => Some(Self::OtherRoot),
-            _ if after.has_only_common_name && !before.has_only_common_name => Some(Self::OnlyCommonName),
-            _ => (before.algorithm.family() != after.algorithm.family()).then_some(Self::KeyTypeLost),
+            _ if after.has_only_common_name && !before.has_only_common_name => {
+                Some(Self::OnlyCommonName)
+            }
+            _ => {
+                (before.algorithm.family() != after.algorithm.family()).then_some(Self::KeyTypeLost)
+            }
         }
     }
 
@@ -150,14 +163,18 @@ impl Flaw {
             Self::NotYetValid => "is not valid yet",
             Self::Revoked => "is revoked",
             Self::NotForServers => "lacks serverAuth in its extended key usage",
-            Self::Precertificate => "is a precertificate from a transparency log, which no client accepts",
+            Self::Precertificate => {
+                "is a precertificate from a transparency log, which no client accepts"
+            }
             Self::Staging => "is from a staging CA, which no client trusts",
             Self::Temporary => "is a temporary one of cert-manager",
             Self::IntermediateMissing => "lacks the intermediate certificate that issued it",
             Self::UnknownIssuer => {
                 "lacks its intermediate certificate, or has another root than its predecessor"
             }
-            Self::OtherRoot => "leads to another root than its predecessor, and that is not a public one",
+            Self::OtherRoot => {
+                "leads to another root than its predecessor, and that is not a public one"
+            }
             Self::SelfSigned => "is self-signed, unlike its predecessor",
             Self::KeyTypeLost => "has another key type than its predecessor",
             Self::OnlyCommonName => "has no subject alternative name, which browsers require",

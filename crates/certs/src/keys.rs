@@ -101,32 +101,49 @@ impl KeyPair {
     /// that are not part of the chain are removed.
     pub fn parse(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
         match Self::decode(certificates_pem, key_pem) {
-            Err(_) if encoding::is_pkcs12(certificates_pem) => Err(KeyPairError::Pkcs12(Part::Certificate)),
+            Err(_) if encoding::is_pkcs12(certificates_pem) => {
+                Err(KeyPairError::Pkcs12(Part::Certificate))
+            }
             Err(_) if encoding::is_pkcs12(key_pem) => Err(KeyPairError::Pkcs12(Part::Key)),
-            Err(_) if contents::are_swapped(certificates_pem, key_pem) => Err(KeyPairError::Swapped),
+            Err(_) if contents::are_swapped(certificates_pem, key_pem) => {
+                Err(KeyPairError::Swapped)
+            }
             result => result,
         }
     }
 
     fn decode(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
         let converted = encoding::to_pem(certificates_pem, Part::Certificate);
-        let certificates_pem = converted.as_ref().map_or(certificates_pem, |text| text.as_slice());
+        let certificates_pem = converted
+            .as_ref()
+            .map_or(certificates_pem, |text| text.as_slice());
         let converted = encoding::to_pem(key_pem, Part::Key);
         let key_pem = converted.as_ref().map_or(key_pem, |text| text.as_slice());
 
         let mut warnings = Vec::new();
         let key = PrivateKey::read(key_pem, &mut warnings);
         // The key is read first, so it meets the syntax errors of a text that has both parts.
-        let key = key
-            .map_err(|error| if certificates_pem == key_pem { pem::blame(error, key_pem) } else { error })?;
+        let key = key.map_err(|error| {
+            if certificates_pem == key_pem {
+                pem::blame(error, key_pem)
+            } else {
+                error
+            }
+        })?;
         let ders = chain::decode(certificates_pem, &mut warnings)?;
         let ders = ders.iter().map(|(line, der)| (*line, der.as_slice()));
         let pair = Self::assemble(ders, &key.public, key.algorithm, key.signing, warnings)?;
-        Ok(Self { key: Some(key.der), ..pair })
+        Ok(Self {
+            key: Some(key.der),
+            ..pair
+        })
     }
 
     /// For a key that need not be in memory. If it does not reveal its public key, the first certificate is the leaf.
-    pub fn with_signer(chain: &[CertificateDer<'_>], key: Arc<dyn SigningKey>) -> Result<Self, KeyPairError> {
+    pub fn with_signer(
+        chain: &[CertificateDer<'_>],
+        key: Arc<dyn SigningKey>,
+    ) -> Result<Self, KeyPairError> {
         let first = chain.first().ok_or(KeyPairError::CertificateMissing)?;
         if chain.len() > MAX_CERTIFICATES {
             return Err(KeyPairError::TooManyCertificates);
@@ -137,7 +154,10 @@ impl KeyPair {
         let public = public.ok_or(KeyPairError::CertificateInvalid { line: 1 })?;
         let ders = (1..).zip(chain.iter().map(AsRef::as_ref));
         let pair = Self::assemble(ders, &public, algorithm, key, Vec::new())?;
-        Ok(Self { warnings: Box::default(), ..pair })
+        Ok(Self {
+            warnings: Box::default(),
+            ..pair
+        })
     }
 
     /// Generates the self-signed default certificate: P-256, valid for 365 days. Dashboards for ingress-nginx look
@@ -154,16 +174,22 @@ impl KeyPair {
     fn default_with(key: &rcgen::KeyPair) -> Result<Self, GenerateError> {
         let mut params = rcgen::CertificateParams::new(["ingress.local".to_owned()])?;
         params.distinguished_name = rcgen::DistinguishedName::new();
-        params.distinguished_name.push(rcgen::DnType::OrganizationName, "Acme Co");
         params
             .distinguished_name
-            .push(rcgen::DnType::CommonName, "Kubernetes Ingress Controller Fake Certificate");
+            .push(rcgen::DnType::OrganizationName, "Acme Co");
+        params.distinguished_name.push(
+            rcgen::DnType::CommonName,
+            "Kubernetes Ingress Controller Fake Certificate",
+        );
         params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
         params.not_before = time::OffsetDateTime::now_utc();
         params.not_after = params.not_before + time::Duration::days(365);
         let certificate = params.self_signed(key)?;
         let key_pem = Zeroizing::new(key.serialize_pem());
-        Ok(Self::parse(certificate.pem().as_bytes(), key_pem.as_bytes())?)
+        Ok(Self::parse(
+            certificate.pem().as_bytes(),
+            key_pem.as_bytes(),
+        )?)
     }
 
     /// Whether leaf and intermediates are valid at `now`, in Unix seconds.
@@ -184,29 +210,47 @@ impl KeyPair {
     /// `host` is a canonical name or address.
     pub fn matches(&self, host: &str) -> bool {
         self.names.iter().any(|name| name.matches(host))
-            || self.addresses.iter().any(|address| address_of(host) == Some(*address))
+            || self
+                .addresses
+                .iter()
+                .any(|address| address_of(host) == Some(*address))
     }
 
     /// The hosts that get this certificate without a reference to it: its DNS names, or its addresses if it has none.
     pub fn hosts(&self) -> impl Iterator<Item = HostPattern> {
         let addresses = self.addresses.iter().filter(|_| self.names.is_empty());
-        self.names.iter().cloned().chain(addresses.map(|address| HostPattern::Exact((*address).into())))
+        self.names
+            .iter()
+            .cloned()
+            .chain(addresses.map(|address| HostPattern::Exact((*address).into())))
     }
 
     /// Chain and private key in PEM for the next generation. The caller must wipe it.
     pub fn to_pem(&self) -> String {
-        let certificates = self.certified.cert.iter().map(|der| ("CERTIFICATE", der.as_ref()));
-        let blocks =
-            || certificates.clone().chain(self.key.iter().map(|key| (key.label, key.der.as_slice())));
+        let certificates = self
+            .certified
+            .cert
+            .iter()
+            .map(|der| ("CERTIFICATE", der.as_ref()));
+        let blocks = || {
+            certificates
+                .clone()
+                .chain(self.key.iter().map(|key| (key.label, key.der.as_slice())))
+        };
         // Allocated in its final size, because growing would leave copies that are not wiped.
-        let length = blocks().map(|(label, der)| portcullis_base::pem::encoded_length(label, der)).sum();
+        let length = blocks()
+            .map(|(label, der)| portcullis_base::pem::encoded_length(label, der))
+            .sum();
         let mut text = String::with_capacity(length);
         blocks().for_each(|(label, der)| portcullis_base::pem::append(&mut text, label, der));
         text
     }
 
     pub fn leaf(&self) -> &[u8] {
-        self.certified.cert.first().map_or(&[], |leaf| leaf.as_ref())
+        self.certified
+            .cert
+            .first()
+            .map_or(&[], |leaf| leaf.as_ref())
     }
 
     /// DER of the leaf's issuer, if the chain contains it.

@@ -18,7 +18,8 @@ pub fn warning_period(not_before: i64, not_after: i64) -> i64 {
 
 /// Start of the warning period, in Unix seconds. An intermediate that expires before the leaf moves it forward.
 pub fn warning_time(pair: &KeyPair) -> i64 {
-    pair.accepted_until.saturating_sub(warning_period(pair.not_before, pair.not_after))
+    pair.accepted_until
+        .saturating_sub(warning_period(pair.not_before, pair.not_after))
 }
 
 /// `false` after the expiry.
@@ -51,12 +52,25 @@ impl Dated {
     pub fn all_of(certificates_pem: &[u8], lists_pem: &[u8]) -> Vec<Self> {
         let of_list = |der: CertificateRevocationListDer<'_>| {
             let (_, list) = CertificateRevocationList::from_der(&der).ok()?;
-            let (not_before, not_after) = (list.last_update().timestamp(), list.next_update()?.timestamp());
-            Some(Self { subject: None, issuer: short(list.issuer()), not_before, not_after })
+            let (not_before, not_after) = (
+                list.last_update().timestamp(),
+                list.next_update()?.timestamp(),
+            );
+            Some(Self {
+                subject: None,
+                issuer: short(list.issuer()),
+                not_before,
+                not_after,
+            })
         };
-        let certificates = pem::saved::<CertificateDer>(certificates_pem).into_iter().flatten();
+        let certificates = pem::saved::<CertificateDer>(certificates_pem)
+            .into_iter()
+            .flatten();
         let lists = pem::saved(lists_pem).into_iter().flatten();
-        certificates.filter_map(|der| Self::of_certificate(&der)).chain(lists.filter_map(of_list)).collect()
+        certificates
+            .filter_map(|der| Self::of_certificate(&der))
+            .chain(lists.filter_map(of_list))
+            .collect()
     }
 
     /// The first second in which it is rejected. `nextUpdate` of a list is exclusive.
@@ -67,15 +81,25 @@ impl Dated {
     /// Start of the warning period. CAs renew their lists later than clients renew certificates.
     pub fn warning_time(&self) -> i64 {
         let period = warning_period(self.not_before, self.not_after);
-        self.not_after.saturating_sub(if self.subject.is_some() { period } else { period / 2 })
+        self.not_after.saturating_sub(if self.subject.is_some() {
+            period
+        } else {
+            period / 2
+        })
     }
 }
 
 /// The common name, if there is one.
 pub fn short(name: &X509Name<'_>) -> String {
     const MAX_LENGTH: usize = 128;
-    let common = name.iter_common_name().find_map(|common| common.as_str().ok());
-    common.map_or_else(|| name.to_string(), str::to_owned).chars().take(MAX_LENGTH).collect()
+    let common = name
+        .iter_common_name()
+        .find_map(|common| common.as_str().ok());
+    common
+        .map_or_else(|| name.to_string(), str::to_owned)
+        .chars()
+        .take(MAX_LENGTH)
+        .collect()
 }
 
 #[cfg(test)]
@@ -84,8 +108,8 @@ mod tests {
 
     #[test]
     fn the_warning_period_follows_the_lifetime() {
-        let hours =
-            [24, 160, 45 * 24, 90 * 24, 3650 * 24].map(|hours| warning_period(0, hours * 3600) / 3600);
+        let hours = [24, 160, 45 * 24, 90 * 24, 3650 * 24]
+            .map(|hours| warning_period(0, hours * 3600) / 3600);
         assert_eq!(hours, [6, 40, 240, 240, 240]);
         assert_eq!(warning_period(i64::MAX, i64::MIN), 0);
     }

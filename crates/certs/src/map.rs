@@ -27,7 +27,10 @@ pub fn find<'a, T>(
     wildcard: &'a SharedMap<HostName, T>,
     sni: &str,
 ) -> impl Iterator<Item = &'a T> + Clone {
-    exact.get(sni).into_iter().chain(iter::once_with(move || wildcard.get(parent_of(sni)?)).flatten())
+    exact
+        .get(sni)
+        .into_iter()
+        .chain(iter::once_with(move || wildcard.get(parent_of(sni)?)).flatten())
 }
 
 /// The first of `candidates` whose key the client supports.
@@ -42,7 +45,11 @@ pub fn select<'a, T>(
 
 /// `pair` with its staple, if it has one that is valid at `now`, in Unix seconds.
 #[inline]
-pub fn stapled<'a>(staples: &'a Staples, pair: &KeyPair, now: u64) -> Option<&'a Arc<CertifiedKey>> {
+pub fn stapled<'a>(
+    staples: &'a Staples,
+    pair: &KeyPair,
+    now: u64,
+) -> Option<&'a Arc<CertifiedKey>> {
     stapling(staples, pair)?.stapled.as_ref()?.certified(now)
 }
 
@@ -102,7 +109,11 @@ impl CertificateMap {
 
     #[cold]
     fn wider(&self, sni: &str, client: ClientKeys) -> Option<&Binding> {
-        select(self.covering(sni), |binding| &binding.certificate.pair, client)
+        select(
+            self.covering(sni),
+            |binding| &binding.certificate.pair,
+            client,
+        )
     }
 
     /// `chosen`, unless it is not valid at `now` and another certificate for `sni` is. With `only_common`, those of
@@ -115,19 +126,33 @@ impl CertificateMap {
         only_common: bool,
         now: i64,
     ) -> &'a Arc<Certificate> {
-        let Some(sni) = sni.filter(|_| !chosen.pair.is_accepted_at(now)) else { return chosen };
+        let Some(sni) = sni.filter(|_| !chosen.pair.is_accepted_at(now)) else {
+            return chosen;
+        };
         let is_usable = |it: &&Binding| {
             let Certificate { pair, secret, .. } = &*it.certificate;
             secret.is_some() && pair.is_accepted_at(now) && !(only_common && it.ingress.is_some())
         };
-        let valid = select(self.covering(sni).filter(is_usable), |it| &it.certificate.pair, client);
+        let valid = select(
+            self.covering(sni).filter(is_usable),
+            |it| &it.certificate.pair,
+            client,
+        );
         valid.map_or(chosen, |binding| &binding.certificate)
     }
 
     /// The certificates that cover `sni`, among those of its name, its wildcard and the default.
     fn covering<'a>(&'a self, sni: &str) -> impl Iterator<Item = &'a Binding> {
-        let all = find(&self.exact, &self.wildcard, sni).chain([&self.default]).flat_map(|it| it.iter());
-        all.filter(move |it| it.certificate.pair.names.iter().any(|name| name.matches(sni)))
+        let all = find(&self.exact, &self.wildcard, sni)
+            .chain([&self.default])
+            .flat_map(|it| it.iter());
+        all.filter(move |it| {
+            it.certificate
+                .pair
+                .names
+                .iter()
+                .any(|name| name.matches(sni))
+        })
     }
 
     /// `None` if the certificate names no responder.
@@ -137,11 +162,16 @@ impl CertificateMap {
 
     /// `None` if neither a CRL nor ARI is used for the certificate.
     pub fn revocation(&self, pair: &KeyPair) -> Option<&RevocationStatus> {
-        self.revocations.get(&pair.fingerprint).map(|status| &**status)
+        self.revocations
+            .get(&pair.fingerprint)
+            .map(|status| &**status)
     }
 
     pub fn verdict(&self, pair: &KeyPair) -> Verdict {
-        Verdict::of(self.stapling(pair).map(|stapling| &*stapling.status), self.revocation(pair))
+        Verdict::of(
+            self.stapling(pair).map(|stapling| &*stapling.status),
+            self.revocation(pair),
+        )
     }
 
     /// The entry for exactly this pattern. The catch-all never has one.
@@ -188,7 +218,11 @@ impl HostCertificates {
         let mut preferred = first;
         let mut rest: Vec<Binding> = Vec::new();
         for mut binding in others {
-            if [&preferred].into_iter().chain(&rest).any(|known| algorithm(known) == algorithm(&binding)) {
+            if [&preferred]
+                .into_iter()
+                .chain(&rest)
+                .any(|known| algorithm(known) == algorithm(&binding))
+            {
                 continue;
             }
             if algorithm(&binding) < algorithm(&preferred) {
@@ -197,11 +231,18 @@ impl HostCertificates {
             rest.push(binding);
         }
         rest.sort_by_key(algorithm);
-        Self { preferred, others: rest.into(), awaited: Box::default() }
+        Self {
+            preferred,
+            others: rest.into(),
+            awaited: Box::default(),
+        }
     }
 
     pub fn awaiting(self, awaited: Vec<Awaited>) -> Self {
-        Self { awaited: awaited.into(), ..self }
+        Self {
+            awaited: awaited.into(),
+            ..self
+        }
     }
 
     /// Certificates that replace others here after their first staple, or after a timeout.
@@ -213,7 +254,10 @@ impl HostCertificates {
     /// rustls then aborts the handshake with the right alert.
     #[inline]
     pub fn select(&self, client: ClientKeys) -> &Arc<Certificate> {
-        &self.supported(client).unwrap_or(&self.preferred).certificate
+        &self
+            .supported(client)
+            .unwrap_or(&self.preferred)
+            .certificate
     }
 
     #[inline]
@@ -226,7 +270,11 @@ impl HostCertificates {
         self.others.len() == other.others.len()
             && self.iter().zip(other.iter()).all(|(a, b)| a.is_same(b))
             && self.awaited.len() == other.awaited.len()
-            && self.awaited.iter().zip(&other.awaited).all(|(a, b)| a.is_same(b))
+            && self
+                .awaited
+                .iter()
+                .zip(&other.awaited)
+                .all(|(a, b)| a.is_same(b))
     }
 
     pub fn first(&self) -> &Binding {
@@ -279,7 +327,12 @@ impl Hold {
 
 impl Binding {
     pub fn new(certificate: Arc<Certificate>, ingress: Option<ObjectName>) -> Self {
-        Self { certificate, ingress, missing_since: None, hold: None }
+        Self {
+            certificate,
+            ingress,
+            missing_since: None,
+            hold: None,
+        }
     }
 
     /// Whether nothing refers to it for this name any more.
@@ -289,7 +342,10 @@ impl Binding {
 
     #[must_use]
     pub fn held(self, hold: Hold) -> Self {
-        Self { hold: Some(hold), ..self }
+        Self {
+            hold: Some(hold),
+            ..self
+        }
     }
 
     /// Compares the certificate by pointer.

@@ -71,7 +71,10 @@ impl Resolver {
 
     /// Creates a resolver that fails the handshake of clients that send an unknown server name, or none.
     pub fn without_default() -> Arc<Self> {
-        Arc::new(Self { table: ArcSwap::default(), inventory: Mutex::default() })
+        Arc::new(Self {
+            table: ArcSwap::default(),
+            inventory: Mutex::default(),
+        })
     }
 
     /// Serves `pair` for its [names](KeyPair::names).
@@ -210,12 +213,16 @@ impl Resolver {
         let (resolver, task) = (Arc::downgrade(self), self.lock().next_task());
         async move {
             // Connected at the first poll, so that a future that never runs collects no updates.
-            let Some(updates) = resolver.upgrade().and_then(|it| it.lock().connect(task)) else { return };
+            let Some(updates) = resolver.upgrade().and_then(|it| it.lock().connect(task)) else {
+                return;
+            };
             let (sender, mut receiver) = mpsc::channel(EVENTS);
             let publish = async {
                 let mut events = Vec::new();
                 while receiver.recv_many(&mut events, EVENTS).await > 0 {
-                    let Some(resolver) = resolver.upgrade() else { return };
+                    let Some(resolver) = resolver.upgrade() else {
+                        return;
+                    };
                     resolver.change(|inventory| {
                         for event in events.drain(..) {
                             if let StapleEvent::Status(status) = event {
@@ -226,7 +233,13 @@ impl Resolver {
                 }
             };
             tokio::join!(
-                stapler::run(Environment::system(), None, settings.into_inner(), updates, sender),
+                stapler::run(
+                    Environment::system(),
+                    None,
+                    settings.into_inner(),
+                    updates,
+                    sender
+                ),
                 publish
             );
         }
@@ -255,20 +268,30 @@ impl Resolver {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inventory> {
-        self.inventory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inventory
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let sni = hello.server_name().and_then(|name| canonical_host(name).ok());
+        let sni = hello
+            .server_name()
+            .and_then(|name| canonical_host(name).ok());
         // rustls has already removed the schemes that none of the common cipher suites can use.
         let mut client = ClientKeys::of_schemes(hello.signature_schemes());
-        if !hello.cipher_suites().iter().any(|suite| TLS13_SUITES.contains(&u16::from(*suite))) {
+        if !hello
+            .cipher_suites()
+            .iter()
+            .any(|suite| TLS13_SUITES.contains(&u16::from(*suite)))
+        {
             client = client.on_curves(hello.named_groups());
         }
         let table = self.table.load();
-        let own = table.resolve(sni.as_deref(), client, clock::seconds()).cloned();
+        let own = table
+            .resolve(sni.as_deref(), client, clock::seconds())
+            .cloned();
         match table.fallback_for(sni.as_deref()) {
             Some(fallback) => fallback.resolve(hello).or(own),
             None => own,

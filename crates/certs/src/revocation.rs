@@ -42,14 +42,19 @@ impl Verdict {
     pub fn of(ocsp: Option<&OcspStatus>, status: Option<&RevocationStatus>) -> Self {
         let ocsp = ocsp.map(|ocsp| match ocsp.state {
             OcspState::Disabled | OcspState::NoResponder => Self::Unchecked,
-            OcspState::IssuerUnknown | OcspState::Pending | OcspState::Unknown | OcspState::Error => {
-                Self::Unknown
-            }
+            OcspState::IssuerUnknown
+            | OcspState::Pending
+            | OcspState::Unknown
+            | OcspState::Error => Self::Unknown,
             OcspState::Good => Self::Good,
             OcspState::Revoked => Self::Revoked,
         });
-        let crl = status.and_then(|status| status.crl.as_ref()).map(Check::<CrlAnswer>::verdict);
-        let ari = status.and_then(|status| status.ari.as_ref()).map(Check::<AriAnswer>::verdict);
+        let crl = status
+            .and_then(|status| status.crl.as_ref())
+            .map(Check::<CrlAnswer>::verdict);
+        let ari = status
+            .and_then(|status| status.ari.as_ref())
+            .map(Check::<AriAnswer>::verdict);
         ocsp.max(crl).max(ari).unwrap_or(Self::Unchecked)
     }
 
@@ -97,14 +102,20 @@ pub struct Check<T> {
 
 impl<T> Default for Check<T> {
     fn default() -> Self {
-        Self { answer: None, error: None }
+        Self {
+            answer: None,
+            error: None,
+        }
     }
 }
 
 impl Check<CrlAnswer> {
     pub fn verdict(&self) -> Verdict {
         match self.answer {
-            Some(CrlAnswer { revocation: Some(_), .. }) => Verdict::Revoked,
+            Some(CrlAnswer {
+                revocation: Some(_),
+                ..
+            }) => Verdict::Revoked,
             Some(_) => Verdict::Good,
             None => Verdict::Unknown,
         }
@@ -115,7 +126,9 @@ impl Check<AriAnswer> {
     /// An answer has no expiry, so it counts as good only until a request fails.
     pub fn verdict(&self) -> Verdict {
         let verdict = self.answer.as_ref().map(|answer| answer.verdict);
-        verdict.filter(|it| it.needs_replacement() || self.error.is_none()).unwrap_or(Verdict::Unknown)
+        verdict
+            .filter(|it| it.needs_replacement() || self.error.is_none())
+            .unwrap_or(Verdict::Unknown)
     }
 }
 
@@ -130,7 +143,9 @@ impl CrlAnswer {
     /// Whether `self` replaces `known`. A revocation is final, except a hold that a newer list releases.
     pub fn supersedes(&self, known: &Self) -> bool {
         match (known.revocation, self.revocation) {
-            (Some(revocation), None) => revocation.is_hold() && self.this_update > known.this_update,
+            (Some(revocation), None) => {
+                revocation.is_hold() && self.this_update > known.this_update
+            }
             (Some(_), Some(_)) => self.this_update > known.this_update,
             (None, _) => true,
         }
@@ -180,28 +195,62 @@ mod tests {
     use super::*;
 
     fn listed(this_update: i64, reason: Option<u8>) -> CrlAnswer {
-        CrlAnswer { this_update, revocation: reason.map(|reason| Revocation { at: 0, reason }) }
+        CrlAnswer {
+            this_update,
+            revocation: reason.map(|reason| Revocation { at: 0, reason }),
+        }
     }
 
     #[test]
     fn the_worst_answer_counts_and_a_failed_source_does_not() {
         use Verdict::*;
-        let verdict = |state, crl: Option<Option<u8>>, ari: Option<Verdict>, error: Option<&str>| {
-            let ocsp = OcspStatus { state, ..OcspStatus::pending([0; 32]) };
-            let ari = ari.map(|verdict| AriAnswer { window: 0..1, explanation: None, verdict });
-            let status = RevocationStatus {
-                crl: Some(Check { answer: crl.map(|reason| listed(0, reason)), error: None }),
-                ari: Some(Check { answer: ari, error: error.map(Into::into) }),
+        let verdict =
+            |state, crl: Option<Option<u8>>, ari: Option<Verdict>, error: Option<&str>| {
+                let ocsp = OcspStatus {
+                    state,
+                    ..OcspStatus::pending([0; 32])
+                };
+                let ari = ari.map(|verdict| AriAnswer {
+                    window: 0..1,
+                    explanation: None,
+                    verdict,
+                });
+                let status = RevocationStatus {
+                    crl: Some(Check {
+                        answer: crl.map(|reason| listed(0, reason)),
+                        error: None,
+                    }),
+                    ari: Some(Check {
+                        answer: ari,
+                        error: error.map(Into::into),
+                    }),
+                };
+                Verdict::of(Some(&ocsp), Some(&status))
             };
-            Verdict::of(Some(&ocsp), Some(&status))
-        };
         assert_eq!(Verdict::of(None, None), Unchecked);
         assert_eq!(verdict(OcspState::Error, None, None, None), Unknown);
         assert_eq!(verdict(OcspState::Error, Some(None), None, None), Good);
-        assert_eq!(verdict(OcspState::Good, Some(Some(1)), Some(Good), None), Revoked);
-        assert_eq!(verdict(OcspState::Revoked, Some(None), Some(RevocationAnnounced), None), Revoked);
-        assert_eq!(verdict(OcspState::Good, None, Some(RenewalOverdue), Some("timeout")), RenewalOverdue);
-        assert_eq!(verdict(OcspState::NoResponder, None, Some(Good), Some("timeout")), Unknown);
+        assert_eq!(
+            verdict(OcspState::Good, Some(Some(1)), Some(Good), None),
+            Revoked
+        );
+        assert_eq!(
+            verdict(
+                OcspState::Revoked,
+                Some(None),
+                Some(RevocationAnnounced),
+                None
+            ),
+            Revoked
+        );
+        assert_eq!(
+            verdict(OcspState::Good, None, Some(RenewalOverdue), Some("timeout")),
+            RenewalOverdue
+        );
+        assert_eq!(
+            verdict(OcspState::NoResponder, None, Some(Good), Some("timeout")),
+            Unknown
+        );
     }
 
     #[test]
@@ -210,6 +259,9 @@ mod tests {
         assert!(listed(11, None).supersedes(&hold));
         assert!(!listed(10, None).supersedes(&hold));
         assert!(!listed(11, None).supersedes(&listed(10, Some(1))));
-        assert!(hold.supersedes(&listed(10, None)), "two lists can be from the same second");
+        assert!(
+            hold.supersedes(&listed(10, None)),
+            "two lists can be from the same second"
+        );
     }
 }

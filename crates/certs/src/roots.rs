@@ -14,14 +14,17 @@ use webpki_roots::TLS_SERVER_ROOTS;
 use crate::crypto::provider;
 use crate::fetch::{Stream, TlsError, Verifier};
 
-pub static PUBLIC: LazyLock<RootCertStore> = LazyLock::new(|| TLS_SERVER_ROOTS.iter().cloned().collect());
+pub static PUBLIC: LazyLock<RootCertStore> =
+    LazyLock::new(|| TLS_SERVER_ROOTS.iter().cloned().collect());
 
 /// From `SSL_CERT_FILE` and `SSL_CERT_DIR`, or else from the system. Without copies of public roots, which would lack
 /// Mozilla's name constraints.
 pub static OF_MACHINE: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
     let mut found = rustls_native_certs::load_native_certs();
     // That crate skips DER, UTF-16 and a block after a byte order mark.
-    let file = env::var_os("SSL_CERT_FILE").and_then(|path| fs::read(path).ok()).unwrap_or_default();
+    let file = env::var_os("SSL_CERT_FILE")
+        .and_then(|path| fs::read(path).ok())
+        .unwrap_or_default();
     let saved: Vec<_> = pem::saved(&file).unwrap_or_default();
     if saved.is_empty() && !file.is_empty() {
         tracing::warn!(
@@ -35,7 +38,9 @@ pub static OF_MACHINE: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(||
     }
     found.certs.retain(|der| {
         webpki::anchor_from_trusted_cert(der).is_ok_and(|own| {
-            TLS_SERVER_ROOTS.iter().all(|it| it.subject_public_key_info != own.subject_public_key_info)
+            TLS_SERVER_ROOTS
+                .iter()
+                .all(|it| it.subject_public_key_info != own.subject_public_key_info)
         })
     });
     found.certs
@@ -45,7 +50,11 @@ pub static OF_MACHINE: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(||
 pub(crate) struct WithIssuer(pub CertificateDer<'static>);
 
 impl Verifier for WithIssuer {
-    fn secure<'a>(&'a self, stream: Stream, host: &'a str) -> BoxFuture<'a, Result<Stream, TlsError>> {
+    fn secure<'a>(
+        &'a self,
+        stream: Stream,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<Stream, TlsError>> {
         Box::pin(async move {
             let mut roots = PUBLIC.clone();
             // Ignores an issuer that cannot be a trust anchor.
@@ -56,7 +65,11 @@ impl Verifier for WithIssuer {
                 .with_no_client_auth();
             config.resumption = Resumption::disabled();
             let name = ServerName::try_from(host.to_owned())?;
-            Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?) as Stream)
+            Ok(Box::new(
+                TlsConnector::from(Arc::new(config))
+                    .connect(name, stream)
+                    .await?,
+            ) as Stream)
         })
     }
 }

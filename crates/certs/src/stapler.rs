@@ -47,8 +47,19 @@ impl StapleRequest {
     /// `chain` starts with the leaf. `None` if it is empty.
     pub fn of(chain: &[CertificateDer<'static>], namespace: Arc<str>) -> Option<Self> {
         let leaf = chain.first()?.clone();
-        let OcspFacts { url, must_staple, issuer } = OcspFacts::read(chain);
-        Some(Self { fingerprint: fingerprint(&leaf), leaf, issuer, url, namespace, must_staple })
+        let OcspFacts {
+            url,
+            must_staple,
+            issuer,
+        } = OcspFacts::read(chain);
+        Some(Self {
+            fingerprint: fingerprint(&leaf),
+            leaf,
+            issuer,
+            url,
+            namespace,
+            must_staple,
+        })
     }
 }
 
@@ -104,7 +115,9 @@ pub async fn run(
     updates: mpsc::UnboundedReceiver<Update>,
     events: mpsc::Sender<StapleEvent>,
 ) {
-    task::OcspTask::new(environment, cache, settings).run(updates, events).await;
+    task::OcspTask::new(environment, cache, settings)
+        .run(updates, events)
+        .await;
 }
 
 /// Jitter must only differ between processes. Without entropy, there is none.

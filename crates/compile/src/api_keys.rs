@@ -26,19 +26,35 @@ pub(super) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKey
         )));
     };
     let name = name.map_err(|error| invalid(format!("The value of {API_KEY_SECRET} {error}")))?;
-    let lists = required_secret(store, API_KEY_SECRET, &name)?.users.as_ref();
-    let Some(keys) = lists.map(|lists| lists.api_keys.clone()).filter(|keys| !keys.is_empty()) else {
+    let lists = required_secret(store, API_KEY_SECRET, &name)?
+        .users
+        .as_ref();
+    let Some(keys) = lists
+        .map(|lists| lists.api_keys.clone())
+        .filter(|keys| !keys.is_empty())
+    else {
         let why = format!("Secret {name} has no usable API key: {}", rule());
         return Err(Problem::closing(API_KEY_SECRET, Reason::NoApiKeys, why));
     };
     let (field, name_field) = fields(stated);
-    Ok(Arc::new(ApiKeyAuth { keys, secret: name, field, name_field }))
+    Ok(Arc::new(ApiKeyAuth {
+        keys,
+        secret: name,
+        field,
+        name_field,
+    }))
 }
 
 /// The request fields for the key and for its name.
 pub(super) fn fields(stated: &StatedApiKey) -> (HeaderName, HeaderName) {
     (
-        stated.field.clone().unwrap_or(HeaderName::from_static("x-api-key")),
-        stated.name_field.clone().unwrap_or(HeaderName::from_static("x-api-key-name")),
+        stated
+            .field
+            .clone()
+            .unwrap_or(HeaderName::from_static("x-api-key")),
+        stated
+            .name_field
+            .clone()
+            .unwrap_or(HeaderName::from_static("x-api-key-name")),
     )
 }

@@ -23,9 +23,21 @@ pub(super) fn resolve(password: &Password, store: &Store) -> Result<Arc<Password
             )));
         }
     };
-    let lacks = |what| Problem::closing(AUTH_SECRET, Reason::NoUsers, format!("Secret {name} has no {what}"));
+    let lacks = |what| {
+        Problem::closing(
+            AUTH_SECRET,
+            Reason::NoUsers,
+            format!("Secret {name} has no {what}"),
+        )
+    };
     let lists = required_secret(store, AUTH_SECRET, name)?.users.as_deref();
-    let list = lists.and_then(|lists| if password.is_map { lists.map.as_ref() } else { lists.file.as_ref() });
+    let list = lists.and_then(|lists| {
+        if password.is_map {
+            lists.map.as_ref()
+        } else {
+            lists.file.as_ref()
+        }
+    });
     let users = list.ok_or_else(|| lacks("key \"auth\" with lines of the form user:hash"))?;
     if password.is_digest && !users.has_realm(&password.realm) {
         return Err(lacks(
@@ -38,7 +50,11 @@ pub(super) fn resolve(password: &Password, store: &Store) -> Result<Arc<Password
         ));
     }
     let realm = password.realm.replace('\\', "\\\\").replace('"', "\\\"");
-    let scheme = if password.is_digest { "Digest" } else { "Basic" };
+    let scheme = if password.is_digest {
+        "Digest"
+    } else {
+        "Basic"
+    };
     let challenge = HeaderValue::try_from(format!("{scheme} realm=\"{realm}\""));
     Ok(Arc::new(PasswordAuth {
         users: users.clone(),

@@ -58,7 +58,11 @@ pub(super) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTl
         None => None,
         Some(Err(error)) => {
             let why = format!("The value of {PROXY_SSL_SECRET} {error}");
-            return Err(Problem::closing(PROXY_SSL_SECRET, Reason::InvalidSecretName, why));
+            return Err(Problem::closing(
+                PROXY_SSL_SECRET,
+                Reason::InvalidSecretName,
+                why,
+            ));
         }
         Some(Ok(name)) => Some((name, &**required_secret(store, PROXY_SSL_SECRET, name)?)),
     };
@@ -73,16 +77,23 @@ pub(super) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTl
         let why = format!("proxy-ssl-ciphers and proxy-ssl-protocols cannot be used: {error}");
         Problem::closing("proxy-ssl-ciphers", Reason::InvalidAnnotation, why)
     })?;
-    Ok(Arc::new(BackendTls { tls, name: stated.name.clone() }))
+    Ok(Arc::new(BackendTls {
+        tls,
+        name: stated.name.clone(),
+    }))
 }
 
-fn own_certificate<'a>((name, secret): (&ObjectName, &'a Secret)) -> Result<Option<&'a KeyPair>, Problem> {
+fn own_certificate<'a>(
+    (name, secret): (&ObjectName, &'a Secret),
+) -> Result<Option<&'a KeyPair>, Problem> {
     match &secret.pair {
         None => Ok(None),
         Some(Ok(pair)) => Ok(Some(pair)),
-        Some(Err(error)) => {
-            Err(unusable(name, error.reason(), &format!("has no usable client certificate: {error}")))
-        }
+        Some(Err(error)) => Err(unusable(
+            name,
+            error.reason(),
+            &format!("has no usable client certificate: {error}"),
+        )),
     }
 }
 
@@ -94,14 +105,27 @@ fn accepted(
     if !stated.verify {
         return Ok(BackendTrust::Any);
     }
-    let Some((name, secret)) = secret else { return Ok(BackendTrust::Public) };
-    let authorities = store
-        .authorities_of(secret)
-        .ok_or_else(|| unusable(name, Reason::BackendCaMissing, "has no ca.crt to verify backends with"))?;
-    let authorities = authorities.map_err(|error| {
-        unusable(name, Reason::InvalidBackendCa, &format!("cannot be used to verify backends with: {error}"))
+    let Some((name, secret)) = secret else {
+        return Ok(BackendTrust::Public);
+    };
+    let authorities = store.authorities_of(secret).ok_or_else(|| {
+        unusable(
+            name,
+            Reason::BackendCaMissing,
+            "has no ca.crt to verify backends with",
+        )
     })?;
-    Ok(BackendTrust::IssuedBy(authorities, stated.depth.unwrap_or(1)))
+    let authorities = authorities.map_err(|error| {
+        unusable(
+            name,
+            Reason::InvalidBackendCa,
+            &format!("cannot be used to verify backends with: {error}"),
+        )
+    })?;
+    Ok(BackendTrust::IssuedBy(
+        authorities,
+        stated.depth.unwrap_or(1),
+    ))
 }
 
 fn unusable(secret: &ObjectName, reason: Reason, why: &str) -> Problem {

@@ -34,8 +34,13 @@ pub(super) struct Examined {
 pub(super) fn read(store: &Store, (kind, name): &ObjectKey) -> Option<Arc<ClientCa>> {
     Some(match kind {
         Kind::Secret => store.secret(name)?.client_ca.clone()?,
-        Kind::ConfigMap => ClientCa::new(store.config_map(name)?.data.get("ca.crt")?.as_bytes(), None),
-        _ => ClientCa::new(store.cluster_trust_bundle(name)?.certificates.as_bytes(), None),
+        Kind::ConfigMap => {
+            ClientCa::new(store.config_map(name)?.data.get("ca.crt")?.as_bytes(), None)
+        }
+        _ => ClientCa::new(
+            store.cluster_trust_bundle(name)?.certificates.as_bytes(),
+            None,
+        ),
     })
 }
 
@@ -50,43 +55,87 @@ impl Compiled {
     ) -> Examined {
         let object = (source.object.kind, source.object.id.clone());
         let is_of_edge = is_used && matches!(source.role, Role::ClientCa | Role::BackendCa);
-        let own = is_of_edge.then(|| read(store, &object)?.authorities().ok().cloned()).flatten();
-        let urls = own.as_ref().and_then(|_| store.list_urls(&object).ok()).unwrap_or_default();
+        let own = is_of_edge
+            .then(|| read(store, &object)?.authorities().ok().cloned())
+            .flatten();
+        let urls = own
+            .as_ref()
+            .and_then(|_| store.list_urls(&object).ok())
+            .unwrap_or_default();
         let keys: Vec<ListKey> = urls.into_iter().map(|url| (object.clone(), url)).collect();
         self.want_lists(source, own.clone().filter(|_| !keys.is_empty()), &keys);
 
         let of_edge = own.and_then(|own| store.with_downloads(&own, [object]).ok());
-        let of_mesh = self.snapshot.trust.as_ref().filter(|_| is_used && source.role == Role::MeshRoot);
-        let trust = of_edge.as_ref().map(|it| it.trust()).or(of_mesh.map(|it| it.trust()));
-        let purpose = if source.role == Role::BackendCa { Purpose::Server } else { Purpose::Client };
-        let findings = trust.into_iter().flat_map(|it| it.findings(purpose, now.max(0).cast_unsigned()));
-        let downloads = keys.iter().filter_map(|key| Some((&key.1, store.download(key)?)));
+        let of_mesh = self
+            .snapshot
+            .trust
+            .as_ref()
+            .filter(|_| is_used && source.role == Role::MeshRoot);
+        let trust = of_edge
+            .as_ref()
+            .map(|it| it.trust())
+            .or(of_mesh.map(|it| it.trust()));
+        let purpose = if source.role == Role::BackendCa {
+            Purpose::Server
+        } else {
+            Purpose::Client
+        };
+        let findings = trust
+            .into_iter()
+            .flat_map(|it| it.findings(purpose, now.max(0).cast_unsigned()));
+        let downloads = keys
+            .iter()
+            .filter_map(|key| Some((&key.1, store.download(key)?)));
         let failures = downloads.clone().filter_map(|(url, download)| {
             let (severity, consequence) = match download.list {
                 Some(_) => (Severity::Warning, "The previous list stays in use"),
-                None => {
-                    (Severity::Error, "Certificates are rejected unless other lists cover their whole chain")
-                }
+                None => (
+                    Severity::Error,
+                    "Certificates are rejected unless other lists cover their whole chain",
+                ),
             };
             let url = quoted(url.split('?').next().unwrap_or_default());
-            let message =
-                format!("The download of {url} failed: {}. {consequence}.", download.error.as_ref()?);
+            let message = format!(
+                "The download of {url} failed: {}. {consequence}.",
+                download.error.as_ref()?
+            );
             let field = format!("metadata.annotations[{}]", quoted(ANNOTATION));
-            Some(Diagnostic::new(severity, source.object.clone(), field, Reason::CrlDownloadFailed, message))
+            Some(Diagnostic::new(
+                severity,
+                source.object.clone(),
+                field,
+                Reason::CrlDownloadFailed,
+                message,
+            ))
         });
         Examined {
-            diagnostics: findings.filter_map(|it| diagnose(source, it)).chain(failures).collect(),
+            diagnostics: findings
+                .filter_map(|it| diagnose(source, it))
+                .chain(failures)
+                .collect(),
             dates: downloads
                 .filter_map(|(_, it)| it.list.as_ref().filter(|it| !it.is_delta)?.dated())
                 .collect(),
         }
     }
 
-    fn want_lists(&mut self, source: &Source, authorities: Option<Arc<ClientAuthorities>>, keys: &[ListKey]) {
+    fn want_lists(
+        &mut self,
+        source: &Source,
+        authorities: Option<Arc<ClientAuthorities>>,
+        keys: &[ListKey],
+    ) {
         match (self.wanted_lists.get(source), authorities) {
             (Some(known), Some(new)) if known.keys == keys && known.authorities.is_same(&new) => {}
             (_, Some(authorities)) => {
-                self.wanted_lists.insert(source.clone(), Wanted { keys: keys.to_vec(), authorities }.into());
+                self.wanted_lists.insert(
+                    source.clone(),
+                    Wanted {
+                        keys: keys.to_vec(),
+                        authorities,
+                    }
+                    .into(),
+                );
             }
             (Some(_), None) => _ = self.wanted_lists.remove(source),
             (None, None) => {}
@@ -122,7 +171,9 @@ fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
         Finding::Unlisted(name) => (
             Severity::Warning,
             Reason::IssuerCrlMissing,
-            format!("No revocation list covers the intermediate CA {name}: add the list of its issuer."),
+            format!(
+                "No revocation list covers the intermediate CA {name}: add the list of its issuer."
+            ),
         ),
         Finding::ScopedLists(issuer) => (
             Severity::Info,
@@ -141,5 +192,11 @@ fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
             ),
         ),
     };
-    Some(Diagnostic::new(severity, source.object.clone(), "", reason, message))
+    Some(Diagnostic::new(
+        severity,
+        source.object.clone(),
+        "",
+        reason,
+        message,
+    ))
 }

@@ -65,16 +65,30 @@ pub fn compile_host_certificates(
         return Outcome::default();
     }
     let mut outcome_after = |previous| {
-        outcome_of(host, sets, entries, served, Resolver::new(gate, Some(host), previous).among(sets))
+        outcome_of(
+            host,
+            sets,
+            entries,
+            served,
+            Resolver::new(gate, Some(host), previous).among(sets),
+        )
     };
     let outcome = outcome_after(previous);
-    let lost = previous.is_some_and(|previous| previous.iter().any(|before| !has_secret(&outcome, before)));
+    let lost = previous
+        .is_some_and(|previous| previous.iter().any(|before| !has_secret(&outcome, before)));
     // Compile again without the certificate that was replaced, so that diagnostics do not depend on it.
-    if lost { outcome_after(outcome.certificates.as_ref()) } else { outcome }
+    if lost {
+        outcome_after(outcome.certificates.as_ref())
+    } else {
+        outcome
+    }
 }
 
 fn has_secret(outcome: &Outcome, binding: &Binding) -> bool {
-    let mut left = outcome.certificates.iter().flat_map(|certificates| certificates.iter());
+    let mut left = outcome
+        .certificates
+        .iter()
+        .flat_map(|certificates| certificates.iter());
     left.any(|left| left.certificate.secret == binding.certificate.secret)
 }
 
@@ -86,7 +100,10 @@ fn outcome_of(
     mut resolver: Resolver<'_>,
 ) -> Outcome {
     let now = resolver.gate.now;
-    let offers: Vec<_> = sets.iter().map(|set| offer_of(set, host, entries, &mut resolver)).collect();
+    let offers: Vec<_> = sets
+        .iter()
+        .map(|set| offer_of(set, host, entries, &mut resolver))
+        .collect();
     let winner = winner(&offers, now);
     let mut bindings = Vec::new();
     if let Some(winner) = winner {
@@ -94,8 +111,11 @@ fn outcome_of(
         report_duplicates(winner, host, now, &mut resolver.diagnostics);
     }
     if let Some(winner) = winner.filter(|winner| !winner.wants_default) {
-        bindings =
-            [winner.bindings.clone(), for_older_clients(winner, host, entries, &mut resolver)].concat();
+        bindings = [
+            winner.bindings.clone(),
+            for_older_clients(winner, host, entries, &mut resolver),
+        ]
+        .concat();
     }
     // A PEM file for exactly this host takes precedence over the default certificate, and over an expired one.
     if !bindings.iter().any(|binding| resolver.is_valid(binding)) {
@@ -108,8 +128,14 @@ fn outcome_of(
         report_unmatched(&offers, host, &mut resolver.diagnostics);
     }
     let mut bindings = bindings.into_iter();
-    let certificates = bindings.next().map(|first| resolver.settle(first, bindings));
-    Outcome { certificates, diagnostics: resolver.diagnostics, recheck_at: resolver.recheck_at }
+    let certificates = bindings
+        .next()
+        .map(|first| resolver.settle(first, bindings));
+    Outcome {
+        certificates,
+        diagnostics: resolver.diagnostics,
+        recheck_at: resolver.recheck_at,
+    }
 }
 
 /// Selects the default certificate: that of the setting, otherwise `generated`. A certificate from a Secret stays in use
@@ -121,11 +147,23 @@ pub fn compile_default_certificate(
 ) -> DefaultOutcome {
     let mut resolver = Resolver::new(gate, None, previous);
     let secret = gate.settings.default_ssl_certificate.clone();
-    let claim = secret.is_some().then_some(Claim { claimant: Claimant::Default, secret });
-    let mut bindings = claim.map(|claim| resolver.resolve(&claim)).unwrap_or_default().into_iter();
-    let first = bindings.next().unwrap_or_else(|| resolver.generated(generated));
+    let claim = secret.is_some().then_some(Claim {
+        claimant: Claimant::Default,
+        secret,
+    });
+    let mut bindings = claim
+        .map(|claim| resolver.resolve(&claim))
+        .unwrap_or_default()
+        .into_iter();
+    let first = bindings
+        .next()
+        .unwrap_or_else(|| resolver.generated(generated));
     let certificates = resolver.settle(first, bindings);
-    DefaultOutcome { certificates, diagnostics: resolver.diagnostics, recheck_at: resolver.recheck_at }
+    DefaultOutcome {
+        certificates,
+        diagnostics: resolver.diagnostics,
+        recheck_at: resolver.recheck_at,
+    }
 }
 
 /// Like the default certificate, for one reference of a listener. The diagnostics are only those about `secret` as a
@@ -136,11 +174,20 @@ pub(crate) fn compile_reference(
     previous: Option<&Arc<HostCertificates>>,
 ) -> Outcome {
     let mut resolver = Resolver::new(gate, None, previous);
-    let claim = Claim { claimant: Claimant::Default, secret: Some(secret.clone()) };
+    let claim = Claim {
+        claimant: Claimant::Default,
+        secret: Some(secret.clone()),
+    };
     let mut bindings = resolver.resolve(&claim).into_iter();
     let diagnostics = std::mem::take(&mut resolver.diagnostics);
-    let certificates = bindings.next().map(|first| resolver.settle(first, bindings));
-    Outcome { certificates, diagnostics, recheck_at: resolver.recheck_at }
+    let certificates = bindings
+        .next()
+        .map(|first| resolver.settle(first, bindings));
+    Outcome {
+        certificates,
+        diagnostics,
+        recheck_at: resolver.recheck_at,
+    }
 }
 
 /// Certificates of one route set for the host.
@@ -155,7 +202,11 @@ struct Offer<'a> {
 
 impl Offer<'_> {
     fn is_valid(&self, now: i64) -> bool {
-        self.wants_default || self.bindings.iter().any(|b| b.certificate.pair.is_accepted_at(now))
+        self.wants_default
+            || self
+                .bindings
+                .iter()
+                .any(|b| b.certificate.pair.is_accepted_at(now))
     }
 }
 
@@ -167,22 +218,37 @@ fn offer_of<'a>(
     entries: &mut TlsEntries,
     resolver: &mut Resolver<'_>,
 ) -> Offer<'a> {
-    let textual: Vec<_> = set.tls.naming(host).filter_map(|entry| claim_of(set, entry)).collect();
+    let textual: Vec<_> = set
+        .tls
+        .naming(host)
+        .filter_map(|entry| claim_of(set, entry))
+        .collect();
     let wants_default = textual.is_empty() && set.tls.naming(host).next().is_some();
 
-    let mut bindings: Vec<_> = textual.iter().flat_map(|claim| resolver.resolve(claim)).collect();
+    let mut bindings: Vec<_> = textual
+        .iter()
+        .flat_map(|claim| resolver.resolve(claim))
+        .collect();
     let mut unmatched = textual.is_empty() && !set.requests_certificate(host);
     if !wants_default && !bindings.iter().any(|binding| resolver.is_valid(binding)) {
         let fitting = |entry: &TlsBinding| {
             claim_of(set, entry).filter(|claim| resolver.fits(claim, entry.implies(host)))
         };
         let candidates = entries.candidates(resolver.gate.store, set, host, resolver.previous);
-        let fitting: Vec<_> =
-            candidates.into_iter().filter(|entry| !entry.names(host)).filter_map(fitting).collect();
+        let fitting: Vec<_> = candidates
+            .into_iter()
+            .filter(|entry| !entry.names(host))
+            .filter_map(fitting)
+            .collect();
         unmatched &= fitting.is_empty();
         bindings.extend(fitting.iter().flat_map(|claim| resolver.resolve(claim)));
     }
-    Offer { set, bindings, wants_default, unmatched }
+    Offer {
+        set,
+        bindings,
+        wants_default,
+        unmatched,
+    }
 }
 
 /// Certificates of other entries that cover the host and have a less preferred key, such as an RSA wildcard beside an
@@ -196,18 +262,33 @@ fn for_older_clients(
     if offer.set.tls.len() == 1 || !offer.is_valid(resolver.gate.now) {
         return Vec::new();
     }
-    let last = offer.bindings.iter().map(|binding| binding.certificate.pair.algorithm).max();
+    let last = offer
+        .bindings
+        .iter()
+        .map(|binding| binding.certificate.pair.algorithm)
+        .max();
     let candidates = entries.candidates(resolver.gate.store, offer.set, host, resolver.previous);
     let others = candidates.into_iter().filter(|entry| !entry.names(host));
     let claims = others.filter_map(|entry| claim_of(offer.set, entry));
-    let claims: Vec<_> = claims.filter(|claim| resolver.algorithm_for(claim, host) > last).collect();
-    claims.iter().flat_map(|claim| resolver.resolve(claim)).collect()
+    let claims: Vec<_> = claims
+        .filter(|claim| resolver.algorithm_for(claim, host) > last)
+        .collect();
+    claims
+        .iter()
+        .flat_map(|claim| resolver.resolve(claim))
+        .collect()
 }
 
 /// For an entry with a `secretName`, valid or not.
 fn claim_of<'a>(set: &'a Arc<RouteSet>, entry: &TlsBinding) -> Option<Claim<'a>> {
-    let claimant = Claimant::Routes { set, entry: entry.index };
-    (entry.secret != TlsSecret::Default).then(|| Claim { claimant, secret: entry.secret.name().cloned() })
+    let claimant = Claimant::Routes {
+        set,
+        entry: entry.index,
+    };
+    (entry.secret != TlsSecret::Default).then(|| Claim {
+        claimant,
+        secret: entry.secret.name().cloned(),
+    })
 }
 
 fn winner<'o, 'a>(offers: &'o [Offer<'a>], now: i64) -> Option<&'o Offer<'a>> {
@@ -222,8 +303,13 @@ fn report_conflicts(
     host: &HostPattern,
     diagnostics: &mut Vec<Diagnostic>,
 ) {
-    let digests =
-        |offer: &Offer<'_>| offer.bindings.iter().map(|b| b.certificate.pair.digest).collect::<Vec<_>>();
+    let digests = |offer: &Offer<'_>| {
+        offer
+            .bindings
+            .iter()
+            .map(|b| b.certificate.pair.digest)
+            .collect::<Vec<_>>()
+    };
     let served = digests(winner);
     for loser in offers {
         let loses_default = loser.wants_default && !winner.wants_default;
@@ -234,7 +320,11 @@ fn report_conflicts(
             } else {
                 format!("the certificate of Ingress {by}")
             };
-            let requested = if loses_default { "the default certificate" } else { "the one in secretName" };
+            let requested = if loses_default {
+                "the default certificate"
+            } else {
+                "the one in secretName"
+            };
             let message = format!("{host} uses {served}, not {requested}");
             diagnostics.push(loser.set.warning("spec.tls", Reason::HostConflict, message));
         }
@@ -242,14 +332,25 @@ fn report_conflicts(
 }
 
 /// Reports entries of the winning Ingress that are not used: only the first certificate for each key algorithm is.
-fn report_duplicates(winner: &Offer<'_>, host: &HostPattern, now: i64, diagnostics: &mut Vec<Diagnostic>) {
+fn report_duplicates(
+    winner: &Offer<'_>,
+    host: &HostPattern,
+    now: i64,
+    diagnostics: &mut Vec<Diagnostic>,
+) {
     let is_valid = |binding: &&Binding| binding.certificate.pair.is_accepted_at(now);
     let any_valid = winner.bindings.iter().any(|binding| is_valid(&binding));
-    let usable: Vec<_> = winner.bindings.iter().filter(|binding| !any_valid || is_valid(binding)).collect();
+    let usable: Vec<_> = winner
+        .bindings
+        .iter()
+        .filter(|binding| !any_valid || is_valid(binding))
+        .collect();
     for (first, loser) in duplicates(&usable).collect::<BTreeSet<_>>() {
         let is_meant = |entry: &&TlsBinding| entry.secret.name() == Some(loser);
         // Entries without this host are for other hosts of their certificate.
-        let Some(entry) = winner.set.tls.naming(host).find(is_meant) else { continue };
+        let Some(entry) = winner.set.tls.naming(host).find(is_meant) else {
+            continue;
+        };
         let field = format!("spec.tls[{}].secretName", entry.index);
         let message = format!(
             "{host} uses the certificate of Secret {first}, which comes first and has the same key algorithm"
@@ -259,13 +360,22 @@ fn report_duplicates(winner: &Offer<'_>, host: &HostPattern, now: i64, diagnosti
 }
 
 /// Secrets that are not used, each after the one that is used instead because it has the same key algorithm.
-fn duplicates<'b>(bindings: &'b [&Binding]) -> impl Iterator<Item = (&'b ObjectName, &'b ObjectName)> {
+fn duplicates<'b>(
+    bindings: &'b [&Binding],
+) -> impl Iterator<Item = (&'b ObjectName, &'b ObjectName)> {
     bindings.iter().enumerate().filter_map(|(position, loser)| {
         let pair = &loser.certificate.pair;
-        let mut before = bindings.iter().take(position).map(|binding| &binding.certificate);
+        let mut before = bindings
+            .iter()
+            .take(position)
+            .map(|binding| &binding.certificate);
         let first = before.find(|first| first.pair.algorithm == pair.algorithm)?;
         let differs = first.pair.digest != pair.digest;
-        first.secret.as_ref().zip(loser.certificate.secret.as_ref()).filter(|_| differs)
+        first
+            .secret
+            .as_ref()
+            .zip(loser.certificate.secret.as_ref())
+            .filter(|_| differs)
     })
 }
 
@@ -280,14 +390,21 @@ fn report_unmatched(offers: &[Offer<'_>], host: &HostPattern, diagnostics: &mut 
 
 /// PEM files with this host among their DNS names: valid ones first, then sorted by name.
 fn pem_pairs(host: &HostPattern, resolver: &mut Resolver<'_>) -> Vec<Binding> {
-    let present = resolver.gate.store.pem_pairs_of(host).map(|secret| secret.metadata.name.clone());
+    let present = resolver
+        .gate
+        .store
+        .pem_pairs_of(host)
+        .map(|secret| secret.metadata.name.clone());
     // Deleted and unreadable files are no longer in the index.
     let before = resolver.previous_pem_pairs();
     let secrets: BTreeSet<_> = present.chain(before).collect();
 
     let mut bindings = Vec::new();
     for secret in secrets {
-        let claim = Claim { claimant: Claimant::PemPair, secret: Some(secret) };
+        let claim = Claim {
+            claimant: Claimant::PemPair,
+            secret: Some(secret),
+        };
         if resolver.fits(&claim, true) {
             bindings.extend(resolver.resolve(&claim));
         }

@@ -26,12 +26,26 @@ pub(super) fn diagnose<'a>(
         first.get_or_insert(certificate);
     }
     let certificate = first.filter(|_| is_narrow(policy))?;
-    let key = if certificate.pair.algorithm == Algorithm::Rsa { "RSA" } else { "ECDSA" };
-    let hosts = if *host == HostPattern::Any { "the hosts that use it".to_owned() } else { host.to_string() };
+    let key = if certificate.pair.algorithm == Algorithm::Rsa {
+        "RSA"
+    } else {
+        "ECDSA"
+    };
+    let hosts = if *host == HostPattern::Any {
+        "the hosts that use it".to_owned()
+    } else {
+        host.to_string()
+    };
     let message = format!(
         "no suite in ssl-ciphers fits the key of this certificate, so clients with TLS 1.2 cannot connect to {hosts}: add \
          ECDHE-{key}-AES128-GCM-SHA256"
     );
     let object = ObjectRef::new(Kind::Secret, certificate.secret.as_ref()?);
-    Some(Diagnostic::new(Severity::Warning, object, "", Reason::NoCipherSuite, message))
+    Some(Diagnostic::new(
+        Severity::Warning,
+        object,
+        "",
+        Reason::NoCipherSuite,
+        message,
+    ))
 }

@@ -8,7 +8,15 @@ use portcullis_tokens::vendors;
 /// Claims with one value.
 const SINGLE: [&str; 6] = [EMAIL, EMAIL_DOMAIN, "azp", "hd", "sub", "tid"];
 /// Further claims that are not mistaken for a value.
-const USUAL: [&str; 7] = ["acr", "amr", "email_verified", "groups", "preferred_username", "roles", "scope"];
+const USUAL: [&str; 7] = [
+    "acr",
+    "amr",
+    "email_verified",
+    "groups",
+    "preferred_username",
+    "roles",
+    "scope",
+];
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -17,7 +25,11 @@ const USUAL: [&str; 7] = ["acr", "amr", "email_verified", "groups", "preferred_u
 pub(super) struct AnyTenant;
 
 pub(super) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), AnyTenant> {
-    if vendors::is_for_all_tenants(issuer) && !rules.names("tid") { Err(AnyTenant) } else { Ok(()) }
+    if vendors::is_for_all_tenants(issuer) && !rules.names("tid") {
+        Err(AnyTenant)
+    } else {
+        Ok(())
+    }
 }
 
 /// Says why probably no token meets the rules.
@@ -32,7 +44,8 @@ pub(super) fn unmeetable_by_tokens(rules: &ClaimRules) -> Option<String> {
 
 pub(super) fn about_user_flow(issuer: &str, rules: &ClaimRules) -> Option<String> {
     let advice = "All user flows of the tenant sign with the same keys: add a rule on tfp or acr to accept only this one.";
-    (vendors::is_user_flow(issuer) && !rules.names("tfp") && !rules.names("acr")).then(|| advice.into())
+    (vendors::is_user_flow(issuer) && !rules.names("tfp") && !rules.names("acr"))
+        .then(|| advice.into())
 }
 
 /// Says why probably no user meets the rules.
@@ -40,17 +53,24 @@ pub(super) fn unmeetable(rules: &ClaimRules) -> Option<String> {
     let mut previous = None;
     rules.0.iter().find_map(|rule| {
         let before = previous.replace(rule);
-        about_values(rule).or_else(|| about_comma(before?, rule)).or_else(|| about_conflict(rule, rules))
+        about_values(rule)
+            .or_else(|| about_comma(before?, rule))
+            .or_else(|| about_conflict(rule, rules))
     })
 }
 
 fn about_values(rule: &ClaimRule) -> Option<String> {
     let is_domain = |text: &str| {
         !text.is_empty()
-            && text.split('.').all(|it| !it.is_empty() && !it.contains(['@', '*', ',', ' ', '/', '|']))
+            && text
+                .split('.')
+                .all(|it| !it.is_empty() && !it.contains(['@', '*', ',', ' ', '/', '|']))
     };
     let (is_valid, advice): (&dyn Fn(&str) -> bool, _) = match rule.name.as_str() {
-        EMAIL_DOMAIN | "hd" => (&is_domain, "write whole domains, as in \"= example.com or example.org\""),
+        EMAIL_DOMAIN | "hd" => (
+            &is_domain,
+            "write whole domains, as in \"= example.com or example.org\"",
+        ),
         EMAIL => (
             &|text| {
                 text.split_once('@')
@@ -61,7 +81,11 @@ fn about_values(rule: &ClaimRule) -> Option<String> {
         _ => return None,
     };
     let value = rule.any_of.iter().find(|value| !is_valid(value))?;
-    Some(format!("No user has the {} {}: {advice}.", rule.name, quoted(value)))
+    Some(format!(
+        "No user has the {} {}: {advice}.",
+        rule.name,
+        quoted(value)
+    ))
 }
 
 fn about_comma(before: &ClaimRule, rule: &ClaimRule) -> Option<String> {
@@ -80,10 +104,19 @@ fn about_comma(before: &ClaimRule, rule: &ClaimRule) -> Option<String> {
 fn about_conflict(rule: &ClaimRule, rules: &ClaimRules) -> Option<String> {
     let is_shared = |other: &ClaimRule| {
         other.any_of.is_empty()
-            || other.any_of.iter().any(|a| rule.any_of.iter().any(|b| a.eq_ignore_ascii_case(b)))
+            || other
+                .any_of
+                .iter()
+                .any(|a| rule.any_of.iter().any(|b| a.eq_ignore_ascii_case(b)))
     };
     let is_single = SINGLE.contains(&rule.name.as_str()) && !rule.any_of.is_empty();
-    (is_single && !rules.0.iter().filter(|it| it.name == rule.name).all(is_shared)).then(|| {
+    (is_single
+        && !rules
+            .0
+            .iter()
+            .filter(|it| it.name == rule.name)
+            .all(is_shared))
+    .then(|| {
         format!(
             "A user has one {} and must meet all rules: write its values in one rule, with \"or\".",
             rule.name
@@ -93,8 +126,15 @@ fn about_conflict(rule: &ClaimRule, rules: &ClaimRules) -> Option<String> {
 
 /// Says where the addresses of a provider do not mean what the rules of a login assume.
 pub(super) fn about_provider(issuer: &str, rules: &ClaimRules) -> Option<&'static str> {
-    let is_public = |rule: &ClaimRule| rule.any_of.iter().all(|it| it.eq_ignore_ascii_case("gmail.com"));
-    let names_company = rules.0.iter().any(|it| it.name.as_str() == EMAIL_DOMAIN && !is_public(it));
+    let is_public = |rule: &ClaimRule| {
+        rule.any_of
+            .iter()
+            .all(|it| it.eq_ignore_ascii_case("gmail.com"))
+    };
+    let names_company = rules
+        .0
+        .iter()
+        .any(|it| it.name.as_str() == EMAIL_DOMAIN && !is_public(it));
     if vendors::is_google(issuer) && names_company && !rules.names("hd") {
         return Some(
             "email_domain also admits a private Google account that was created with a company address: write \

@@ -31,10 +31,17 @@ enum NotServed {
 impl<'a> Classes<'a> {
     pub fn new(store: &'a Store, settings: &'a Settings) -> Self {
         let ours = |controller: &str| controller == settings.controller_class;
-        let default_is_ours = store.ingress_classes().any(|class| class.default && ours(&class.controller));
-        let serve_classless =
-            default_is_ours || settings.watch_ingress_without_class || !settings.source.capabilities().shared;
-        Self { store, settings, serve_classless }
+        let default_is_ours = store
+            .ingress_classes()
+            .any(|class| class.default && ours(&class.controller));
+        let serve_classless = default_is_ours
+            || settings.watch_ingress_without_class
+            || !settings.source.capabilities().shared;
+        Self {
+            store,
+            settings,
+            serve_classless,
+        }
     }
 
     pub fn serves(&self, set: &RouteSet) -> bool {
@@ -59,7 +66,11 @@ impl<'a> Classes<'a> {
     fn refusal_of_class(&self, name: &str) -> Option<NotServed> {
         match self.store.ingress_class(name) {
             Some(class) if class.controller == self.settings.controller_class => None,
-            Some(_) if self.settings.ingress_class_by_name && name == self.settings.ingress_class => None,
+            Some(_)
+                if self.settings.ingress_class_by_name && name == self.settings.ingress_class =>
+            {
+                None
+            }
             Some(_) => Some(NotServed::Foreign),
             None if name == self.settings.ingress_class => None,
             None => Some(NotServed::Unknown),
@@ -91,19 +102,33 @@ impl<'a> Classes<'a> {
             ),
             NotServed::Classless => (
                 Reason::NoIngressClass,
-                format!("The Ingress is not served: it has no class. The class of this gateway is {ours}."),
+                format!(
+                    "The Ingress is not served: it has no class. The class of this gateway is {ours}."
+                ),
             ),
         };
         if is_mistake {
             message += " Use that name, or remove the field.";
         }
-        let severity = if is_mistake { Severity::Warning } else { Severity::Info };
-        Some(Diagnostic::new(severity, set.object(), "spec.ingressClassName", reason, message))
+        let severity = if is_mistake {
+            Severity::Warning
+        } else {
+            Severity::Info
+        };
+        Some(Diagnostic::new(
+            severity,
+            set.object(),
+            "spec.ingressClassName",
+            reason,
+            message,
+        ))
     }
 }
 
 /// Other names may be those of a second gateway that reads the same folder.
 fn is_copied_or_misspelled(class: &str, ours: &str) -> bool {
-    const OF_EXAMPLES: [&str; 7] = ["alb", "contour", "haproxy", "istio", "kong", "nginx", "traefik"];
+    const OF_EXAMPLES: [&str; 7] = [
+        "alb", "contour", "haproxy", "istio", "kong", "nginx", "traefik",
+    ];
     class.is_empty() || OF_EXAMPLES.contains(&class) || nearest(class, [ours]).is_some()
 }

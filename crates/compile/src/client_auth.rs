@@ -53,14 +53,21 @@ impl ClientAuths<'_> {
         previous: Option<&Arc<ClientAuth>>,
     ) -> CompiledClientAuth {
         let mut outcome = CompiledClientAuth::default();
-        let stating = sets.iter().filter(|set| *certificates_of(set) != ClientCertificates::default());
+        let stating = sets
+            .iter()
+            .filter(|set| *certificates_of(set) != ClientCertificates::default());
         let stating: Vec<_> = stating.map(|set| &***set).collect();
-        let (guests, own): (Vec<_>, Vec<_>) = stating.iter().partition(|set| ownership.is_guest(&set.owner));
+        let (guests, own): (Vec<_>, Vec<_>) = stating
+            .iter()
+            .partition(|set| ownership.is_guest(&set.owner));
         let first = |wanted: fn(&ClientCertificates) -> bool| {
-            own.iter().copied().find(|set: &&RouteSet| wanted(certificates_of(set)))
+            own.iter()
+                .copied()
+                .find(|set: &&RouteSet| wanted(certificates_of(set)))
         };
-        let passes =
-            |set: &&Arc<RouteSet>| set.host_effects.passthrough.is_some() && !ownership.is_guest(&set.owner);
+        let passes = |set: &&Arc<RouteSet>| {
+            set.host_effects.passthrough.is_some() && !ownership.is_guest(&set.owner)
+        };
         let (deciding, check) = match (
             first(|it| it.secret.is_some()),
             first(|it| it.protection().is_some() && !it.is_without_ca()),
@@ -68,10 +75,14 @@ impl ClientAuths<'_> {
             (Some(set), _) => (Some(set), self.check(set, HOST_CLOSED, &mut outcome)),
             (None, Some(set)) => (Some(set), None),
             // The gateway has no part in the handshakes of the owner.
-            (None, None) if self.settings.enable_ssl_passthrough && sets.iter().any(passes) => (None, None),
+            (None, None) if self.settings.enable_ssl_passthrough && sets.iter().any(passes) => {
+                (None, None)
+            }
             (None, None) => match first(ClientCertificates::is_without_ca) {
                 Some(set) => (Some(set), self.check(set, HOST_CLOSED, &mut outcome)),
-                None => self.check_of_guests(ownership, &guests, &mut outcome).unzip(),
+                None => self
+                    .check_of_guests(ownership, &guests, &mut outcome)
+                    .unzip(),
             },
         };
         if deciding.is_some() {
@@ -84,7 +95,8 @@ impl ClientAuths<'_> {
             match deciding.filter(|first| certificates_of(first).secret.is_some()) {
                 _ if is_closed => {}
                 Some(first) => self.report_conflict(ownership, first, set, &mut outcome),
-                None if certificates_of(set).is_without_ca() && !ownership.is_guest(&set.owner) => {}
+                None if certificates_of(set).is_without_ca() && !ownership.is_guest(&set.owner) => {
+                }
                 None => self.report_missing_authorities(ownership, set, &mut outcome),
             }
         }
@@ -98,14 +110,24 @@ impl ClientAuths<'_> {
         guests: &[&'s RouteSet],
         outcome: &mut CompiledClientAuth,
     ) -> Option<(&'s RouteSet, ClientCheck)> {
-        for guest in guests.iter().filter(|set| certificates_of(set).secret.is_some()) {
+        for guest in guests
+            .iter()
+            .filter(|set| certificates_of(set).secret.is_some())
+        {
             let Some(mut check) = self.check(guest, GUEST_CLOSED, outcome) else {
                 outcome.close(self, ownership, guest, AUTH_TLS_SECRET);
                 continue;
             };
             let consequence = "requires client certificates for the paths of the owner too. If that is intended, \
                                move it to an object of the owner";
-            outcome.contest(self, ownership, guest, AUTH_TLS_SECRET, Severity::Warning, consequence);
+            outcome.contest(
+                self,
+                ownership,
+                guest,
+                AUTH_TLS_SECRET,
+                Severity::Warning,
+                consequence,
+            );
             // It would send the clients of the owner to a page of the guest.
             if check.error_page.take().is_some() {
                 let consequence = "has no effect: move it to an object of the owner";
@@ -151,7 +173,14 @@ impl ClientAuths<'_> {
             first.object(),
             ownership.host
         );
-        outcome.add(self, other, name_of(required), Severity::Warning, Reason::ClientAuthConflict, message);
+        outcome.add(
+            self,
+            other,
+            name_of(required),
+            Severity::Warning,
+            Reason::ClientAuthConflict,
+            message,
+        );
     }
 
     /// Without a CA, clients cannot be verified: an annotation that restricts access closes the host, or the paths of a
@@ -165,7 +194,9 @@ impl ClientAuths<'_> {
         let required = certificates_of(set);
         let (severity, name, consequence) = match required.protection() {
             // The owner has closed the host, or passes it through.
-            _ if required.secret.is_some() => return outcome.close(self, ownership, set, AUTH_TLS_SECRET),
+            _ if required.secret.is_some() => {
+                return outcome.close(self, ownership, set, AUTH_TLS_SECRET);
+            }
             Some(name) if ownership.is_guest(&set.owner) => {
                 outcome.close(self, ownership, set, name);
                 (Severity::Error, name, GUEST_CLOSED)
@@ -173,13 +204,19 @@ impl ClientAuths<'_> {
             Some(name) => (Severity::Error, name, "all requests to its hosts get 403"),
             None => (Severity::Warning, name_of(required), "it has no effect"),
         };
-        let message =
-            format!("{name} requires {AUTH_TLS_SECRET}, which no Ingress of the host has; {consequence}.");
+        let message = format!(
+            "{name} requires {AUTH_TLS_SECRET}, which no Ingress of the host has; {consequence}."
+        );
         outcome.add(self, set, name, severity, Reason::ClientCaMissing, message);
     }
 
     /// `closed` is the consequence of a problem, for diagnostics.
-    fn check(&self, set: &RouteSet, closed: &str, outcome: &mut CompiledClientAuth) -> Option<ClientCheck> {
+    fn check(
+        &self,
+        set: &RouteSet,
+        closed: &str,
+        outcome: &mut CompiledClientAuth,
+    ) -> Option<ClientCheck> {
         let required = certificates_of(set);
         let authorities = self.authorities(set, closed, outcome);
         let subject = match required.subject.clone().transpose() {
@@ -206,14 +243,25 @@ impl ClientAuths<'_> {
             let message = "Clients can authenticate with self-signed certificates. The backend must check the header \
                            ssl-client-verify; auth-tls-match-cn gives no protection.";
             let name = "auth-tls-verify-client";
-            outcome.add(self, set, name, Severity::Warning, Reason::UnverifiedClients, message.into());
+            outcome.add(
+                self,
+                set,
+                name,
+                Severity::Warning,
+                Reason::UnverifiedClients,
+                message.into(),
+            );
         }
         let policy = match verify {
             VerifyClient::Off => None,
             // An error here was already reported for the settings, which this policy is built from.
             _ => Some(self.tls.with_client_auth(&authorities).ok()?),
         };
-        let redirect = |location| Redirect { status: http::StatusCode::FOUND, location, is_guard: true };
+        let redirect = |location| Redirect {
+            status: http::StatusCode::FOUND,
+            location,
+            is_guard: true,
+        };
         Some(ClientCheck {
             verify,
             depth: required.depth.unwrap_or(1),
@@ -246,7 +294,10 @@ impl ClientAuths<'_> {
             }
         };
         let Some(secret) = self.store.secret(name) else {
-            refuse(Reason::SecretNotFound, format!("Secret {name} does not exist"));
+            refuse(
+                Reason::SecretNotFound,
+                format!("Secret {name} does not exist"),
+            );
             return None;
         };
         let Some(authorities) = self.store.authorities_of(secret) else {
@@ -285,7 +336,9 @@ impl ClientAuths<'_> {
         outcome: &mut CompiledClientAuth,
     ) {
         let now = u64::try_from(self.now).unwrap_or(0);
-        outcome.recheck_at = authorities.next_change(now).and_then(|time| i64::try_from(time).ok());
+        outcome.recheck_at = authorities
+            .next_change(now)
+            .and_then(|time| i64::try_from(time).ok());
         let mut warn = |severity, reason, message| {
             outcome.add(self, set, AUTH_TLS_SECRET, severity, reason, message);
         };
@@ -335,7 +388,8 @@ impl CompiledClientAuth {
         consequence: &str,
     ) {
         let field = annotations::field_in(guest, annotation, all.settings);
-        self.found.extend(ownership.report(guest.object(), field, severity, consequence));
+        self.found
+            .extend(ownership.report(guest.object(), field, severity, consequence));
     }
 
     fn add(
@@ -348,7 +402,13 @@ impl CompiledClientAuth {
         message: String,
     ) {
         let field = annotations::field_in(set, annotation, all.settings);
-        self.found.push(Diagnostic::new(severity, set.object(), field, reason, message));
+        self.found.push(Diagnostic::new(
+            severity,
+            set.object(),
+            field,
+            reason,
+            message,
+        ));
     }
 }
 
@@ -367,17 +427,27 @@ fn stricter(required: &ClientCertificates, enforced: &ClientCertificates) -> Opt
     if strictness(required) > strictness(enforced) {
         return Some(name_of(required));
     }
-    (required.subject.is_some() && required.subject != enforced.subject).then_some("auth-tls-match-cn")
+    (required.subject.is_some() && required.subject != enforced.subject)
+        .then_some("auth-tls-match-cn")
 }
 
 /// The annotation for diagnostics.
 fn name_of(required: &ClientCertificates) -> &'static str {
     match required {
-        ClientCertificates { secret: Some(_), .. } => AUTH_TLS_SECRET,
-        ClientCertificates { verify: Some(_), .. } => "auth-tls-verify-client",
-        ClientCertificates { subject: Some(_), .. } => "auth-tls-match-cn",
+        ClientCertificates {
+            secret: Some(_), ..
+        } => AUTH_TLS_SECRET,
+        ClientCertificates {
+            verify: Some(_), ..
+        } => "auth-tls-verify-client",
+        ClientCertificates {
+            subject: Some(_), ..
+        } => "auth-tls-match-cn",
         ClientCertificates { depth: Some(_), .. } => "auth-tls-verify-depth",
-        ClientCertificates { error_page: Some(_), .. } => "auth-tls-error-page",
+        ClientCertificates {
+            error_page: Some(_),
+            ..
+        } => "auth-tls-error-page",
         _ => "auth-tls-pass-certificate-to-upstream",
     }
 }

@@ -35,8 +35,13 @@ impl ClosedBackends {
         policies: &Policies,
         snapshot: &Snapshot,
     ) -> Option<Vec<Diagnostic>> {
-        let transport = policies.transport(&snapshot.settings.mesh_root_namespace, &BTreeMap::new());
-        let Some(strict) = transport.base.filter(|_| transport.strict()).map(|it| &it.metadata.name) else {
+        let transport =
+            policies.transport(&snapshot.settings.mesh_root_namespace, &BTreeMap::new());
+        let Some(strict) = transport
+            .base
+            .filter(|_| transport.strict())
+            .map(|it| &it.metadata.name)
+        else {
             *self = Self::default();
             return Some(Vec::new());
         };
@@ -51,9 +56,17 @@ impl ClosedBackends {
             *self = Self::default();
         }
         if all || !changes.pods.is_empty() {
-            let is_affected =
-                |cluster: &&Arc<Cluster>| all || addresses(cluster).any(|at| changes.pods.contains(&at.ip()));
-            keys.extend(snapshot.clusters.0.values().filter(is_affected).map(|cluster| cluster.key.clone()));
+            let is_affected = |cluster: &&Arc<Cluster>| {
+                all || addresses(cluster).any(|at| changes.pods.contains(&at.ip()))
+            };
+            keys.extend(
+                snapshot
+                    .clusters
+                    .0
+                    .values()
+                    .filter(is_affected)
+                    .map(|cluster| cluster.key.clone()),
+            );
         }
         let has_new_routes = changes.gateways
             || !changes.listener_sets.is_empty()
@@ -61,9 +74,15 @@ impl ClosedBackends {
             || !changes.hosts.is_empty();
         let mut changed = all || (!self.0.is_empty() && has_new_routes);
         for key in keys {
-            let is_closed =
-                snapshot.clusters.get(&key).is_some_and(|it| is_closed(store, policies, strict, it));
-            changed |= if is_closed { self.0.insert(key).is_none() } else { self.0.remove(&key).is_some() };
+            let is_closed = snapshot
+                .clusters
+                .get(&key)
+                .is_some_and(|it| is_closed(store, policies, strict, it));
+            changed |= if is_closed {
+                self.0.insert(key).is_none()
+            } else {
+                self.0.remove(&key).is_some()
+            };
         }
         changed.then(|| self.diagnose(strict, snapshot).into_iter().collect())
     }
@@ -82,7 +101,12 @@ impl ClosedBackends {
             HostPattern::Any => "rules without a host".to_owned(),
             host => host.to_string(),
         };
-        let named = closed.iter().take(MAX_NAMED_HOSTS).map(name).collect::<Vec<_>>().join(", ");
+        let named = closed
+            .iter()
+            .take(MAX_NAMED_HOSTS)
+            .map(name)
+            .collect::<Vec<_>>()
+            .join(", ");
         let more = match closed.len().saturating_sub(MAX_NAMED_HOSTS) {
             0 => String::new(),
             more => format!(" and {more} more hosts"),
@@ -93,7 +117,13 @@ impl ClosedBackends {
         );
         let object = ObjectRef::new(Kind::PeerAuthentication, strict);
         (!closed.is_empty()).then(|| {
-            Diagnostic::new(Severity::Warning, object, "spec.mtls.mode", Reason::PublicHostsClosed, message)
+            Diagnostic::new(
+                Severity::Warning,
+                object,
+                "spec.mtls.mode",
+                Reason::PublicHostsClosed,
+                message,
+            )
         })
     }
 
@@ -103,14 +133,20 @@ impl ClosedBackends {
             RouteAction::Split(split) => split.routes().any(|leg| self.closes(leg)),
             _ => false,
         };
-        let alternatives =
-            std::iter::successors(Some(route), |it| it.conditional.as_ref()?.otherwise.as_deref());
-        alternatives.chain(route.canary.as_ref().map(|canary| &*canary.route)).any(closes_one)
+        let alternatives = std::iter::successors(Some(route), |it| {
+            it.conditional.as_ref()?.otherwise.as_deref()
+        });
+        alternatives
+            .chain(route.canary.as_ref().map(|canary| &*canary.route))
+            .any(closes_one)
     }
 }
 
 fn addresses(cluster: &Cluster) -> impl Iterator<Item = SocketAddr> {
-    cluster.endpoints.iter().map(|endpoint| endpoint.policy_address())
+    cluster
+        .endpoints
+        .iter()
+        .map(|endpoint| endpoint.policy_address())
 }
 
 fn is_closed(store: &Store, policies: &Policies, strict: &ObjectName, cluster: &Cluster) -> bool {
@@ -119,7 +155,9 @@ fn is_closed(store: &Store, policies: &Policies, strict: &ObjectName, cluster: &
             Some(pod) => policies.transport(&pod.metadata.name.namespace, &pod.metadata.labels),
             None => policies.transport(&cluster.key.service.namespace, &BTreeMap::new()),
         };
-        transport.base.is_some_and(|base| base.metadata.name == *strict)
+        transport
+            .base
+            .is_some_and(|base| base.metadata.name == *strict)
             && !transport.has_own_mode(address.port())
     })
 }

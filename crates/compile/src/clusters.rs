@@ -18,7 +18,8 @@ use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::endpoint_health::HealthCheck;
 use portcullis_snapshot::hosts::BackendProtocol;
 use portcullis_store::objects::{
-    EndpointPort, EndpointSlice, ObjectName, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef,
+    EndpointPort, EndpointSlice, ObjectName, PortProtocol, Service, ServiceKind, ServicePort,
+    ServicePortRef,
 };
 use portcullis_store::routes::streams::{StreamService, StreamServices};
 use portcullis_store::routes::{RouteSet, RuleField, ServiceBackend};
@@ -47,7 +48,12 @@ pub(super) struct BackendProblem {
 
 impl BackendProblem {
     fn error(reason: Reason, unavailable: &'static str, message: String) -> Self {
-        Self { severity: Severity::Error, reason, unavailable, message }
+        Self {
+            severity: Severity::Error,
+            reason,
+            unavailable,
+            message,
+        }
     }
 
     /// The diagnostic for a TCP or UDP service with this backend.
@@ -67,8 +73,13 @@ pub(super) fn compile_cluster(
     let uses = |set: &&Arc<RouteSet>| mention(set, key, settings).is_some();
     let filed = key.reached(false);
     let users = store.routes_to(&filed);
-    let mut users = users.filter(|set| classes.serves(set)).filter(uses).peekable();
-    let setting = of_settings(settings).find(|(_, named)| named == key).map(|(setting, _)| setting);
+    let mut users = users
+        .filter(|set| classes.serves(set))
+        .filter(uses)
+        .peekable();
+    let setting = of_settings(settings)
+        .find(|(_, named)| named == key)
+        .map(|(setting, _)| setting);
     let backend = backend_of(key);
     let mut services = tcp_services_to(store, &backend, key.by_service).peekable();
     let is_used = setting.is_some() || store.gateways().uses(key);
@@ -77,17 +88,26 @@ pub(super) fn compile_cluster(
     }
     let (check, mut diagnostics) = health_check(store, settings, key, users.peek().copied());
     let service = store.service(&key.service);
-    diagnostics.extend(
-        service
-            .into_iter()
-            .flat_map(|it| annotations::balancing(&it.metadata.name, &it.metadata.annotations, settings).1),
-    );
-    let shared = settings.is_nginx().then(|| shared::of(store, classes, settings, key)).flatten();
-    match build(store, settings, key, PortProtocol::Tcp, ForRequests { check, shared }, previous) {
+    diagnostics.extend(service.into_iter().flat_map(|it| {
+        annotations::balancing(&it.metadata.name, &it.metadata.annotations, settings).1
+    }));
+    let shared = settings
+        .is_nginx()
+        .then(|| shared::of(store, classes, settings, key))
+        .flatten();
+    match build(
+        store,
+        settings,
+        key,
+        PortProtocol::Tcp,
+        ForRequests { check, shared },
+        previous,
+    ) {
         (cluster, None) => {
             if let Some((problem, affects)) = backend_warnings::about(&cluster, settings) {
                 let affected = users.filter(|set| affects(set)).take(MAX_DIAGNOSTICS);
-                diagnostics.extend(affected.filter_map(|set| problem_of(set, key, settings, &problem)));
+                diagnostics
+                    .extend(affected.filter_map(|set| problem_of(set, key, settings, &problem)));
             }
             (Some(cluster), diagnostics)
         }
@@ -101,27 +121,45 @@ pub(super) fn compile_cluster(
                 last.message += &format!(" {more} more Ingresses are affected.");
             }
             // A Service of `global-auth-url` that the gateway does not watch is reached by DNS.
-            let setting = setting
-                .filter(|setting| (*setting, problem.reason) != ("global-auth-url", Reason::ServiceNotFound));
+            let setting = setting.filter(|setting| {
+                (*setting, problem.reason) != ("global-auth-url", Reason::ServiceNotFound)
+            });
             diagnostics.extend(setting.map(|setting| about_setting(setting, &problem)));
-            diagnostics.extend(services.map(|(listed, service)| problem.of_service(listed, service)));
+            diagnostics
+                .extend(services.map(|(listed, service)| problem.of_service(listed, service)));
             (Some(cluster), diagnostics)
         }
     }
 }
 
 /// The backends that settings name, each with its setting.
-pub fn of_settings(settings: &Settings) -> impl Iterator<Item = (&'static str, ClusterKey)> + use<> {
-    let default = settings.default_backend_service.as_ref().map(ClusterKey::default_of);
-    let login = settings.global_auth_url.as_deref().and_then(annotations::service_of_url);
+pub fn of_settings(
+    settings: &Settings,
+) -> impl Iterator<Item = (&'static str, ClusterKey)> + use<> {
+    let default = settings
+        .default_backend_service
+        .as_ref()
+        .map(ClusterKey::default_of);
+    let login = settings
+        .global_auth_url
+        .as_deref()
+        .and_then(annotations::service_of_url);
     let login = login.map(|backend| backend.cluster(false));
-    [("default-backend-service", default), ("global-auth-url", login)]
-        .into_iter()
-        .filter_map(|(setting, key)| Some((setting, key?)))
+    [
+        ("default-backend-service", default),
+        ("global-auth-url", login),
+    ]
+    .into_iter()
+    .filter_map(|(setting, key)| Some((setting, key?)))
 }
 
 fn about_setting(setting: &str, problem: &BackendProblem) -> Diagnostic {
-    Diagnostic::general(problem.severity, setting, problem.reason, problem.message.clone())
+    Diagnostic::general(
+        problem.severity,
+        setting,
+        problem.reason,
+        problem.message.clone(),
+    )
 }
 
 /// The TCP services that use a backend.
@@ -130,7 +168,10 @@ fn tcp_services_to<'a>(
     backend: &'a ServiceBackend,
     by_service: bool,
 ) -> impl Iterator<Item = (&'a StreamServices, &'a StreamService)> {
-    let listed = store.stream_services(PortProtocol::Tcp).filter(|_| !by_service).into_iter();
+    let listed = store
+        .stream_services(PortProtocol::Tcp)
+        .filter(|_| !by_service)
+        .into_iter();
     listed.flat_map(move |listed| listed.to(backend).map(move |service| (&**listed, service)))
 }
 
@@ -141,7 +182,14 @@ pub(super) fn compile_datagram_cluster(
     key: &ClusterKey,
     previous: Option<&Arc<Cluster>>,
 ) -> (Arc<Cluster>, Option<BackendProblem>) {
-    build(store, settings, key, PortProtocol::Udp, ForRequests::default(), previous)
+    build(
+        store,
+        settings,
+        key,
+        PortProtocol::Udp,
+        ForRequests::default(),
+        previous,
+    )
 }
 
 /// The backend of HBONE tunnels to a Service.
@@ -151,7 +199,15 @@ pub(super) fn compile_mesh_cluster(
     key: &ClusterKey,
     previous: Option<&Arc<Cluster>>,
 ) -> Arc<Cluster> {
-    build(store, settings, key, PortProtocol::Tcp, ForRequests::default(), previous).0
+    build(
+        store,
+        settings,
+        key,
+        PortProtocol::Tcp,
+        ForRequests::default(),
+        previous,
+    )
+    .0
 }
 
 /// Health check from the annotations of the Service. The port or `set` determine the protocol.
@@ -161,7 +217,9 @@ fn health_check(
     key: &ClusterKey,
     set: Option<&Arc<RouteSet>>,
 ) -> (Option<HealthCheck>, Vec<Diagnostic>) {
-    let Some(service) = store.service(&key.service) else { return (None, Vec::new()) };
+    let Some(service) = store.service(&key.service) else {
+        return (None, Vec::new());
+    };
     let (check, mut diagnostics) =
         annotations::health_check(&key.service, &service.metadata.annotations, settings);
     let metadata = &service.metadata;
@@ -172,9 +230,10 @@ fn health_check(
     ));
     let check = check.and_then(|(path, interval)| {
         let port_has_tls = match find_port(service, &key.port, PortProtocol::Tcp)? {
-            Port::Listed(port) => {
-                port.app_protocol.as_deref().is_some_and(|name| name.eq_ignore_ascii_case("https"))
-            }
+            Port::Listed(port) => port
+                .app_protocol
+                .as_deref()
+                .is_some_and(|name| name.eq_ignore_ascii_case("https")),
             Port::Bare(_) => false,
         };
         let protocol = set.map(|set| set.effects.backend.protocol());
@@ -187,7 +246,11 @@ fn health_check(
             Some(BackendProtocol::Https) => true,
             Some(BackendProtocol::Http1 | BackendProtocol::ClientScheme) | None => port_has_tls,
         };
-        Some(HealthCheck { path, interval, tls })
+        Some(HealthCheck {
+            path,
+            interval,
+            tls,
+        })
     });
     (check, diagnostics)
 }
@@ -213,17 +276,29 @@ fn build(
         Err(problem) => (Vec::new(), Some(problem)),
     };
     let unavailable = problem.as_ref().map(|problem| problem.unavailable);
-    let balancing = store.service(&key.service).map_or_else(Balancing::default, |service| {
-        let port = find_port(service, &key.port, protocol).filter(|_| !endpoints.is_empty());
-        let hints = port.and_then(|port| zones::hints(store, settings, &key.service, &port, &endpoints));
-        Balancing {
-            hints,
-            shared,
-            ..annotations::balancing(&service.metadata.name, &service.metadata.annotations, settings).0
-        }
-    });
+    let balancing = store
+        .service(&key.service)
+        .map_or_else(Balancing::default, |service| {
+            let port = find_port(service, &key.port, protocol).filter(|_| !endpoints.is_empty());
+            let hints = port
+                .and_then(|port| zones::hints(store, settings, &key.service, &port, &endpoints));
+            Balancing {
+                hints,
+                shared,
+                ..annotations::balancing(
+                    &service.metadata.name,
+                    &service.metadata.annotations,
+                    settings,
+                )
+                .0
+            }
+        });
     let is_unchanged = |previous: &Cluster| {
-        previous.endpoints.iter().map(|endpoint| &**endpoint).eq(&endpoints)
+        previous
+            .endpoints
+            .iter()
+            .map(|endpoint| &**endpoint)
+            .eq(&endpoints)
             && previous.unavailable == unavailable
             && previous.check.as_deref() == check.as_ref()
             && previous.balancing == balancing
@@ -236,7 +311,10 @@ fn build(
             Cluster::new(Arc::new(key.clone()), endpoints, unavailable)
         }
     };
-    (Arc::new(cluster.with_check(check).with_balancing(balancing)), problem)
+    (
+        Arc::new(cluster.with_check(check).with_balancing(balancing)),
+        problem,
+    )
 }
 
 fn find_endpoints(
@@ -251,9 +329,17 @@ fn find_endpoints(
             "Service {} does not exist in namespace {}.{}",
             name(),
             quoted(&key.service.namespace),
-            if settings.source.capabilities().shared { "" } else { backend_warnings::DEFINE_SERVICE }
+            if settings.source.capabilities().shared {
+                ""
+            } else {
+                backend_warnings::DEFINE_SERVICE
+            }
         );
-        return Err(BackendProblem::error(Reason::ServiceNotFound, "the Service does not exist", message));
+        return Err(BackendProblem::error(
+            Reason::ServiceNotFound,
+            "the Service does not exist",
+            message,
+        ));
     };
     let port = find_port(service, &key.port, protocol).ok_or_else(|| {
         let port = match &key.port {
@@ -261,9 +347,16 @@ fn find_endpoints(
             ServicePortRef::Name(port) => quoted(port),
             ServicePortRef::First => "at all".into(),
         };
-        let message =
-            format!("Service {} has no port {port}; its ports are: {}.", name(), ports_of(service, protocol));
-        BackendProblem::error(Reason::ServicePortNotFound, "the Service has no such port", message)
+        let message = format!(
+            "Service {} has no port {port}; its ports are: {}.",
+            name(),
+            ports_of(service, protocol)
+        );
+        BackendProblem::error(
+            Reason::ServicePortNotFound,
+            "the Service has no such port",
+            message,
+        )
     })?;
     match &service.kind {
         ServiceKind::ExternalName(target) => {
@@ -291,9 +384,15 @@ fn find_endpoints(
         ServiceKind::Cluster => {
             let guarded = settings.source.capabilities().shared;
             // Headless Services have no address: their endpoints are used instead.
-            let own = service.addresses.iter().find(|address| !guarded || is_pod_address(address));
+            let own = service
+                .addresses
+                .iter()
+                .find(|address| !guarded || is_pod_address(address));
             if let (true, Some(address)) = (key.by_service, own) {
-                return Ok(vec![Endpoint::Address(SocketAddr::new(*address, port.number()))]);
+                return Ok(vec![Endpoint::Address(SocketAddr::new(
+                    *address,
+                    port.number(),
+                ))]);
             }
             check_size(store, service, &port)?;
             let slices = store.endpoint_slices_of(&key.service);
@@ -328,29 +427,48 @@ impl Port<'_> {
 
     fn number_of_external_name(self) -> u16 {
         match self {
-            Self::Listed(ServicePort { target: Some(ServicePortRef::Number(target)), .. }) => *target,
+            Self::Listed(ServicePort {
+                target: Some(ServicePortRef::Number(target)),
+                ..
+            }) => *target,
             Self::Listed(_) | Self::Bare(_) => self.number(),
         }
     }
 }
 
 /// By number or name, otherwise by `targetPort`, as in ingress-nginx.
-fn find_port<'a>(service: &'a Service, wanted: &ServicePortRef, protocol: PortProtocol) -> Option<Port<'a>> {
+fn find_port<'a>(
+    service: &'a Service,
+    wanted: &ServicePortRef,
+    protocol: PortProtocol,
+) -> Option<Port<'a>> {
     let as_number = match wanted {
-        ServicePortRef::Name(name) => name.parse::<u16>().ok().filter(|number| number.to_string() == **name),
+        ServicePortRef::Name(name) => name
+            .parse::<u16>()
+            .ok()
+            .filter(|number| number.to_string() == **name),
         _ => None,
     };
     let by_port = |port: &&ServicePort| match wanted {
         ServicePortRef::Number(number) => port.port == *number,
-        ServicePortRef::Name(name) => port.name.as_deref() == Some(name) || Some(port.port) == as_number,
+        ServicePortRef::Name(name) => {
+            port.name.as_deref() == Some(name) || Some(port.port) == as_number
+        }
         ServicePortRef::First => true,
     };
     let by_target = |port: &&ServicePort| port.target.as_ref() == Some(wanted);
-    let ports = || service.ports.iter().filter(|port| port.protocol == protocol);
+    let ports = || {
+        service
+            .ports
+            .iter()
+            .filter(|port| port.protocol == protocol)
+    };
     let listed = ports().find(by_port).or_else(|| ports().find(by_target));
     match (listed, wanted) {
         (Some(port), _) => Some(Port::Listed(port)),
-        (None, ServicePortRef::Number(number @ 1..)) if service.ports.is_empty() => Some(Port::Bare(*number)),
+        (None, ServicePortRef::Number(number @ 1..)) if service.ports.is_empty() => {
+            Some(Port::Bare(*number))
+        }
         // A socket has no ports, so any number does.
         (None, ServicePortRef::First) if matches!(&service.kind, ServiceKind::ExternalName(name) if name.starts_with("unix:")) => {
             Some(Port::Bare(80))
@@ -363,8 +481,13 @@ fn find_port<'a>(service: &'a Service, wanted: &ServicePortRef, protocol: PortPr
 fn check_size(store: &Store, service: &Service, port: &Port) -> Result<(), BackendProblem> {
     let position = match port {
         Port::Listed(port) => {
-            let others = service.ports.iter().filter(|other| other.protocol == port.protocol);
-            1 + others.take_while(|other| !std::ptr::eq(*other, *port)).count()
+            let others = service
+                .ports
+                .iter()
+                .filter(|other| other.protocol == port.protocol);
+            1 + others
+                .take_while(|other| !std::ptr::eq(*other, *port))
+                .count()
         }
         Port::Bare(_) => UNLISTED_POSITION,
     };
@@ -404,9 +527,14 @@ fn addresses<'a>(
                 (false, true) => &mut terminating,
                 (false, false) => continue,
             };
-            let usable = endpoint.addresses.iter().filter(|address| !guarded || is_pod_address(address));
-            group
-                .extend(usable.flat_map(|address| ports.iter().map(|port| SocketAddr::new(*address, *port))));
+            let usable = endpoint
+                .addresses
+                .iter()
+                .filter(|address| !guarded || is_pod_address(address));
+            group.extend(
+                usable
+                    .flat_map(|address| ports.iter().map(|port| SocketAddr::new(*address, *port))),
+            );
         }
     }
     let mut all = if ready.is_empty() { terminating } else { ready };
@@ -421,10 +549,14 @@ fn slice_ports(slice: &EndpointSlice, port: &Port) -> Vec<u16> {
         Port::Bare(number) => return vec![*number],
         Port::Listed(port) => (port.name.as_deref().unwrap_or(""), port.protocol),
     };
-    let is_it =
-        |port: &&EndpointPort| port.name.as_deref().unwrap_or("") == name && port.protocol == protocol;
+    let is_it = |port: &&EndpointPort| {
+        port.name.as_deref().unwrap_or("") == name && port.protocol == protocol
+    };
     let ports = slice.ports.iter().filter(is_it);
-    ports.filter_map(|port| port.port).filter(|port| *port != 0).collect()
+    ports
+        .filter_map(|port| port.port)
+        .filter(|port| *port != 0)
+        .collect()
 }
 
 /// The API server rejects other addresses too. EndpointSlices must not give access to services that only the gateway's
@@ -437,13 +569,22 @@ fn no_endpoints(store: &Store, service: &ObjectName, port: &Port, in_cluster: bo
     let name = quoted(&service.name);
     let mut slices = store.endpoint_slices_of(service).peekable();
     if slices.peek().is_none() {
-        let advice = if in_cluster { "" } else { backend_warnings::DEFINE_ENDPOINTS };
+        let advice = if in_cluster {
+            ""
+        } else {
+            backend_warnings::DEFINE_ENDPOINTS
+        };
         return format!("Service {name} has no EndpointSlice.{advice}");
     }
     if slices.all(|slice| slice_ports(slice, port).is_empty()) {
         return match port {
-            Port::Listed(ServicePort { name: Some(port), .. }) => {
-                format!("No EndpointSlice of Service {name} has a port named {}.", quoted(port))
+            Port::Listed(ServicePort {
+                name: Some(port), ..
+            }) => {
+                format!(
+                    "No EndpointSlice of Service {name} has a port named {}.",
+                    quoted(port)
+                )
             }
             _ => format!("No EndpointSlice of Service {name} has a port without a name."),
         };
@@ -452,8 +593,12 @@ fn no_endpoints(store: &Store, service: &ObjectName, port: &Port, in_cluster: bo
 }
 
 fn ports_of(service: &Service, protocol: PortProtocol) -> String {
-    let ports =
-        service.ports.iter().filter(|port| port.protocol == protocol).take(10).map(|port| match &port.name {
+    let ports = service
+        .ports
+        .iter()
+        .filter(|port| port.protocol == protocol)
+        .take(10)
+        .map(|port| match &port.name {
             Some(name) => format!("{} ({})", port.port, quoted(name)),
             None => port.port.to_string(),
         });
@@ -474,7 +619,13 @@ fn problem_of(
         Mention::Rule(field @ RuleField::Path { .. }) => format!("{field}.backend.service"),
         Mention::Rule(field @ RuleField::DefaultBackend) => format!("{field}.service"),
     };
-    Some(Diagnostic::new(problem.severity, set.object(), field, problem.reason, problem.message.clone()))
+    Some(Diagnostic::new(
+        problem.severity,
+        set.object(),
+        field,
+        problem.reason,
+        problem.message.clone(),
+    ))
 }
 
 enum Mention {
@@ -489,14 +640,25 @@ fn mention(set: &RouteSet, key: &ClusterKey, settings: &Settings) -> Option<Ment
         let is_it = !key.by_service && effects.backend.fallback.as_ref() == Some(&key.service);
         return is_it.then_some(Mention::Annotation("default-backend"));
     }
-    let by_service = effects.backend.by_service.unwrap_or(settings.service_upstream);
-    if let Some(rule) = set.first_rule_to(&backend).filter(|_| by_service == key.by_service) {
+    let by_service = effects
+        .backend
+        .by_service
+        .unwrap_or(settings.service_upstream);
+    if let Some(rule) = set
+        .first_rule_to(&backend)
+        .filter(|_| by_service == key.by_service)
+    {
         return Some(Mention::Rule(rule.field));
     }
-    let (name, _) = effects.other_services().find(|(_, to)| !key.by_service && **to == backend)?;
+    let (name, _) = effects
+        .other_services()
+        .find(|(_, to)| !key.by_service && **to == backend)?;
     Some(Mention::Annotation(name))
 }
 
 fn backend_of(key: &ClusterKey) -> ServiceBackend {
-    ServiceBackend { service: key.service.clone(), port: key.port.clone() }
+    ServiceBackend {
+        service: key.service.clone(),
+        port: key.port.clone(),
+    }
 }

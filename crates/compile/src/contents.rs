@@ -47,11 +47,24 @@ const CONTENTS: &[Content] = &[
     mirror,
 ];
 
-fn snippet_annotations(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
-    match effects.snippet_annotation.filter(|_| !settings.allow_snippet_annotations) {
+fn snippet_annotations(
+    effects: &Effects,
+    _: &Store,
+    settings: &Settings,
+    _: &mut RoutePolicy,
+) -> Outcome {
+    match effects
+        .snippet_annotation
+        .filter(|_| !settings.allow_snippet_annotations)
+    {
         Some(annotation) => {
-            let problem = "The setting allow-snippet-annotations forbids snippets: remove the annotation";
-            Err(Problem::closing(annotation, Reason::SnippetRefused, problem))
+            let problem =
+                "The setting allow-snippet-annotations forbids snippets: remove the annotation";
+            Err(Problem::closing(
+                annotation,
+                Reason::SnippetRefused,
+                problem,
+            ))
         }
         None => Ok(()),
     }
@@ -59,25 +72,47 @@ fn snippet_annotations(effects: &Effects, _: &Store, settings: &Settings, _: &mu
 
 /// A snippet reaches the Services that `auth-url` can. Because it also returns their responses, it reaches those of
 /// other namespaces only where an ExternalName Service could.
-fn passed_services(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
-    for PassedService { annotation, backend, is_foreign } in &effects.passed {
+fn passed_services(
+    effects: &Effects,
+    _: &Store,
+    settings: &Settings,
+    _: &mut RoutePolicy,
+) -> Outcome {
+    for PassedService {
+        annotation,
+        backend,
+        is_foreign,
+    } in &effects.passed
+    {
         let service = &backend.service;
         let refuse = |why: &dyn Display| {
             let problem = format!("Service {service} is not allowed in proxy_pass: {why}");
             Problem::closing(annotation, Reason::ExternalNameRefused, problem)
         };
-        guarded_endpoint(&format!("{}.{}.svc", service.name, service.namespace), 1, settings)
-            .map_err(|it| refuse(&it))?;
-        let is_listed = settings.subrequest_namespaces.iter().any(|it| **it == *service.namespace);
+        guarded_endpoint(
+            &format!("{}.{}.svc", service.name, service.namespace),
+            1,
+            settings,
+        )
+        .map_err(|it| refuse(&it))?;
+        let is_listed = settings
+            .subrequest_namespaces
+            .iter()
+            .any(|it| **it == *service.namespace);
         if *is_foreign && !settings.allow_external_name && !is_listed {
-            return Err(refuse(&"allow-external-name is off, so add its namespace to subrequest-namespaces"));
+            return Err(refuse(
+                &"allow-external-name is off, so add its namespace to subrequest-namespaces",
+            ));
         }
     }
     Ok(())
 }
 
 fn zones(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
-    let missing = effects.zones.iter().find(|(_, zone)| !settings.http_snippet.has_zone(zone));
+    let missing = effects
+        .zones
+        .iter()
+        .find(|(_, zone)| !settings.http_snippet.has_zone(zone));
     missing.map_or(Ok(()), |(annotation, zone)| {
         let problem = format!(
             "limit_req names the zone {zone:?}: the setting http-snippet needs a supported limit_req_zone for it"
@@ -87,7 +122,12 @@ fn zones(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy)
 }
 
 fn pages(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
-    let is_defined = |name| settings.server_snippet.snippet().is_some_and(|it| it.page(name).is_some());
+    let is_defined = |name| {
+        settings
+            .server_snippet
+            .snippet()
+            .is_some_and(|it| it.page(name).is_some())
+    };
     let missing = effects.pages.iter().find(|(_, name)| !is_defined(name));
     missing.map_or(Ok(()), |(annotation, name)| {
         let problem = format!(
@@ -98,42 +138,84 @@ fn pages(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy)
     })
 }
 
-fn token(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+fn token(
+    effects: &Effects,
+    store: &Store,
+    settings: &Settings,
+    policy: &mut RoutePolicy,
+) -> Outcome {
     // An invalid value is reported already, and must not be reported as missing too.
-    let is_invalid = effects.refusal.is_some_and(|cause| cause.name().starts_with("jwt-"));
-    let Some(stated) = effects.token.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
+    let is_invalid = effects
+        .refusal
+        .is_some_and(|cause| cause.name().starts_with("jwt-"));
+    let Some(stated) = effects.token.as_deref().filter(|_| !is_invalid) else {
+        return Ok(());
+    };
     let issuers = tokens::resolve(stated, store, settings)?;
-    let keeps_claims = effects.limits.as_ref().is_some_and(|limits| limits.reads_claims());
-    let auth =
-        TokenAuth { issuers, source: stated.source.clone(), fields: stated.fields.clone(), keeps_claims };
+    let keeps_claims = effects
+        .limits
+        .as_ref()
+        .is_some_and(|limits| limits.reads_claims());
+    let auth = TokenAuth {
+        issuers,
+        source: stated.source.clone(),
+        fields: stated.fields.clone(),
+        keeps_claims,
+    };
     policy.authentication.set(AuthRule::Token(auth.into()));
     stated.issuers().try_for_each(|(issuer, is_listed)| {
-        let annotation = if is_listed { "jwt-issuers" } else { "jwt-required-claims" };
+        let annotation = if is_listed {
+            "jwt-issuers"
+        } else {
+            "jwt-required-claims"
+        };
         let of_flow = || claim_rules::about_user_flow(&issuer.provider.issuer, &issuer.required);
-        doubtful_rule(annotation, claim_rules::unmeetable_by_tokens(&issuer.required).or_else(of_flow))
+        doubtful_rule(
+            annotation,
+            claim_rules::unmeetable_by_tokens(&issuer.required).or_else(of_flow),
+        )
     })
 }
 
 fn doubtful_rule(annotation: &'static str, doubt: Option<String>) -> Outcome {
-    doubt.map_or(Ok(()), |message| Err(Problem::warning(annotation, Reason::DoubtfulClaimRule, message)))
+    doubt.map_or(Ok(()), |message| {
+        Err(Problem::warning(
+            annotation,
+            Reason::DoubtfulClaimRule,
+            message,
+        ))
+    })
 }
 
 fn api_key(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
     // An invalid value is reported already, and must not be reported as missing too.
-    let is_invalid = effects.refusal.is_some_and(|cause| cause.name().starts_with("api-key-"));
-    let Some(stated) = effects.api_key.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
+    let is_invalid = effects
+        .refusal
+        .is_some_and(|cause| cause.name().starts_with("api-key-"));
+    let Some(stated) = effects.api_key.as_deref().filter(|_| !is_invalid) else {
+        return Ok(());
+    };
     let auth = api_keys::resolve(stated, store)?;
     let unusable = auth.keys.unusable;
     policy.authentication.set(AuthRule::ApiKey(auth));
     if unusable == 0 {
         return Ok(());
     }
-    let message = format!("{unusable} entries of the Secret are ignored as API keys: {}.", api_keys::rule());
-    Err(Problem::warning(API_KEY_SECRET, Reason::UnusableApiKeys, message))
+    let message = format!(
+        "{unusable} entries of the Secret are ignored as API keys: {}.",
+        api_keys::rule()
+    );
+    Err(Problem::warning(
+        API_KEY_SECRET,
+        Reason::UnusableApiKeys,
+        message,
+    ))
 }
 
 fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
-    let Some(password) = &effects.password else { return Ok(()) };
+    let Some(password) = &effects.password else {
+        return Ok(());
+    };
     let auth = auth::resolve(password, store)?;
     let unusable = auth.users.unusable;
     policy.authentication.set(AuthRule::Password(auth));
@@ -143,49 +225,103 @@ fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolic
     let message = format!(
         "{unusable} users of the Secret are ignored: docs/annotations.md lists the supported password hashes."
     );
-    Err(Problem::warning(AUTH_SECRET, Reason::UnusableUsers, message))
+    Err(Problem::warning(
+        AUTH_SECRET,
+        Reason::UnusableUsers,
+        message,
+    ))
 }
 
-fn login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
-    let Some(login) = &effects.login else { return Ok(()) };
+fn login(
+    effects: &Effects,
+    store: &Store,
+    settings: &Settings,
+    policy: &mut RoutePolicy,
+) -> Outcome {
+    let Some(login) = &effects.login else {
+        return Ok(());
+    };
     let auth = external_auth::resolve(login, store, Author::Tenant(settings));
     let auth = auth.map_err(|it| Problem::closing(it.annotation(), it.reason(), it))?;
     policy.authentication.set(AuthRule::Service(auth));
     let fields = login.request_fields.as_ref();
-    let gaps = fields.and_then(|name| header_fields::gaps(name, Place::Request, &login.variables, store));
+    let gaps =
+        fields.and_then(|name| header_fields::gaps(name, Place::Request, &login.variables, store));
     gaps.map_or(Ok(()), |message| {
-        Err(Problem::warning("auth-proxy-set-headers", Reason::UnsupportedAnnotation, message))
+        Err(Problem::warning(
+            "auth-proxy-set-headers",
+            Reason::UnsupportedAnnotation,
+            message,
+        ))
     })
 }
 
-fn oidc_login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+fn oidc_login(
+    effects: &Effects,
+    store: &Store,
+    settings: &Settings,
+    policy: &mut RoutePolicy,
+) -> Outcome {
     // An invalid value is reported already, and must not be reported as missing too.
-    let is_invalid = effects.refusal.is_some_and(|cause| cause.name().starts_with("oidc-"));
-    let Some(stated) = effects.oidc.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
-    policy.authentication.set(AuthRule::Oidc(oidc::resolve(stated, store, settings)?));
-    let doubt = stated.rules.as_ref().zip(stated.issuer.as_ref()).and_then(|(rules, (issuer, _))| {
-        claim_rules::unmeetable(rules).or_else(|| claim_rules::about_provider(issuer, rules).map(Into::into))
-    });
+    let is_invalid = effects
+        .refusal
+        .is_some_and(|cause| cause.name().starts_with("oidc-"));
+    let Some(stated) = effects.oidc.as_deref().filter(|_| !is_invalid) else {
+        return Ok(());
+    };
+    policy
+        .authentication
+        .set(AuthRule::Oidc(oidc::resolve(stated, store, settings)?));
+    let doubt =
+        stated
+            .rules
+            .as_ref()
+            .zip(stated.issuer.as_ref())
+            .and_then(|(rules, (issuer, _))| {
+                claim_rules::unmeetable(rules)
+                    .or_else(|| claim_rules::about_provider(issuer, rules).map(Into::into))
+            });
     doubtful_rule("oidc-allow", doubt)
 }
 
 fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) -> Outcome {
     // An invalid value is reported already, and must not be reported as missing too.
-    if effects.lacks_rate_window && effects.refusal != Some(Cause::Annotation("global-rate-limit-window")) {
+    if effects.lacks_rate_window
+        && effects.refusal != Some(Cause::Annotation("global-rate-limit-window"))
+    {
         let problem = "global-rate-limit requires global-rate-limit-window, such as 1m";
-        return Err(Problem::closing("global-rate-limit", Reason::InvalidAnnotation, problem));
+        return Err(Problem::closing(
+            "global-rate-limit",
+            Reason::InvalidAnnotation,
+            problem,
+        ));
     }
     for limit in effects.limits.iter().flat_map(|limits| limits.rates()) {
-        let annotation = if limit.kind == LimitKind::Global { "global-rate-limit-key" } else { "limit-key" };
+        let annotation = if limit.kind == LimitKind::Global {
+            "global-rate-limit-key"
+        } else {
+            "limit-key"
+        };
         if let (LimitKey::Text(_, source), Some(stated)) = (limit.key, &effects.api_key) {
             let variable = format!("http_{}", api_keys::fields(stated).0).replace('-', "_");
-            if source.split('$').skip(1).any(|part| split_name(part).0.eq_ignore_ascii_case(&variable)) {
-                let problem =
-                    format!("{annotation} cannot read the API key in ${variable}: use identity:api-key");
-                return Err(Problem::closing(annotation, Reason::InvalidAnnotation, problem));
+            if source
+                .split('$')
+                .skip(1)
+                .any(|part| split_name(part).0.eq_ignore_ascii_case(&variable))
+            {
+                let problem = format!(
+                    "{annotation} cannot read the API key in ${variable}: use identity:api-key"
+                );
+                return Err(Problem::closing(
+                    annotation,
+                    Reason::InvalidAnnotation,
+                    problem,
+                ));
             }
         }
-        let LimitKey::Credential(credential) = limit.key else { continue };
+        let LimitKey::Credential(credential) = limit.key else {
+            continue;
+        };
         let (verifies, rule): (fn(&Effects) -> bool, _) = match credential {
             Credential::Claim(_) => (|it| it.token.is_some(), "jwt-issuer"),
             Credential::Login => (|it| it.oidc.is_some(), "oidc-issuer"),
@@ -193,43 +329,87 @@ fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) 
             Credential::User => (|it| it.password.is_some(), "auth-secret"),
         };
         if !verifies(effects) && !effects.gateway.as_deref().is_some_and(verifies) {
-            let problem = format!("{annotation} counts for each {}, which requires {rule}", limit.key);
-            return Err(Problem::closing(annotation, Reason::InvalidAnnotation, problem));
+            let problem = format!(
+                "{annotation} counts for each {}, which requires {rule}",
+                limit.key
+            );
+            return Err(Problem::closing(
+                annotation,
+                Reason::InvalidAnnotation,
+                problem,
+            ));
         }
     }
     Ok(())
 }
 
-fn shared_limits(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
-    if effects.lacks_global_rate && effects.refusal != Some(Cause::Annotation("global-rate-limit")) {
-        let message =
-            "global-rate-limit-window limits nothing: set the number of requests in global-rate-limit.";
-        return Err(Problem::warning("global-rate-limit-window", Reason::LimitNotShared, message.to_owned()));
+fn shared_limits(
+    effects: &Effects,
+    _: &Store,
+    settings: &Settings,
+    _: &mut RoutePolicy,
+) -> Outcome {
+    if effects.lacks_global_rate && effects.refusal != Some(Cause::Annotation("global-rate-limit"))
+    {
+        let message = "global-rate-limit-window limits nothing: set the number of requests in global-rate-limit.";
+        return Err(Problem::warning(
+            "global-rate-limit-window",
+            Reason::LimitNotShared,
+            message.to_owned(),
+        ));
     }
-    let Some(limits) = &effects.limits else { return Ok(()) };
-    let annotation = if limits.global.is_some() { "global-rate-limit" } else { "limit-shared" };
-    let (annotation, message) = if limits.has_shared_rate() && settings.rate_limit_server.is_none() {
+    let Some(limits) = &effects.limits else {
+        return Ok(());
+    };
+    let annotation = if limits.global.is_some() {
+        "global-rate-limit"
+    } else {
+        "limit-shared"
+    };
+    let (annotation, message) = if limits.has_shared_rate() && settings.rate_limit_server.is_none()
+    {
         let remedy = "name a Valkey or Redis server in the setting rate-limit-server";
-        (annotation, format!("Each replica counts alone, although {annotation} is set: {remedy}."))
+        (
+            annotation,
+            format!("Each replica counts alone, although {annotation} is set: {remedy}."),
+        )
     } else if limits.is_shared && limits.per_second.or(limits.per_minute).is_none() {
         let message = "limit-shared has no effect without limit-rps or limit-rpm. Each replica counts limit-connections alone.";
         ("limit-shared", message.into())
     } else {
         return Ok(());
     };
-    Err(Problem::warning(annotation, Reason::LimitNotShared, message))
+    Err(Problem::warning(
+        annotation,
+        Reason::LimitNotShared,
+        message,
+    ))
 }
 
-fn backend_certificates(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+fn backend_certificates(
+    effects: &Effects,
+    store: &Store,
+    _: &Settings,
+    policy: &mut RoutePolicy,
+) -> Outcome {
     // A `proxy_pass` can use TLS although the backend of the route does not.
     let applies = backend_tls::applies(&effects.backend) || !effects.passed.is_empty();
-    let Some(stated) = effects.backend.tls.as_ref().filter(|_| applies) else { return Ok(()) };
+    let Some(stated) = effects.backend.tls.as_ref().filter(|_| applies) else {
+        return Ok(());
+    };
     policy.backend_tls = Some(backend_tls::resolve(stated, store)?);
-    let Some(Ok(secret)) = &stated.secret else { return Ok(()) };
+    let Some(Ok(secret)) = &stated.secret else {
+        return Ok(());
+    };
     let pair = store.secret(secret).and_then(|secret| secret.key_pair());
-    pair.and_then(|pair| backend_tls::without_client_auth(secret, pair)).map_or(Ok(()), |message| {
-        Err(Problem::warning("proxy-ssl-secret", Reason::ClientAuthUsageMissing, message))
-    })
+    pair.and_then(|pair| backend_tls::without_client_auth(secret, pair))
+        .map_or(Ok(()), |message| {
+            Err(Problem::warning(
+                "proxy-ssl-secret",
+                Reason::ClientAuthUsageMissing,
+                message,
+            ))
+        })
 }
 
 fn response_fields(
@@ -238,9 +418,15 @@ fn response_fields(
     settings: &Settings,
     policy: &mut RoutePolicy,
 ) -> Outcome {
-    let Some(config_map) = &effects.policy.response_fields else { return Ok(()) };
+    let Some(config_map) = &effects.policy.response_fields else {
+        return Ok(());
+    };
     let fields = header_fields::resolve(config_map, &[], store).map_err(|error| {
-        Problem::error("custom-headers", error.reason(), format!("{error}. Responses do not get its fields."))
+        Problem::error(
+            "custom-headers",
+            error.reason(),
+            format!("{error}. Responses do not get its fields."),
+        )
     })?;
     let allowed = &settings.global_allowed_response_headers;
     let is_allowed =
@@ -249,20 +435,29 @@ fn response_fields(
         let problem = format!(
             "The setting global-allowed-response-headers does not list {name}: remove it from ConfigMap {config_map}"
         );
-        return Err(Problem::closing("custom-headers", Reason::ForbiddenByOperator, problem));
+        return Err(Problem::closing(
+            "custom-headers",
+            Reason::ForbiddenByOperator,
+            problem,
+        ));
     }
     for (name, value) in fields {
-        Arc::make_mut(policy.headers.get_or_insert_default()).response.push(ResponseRule::Set(name, value));
+        Arc::make_mut(policy.headers.get_or_insert_default())
+            .response
+            .push(ResponseRule::Set(name, value));
     }
     Ok(())
 }
 
 fn mirror(effects: &Effects, _: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
-    let Some(stated) = &effects.mirror else { return Ok(()) };
-    let server = external_auth::server(&stated.server, Author::Tenant(settings)).map_err(|error| {
-        let message = format!("The server is not allowed: {error}. It gets no requests.");
-        Problem::error("mirror-target", Reason::ExternalNameRefused, message)
-    })?;
+    let Some(stated) = &effects.mirror else {
+        return Ok(());
+    };
+    let server =
+        external_auth::server(&stated.server, Author::Tenant(settings)).map_err(|error| {
+            let message = format!("The server is not allowed: {error}. It gets no requests.");
+            Problem::error("mirror-target", Reason::ExternalNameRefused, message)
+        })?;
     let mirror = Mirror {
         url: stated.url.clone().with_query(),
         server,
@@ -282,8 +477,11 @@ pub(super) fn resolve(
 ) -> Result<(), &'static str> {
     let mut resolved = policy.clone();
     for content in CONTENTS {
-        if let Err(Problem { closes: true, annotation, .. }) =
-            content(effects, store, settings, &mut resolved)
+        if let Err(Problem {
+            closes: true,
+            annotation,
+            ..
+        }) = content(effects, store, settings, &mut resolved)
         {
             return Err(annotation);
         }
@@ -307,11 +505,17 @@ pub(super) fn global_auth(
 
 /// Reports problems with the settings for all routes, and with the objects that they refer to.
 pub(super) fn diagnose_defaults(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
-    let auth = global_auth(store, settings).and_then(Result::err).map(|(field, problem)| {
-        let message = format!("{problem}. Requests are refused (503) rather than served without it.");
-        Diagnostic::general(Severity::Error, field, Reason::InvalidSetting, message)
-    });
-    header_fields::diagnose(store, settings).into_iter().chain(auth).collect()
+    let auth = global_auth(store, settings)
+        .and_then(Result::err)
+        .map(|(field, problem)| {
+            let message =
+                format!("{problem}. Requests are refused (503) rather than served without it.");
+            Diagnostic::general(Severity::Error, field, Reason::InvalidSetting, message)
+        });
+    header_fields::diagnose(store, settings)
+        .into_iter()
+        .chain(auth)
+        .collect()
 }
 
 /// Reports problems with the objects that a route set refers to.
@@ -327,12 +531,24 @@ pub(super) fn diagnose_under(
     settings: &Settings,
 ) -> Vec<Diagnostic> {
     let mut unused = RoutePolicy::new(settings);
-    let secured = backend_tls::has_tls_backend(set, settings).then(|| backend_tls::with_tls(&set.effects));
+    let secured =
+        backend_tls::has_tls_backend(set, settings).then(|| backend_tls::with_tls(&set.effects));
     let effects = secured.as_ref().unwrap_or(&set.effects);
-    let below = gateway.map(|it| Effects { gateway: Some(it.clone()), ..effects.clone() });
+    let below = gateway.map(|it| Effects {
+        gateway: Some(it.clone()),
+        ..effects.clone()
+    });
     let effects = below.as_ref().unwrap_or(effects);
-    let problems = CONTENTS.iter().filter_map(|content| content(effects, store, settings, &mut unused).err());
-    let report = |Problem { severity, annotation, reason, message, .. }| {
+    let problems = CONTENTS
+        .iter()
+        .filter_map(|content| content(effects, store, settings, &mut unused).err());
+    let report = |Problem {
+                      severity,
+                      annotation,
+                      reason,
+                      message,
+                      ..
+                  }| {
         let field = annotations::field_in(set, annotation, settings);
         Diagnostic::new(severity, set.object(), field, reason, message)
     };

@@ -79,11 +79,13 @@ impl Derived {
         apply: impl FnOnce(&mut RoutePolicy),
     ) {
         let mut known = self.policies.borrow_mut();
-        let changed = known.entry((Identity::of(policy), change)).or_insert_with(|| {
-            let mut changed = RoutePolicy::clone(policy);
-            apply(&mut changed);
-            changed.into()
-        });
+        let changed = known
+            .entry((Identity::of(policy), change))
+            .or_insert_with(|| {
+                let mut changed = RoutePolicy::clone(policy);
+                apply(&mut changed);
+                changed.into()
+            });
         *policy = changed.clone();
     }
 
@@ -99,21 +101,34 @@ impl Derived {
             return Some(first.clone());
         }
         let mut known = self.snippets.borrow_mut();
-        let joined = known.entry(snippets.iter().map(Identity::of).collect()).or_insert_with(|| {
-            let mut all = Snippet::clone(first);
-            rest.iter().for_each(|next| all.extend(next));
-            finish(&mut all);
-            all.into()
-        });
+        let joined = known
+            .entry(snippets.iter().map(Identity::of).collect())
+            .or_insert_with(|| {
+                let mut all = Snippet::clone(first);
+                rest.iter().for_each(|next| all.extend(next));
+                finish(&mut all);
+                all.into()
+            });
         Some(joined.clone())
     }
 
     pub fn equal<T: Any + PartialEq>(&self, one: &Arc<T>, other: &Arc<T>) -> bool {
         Arc::ptr_eq(one, other)
-            || *self.equal.borrow_mut().entry([one, other].map(Identity::of)).or_insert_with(|| one == other)
+            || *self
+                .equal
+                .borrow_mut()
+                .entry([one, other].map(Identity::of))
+                .or_insert_with(|| one == other)
     }
 
-    pub fn equal_if_set<T: Any + PartialEq>(&self, one: Option<&Arc<T>>, other: Option<&Arc<T>>) -> bool {
-        one.zip(other).map_or(one.is_none() == other.is_none(), |(one, other)| self.equal(one, other))
+    pub fn equal_if_set<T: Any + PartialEq>(
+        &self,
+        one: Option<&Arc<T>>,
+        other: Option<&Arc<T>>,
+    ) -> bool {
+        one.zip(other)
+            .map_or(one.is_none() == other.is_none(), |(one, other)| {
+                self.equal(one, other)
+            })
     }
 }

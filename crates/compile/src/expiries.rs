@@ -35,16 +35,27 @@ pub(super) struct Users {
 
 impl Users {
     /// Adds the old and the new sources to `touched`.
-    fn set(&mut self, user: Option<ObjectKey>, new: BTreeSet<Source>, touched: &mut BTreeSet<Source>) {
+    fn set(
+        &mut self,
+        user: Option<ObjectKey>,
+        new: BTreeSet<Source>,
+        touched: &mut BTreeSet<Source>,
+    ) {
         if new.is_empty() && !self.sources.contains_key(&user) {
             return;
         }
-        new.iter().for_each(|source| *self.counts.entry(source.clone()).or_default() += 1);
+        new.iter()
+            .for_each(|source| *self.counts.entry(source.clone()).or_default() += 1);
         touched.extend(new.iter().cloned());
-        let old = if new.is_empty() { self.sources.remove(&user) } else { self.sources.insert(user, new) };
+        let old = if new.is_empty() {
+            self.sources.remove(&user)
+        } else {
+            self.sources.insert(user, new)
+        };
         for source in old.into_iter().flatten() {
             let left = self.counts.remove(&source).filter(|count| *count > 1);
-            self.counts.extend(left.map(|count| (source.clone(), count - 1)));
+            self.counts
+                .extend(left.map(|count| (source.clone(), count - 1)));
             touched.insert(source);
         }
     }
@@ -60,19 +71,35 @@ impl Compiled {
         scope: &Scope,
         now: i64,
     ) {
-        let due = self
-            .rechecks
-            .due(now)
-            .filter_map(|it| if let Subject::Expiry(it) = it { Some(it.clone()) } else { None });
+        let due = self.rechecks.due(now).filter_map(|it| {
+            if let Subject::Expiry(it) = it {
+                Some(it.clone())
+            } else {
+                None
+            }
+        });
         let mut touched: BTreeSet<_> = due.collect();
-        let mut users: Vec<_> = scope.ingresses.iter().map(|name| (Kind::Ingress, name.clone())).collect();
+        let mut users: Vec<_> = scope
+            .ingresses
+            .iter()
+            .map(|name| (Kind::Ingress, name.clone()))
+            .collect();
         users.extend(changes.gateway_objects.iter().cloned());
         if scope.gateways || changes.gateways {
             users.extend(
-                store.gateways().gateways().into_iter().map(|it| (Kind::Gateway, it.metadata.name.clone())),
+                store
+                    .gateways()
+                    .gateways()
+                    .into_iter()
+                    .map(|it| (Kind::Gateway, it.metadata.name.clone())),
             );
             users.extend(
-                self.expiry_users.sources.keys().flatten().filter(|key| key.0 != Kind::Ingress).cloned(),
+                self.expiry_users
+                    .sources
+                    .keys()
+                    .flatten()
+                    .filter(|key| key.0 != Kind::Ingress)
+                    .cloned(),
             );
         }
         for user in users {
@@ -81,23 +108,43 @@ impl Compiled {
         }
         if scope.trust {
             let settings = &self.snapshot.settings;
-            let roots =
-                self.snapshot.trust.as_ref().map(|_| source(Role::MeshRoot, trust::location(settings)));
+            let roots = self
+                .snapshot
+                .trust
+                .as_ref()
+                .map(|_| source(Role::MeshRoot, trust::location(settings)));
             let own = settings
                 .hbone_certificate
                 .as_ref()
                 .map(|it| source(Role::MeshIdentity, (Kind::Secret, it.object())));
-            self.expiry_users.set(None, roots.into_iter().chain(own).collect(), &mut touched);
+            self.expiry_users
+                .set(None, roots.into_iter().chain(own).collect(), &mut touched);
         }
         for source in touched {
             let is_used = self.expiry_users.counts.contains_key(&source);
-            let Examined { mut diagnostics, mut dates } = self.examine_bundle(store, &source, is_used, now);
-            dates.extend(is_used.then(|| self.read(store, &source)).flatten().into_iter().flatten());
+            let Examined {
+                mut diagnostics,
+                mut dates,
+            } = self.examine_bundle(store, &source, is_used, now);
+            dates.extend(
+                is_used
+                    .then(|| self.read(store, &source))
+                    .flatten()
+                    .into_iter()
+                    .flatten(),
+            );
             let items = relevant(dates);
-            let changes = items.iter().flat_map(|it| [it.warning_time(), it.expiry_time()]);
+            let changes = items
+                .iter()
+                .flat_map(|it| [it.warning_time(), it.expiry_time()]);
             let subject = Subject::Expiry(source.clone());
-            self.rechecks.set(subject.clone(), changes.filter(|at| *at > now).min());
-            diagnostics.extend(items.iter().filter_map(|it| diagnose(&source, it, &items, now)));
+            self.rechecks
+                .set(subject.clone(), changes.filter(|at| *at > now).min());
+            diagnostics.extend(
+                items
+                    .iter()
+                    .filter_map(|it| diagnose(&source, it, &items, now)),
+            );
             self.report.set(subject, diagnostics);
             if items.is_empty() {
                 self.snapshot.expiries.remove(&source);
@@ -107,20 +154,36 @@ impl Compiled {
         }
     }
 
-    fn sources_of(&self, store: &Store, classes: &Classes, user: &ObjectKey) -> Option<BTreeSet<Source>> {
+    fn sources_of(
+        &self,
+        store: &Store,
+        classes: &Classes,
+        user: &ObjectKey,
+    ) -> Option<BTreeSet<Source>> {
         let objects = store.gateways();
         let bundle = |role, it: &Referent| {
             let is_permitted = it.name.namespace.is_empty() || objects.permits(user, it);
             is_permitted.then(|| source(role, (it.authority_kind(), it.name.clone())))
         };
         Some(match user.0 {
-            Kind::Ingress => of_annotations(store.routes_of(&user.1).filter(|set| classes.serves(set))?),
+            Kind::Ingress => {
+                of_annotations(store.routes_of(&user.1).filter(|set| classes.serves(set))?)
+            }
             Kind::Gateway => {
-                let gateway = objects.gateway(&user.1).filter(|_| self.gateways.has_parent(user))?;
+                let gateway = objects
+                    .gateway(&user.1)
+                    .filter(|_| self.gateways.has_parent(user))?;
                 let clients = gateway.frontend.all().flat_map(|it| &it.authorities);
-                let own = gateway.client_certificate.iter().filter(|it| objects.permits(user, it));
-                let own = own.map(|it| source(Role::BackendCredential, (Kind::Secret, it.name.clone())));
-                clients.filter_map(|it| bundle(Role::ClientCa, it)).chain(own).collect()
+                let own = gateway
+                    .client_certificate
+                    .iter()
+                    .filter(|it| objects.permits(user, it));
+                let own =
+                    own.map(|it| source(Role::BackendCredential, (Kind::Secret, it.name.clone())));
+                clients
+                    .filter_map(|it| bundle(Role::ClientCa, it))
+                    .chain(own)
+                    .collect()
             }
             Kind::BackendTlsPolicy => objects
                 .tls_policy(&user.1)?
@@ -129,7 +192,11 @@ impl Compiled {
                 .filter_map(|it| bundle(Role::BackendCa, it))
                 .collect(),
             _ => of_annotations(
-                objects.route(user).filter(|_| self.gateways.is_attached(user))?.annotated.as_ref()?,
+                objects
+                    .route(user)
+                    .filter(|_| self.gateways.is_attached(user))?
+                    .annotated
+                    .as_ref()?,
             ),
         })
     }
@@ -149,16 +216,32 @@ impl Compiled {
 }
 
 fn source(role: Role, (kind, name): ObjectKey) -> Source {
-    Source { role, object: ObjectRef::new(kind, &name) }
+    Source {
+        role,
+        object: ObjectRef::new(kind, &name),
+    }
 }
 
 fn of_annotations(set: &RouteSet) -> BTreeSet<Source> {
     let backend = &set.effects.backend;
-    let tls = backend.tls.as_ref().filter(|_| backend_tls::applies(backend));
+    let tls = backend
+        .tls
+        .as_ref()
+        .filter(|_| backend_tls::applies(backend));
     let named = [
-        (Role::ClientCa, set.host_effects.client_certificates.secret.as_ref()),
-        (Role::BackendCa, tls.filter(|tls| tls.verify).and_then(|tls| tls.secret.as_ref())),
-        (Role::BackendCredential, tls.and_then(|tls| tls.secret.as_ref())),
+        (
+            Role::ClientCa,
+            set.host_effects.client_certificates.secret.as_ref(),
+        ),
+        (
+            Role::BackendCa,
+            tls.filter(|tls| tls.verify)
+                .and_then(|tls| tls.secret.as_ref()),
+        ),
+        (
+            Role::BackendCredential,
+            tls.and_then(|tls| tls.secret.as_ref()),
+        ),
     ];
     named
         .into_iter()
@@ -168,7 +251,10 @@ fn of_annotations(set: &RouteSet) -> BTreeSet<Source> {
 
 /// The leaf, with the earliest end in its chain.
 fn of_chain(pair: &KeyPair) -> Option<Dated> {
-    Some(Dated { not_after: pair.accepted_until, ..Dated::of_certificate(pair.leaf())? })
+    Some(Dated {
+        not_after: pair.accepted_until,
+        ..Dated::of_certificate(pair.leaf())?
+    })
 }
 
 /// Leaves out what has a successor with the same name.
@@ -176,7 +262,10 @@ fn relevant(mut all: Vec<Dated>) -> Vec<Dated> {
     all.sort_by_key(|it| std::cmp::Reverse(it.not_after));
     let mut seen = BTreeSet::new();
     all.retain(|it| {
-        seen.insert((it.subject.is_some(), it.subject.clone().unwrap_or_else(|| it.issuer.clone())))
+        seen.insert((
+            it.subject.is_some(),
+            it.subject.clone().unwrap_or_else(|| it.issuer.clone()),
+        ))
     });
     let (mut certificates, mut lists): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| it.subject.is_some());
@@ -187,7 +276,12 @@ fn relevant(mut all: Vec<Dated>) -> Vec<Dated> {
     certificates
 }
 
-fn diagnose(Source { role, object }: &Source, item: &Dated, all: &[Dated], now: i64) -> Option<Diagnostic> {
+fn diagnose(
+    Source { role, object }: &Source,
+    item: &Dated,
+    all: &[Dated],
+    now: i64,
+) -> Option<Diagnostic> {
     let is_expired = now >= item.expiry_time();
     // The trust of the mesh and the hosts with `auth-tls-secret` report these, with their consequences.
     let is_reported = match role {
@@ -221,10 +315,29 @@ fn diagnose(Source { role, object }: &Source, item: &Dated, all: &[Dated], now: 
             "store a newer one",
         ),
     };
-    let has_other =
-        item.subject.is_some() && all.iter().any(|it| it.subject.is_some() && now <= it.not_after);
-    let severity = if is_expired && !has_other { Severity::Error } else { Severity::Warning };
-    let (verb, reason) = if is_expired { ("expired", reasons[1]) } else { ("expires", reasons[0]) };
-    let message = format!("{what} for {peers} {verb} on {}: {advice}", date(item.not_after));
-    Some(Diagnostic::new(severity, object.clone(), "", reason, message))
+    let has_other = item.subject.is_some()
+        && all
+            .iter()
+            .any(|it| it.subject.is_some() && now <= it.not_after);
+    let severity = if is_expired && !has_other {
+        Severity::Error
+    } else {
+        Severity::Warning
+    };
+    let (verb, reason) = if is_expired {
+        ("expired", reasons[1])
+    } else {
+        ("expires", reasons[0])
+    };
+    let message = format!(
+        "{what} for {peers} {verb} on {}: {advice}",
+        date(item.not_after)
+    );
+    Some(Diagnostic::new(
+        severity,
+        object.clone(),
+        "",
+        reason,
+        message,
+    ))
 }

@@ -49,7 +49,11 @@ pub(super) fn resolve(
     store: &Store,
     author: Author<'_>,
 ) -> Result<Arc<ExternalAuth>, LoginError> {
-    let mut request_fields = login.snippet.as_ref().map(|it| it.headers.request.clone()).unwrap_or_default();
+    let mut request_fields = login
+        .snippet
+        .as_ref()
+        .map(|it| it.headers.request.clone())
+        .unwrap_or_default();
     if let Some(name) = &login.request_fields {
         request_fields.extend(header_fields::resolve(name, &login.variables, store)?);
     }
@@ -68,7 +72,10 @@ pub(super) fn resolve(
 }
 
 /// Resolves the server of `auth-url` or `mirror-target`.
-pub(super) fn server(stated: &LoginServer, author: Author<'_>) -> Result<Server, ExternalNameError> {
+pub(super) fn server(
+    stated: &LoginServer,
+    author: Author<'_>,
+) -> Result<Server, ExternalNameError> {
     let endpoint = match (&stated.endpoint, author) {
         (None, _) => return Ok(Server::Variable),
         (Some(endpoint), Author::Operator) => endpoint.clone().of_operator(),

@@ -26,7 +26,9 @@ pub(super) enum ExternalNameError {
     Local,
     #[error("the port is missing")]
     Port,
-    #[error("a Unix socket can only be a backend in a folder of manifests; use a Service with endpoints")]
+    #[error(
+        "a Unix socket can only be a backend in a folder of manifests; use a Service with endpoints"
+    )]
     SocketInCluster,
     #[error("a Unix socket cannot be the backend of a UDP service")]
     SocketForDatagrams,
@@ -34,7 +36,11 @@ pub(super) enum ExternalNameError {
     SocketPath(#[from] SocketPathError),
 }
 
-pub(super) fn endpoint(target: &str, port: u16, settings: &Settings) -> Result<Endpoint, ExternalNameError> {
+pub(super) fn endpoint(
+    target: &str,
+    port: u16,
+    settings: &Settings,
+) -> Result<Endpoint, ExternalNameError> {
     if !settings.allow_external_name {
         return Err(ExternalNameError::Off);
     }
@@ -62,7 +68,10 @@ pub(super) fn guarded_endpoint(
             false => Ok(Endpoint::Address(SocketAddr::new(address, port))),
             true if is_local(&address) => Err(ExternalNameError::Local),
             // Judged like a name, because only the running gateway knows its own addresses.
-            true => Ok(Endpoint::Name { host: address.to_string().into(), port }),
+            true => Ok(Endpoint::Name {
+                host: address.to_string().into(),
+                port,
+            }),
         };
     }
     // `externalName` has neither a port nor brackets.
@@ -76,13 +85,18 @@ pub(super) fn guarded_endpoint(
     if guarded && is_local_name(host.as_str()) {
         return Err(ExternalNameError::Local);
     }
-    Ok(Endpoint::Name { host: host.as_str().into(), port })
+    Ok(Endpoint::Name {
+        host: host.as_str().into(),
+        port,
+    })
 }
 
 /// Resolvers accept `127.1`, `0x7f.1` and `2130706433` as IPv4 addresses.
 fn is_number(host: &str) -> bool {
     let last = host.rsplit('.').next().unwrap_or_default();
-    let hex = last.strip_prefix("0x").is_some_and(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
+    let hex = last
+        .strip_prefix("0x")
+        .is_some_and(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
     hex || last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
@@ -110,7 +124,10 @@ mod tests {
 
     #[test]
     fn local_targets_are_rejected_in_a_cluster() {
-        let settings = Settings { source: Source::Kubernetes, ..Settings::default() };
+        let settings = Settings {
+            source: Source::Kubernetes,
+            ..Settings::default()
+        };
         for (target, error) in [
             ("localhost", ExternalNameError::Local),
             ("LocalHost.", ExternalNameError::Local),
@@ -122,7 +139,10 @@ mod tests {
             ("::ffff:127.0.0.1", ExternalNameError::Local),
             ("fe80::1", ExternalNameError::Local),
             ("metadata.google.internal", ExternalNameError::Local),
-            ("kubernetes.default.svc.cluster.local", ExternalNameError::Local),
+            (
+                "kubernetes.default.svc.cluster.local",
+                ExternalNameError::Local,
+            ),
             ("unix:/run/app.sock", ExternalNameError::SocketInCluster),
             ("unix:///run/app.sock", ExternalNameError::SocketInCluster),
             ("127.1", ExternalNameError::Number),
@@ -130,18 +150,30 @@ mod tests {
             ("0x7f000001", ExternalNameError::Number),
             ("0x7F.1", ExternalNameError::Number),
             ("[::1]", ExternalNameError::Host(HostNameError::Character)),
-            ("example.com:80", ExternalNameError::Host(HostNameError::Character)),
+            (
+                "example.com:80",
+                ExternalNameError::Host(HostNameError::Character),
+            ),
             ("", ExternalNameError::Host(HostNameError::Empty)),
             ("a b", ExternalNameError::Host(HostNameError::Character)),
         ] {
             assert_eq!(endpoint(target, 80, &settings), Err(error), "{target}");
         }
-        let name = Endpoint::Name { host: "example.com".into(), port: 80 };
+        let name = Endpoint::Name {
+            host: "example.com".into(),
+            port: 80,
+        };
         assert_eq!(endpoint("Example.com.", 80, &settings), Ok(name));
-        let judged = Endpoint::Name { host: "2001:db8::1".into(), port: 80 };
+        let judged = Endpoint::Name {
+            host: "2001:db8::1".into(),
+            port: 80,
+        };
         assert_eq!(judged.to_string(), "[2001:db8::1]:80");
         assert_eq!(endpoint("2001:DB8::1", 80, &settings), Ok(judged));
-        assert_eq!(endpoint("example.com", 0, &settings), Err(ExternalNameError::Port));
+        assert_eq!(
+            endpoint("example.com", 0, &settings),
+            Err(ExternalNameError::Port)
+        );
     }
 
     #[test]
@@ -149,11 +181,23 @@ mod tests {
         let mut settings = Settings::default();
         let address = Endpoint::Address(([127, 0, 0, 1], 80).into());
         assert_eq!(endpoint("127.0.0.1", 80, &settings), Ok(address));
-        let name = Endpoint::Name { host: "localhost".into(), port: 80 };
+        let name = Endpoint::Name {
+            host: "localhost".into(),
+            port: 80,
+        };
         assert_eq!(endpoint("localhost", 80, &settings), Ok(name));
-        assert_eq!(endpoint("unix:/a.sock", 80, &settings), Ok(Endpoint::Unix("/a.sock".into())));
+        assert_eq!(
+            endpoint("unix:/a.sock", 80, &settings),
+            Ok(Endpoint::Unix("/a.sock".into()))
+        );
         settings.allow_external_name = false;
-        assert_eq!(endpoint("unix:/a.sock", 80, &settings), Err(ExternalNameError::Off));
-        assert_eq!(endpoint("localhost", 80, &settings), Err(ExternalNameError::Off));
+        assert_eq!(
+            endpoint("unix:/a.sock", 80, &settings),
+            Err(ExternalNameError::Off)
+        );
+        assert_eq!(
+            endpoint("localhost", 80, &settings),
+            Err(ExternalNameError::Off)
+        );
     }
 }

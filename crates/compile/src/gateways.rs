@@ -77,12 +77,16 @@ impl Compiled {
         let mut dirty = self.changed_by(changes, scope, now);
         // TCP and UDP services compete with listeners for ports.
         let checks_listeners = scope.gateways || scope.streams || changes.gateways;
-        self.gateways.track_challenges(&self.snapshot.hosts, &scope.hosts, &mut dirty);
+        self.gateways
+            .track_challenges(&self.snapshot.hosts, &scope.hosts, &mut dirty);
         if !checks_listeners && changes.listener_sets.is_empty() && dirty == Dirty::default() {
             return dirty.hosts;
         }
         let before = self.gateways.parents.clone();
-        let check_sets = || self.gateways.check_sets(gate, &self.snapshot, &changes.listener_sets);
+        let check_sets = || {
+            self.gateways
+                .check_sets(gate, &self.snapshot, &changes.listener_sets)
+        };
         if let Some(sets) = (!checks_listeners).then(check_sets).flatten() {
             self.check_listener_certificates(gate, &dirty);
             let changed = self.replace_parents(store, sets, false, &mut dirty);
@@ -92,7 +96,10 @@ impl Compiled {
             self.check_listeners(gate, scope.gateways, &mut dirty);
             self.update_class_status(store);
         }
-        dirty.parents.iter().for_each(|key| self.track_certificates(key));
+        dirty
+            .parents
+            .iter()
+            .for_each(|key| self.track_certificates(key));
         let added = self.gateways.attach_routes(store, &mut dirty);
         self.compile_gateway_hosts(store, classes, added, &mut dirty, now);
         self.update_sites(store, &before, staples, &mut dirty);
@@ -102,7 +109,10 @@ impl Compiled {
     }
 
     fn changed_by(&self, changes: &Changes, scope: &Scope, now: i64) -> Dirty {
-        let mut dirty = Dirty { parents: scope.parents.iter().cloned().collect(), ..Dirty::default() };
+        let mut dirty = Dirty {
+            parents: scope.parents.iter().cloned().collect(),
+            ..Dirty::default()
+        };
         for key in &changes.gateway_objects {
             match key.0 {
                 Kind::Gateway | Kind::ListenerSet => _ = dirty.parents.insert(key.clone()),
@@ -112,16 +122,26 @@ impl Compiled {
                 _ => _ = dirty.routes.insert(key.clone()),
             }
         }
-        let requesting =
-            changes.certificates.iter().flat_map(|host| self.gateways.requesting_listeners(host));
-        dirty.parents.extend(requesting.map(|(_, listener)| listener.id.parent.clone()));
-        let charged = changes.routes_of_files.iter().filter(|key| self.gateways.fan_out.is_charged(key));
+        let requesting = changes
+            .certificates
+            .iter()
+            .flat_map(|host| self.gateways.requesting_listeners(host));
+        dirty
+            .parents
+            .extend(requesting.map(|(_, listener)| listener.id.parent.clone()));
+        let charged = changes
+            .routes_of_files
+            .iter()
+            .filter(|key| self.gateways.fan_out.is_charged(key));
         dirty.routes.extend(charged.cloned());
         let due = self.rechecks.due(now).filter_map(|subject| match subject {
             Subject::GatewayHost(host) => Some(host),
             _ => None,
         });
-        let shared = scope.hosts.iter().filter(|host| self.gateways.hosts.contains_key(host));
+        let shared = scope
+            .hosts
+            .iter()
+            .filter(|host| self.gateways.hosts.contains_key(host));
         dirty.hosts.extend(shared.chain(due).cloned());
         dirty
     }
@@ -154,7 +174,11 @@ impl Compiled {
         let (known, mut changed) = (&mut self.gateways.parents, Vec::new());
         for (key, new) in parents {
             let old = known.get(&key).map(Arc::as_ref);
-            if all_routes || !old.zip(new.as_ref()).is_some_and(|(old, new)| old.routes_like(new)) {
+            if all_routes
+                || !old
+                    .zip(new.as_ref())
+                    .is_some_and(|(old, new)| old.routes_like(new))
+            {
                 dirty.routes.extend(store.gateways().routes_using(&key));
                 changed.push(key.clone());
             }
@@ -169,9 +193,16 @@ impl Compiled {
     fn check_listener_certificates(&mut self, gate: &Gate<'_>, dirty: &Dirty) {
         let inherited = Inherited::new();
         for key in &dirty.parents {
-            let Some(parent) = self.gateways.parents.get_mut(key) else { continue };
+            let Some(parent) = self.gateways.parents.get_mut(key) else {
+                continue;
+            };
             let previous = parent.clone();
-            let served = ListenerCertificates::new(gate, &self.snapshot, previous.certificates(), &inherited);
+            let served = ListenerCertificates::new(
+                gate,
+                &self.snapshot,
+                previous.certificates(),
+                &inherited,
+            );
             for listener in &mut Arc::make_mut(parent).listeners {
                 listener.check_certificates(&served);
             }

@@ -33,7 +33,10 @@ impl<'a> Providers<'a> {
         if own.is_empty() {
             own.extend(ingresses.redirecting.iter().copied().filter(has_tls));
         }
-        Self { own, guests: ingresses.guests().filter(has_tls).collect() }
+        Self {
+            own,
+            guests: ingresses.guests().filter(has_tls).collect(),
+        }
     }
 
     /// Those of the owner first.
@@ -53,49 +56,85 @@ impl Compiled {
     ) {
         let (store, served) = (gate.store, &self.snapshot.certificates);
         let before = served.get(pattern).cloned();
-        let previous = before.as_ref().or(self.inherited_certificates.get(pattern)).cloned();
+        let previous = before
+            .as_ref()
+            .or(self.inherited_certificates.get(pattern))
+            .cloned();
         let previous = previous.or_else(|| gate.predecessors_of_host(pattern));
         let mut outcome_of = |sets: &[&Arc<RouteSet>]| {
-            certificates::compile_host_certificates(gate, pattern, (sets, entries), previous.as_ref(), served)
+            certificates::compile_host_certificates(
+                gate,
+                pattern,
+                (sets, entries),
+                previous.as_ref(),
+                served,
+            )
         };
         let ingresses = HostIngresses::of(store, classes, gate.settings, pattern);
         let providers = Providers::of(&ingresses);
         let mut outcome = outcome_of(&providers.own);
         let is_lost = |own: &Arc<HostCertificates>| own.first().hold == Some(Hold::NameLost);
-        let is_open = outcome.certificates.as_ref().is_none_or(is_lost) && !providers.guests.is_empty();
-        let own_policy = self.snapshot.hosts.get(pattern).and_then(|host| host.tls.as_deref());
-        let inherits_key = outcome.certificates.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
+        let is_open =
+            outcome.certificates.as_ref().is_none_or(is_lost) && !providers.guests.is_empty();
+        let own_policy = self
+            .snapshot
+            .hosts
+            .get(pattern)
+            .and_then(|host| host.tls.as_deref());
+        let inherits_key =
+            outcome.certificates.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
         if is_open
             || inherits_key
-            || outcome.certificates.iter().flat_map(|it| it.iter()).any(Binding::is_leftover)
+            || outcome
+                .certificates
+                .iter()
+                .flat_map(|it| it.iter())
+                .any(Binding::is_leftover)
         {
             self.heirs.insert(pattern.clone());
         } else if self.heirs.contains(pattern) {
             self.heirs.remove(pattern);
         }
-        let admits_guests =
-            is_open && !inherited(served, pattern).iter().any(|it| it.certificate.pair.covers(pattern));
+        let admits_guests = is_open
+            && !inherited(served, pattern)
+                .iter()
+                .any(|it| it.certificate.pair.covers(pattern));
         if admits_guests {
             outcome = outcome_of(&providers.all());
         } else {
-            let used = outcome.certificates.as_deref().unwrap_or_else(|| inherited(served, pattern));
-            let unused = providers.guests.iter().flat_map(|set| report_unused(store, &ingresses, set, used));
+            let used = outcome
+                .certificates
+                .as_deref()
+                .unwrap_or_else(|| inherited(served, pattern));
+            let unused = providers
+                .guests
+                .iter()
+                .flat_map(|set| report_unused(store, &ingresses, set, used));
             outcome.diagnostics.extend(unused);
         }
 
-        if let Some(used) = outcome.certificates.as_ref().or(inherits_key.then(|| inherited(served, pattern)))
+        if let Some(used) = outcome
+            .certificates
+            .as_ref()
+            .or(inherits_key.then(|| inherited(served, pattern)))
         {
             let policy = own_policy.unwrap_or(&self.snapshot.tls);
-            outcome.diagnostics.extend(cipher_suites::diagnose(policy, pattern, used.iter()));
+            outcome
+                .diagnostics
+                .extend(cipher_suites::diagnose(policy, pattern, used.iter()));
         }
 
         let subject = Subject::Certificates(pattern.clone());
         if !same(&before, &outcome.certificates) {
             self.replace_leaves(staples, before.as_deref(), outcome.certificates.as_deref());
             if let Some(address) = pattern.address() {
-                self.snapshot.address_certificates.set(address, outcome.certificates.as_ref());
+                self.snapshot
+                    .address_certificates
+                    .set(address, outcome.certificates.as_ref());
             }
-            self.snapshot.certificates.set(pattern, outcome.certificates);
+            self.snapshot
+                .certificates
+                .set(pattern, outcome.certificates);
             self.recertified.push(pattern.clone());
         } else if before.is_some_and(|it| self.has_changed_validity(&subject, &it, gate.now)) {
             self.recertified.push(pattern.clone());
@@ -112,8 +151,13 @@ impl Compiled {
         staples: &mut StapleChanges,
     ) -> Vec<HostPattern> {
         let before = self.snapshot.certificates.default.clone();
-        let previous = self.inherited_certificates.get(&HostPattern::Any).unwrap_or(&before).clone();
-        let mut outcome = certificates::compile_default_certificate(gate, &self.generated, Some(&previous));
+        let previous = self
+            .inherited_certificates
+            .get(&HostPattern::Any)
+            .unwrap_or(&before)
+            .clone();
+        let mut outcome =
+            certificates::compile_default_certificate(gate, &self.generated, Some(&previous));
         outcome.diagnostics.extend(cipher_suites::diagnose(
             &self.snapshot.tls,
             &HostPattern::Any,
@@ -128,7 +172,10 @@ impl Compiled {
         let mut lost = Vec::new();
         for old in previous.iter().filter(|it| it.certificate.secret.is_some()) {
             for name in &old.certificate.pair.names {
-                let is_covered = outcome.certificates.iter().any(|new| new.certificate.pair.covers(name));
+                let is_covered = outcome
+                    .certificates
+                    .iter()
+                    .any(|new| new.certificate.pair.covers(name));
                 if !is_covered && self.snapshot.certificates.get(name).is_none() {
                     self.hand_on(name.clone(), vec![old.clone().held(Hold::NameLost)]);
                     lost.push(name.clone());
@@ -136,14 +183,23 @@ impl Compiled {
             }
         }
         self.snapshot.certificates.default = outcome.certificates;
-        self.report.set(Subject::DefaultCertificate, outcome.diagnostics);
-        self.rechecks.set(Subject::DefaultCertificate, outcome.recheck_at);
+        self.report
+            .set(Subject::DefaultCertificate, outcome.diagnostics);
+        self.rechecks
+            .set(Subject::DefaultCertificate, outcome.recheck_at);
         lost
     }
 
     /// Whether one of the certificates of `subject` has expired or become valid since its last compile.
-    fn has_changed_validity(&self, subject: &Subject, certificates: &HostCertificates, now: i64) -> bool {
-        let Some(due) = self.rechecks.time_of(subject).filter(|due| *due <= now) else { return false };
+    fn has_changed_validity(
+        &self,
+        subject: &Subject,
+        certificates: &HostCertificates,
+        now: i64,
+    ) -> bool {
+        let Some(due) = self.rechecks.time_of(subject).filter(|due| *due <= now) else {
+            return false;
+        };
         let mut pairs = certificates.iter().map(|it| &it.certificate.pair);
         pairs.any(|pair| pair.is_accepted_at(due - 1) != pair.is_accepted_at(now))
     }
@@ -156,7 +212,8 @@ impl Compiled {
             return Vec::new();
         }
         let inherits = |host: &&HostPattern| {
-            changed.contains(&HostPattern::Any) || host.wildcard().is_some_and(|it| changed.contains(&it))
+            changed.contains(&HostPattern::Any)
+                || host.wildcard().is_some_and(|it| changed.contains(&it))
         };
         // Wildcards first, because exact names inherit from them.
         self.heirs.iter().rev().filter(inherits).cloned().collect()
@@ -170,9 +227,15 @@ fn report_unused(
     guest: &RouteSet,
     used: &HostCertificates,
 ) -> Vec<Diagnostic> {
-    let secrets = guest.tls.naming(ingresses.host).filter_map(|entry| store.secret(entry.secret.name()?));
+    let secrets = guest
+        .tls
+        .naming(ingresses.host)
+        .filter_map(|entry| store.secret(entry.secret.name()?));
     let mut pairs = secrets.filter_map(|secret| secret.key_pair());
-    if pairs.all(|pair| used.iter().any(|binding| binding.certificate.pair.digest == pair.digest)) {
+    if pairs.all(|pair| {
+        used.iter()
+            .any(|binding| binding.certificate.pair.digest == pair.digest)
+    }) {
         return Vec::new();
     }
     let consequence = "does not provide the certificate: remove secretName";

@@ -68,27 +68,46 @@ impl HostWide {
         found: &mut Vec<Diagnostic>,
     ) -> Self {
         let settings = context.settings;
-        let (guests, own): (Vec<_>, Vec<_>) = sets.iter().partition(|set| ownership.is_guest(&set.owner));
-        let ciphers = own.iter().find_map(|set: &&Arc<RouteSet>| set.host_effects.ciphers.as_ref());
+        let (guests, own): (Vec<_>, Vec<_>) =
+            sets.iter().partition(|set| ownership.is_guest(&set.owner));
+        let ciphers = own
+            .iter()
+            .find_map(|set: &&Arc<RouteSet>| set.host_effects.ciphers.as_ref());
         // The annotation only accepts supported suites.
         let tls = ciphers.and_then(|ciphers| context.tls.with_ciphers(ciphers).ok());
-        let context = ClientAuths { tls: tls.as_deref().unwrap_or(context.tls), ..context };
-        let CompiledClientAuth { auth, found: about_clients, recheck_at, closed } =
-            context.compile(ownership, sets, previous);
+        let context = ClientAuths {
+            tls: tls.as_deref().unwrap_or(context.tls),
+            ..context
+        };
+        let CompiledClientAuth {
+            auth,
+            found: about_clients,
+            recheck_at,
+            closed,
+        } = context.compile(ownership, sets, previous);
         found.extend(about_clients);
-        let with_snippet = own.iter().filter_map(|set| Some((*set, snippets::of_set(settings, set)?)));
-        let forwarders = with_snippet.clone().filter(|(_, snippet)| !snippet.services.is_empty());
+        let with_snippet = own
+            .iter()
+            .filter_map(|set| Some((*set, snippets::of_set(settings, set)?)));
+        let forwarders = with_snippet
+            .clone()
+            .filter(|(_, snippet)| !snippet.services.is_empty());
         let owner = HostOwner {
             namespace: ownership.oldest.name.namespace.clone(),
-            restricts_access: with_snippet.clone().any(|(_, snippet)| !snippet.is_passive()),
+            restricts_access: with_snippet
+                .clone()
+                .any(|(_, snippet)| !snippet.is_passive()),
             common_snippets: BTreeMap::new(),
         };
-        let backend_tls = with_snippet.filter_map(|(set, _)| set.host_effects.backend_tls.clone()).next();
+        let backend_tls = with_snippet
+            .filter_map(|(set, _)| set.host_effects.backend_tls.clone())
+            .next();
         // A refused route covers the paths of guests only if its snippet could have restricted them.
         let spares_guests = |set: &RouteSet| {
             set.owner.kind.is_route()
                 && set.host_effects.refusal == Some(Cause::Object)
-                && !(settings.allow_snippet_annotations && set.own_annotations.contains(&SERVER_SNIPPET))
+                && !(settings.allow_snippet_annotations
+                    && set.own_annotations.contains(&SERVER_SNIPPET))
         };
         let mut host = Self {
             forwarders: forwarders.map(|(set, _)| set.clone()).collect(),
@@ -118,10 +137,18 @@ impl HostWide {
                 report(SERVER_SNIPPET, outcome);
             }
             // The oldest preference of the owner has always applied.
-            match guest.host_effects.ciphers.as_ref().filter(|_| ciphers.is_none()) {
+            match guest
+                .host_effects
+                .ciphers
+                .as_ref()
+                .filter(|_| ciphers.is_none())
+            {
                 None => {}
                 Some(stated) if stated.suites.is_empty() => {
-                    report("ssl-prefer-server-ciphers", (Severity::Warning, "has no effect: remove it"));
+                    report(
+                        "ssl-prefer-server-ciphers",
+                        (Severity::Warning, "has no effect: remove it"),
+                    );
                 }
                 Some(_) => {
                     host.close(Cause::Annotation("ssl-ciphers").of(guest.object()));
@@ -144,9 +171,15 @@ impl HostWide {
     ) -> Option<(Severity, &'static str)> {
         let snippet = snippets::of_set(settings, guest);
         let mut of_owner = own.iter().filter_map(|set| snippets::of_set(settings, set));
-        if let Some(common) = snippet.and_then(|snippet| of_owner.find(|it| derived.equal(it, snippet))) {
-            let known =
-                self.owner.as_mut()?.common_snippets.entry(guest.name().namespace.clone()).or_default();
+        if let Some(common) =
+            snippet.and_then(|snippet| of_owner.find(|it| derived.equal(it, snippet)))
+        {
+            let known = self
+                .owner
+                .as_mut()?
+                .common_snippets
+                .entry(guest.name().namespace.clone())
+                .or_default();
             if !known.iter().any(|known| Arc::ptr_eq(known, common)) {
                 known.push(common.clone());
             }
@@ -161,13 +194,19 @@ impl HostWide {
             known.push(snippet.clone());
         }
         // Any statement could deny requests.
-        let severity = if snippet.is_passive() { Severity::Warning } else { Severity::Error };
+        let severity = if snippet.is_passive() {
+            Severity::Warning
+        } else {
+            Severity::Error
+        };
         Some((severity, LIMITED))
     }
 
     /// Closes the paths of the namespace of an object.
     pub fn close(&mut self, closure: Closure) {
-        self.options_of(&closure.object.id).refusal.get_or_insert(closure);
+        self.options_of(&closure.object.id)
+            .refusal
+            .get_or_insert(closure);
     }
 
     fn options_of(&mut self, guest: &ObjectName) -> &mut GuestOptions {
@@ -182,13 +221,20 @@ impl HostWide {
         policy: &mut Arc<RoutePolicy>,
         derived: &Derived,
     ) -> Option<Cause> {
-        let of_host = self.backend_tls.as_ref().filter(|_| backend_tls::applies(&effects.backend))?;
+        let of_host = self
+            .backend_tls
+            .as_ref()
+            .filter(|_| backend_tls::applies(&effects.backend))?;
         let change = Change::BackendTls(Identity::of(of_host), Identity::of(effects));
         derived.change(policy, change, |policy| {
             policy.backend_tls =
-                backend_tls::resolve(&of_host.inherited_by(effects.backend.tls.as_deref()), store).ok();
+                backend_tls::resolve(&of_host.inherited_by(effects.backend.tls.as_deref()), store)
+                    .ok();
         });
-        policy.backend_tls.is_none().then_some(Cause::Annotation(SERVER_SNIPPET))
+        policy
+            .backend_tls
+            .is_none()
+            .then_some(Cause::Annotation(SERVER_SNIPPET))
     }
 
     /// Adds the options to the policy of a route of `object`. Returns what closes the route.
@@ -203,17 +249,24 @@ impl HostWide {
         }
         if self.refusal.is_some() && self.is_guest(object) {
             // Both could respond in place of the 503.
-            derived
-                .change(policy, Change::Closed, |policy| (policy.snippet, policy.error_pages) = (None, None));
+            derived.change(policy, Change::Closed, |policy| {
+                (policy.snippet, policy.error_pages) = (None, None)
+            });
             return self.refusal.clone();
         }
-        let Some(guest) = self.guests.get(&object.namespace) else { return self.refusal.clone() };
+        let Some(guest) = self.guests.get(&object.namespace) else {
+            return self.refusal.clone();
+        };
         if guest.has_tls && policy.redirect == HttpsRedirect::IfTls {
-            derived.change(policy, Change::RedirectToHttps, |policy| policy.redirect = HttpsRedirect::Always);
+            derived.change(policy, Change::RedirectToHttps, |policy| {
+                policy.redirect = HttpsRedirect::Always
+            });
         }
         if let Some(snippet) = derived.joined(guest.snippets.iter().cloned(), |_| ()) {
-            let change =
-                Change::GuestSnippet(Identity::of(&snippet), self.snippet.as_ref().map(Identity::of));
+            let change = Change::GuestSnippet(
+                Identity::of(&snippet),
+                self.snippet.as_ref().map(Identity::of),
+            );
             derived.change(policy, change, |policy| {
                 snippets::prepend(policy, &snippet, self.snippet.as_deref())
             });

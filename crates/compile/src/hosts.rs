@@ -96,23 +96,42 @@ impl<'a> Hosts<'a> {
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
         let ingresses = HostIngresses::of(self.store, self.classes, self.settings, pattern);
-        let largest = ingresses.sets.iter().max_by_key(|set| ingresses.rules_of(set).len());
-        let blame =
-            if ingresses.sets.len() + ingresses.canaries.len() == 1 { Blame::Full } else { Blame::Partial };
+        let largest = ingresses
+            .sets
+            .iter()
+            .max_by_key(|set| ingresses.rules_of(set).len());
+        let blame = if ingresses.sets.len() + ingresses.canaries.len() == 1 {
+            Blame::Full
+        } else {
+            Blame::Partial
+        };
         let _mark = largest.map(|set| mark(set.owner.kind, set.name(), blame));
         let mut compiled = match self.refused_host(&ingresses, clusters, previous) {
             None => self.merge(&ingresses, clusters, previous),
-            host => CompiledHost { host, reserved: Vec::new(), found: Vec::new(), recheck_at: None },
+            host => CompiledHost {
+                host,
+                reserved: Vec::new(),
+                found: Vec::new(),
+                recheck_at: None,
+            },
         };
         if ingresses.origin.is_some() {
             // Diagnostics about the routes of an alias belong to the host itself.
-            let with_rules =
-                ingresses.sets.iter().chain(&ingresses.canaries).filter(|it| it.has_host(pattern));
+            let with_rules = ingresses
+                .sets
+                .iter()
+                .chain(&ingresses.canaries)
+                .filter(|it| it.has_host(pattern));
             let with_rules: Vec<_> = with_rules.map(|set| Some(set.object())).collect();
-            let is_new = |it: &Diagnostic| it.reason == Reason::HostContested && !with_rules.is_empty();
-            compiled.found.retain(|it| with_rules.contains(&it.object) || is_new(it));
+            let is_new =
+                |it: &Diagnostic| it.reason == Reason::HostContested && !with_rules.is_empty();
+            compiled
+                .found
+                .retain(|it| with_rules.contains(&it.object) || is_new(it));
         }
-        compiled.found.extend(ingresses.diagnose(self.store, self.classes, self.settings));
+        compiled
+            .found
+            .extend(ingresses.diagnose(self.store, self.classes, self.settings));
         compiled
     }
 
@@ -132,7 +151,9 @@ impl<'a> Hosts<'a> {
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
         let (pattern, mut found) = (ingresses.host, Vec::new());
-        previous.into_iter().for_each(|host| self.patterns.keep(host));
+        previous
+            .into_iter()
+            .for_each(|host| self.patterns.keep(host));
         let syntax = Syntax::of(ingresses, &mut found);
         let mut claims = self.claims(ingresses, &syntax, &mut found);
         let redirecting = self.redirect_www(ingresses, &mut claims, &mut found);
@@ -142,31 +163,77 @@ impl<'a> Hosts<'a> {
 
         // A host without paths still exists: its requests get 404, not the routes of a wildcard.
         let is_declared = *pattern != HostPattern::Any && !ingresses.sets.is_empty();
-        let Some(ownership) = ingresses.ownership().filter(|_| is_declared || !claims.is_empty()) else {
-            return CompiledHost { host: None, reserved: Vec::new(), found, recheck_at: None };
+        let Some(ownership) = ingresses
+            .ownership()
+            .filter(|_| is_declared || !claims.is_empty())
+        else {
+            return CompiledHost {
+                host: None,
+                reserved: Vec::new(),
+                found,
+                recheck_at: None,
+            };
         };
-        let context =
-            ClientAuths { store: self.store, settings: self.settings, tls: &self.tls, now: self.now };
+        let context = ClientAuths {
+            store: self.store,
+            settings: self.settings,
+            tls: &self.tls,
+            now: self.now,
+        };
         let auth = previous.and_then(|previous| previous.client_auth.as_ref());
-        let mut options =
-            HostWide::compile(context, &self.policies.derived, ownership, &ingresses.sets, auth, &mut found);
+        let mut options = HostWide::compile(
+            context,
+            &self.policies.derived,
+            ownership,
+            &ingresses.sets,
+            auth,
+            &mut found,
+        );
         self.close_passthrough_of_guests(ingresses, &mut options, &mut found);
         let has_tls = self.has_tls(ingresses, redirecting, &mut found);
         let reservations = self.reservations(ingresses, &claims, &mut found);
         let tls_backends = passthrough::tls_backends(ingresses, self.settings);
-        let shared = SharedByRoutes { host: pattern, options: &options, tls_backends, clusters };
-        let unmatched =
-            self.covering_set(ingresses, &claims).map(|set| self.unmatched(set, &shared, previous));
+        let shared = SharedByRoutes {
+            host: pattern,
+            options: &options,
+            tls_backends,
+            clusters,
+        };
+        let unmatched = self
+            .covering_set(ingresses, &claims)
+            .map(|set| self.unmatched(set, &shared, previous));
         let routes = self.routes(claims, &canaries, &shared, previous);
-        let location_route =
-            options.location_route(pattern, &routes, self.store, |it| self.policies.with_refusal(it));
-        let HostWide { tls, client_auth, snippet, owner, recheck_at, .. } = options;
-        let host = Host::new(pattern.clone(), routes.reserving(&reservations), client_auth, snippet);
-        let mut host = Host { unmatched, has_tls, tls, location_route, owner, ..host };
+        let location_route = options.location_route(pattern, &routes, self.store, |it| {
+            self.policies.with_refusal(it)
+        });
+        let HostWide {
+            tls,
+            client_auth,
+            snippet,
+            owner,
+            recheck_at,
+            ..
+        } = options;
+        let host = Host::new(
+            pattern.clone(),
+            routes.reserving(&reservations),
+            client_auth,
+            snippet,
+        );
+        let mut host = Host {
+            unmatched,
+            has_tls,
+            tls,
+            location_route,
+            owner,
+            ..host
+        };
         host.passthrough = self.passthrough(&host, ingresses, &mut found);
         CompiledHost {
             host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
-            reserved: reserved_fields::of(ingresses.sets.iter().map(|set| (&set.owner, &*set.effects))),
+            reserved: reserved_fields::of(
+                ingresses.sets.iter().map(|set| (&set.owner, &*set.effects)),
+            ),
             found,
             recheck_at,
         }
@@ -183,19 +250,30 @@ impl<'a> Hosts<'a> {
         if *ingresses.host == HostPattern::Any {
             return false;
         }
-        let mut own = ingresses.own().chain(redirecting.filter(|_| ingresses.own().next().is_none()));
+        let mut own = ingresses
+            .own()
+            .chain(redirecting.filter(|_| ingresses.own().next().is_none()));
         let has_tls = own.any(|set| !set.tls.is_empty());
-        for guest in ingresses.guests().filter(|set| !has_tls && !set.tls.is_empty()) {
+        for guest in ingresses
+            .guests()
+            .filter(|set| !has_tls && !set.tls.is_empty())
+        {
             let consequence = "redirects only the paths of its own namespace to HTTPS. For the whole host, add \
                                spec.tls to an Ingress of the owner";
-            found.extend(ingresses.report(guest, "spec.tls".into(), Severity::Warning, consequence));
+            found.extend(ingresses.report(
+                guest,
+                "spec.tls".into(),
+                Severity::Warning,
+                consequence,
+            ));
         }
         if self.settings.local_ca && !has_tls && is_for_development(&ingresses.host.to_string()) {
             let message = format!(
                 "The local CA issues no certificate for {0}. To get one, add tls: [{{ hosts: [\"{0}\"] }}] to spec.",
                 ingresses.host
             );
-            let report = |set: &Arc<RouteSet>| set.warning("spec.tls", Reason::TlsNotRequested, message);
+            let report =
+                |set: &Arc<RouteSet>| set.warning("spec.tls", Reason::TlsNotRequested, message);
             found.extend(ingresses.own().next().map(report));
         }
         has_tls
@@ -209,24 +287,47 @@ impl<'a> Hosts<'a> {
         claims: &mut PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) {
-        let mut stating = ingresses.sets.iter().copied().filter(|set| set.host_effects.app_root.is_some());
+        let mut stating = ingresses
+            .sets
+            .iter()
+            .copied()
+            .filter(|set| set.host_effects.app_root.is_some());
         if stating.clone().next().is_none() {
             return;
         }
         let served = self.serving(ingresses, claims);
-        let Some(root) = work::bounded(|| served.find("/").map(|claim| claim.set)) else { return };
+        let Some(root) = work::bounded(|| served.find("/").map(|claim| claim.set)) else {
+            return;
+        };
         let may_redirect = |set: &&Arc<RouteSet>| {
             !ingresses.is_guest(set) || root.is_none_or(|root| root.owner.is_beside(&set.owner))
         };
-        for guest in stating.clone().filter(|set| self.is_nginx() && !may_redirect(set)) {
+        for guest in stating
+            .clone()
+            .filter(|set| self.is_nginx() && !may_redirect(set))
+        {
             let field = annotations::field_in(guest, "app-root", self.settings);
-            found.extend(ingresses.report(guest, field, Severity::Warning, "has no effect there: remove it"));
+            found.extend(ingresses.report(
+                guest,
+                field,
+                Severity::Warning,
+                "has no effect there: remove it",
+            ));
         }
-        let set = if self.is_nginx() { stating.find(may_redirect) } else { root };
-        if let Some((set, redirect)) = set.and_then(|set| Some((set, set.host_effects.app_root.clone()?))) {
+        let set = if self.is_nginx() {
+            stating.find(may_redirect)
+        } else {
+            root
+        };
+        if let Some((set, redirect)) =
+            set.and_then(|set| Some((set, set.host_effects.app_root.clone()?)))
+        {
             claims.insert(
                 (PathMatch::Exact, "/".into()),
-                PathClaim { set, claimed: Claimed::Redirect(redirect) },
+                PathClaim {
+                    set,
+                    claimed: Claimed::Redirect(redirect),
+                },
             );
         }
     }
@@ -239,7 +340,9 @@ impl<'a> Hosts<'a> {
         claims: &mut PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) -> Option<&'a Arc<RouteSet>> {
-        let (HostPattern::Exact(name), None) = (ingresses.host, ingresses.origin) else { return None };
+        let (HostPattern::Exact(name), None) = (ingresses.host, ingresses.origin) else {
+            return None;
+        };
         let set = *ingresses.redirecting.first()?;
         let location = Location::of_host(name.with_or_without_www()?.as_str());
         let redirect = Redirect {
@@ -247,7 +350,10 @@ impl<'a> Hosts<'a> {
             location,
             is_guard: false,
         };
-        let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.into()) };
+        let claim = PathClaim {
+            set,
+            claimed: Claimed::Redirect(redirect.into()),
+        };
         guests::claim_rest(ingresses, claims, claim, found);
         Some(set)
     }

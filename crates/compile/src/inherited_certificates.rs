@@ -22,13 +22,20 @@ impl Compiled {
             host => certificates.get(host),
         };
         let bindings = served.into_iter().flat_map(|served| served.iter());
-        bindings.filter(|binding| !self.is_in(store, host, binding)).cloned().collect()
+        bindings
+            .filter(|binding| !self.is_in(store, host, binding))
+            .cloned()
+            .collect()
     }
 
     fn is_in(&self, store: &Store, host: &HostPattern, binding: &Binding) -> bool {
-        let Some(secret) = &binding.certificate.secret else { return true };
+        let Some(secret) = &binding.certificate.secret else {
+            return true;
+        };
         let is_named = match (&binding.ingress, host) {
-            (Some(ingress), _) => store.routes_of(ingress).is_some_and(|set| set.has_certificate_in(secret)),
+            (Some(ingress), _) => store
+                .routes_of(ingress)
+                .is_some_and(|set| set.has_certificate_in(secret)),
             (None, HostPattern::Any) => {
                 self.snapshot.settings.default_ssl_certificate.as_ref() == Some(secret)
             }
@@ -44,7 +51,8 @@ impl Compiled {
     pub fn hand_on(&mut self, host: HostPattern, bindings: Vec<Binding>) {
         let mut bindings = bindings.into_iter();
         if let Some(first) = bindings.next() {
-            self.inherited_certificates.insert(host, Arc::new(HostCertificates::new(first, bindings)));
+            self.inherited_certificates
+                .insert(host, Arc::new(HostCertificates::new(first, bindings)));
         }
     }
 }

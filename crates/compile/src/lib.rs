@@ -151,7 +151,11 @@ pub enum EmptyError {
 impl Compiled {
     /// The initial snapshot: revision 0, no hosts and a generated default certificate. Fails if the TLS library
     /// does not support the TLS settings.
-    pub fn empty(settings: &Arc<Settings>, tickets: &Arc<Tickets>, now: i64) -> Result<Self, EmptyError> {
+    pub fn empty(
+        settings: &Arc<Settings>,
+        tickets: &Arc<Tickets>,
+        now: i64,
+    ) -> Result<Self, EmptyError> {
         let generated = Arc::new(KeyPair::generate_default()?);
         let store = Store::new();
         let gate = Gate::new(&store, settings, Doubts::new(), now);
@@ -178,7 +182,11 @@ impl Compiled {
             rechecks: Rechecks::default(),
             subrequests: subrequests::SubrequestIndex::default(),
             displaced: outranked::Displaced::new(),
-            ingress_defaults: PolicyDefaults::new(&store, settings, RouteDefaults::of_settings(settings)),
+            ingress_defaults: PolicyDefaults::new(
+                &store,
+                settings,
+                RouteDefaults::of_settings(settings),
+            ),
             tickets: tickets.clone(),
             generated,
             closed_backends: closed_hosts::ClosedBackends::default(),
@@ -218,7 +226,9 @@ impl Compiled {
 
     /// The certificates that need a staple, one per leaf.
     pub fn wanted_staples(&self) -> impl Iterator<Item = &Arc<Certificate>> {
-        self.leaves.wanted().filter(|certificate| certificate.pair.ocsp_responder.is_some())
+        self.leaves
+            .wanted()
+            .filter(|certificate| certificate.pair.ocsp_responder.is_some())
     }
 }
 
@@ -247,9 +257,14 @@ pub fn compile(
         next.compile_trace_options(store, name);
     }
     for key in &changes.refusals {
-        let removed = store.removed_guard(key).filter(|_| previous.gateways.has_parent(key));
+        let removed = store
+            .removed_guard(key)
+            .filter(|_| previous.gateways.has_parent(key));
         let found = store.refusal(key).into_iter().chain(removed);
-        next.report.set(Subject::Refusal(ObjectRef::new(key.0, &key.1)), found.collect());
+        next.report.set(
+            Subject::Refusal(ObjectRef::new(key.0, &key.1)),
+            found.collect(),
+        );
     }
     next.report_misplaced(store, changes, &scope);
     // Before hosts and TCP services, which share the keys of clusters.
@@ -259,9 +274,13 @@ pub fn compile(
         }
     }
     if scope.route_defaults {
-        next.ingress_defaults = PolicyDefaults::new(store, settings, RouteDefaults::of_settings(settings));
+        next.ingress_defaults =
+            PolicyDefaults::new(store, settings, RouteDefaults::of_settings(settings));
         next.snapshot.hosts.default_headers = next.ingress_defaults.headers();
-        next.report.set(Subject::RouteDefaults, contents::diagnose_defaults(store, settings));
+        next.report.set(
+            Subject::RouteDefaults,
+            contents::diagnose_defaults(store, settings),
+        );
     }
     if scope.route_defaults || !scope.hosts.is_empty() {
         let (defaults, tls) = (next.ingress_defaults.clone(), next.snapshot.tls.clone());
@@ -293,7 +312,11 @@ pub fn compile(
     } else {
         Vec::new()
     };
-    let heirs = next.heirs_of(next.recertified.get(previous.recertified.len()..).unwrap_or_default());
+    let heirs = next.heirs_of(
+        next.recertified
+            .get(previous.recertified.len()..)
+            .unwrap_or_default(),
+    );
     for pattern in lost.iter().chain(&heirs) {
         next.compile_host_certificates(&gate, &classes, pattern, &mut entries, &mut staples);
     }
@@ -325,7 +348,12 @@ impl Compiled {
             Ok(policy) => self.snapshot.tls = Arc::new(policy),
             Err(error) => {
                 let message = format!("{error}; the previous TLS policy stays in use");
-                found.push(Diagnostic::general(Severity::Error, "", Reason::InvalidTlsSettings, message));
+                found.push(Diagnostic::general(
+                    Severity::Error,
+                    "",
+                    Reason::InvalidTlsSettings,
+                    message,
+                ));
             }
         }
         self.report.set(Subject::Settings, found);
@@ -340,8 +368,11 @@ impl Compiled {
             Some(set) if !classes.serves(set) => classes.diagnose(set).into_iter().collect(),
             Some(set) => {
                 let settings = &self.snapshot.settings;
-                let contents =
-                    if set.is_canary() { Vec::new() } else { contents::diagnose(set, store, settings) };
+                let contents = if set.is_canary() {
+                    Vec::new()
+                } else {
+                    contents::diagnose(set, store, settings)
+                };
                 let passthrough = hosts::passthrough::diagnose(set, settings);
                 let traces = traces::diagnose(set, settings);
                 let key = (Kind::Ingress, name.clone());
@@ -356,7 +387,8 @@ impl Compiled {
                     .collect()
             }
         };
-        self.report.set(Subject::Object(ObjectRef::new(Kind::Ingress, name)), found);
+        self.report
+            .set(Subject::Object(ObjectRef::new(Kind::Ingress, name)), found);
     }
 
     fn compile_cluster(&mut self, store: &Store, classes: &Classes, key: &ClusterKey) {
@@ -371,8 +403,13 @@ impl Compiled {
         if key.by_service && before.is_none() && !may_be_used() {
             return;
         }
-        let (after, found) =
-            clusters::compile_cluster(store, classes, &self.snapshot.settings, key, before.as_ref());
+        let (after, found) = clusters::compile_cluster(
+            store,
+            classes,
+            &self.snapshot.settings,
+            key,
+            before.as_ref(),
+        );
         match after {
             _ if same(&before, &after) => {}
             Some(after) => _ = clusters.insert(after.key.clone(), after),
@@ -387,7 +424,11 @@ impl Compiled {
         if !same(&before, &after.host) {
             self.snapshot.hosts.set(pattern, after.host);
         }
-        let ReservedFields { of_ingresses, hosts, .. } = &mut self.snapshot.reserved_fields;
+        let ReservedFields {
+            of_ingresses,
+            hosts,
+            ..
+        } = &mut self.snapshot.reserved_fields;
         reserved_fields::set(of_ingresses, hosts, pattern, after.reserved);
         let subject = Subject::Host(pattern.clone());
         self.report.set(subject.clone(), after.found);
@@ -420,14 +461,19 @@ impl Compiled {
         let (about_validity, next_change) = trust::validity_of_own(settings, own.as_deref(), now);
         found.extend(about_validity);
         // Expired roots that stay in use for lack of a replacement need no recheck.
-        let next_end =
-            trust.as_ref().map(|trust| trust.next_expiry()).filter(|end| now < *end && *end < i64::MAX);
+        let next_end = trust
+            .as_ref()
+            .map(|trust| trust.next_expiry())
+            .filter(|end| now < *end && *end < i64::MAX);
         let policy = trust.clone().map(|trust| TlsPolicy::mesh(settings, trust));
         // The other ports use the same TLS settings, so the error is already reported.
         if let Ok(policy) = policy.transpose() {
             snapshot.mesh = policy.map(Arc::new);
         }
-        let hbone = trust.clone().zip(own.as_ref()).map(|(trust, own)| HboneTls::new(settings, trust, own));
+        let hbone = trust
+            .clone()
+            .zip(own.as_ref())
+            .map(|(trust, own)| HboneTls::new(settings, trust, own));
         if let Ok(hbone) = hbone.transpose() {
             snapshot.hbone = hbone.map(Arc::new);
         }
@@ -435,20 +481,27 @@ impl Compiled {
         snapshot.trust = trust;
         self.own = own;
         self.report.set(Subject::Trust, found);
-        self.rechecks.set(Subject::Trust, next_end.into_iter().chain(next_change).min());
+        self.rechecks.set(
+            Subject::Trust,
+            next_end.into_iter().chain(next_change).min(),
+        );
     }
 
     /// Keeps the previous keys if the new ones are unusable.
     fn compile_ticket_keys(&mut self, store: &Store) {
         let previous = self.ticket_keys.take();
-        let (keys, found) = ticket_keys::compile_ticket_keys(store, &self.snapshot.settings, previous);
+        let (keys, found) =
+            ticket_keys::compile_ticket_keys(store, &self.snapshot.settings, previous);
         self.ticket_keys = keys;
         self.report.set(Subject::TicketKeys, found);
     }
 
     fn compile_secret(&mut self, store: &Store, name: &ObjectName) {
         let found = store.secret(name).map(|secret| secret.diagnostics());
-        self.report.set(Subject::Object(ObjectRef::new(Kind::Secret, name)), found.unwrap_or_default());
+        self.report.set(
+            Subject::Object(ObjectRef::new(Kind::Secret, name)),
+            found.unwrap_or_default(),
+        );
     }
 }
 

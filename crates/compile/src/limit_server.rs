@@ -40,7 +40,10 @@ impl Compiled {
         let settings = &self.snapshot.settings;
         let (mut server, mut found) = (ConfiguredServer::None, Vec::new());
         match (
-            settings.rate_limit_server.as_ref().map(|url| resolve(url, store, settings)),
+            settings
+                .rate_limit_server
+                .as_ref()
+                .map(|url| resolve(url, store, settings)),
             &settings.rate_limit_server_secret,
         ) {
             (Some(Ok(usable)), _) => server = ConfiguredServer::Usable(Arc::new(usable)),
@@ -50,8 +53,9 @@ impl Compiled {
                 } else {
                     Reason::InvalidServerSecret
                 };
-                let message =
-                    format!("Secret {name} of rate-limit-server-secret {error}. Each replica counts alone.");
+                let message = format!(
+                    "Secret {name} of rate-limit-server-secret {error}. Each replica counts alone."
+                );
                 found.push(Diagnostic::new(
                     Severity::Error,
                     ObjectRef::new(Kind::Secret, name),
@@ -69,14 +73,19 @@ impl Compiled {
     }
 }
 
-fn resolve(url: &ServerUrl, store: &Store, settings: &Settings) -> Result<LimitServer, SecretError> {
+fn resolve(
+    url: &ServerUrl,
+    store: &Store,
+    settings: &Settings,
+) -> Result<LimitServer, SecretError> {
     let name = settings.rate_limit_server_secret.as_ref();
     let secret: Option<&Secret> = match name {
         Some(name) => Some(store.secret(name).ok_or(SecretError::NotFound)?),
         None => None,
     };
     let account = secret.and_then(|secret| secret.account.clone());
-    let has_certificates = secret.is_some_and(|secret| secret.pair.is_some() || secret.client_ca.is_some());
+    let has_certificates =
+        secret.is_some_and(|secret| secret.pair.is_some() || secret.client_ca.is_some());
     if has_certificates && !url.is_tls {
         return Err(SecretError::Unencrypted);
     }
@@ -84,19 +93,34 @@ fn resolve(url: &ServerUrl, store: &Store, settings: &Settings) -> Result<LimitS
         return Err(SecretError::Empty);
     }
     let tls = url.is_tls.then(|| client(secret)).transpose()?;
-    Ok(LimitServer { url: url.clone(), tls, account, timeout: settings.rate_limit_server_timeout })
+    Ok(LimitServer {
+        url: url.clone(),
+        tls,
+        account,
+        timeout: settings.rate_limit_server_timeout,
+    })
 }
 
 fn client(secret: Option<&Secret>) -> Result<ClientTls, SecretError> {
-    let own = secret.and_then(|secret| secret.pair.clone()).transpose().map_err(SecretError::Pair)?;
+    let own = secret
+        .and_then(|secret| secret.pair.clone())
+        .transpose()
+        .map_err(SecretError::Pair)?;
     let accepted = match secret.and_then(|secret| secret.client_ca.as_ref()) {
         Some(ca) => {
-            let authorities = ca.authorities().map_err(|error| SecretError::Ca(error.clone()))?;
+            let authorities = ca
+                .authorities()
+                .map_err(|error| SecretError::Ca(error.clone()))?;
             BackendTrust::IssuedBy(authorities.clone(), MAX_INTERMEDIATES)
         }
         None => BackendTrust::Public,
     };
-    let options =
-        BackendTlsOptions { own: own.as_deref(), accepted, versions: &[], ciphers: &[], sends_name: true };
+    let options = BackendTlsOptions {
+        own: own.as_deref(),
+        accepted,
+        versions: &[],
+        ciphers: &[],
+        sends_name: true,
+    };
     Ok(ClientTls::to_backends(&options)?)
 }

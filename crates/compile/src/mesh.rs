@@ -11,7 +11,8 @@ use super::{Compiled, mesh_services, waypoints, workloads};
 
 /// Whether there are changes that only the mesh needs.
 pub(super) fn has_changes(changes: &Changes, settings: &Settings) -> bool {
-    waypoints::has_mesh_port(settings) && !(changes.mesh_services.is_empty() && changes.namespaces.is_empty())
+    waypoints::has_mesh_port(settings)
+        && !(changes.mesh_services.is_empty() && changes.namespaces.is_empty())
 }
 
 impl Compiled {
@@ -20,11 +21,20 @@ impl Compiled {
         let all = previous.revision == 0 || !Arc::ptr_eq(&settings, &previous.settings);
         if settings.hbone_port.is_some() {
             let all = all || changes.zone;
-            mesh_services::compile(store, changes, &settings, all, &mut self.snapshot.mesh_services);
+            mesh_services::compile(
+                store,
+                changes,
+                &settings,
+                all,
+                &mut self.snapshot.mesh_services,
+            );
         }
         self.compile_waypoints(store, changes, all);
         let policies = self.policies.policies();
-        if let Some(found) = self.closed_backends.update(store, changes, all, policies, &self.snapshot) {
+        if let Some(found) =
+            self.closed_backends
+                .update(store, changes, all, policies, &self.snapshot)
+        {
             self.report.set(Subject::ClosedHosts, found);
         }
         if workloads::affects_authorization(previous, &self.snapshot) {

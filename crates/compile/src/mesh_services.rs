@@ -8,8 +8,12 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
-use portcullis_snapshot::mesh_services::{AppProtocol, MeshPort, MeshService, MeshServices, WaypointRoutes};
-use portcullis_store::objects::{Kind, ObjectName, PortProtocol, ServiceKind, ServicePort, ServicePortRef};
+use portcullis_snapshot::mesh_services::{
+    AppProtocol, MeshPort, MeshService, MeshServices, WaypointRoutes,
+};
+use portcullis_store::objects::{
+    Kind, ObjectName, PortProtocol, ServiceKind, ServicePort, ServicePortRef,
+};
 use portcullis_store::routes::effects::{Effects, RouteDefaults};
 use portcullis_store::{Changes, Store};
 
@@ -33,10 +37,15 @@ pub(super) fn compile(
     let mut addresses: BTreeSet<_> = changes.services.iter().collect();
     if all {
         names.extend(store.services());
-        addresses
-            .extend(store.services().filter_map(|name| store.service(name)).flat_map(|it| &it.addresses));
+        addresses.extend(
+            store
+                .services()
+                .filter_map(|name| store.service(name))
+                .flat_map(|it| &it.addresses),
+        );
         let settings = settings.for_waypoint();
-        let [http1, http2] = [BackendProtocol::Http1, BackendProtocol::H2c].map(|it| route(&settings, it));
+        let [http1, http2] =
+            [BackendProtocol::Http1, BackendProtocol::H2c].map(|it| route(&settings, it));
         services.routes = Some(WaypointRoutes { http1, http2 });
     }
     for name in names {
@@ -65,15 +74,27 @@ fn compile_service(
     name: &ObjectName,
     previous: &MeshServices,
 ) -> Option<MeshService> {
-    let service = store.service(name).filter(|service| service.kind == ServiceKind::Cluster)?;
+    let service = store
+        .service(name)
+        .filter(|service| service.kind == ServiceKind::Cluster)?;
     let compile_port = |port: &ServicePort| {
-        let key =
-            ClusterKey { service: name.clone(), port: ServicePortRef::Number(port.port), by_service: false };
+        let key = ClusterKey {
+            service: name.clone(),
+            port: ServicePortRef::Number(port.port),
+            by_service: false,
+        };
         let previous = previous.port(name, port.port).map(|port| &port.cluster);
         let cluster = compile_mesh_cluster(store, settings, &key, previous);
-        MeshPort { number: port.port, protocol: protocol(port), cluster }
+        MeshPort {
+            number: port.port,
+            protocol: protocol(port),
+            cluster,
+        }
     };
-    let ports = service.ports.iter().filter(|port| port.protocol == PortProtocol::Tcp);
+    let ports = service
+        .ports
+        .iter()
+        .filter(|port| port.protocol == PortProtocol::Tcp);
     Some(MeshService {
         address: service.addresses.first().copied(),
         ports: ports.take(MAX_PORTS).map(compile_port).collect(),
@@ -82,12 +103,19 @@ fn compile_service(
 
 /// From `appProtocol`, otherwise from a port name of the form `PROTOCOL[-SUFFIX]`, as in Istio.
 fn protocol(port: &ServicePort) -> AppProtocol {
-    let name = port.app_protocol.as_deref().or(port.name.as_deref()).unwrap_or_default().to_ascii_lowercase();
+    let name = port
+        .app_protocol
+        .as_deref()
+        .or(port.name.as_deref())
+        .unwrap_or_default()
+        .to_ascii_lowercase();
     match name.split('-').next().unwrap_or_default() {
         _ if name.starts_with("grpc-web") => AppProtocol::Http,
         "http" | "kubernetes.io/ws" => AppProtocol::Http,
         "http2" | "grpc" | "kubernetes.io/h2c" => AppProtocol::Http2,
-        "tcp" | "tls" | "https" | "kubernetes.io/wss" | "mongo" | "mysql" | "redis" => AppProtocol::Tcp,
+        "tcp" | "tls" | "https" | "kubernetes.io/wss" | "mongo" | "mysql" | "redis" => {
+            AppProtocol::Tcp
+        }
         _ if TCP_PORTS.contains(&port.port) => AppProtocol::Tcp,
         _ => AppProtocol::Detect,
     }
@@ -96,13 +124,33 @@ fn protocol(port: &ServicePort) -> AppProtocol {
 /// The body of a request has no limit. The tunnel determines the backend.
 fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
     let defaults = Effects::default().over(&RouteDefaults::of_gateway_api(settings));
-    let policy = Arc::new(RoutePolicy { protocol, ..defaults });
-    Arc::new(Route::catch_all(Kind::Service, ObjectName::new("", ""), RouteAction::Fail, policy))
+    let policy = Arc::new(RoutePolicy {
+        protocol,
+        ..defaults
+    });
+    Arc::new(Route::catch_all(
+        Kind::Service,
+        ObjectName::new("", ""),
+        RouteAction::Fail,
+        policy,
+    ))
 }
 
 pub(super) fn diagnose(store: &Store, name: &ObjectName) -> Option<Diagnostic> {
-    store.service(name)?.ports.iter().filter(|port| port.protocol == PortProtocol::Tcp).nth(MAX_PORTS)?;
-    let message = format!("the HBONE port serves only the first {MAX_PORTS} TCP ports: split the Service");
+    store
+        .service(name)?
+        .ports
+        .iter()
+        .filter(|port| port.protocol == PortProtocol::Tcp)
+        .nth(MAX_PORTS)?;
+    let message =
+        format!("the HBONE port serves only the first {MAX_PORTS} TCP ports: split the Service");
     let object = ObjectRef::new(Kind::Service, name);
-    Some(Diagnostic::new(Severity::Warning, object, "spec.ports", Reason::TooManyPorts, message))
+    Some(Diagnostic::new(
+        Severity::Warning,
+        object,
+        "spec.ports",
+        Reason::TooManyPorts,
+        message,
+    ))
 }

@@ -44,12 +44,19 @@ pub(super) type Displaced = OrdSet<HostPattern>;
 
 impl Compiled {
     /// Must be called after the hosts of Ingresses and Gateways are compiled. `changed` are those that were.
-    pub(super) fn check_guards<'a>(&mut self, store: &Store, changed: impl Iterator<Item = &'a HostPattern>) {
+    pub(super) fn check_guards<'a>(
+        &mut self,
+        store: &Store,
+        changed: impl Iterator<Item = &'a HostPattern>,
+    ) {
         let mut affected: BTreeSet<_> = changed.cloned().collect();
-        let wide = affected.iter().filter(|host| !matches!(host, HostPattern::Exact(_)));
+        let wide = affected
+            .iter()
+            .filter(|host| !matches!(host, HostPattern::Exact(_)));
         let wide: HostTree<()> = wide.map(|host| (host.clone(), ())).collect();
         if !wide.is_empty() {
-            let is_covered = |host: &&HostPattern| wide.covering(Some(&example_name(host))).next().is_some();
+            let is_covered =
+                |host: &&HostPattern| wide.covering(Some(&example_name(host))).next().is_some();
             affected.extend(self.displaced.iter().filter(is_covered).cloned());
         }
         for pattern in affected {
@@ -65,26 +72,55 @@ impl Compiled {
 
     /// Also returns whether the host is [`Displaced`].
     fn outranked(&self, store: &Store, pattern: &HostPattern) -> (Vec<Diagnostic>, bool) {
-        let Self { snapshot, gateways, .. } = self;
-        let of_ingresses = snapshot.hosts.get(pattern).filter(|host| has_guards(host)).map(|host| {
-            // Without listeners and passthrough, both ports route alike.
-            let differ = gateways.has_host(pattern) || host.passthrough.is_some();
-            let sites = [SiteKey::Https].into_iter().chain(differ.then_some(SiteKey::Http)).collect();
-            GuardedHost { host: host.clone(), sites, hidden: Vec::new() }
-        });
-        let mut all = of_ingresses.iter().chain(gateways.guarded(pattern)).peekable();
+        let Self {
+            snapshot, gateways, ..
+        } = self;
+        let of_ingresses = snapshot
+            .hosts
+            .get(pattern)
+            .filter(|host| has_guards(host))
+            .map(|host| {
+                // Without listeners and passthrough, both ports route alike.
+                let differ = gateways.has_host(pattern) || host.passthrough.is_some();
+                let sites = [SiteKey::Https]
+                    .into_iter()
+                    .chain(differ.then_some(SiteKey::Http))
+                    .collect();
+                GuardedHost {
+                    host: host.clone(),
+                    sites,
+                    hidden: Vec::new(),
+                }
+            });
+        let mut all = of_ingresses
+            .iter()
+            .chain(gateways.guarded(pattern))
+            .peekable();
         if all.peek().is_none() {
             return (Vec::new(), false);
         }
         let name = &example_name(pattern);
-        let mut check =
-            Check { store, snapshot, gateways, pattern, name, found: BTreeSet::new(), is_displaced: false };
+        let mut check = Check {
+            store,
+            snapshot,
+            gateways,
+            pattern,
+            name,
+            found: BTreeSet::new(),
+            is_displaced: false,
+        };
         Allowance::default().meter(|| {
             for guarded in all {
-                guarded.sites.iter().for_each(|site| check.host(*site, guarded));
+                guarded
+                    .sites
+                    .iter()
+                    .for_each(|site| check.host(*site, guarded));
                 check.rewrites(&guarded.host);
             }
-            gateways.guarded(pattern).iter().for_each(|guarded| check.other_ports(guarded));
+            gateways
+                .guarded(pattern)
+                .iter()
+                .for_each(|guarded| check.other_ports(guarded));
         });
         (check.found.into_iter().collect(), check.is_displaced)
     }
@@ -112,20 +148,30 @@ impl Check<'_> {
         self.is_displaced |= is_displaced;
         let mut reported = BTreeSet::new();
         let hidden = hidden.iter().map(|(kind, route)| (*kind, route));
-        for (kind, route) in hidden.chain(matches(host)).filter(|(_, it)| guards(host, it).next().is_some()) {
+        for (kind, route) in hidden
+            .chain(matches(host))
+            .filter(|(_, it)| guards(host, it).next().is_some())
+        {
             if self.is_done() {
                 return;
             }
             let mut all = examples::of_route(host, kind, route);
-            all.extend(all.first().map(|first| first.scripts(host)).unwrap_or_default());
+            all.extend(
+                all.first()
+                    .map(|first| first.scripts(host))
+                    .unwrap_or_default(),
+            );
             if all.iter().any(|it| self.request(site, host, route, it)) {
                 reported.insert(Arc::as_ptr(route));
             }
         }
         // Neither locations nor the routes of another listener are exceptions that the host makes.
-        let rivals = serving.into_iter().filter(|_| is_displaced).flat_map(|rival| {
-            matches(rival).flat_map(|(kind, route)| examples::of_route(rival, kind, route))
-        });
+        let rivals = serving
+            .into_iter()
+            .filter(|_| is_displaced)
+            .flat_map(|rival| {
+                matches(rival).flat_map(|(kind, route)| examples::of_route(rival, kind, route))
+            });
         for example in examples::of_locations(host).into_iter().chain(rivals) {
             if self.is_done() {
                 return;
@@ -143,22 +189,44 @@ impl Check<'_> {
     fn other_ports(&mut self, GuardedHost { host, sites, .. }: &GuardedHost) {
         let is_beside = |other: &SiteKey| {
             sites.iter().any(|own| match (own, other) {
-                (SiteKey::Own(own), SiteKey::Own(other)) => own.ip() == other.ip() && other.port() < 1024,
-                (own, other) => !matches!(own, SiteKey::Own(_)) && !matches!(other, SiteKey::Own(_)),
+                (SiteKey::Own(own), SiteKey::Own(other)) => {
+                    own.ip() == other.ip() && other.port() < 1024
+                }
+                (own, other) => {
+                    !matches!(own, SiteKey::Own(_)) && !matches!(other, SiteKey::Own(_))
+                }
             })
         };
-        let others = self.snapshot.gateways.0.keys().filter(|site| !sites.contains(site) && is_beside(site));
-        for (site, (kind, route)) in others.flat_map(|site| matches(host).map(move |it| (*site, it))) {
+        let others = self
+            .snapshot
+            .gateways
+            .0
+            .keys()
+            .filter(|site| !sites.contains(site) && is_beside(site));
+        for (site, (kind, route)) in
+            others.flat_map(|site| matches(host).map(move |it| (*site, it)))
+        {
             if self.is_done() {
                 return;
             }
-            let examples = route.restricts_access().then(|| examples::of_route(host, kind, route));
-            let Some(example) = examples.into_iter().flatten().next() else { continue };
-            let Some(winner) = Winner::of(self.snapshot, site, self.name, &example) else { continue };
+            let examples = route
+                .restricts_access()
+                .then(|| examples::of_route(host, kind, route));
+            let Some(example) = examples.into_iter().flatten().next() else {
+                continue;
+            };
+            let Some(winner) = Winner::of(self.snapshot, site, self.name, &example) else {
+                continue;
+            };
             let is_redirected =
                 site == SiteKey::Http && winner.route.policy.redirect == HttpsRedirect::Always;
-            let shares_service = route.backends().iter().any(|key| winner.route.is_in_front_of(&key.service));
-            let guard = route.guards().find(|guard| guard.requires_identity() && !winner.has_guard(*guard));
+            let shares_service = route
+                .backends()
+                .iter()
+                .any(|key| winner.route.is_in_front_of(&key.service));
+            let guard = route
+                .guards()
+                .find(|guard| guard.requires_identity() && !winner.has_guard(*guard));
             if let Some(guard) =
                 guard.filter(|_| shares_service && !is_redirected && !winner.is_rule_of(route))
             {
@@ -176,14 +244,19 @@ impl Check<'_> {
     }
 
     fn rewrites(&mut self, host: &Host) {
-        let Some(rules) = detours::Rules::of(host) else { return };
-        for (kind, route) in matches(host).filter(|(_, it)| it.action.forwards() && it.restricts_access()) {
+        let Some(rules) = detours::Rules::of(host) else {
+            return;
+        };
+        for (kind, route) in
+            matches(host).filter(|(_, it)| it.action.forwards() && it.restricts_access())
+        {
             if self.is_done() {
                 return;
             }
             // The start of a prefix is one page, which another rule may publish on purpose.
             let example = examples::of_route(host, kind, route).into_iter().next();
-            let Some(Detour { guard, via }) = example.and_then(|it| rules.detour(route, &it)) else {
+            let Some(Detour { guard, via }) = example.and_then(|it| rules.detour(route, &it))
+            else {
                 continue;
             };
             let message = format!(
@@ -207,18 +280,31 @@ impl Check<'_> {
     /// Reports a guard of `route` that the example does not pass. Returns whether there is one.
     fn request(&mut self, site: SiteKey, host: &Host, route: &Route, example: &Example) -> bool {
         let winner = Winner::of(self.snapshot, site, self.name, example);
-        let Some(winner) = winner.filter(|it| !it.is_rule_of(route) && work::spend(COMPARISON_COST)) else {
+        let Some(winner) =
+            winner.filter(|it| !it.is_rule_of(route) && work::spend(COMPARISON_COST))
+        else {
             return false;
         };
         if matches!(winner.via, Via::Route(other) if std::ptr::eq(other, host))
-            && example.is_exception(host.routes.stem(&winner.route.path), host.routes.stem(&route.path))
+            && example.is_exception(
+                host.routes.stem(&winner.route.path),
+                host.routes.stem(&route.path),
+            )
         {
             return false;
         }
-        let Some(guard) = guards(host, route).find(|guard| !winner.has_guard(*guard)) else { return false };
+        let Some(guard) = guards(host, route).find(|guard| !winner.has_guard(*guard)) else {
+            return false;
+        };
         let requests = self.requests(route);
         let (name, advice) = self.describe(&winner, host);
-        self.found.insert(warning((object(route), self.field(route)), guard, requests, name, advice));
+        self.found.insert(warning(
+            (object(route), self.field(route)),
+            guard,
+            requests,
+            name,
+            advice,
+        ));
         true
     }
 
@@ -227,7 +313,12 @@ impl Check<'_> {
     }
 
     fn rule(&self, route: &Route) -> String {
-        format!("path {} of {} ({})", quoted(&route.path), object(route), self.field(route))
+        format!(
+            "path {} of {} ({})",
+            quoted(&route.path),
+            object(route),
+            self.field(route)
+        )
     }
 
     /// The winner, and the next step for `host`.
@@ -235,9 +326,10 @@ impl Check<'_> {
         let rule = || self.rule(route);
         match via {
             Via::Route(other) if std::ptr::eq(*other, host) => (rule(), SAME_RULES),
-            Via::Route(_) => {
-                (rule(), "That route takes the host: give it the same access rules, or use another host")
-            }
+            Via::Route(_) => (
+                rule(),
+                "That route takes the host: give it the same access rules, or use another host",
+            ),
             Via::Location(_, location) => {
                 let has_it = |snippet: &Arc<Snippet>| winner::has_location(snippet, location);
                 let mut sets = self.store.routes_for(self.pattern).into_iter();
@@ -254,7 +346,11 @@ impl Check<'_> {
             Via::Passthrough => (
                 format!(
                     "the TLS {} of {}",
-                    if route.kind == Kind::Ingress { "passthrough" } else { "backend" },
+                    if route.kind == Kind::Ingress {
+                        "passthrough"
+                    } else {
+                        "backend"
+                    },
                     object(route)
                 ),
                 "The gateway reads no requests of these connections: stop passing them through, or use another host",
@@ -264,10 +360,18 @@ impl Check<'_> {
 
     fn field(&self, route: &Route) -> String {
         let field = if route.kind == Kind::Ingress {
-            let rules = self.store.routes_of(&route.owner).map_or(&[][..], |set| set.rules_of(&route.host));
-            rules.iter().find(|rule| rule.path == route.path).map(|rule| rule.field.of_path())
+            let rules = self
+                .store
+                .routes_of(&route.owner)
+                .map_or(&[][..], |set| set.rules_of(&route.host));
+            rules
+                .iter()
+                .find(|rule| rule.path == route.path)
+                .map(|rule| rule.field.of_path())
         } else {
-            self.gateways.rule_of(route).map(|index| format!("spec.rules[{index}]"))
+            self.gateways
+                .rule_of(route)
+                .map(|index| format!("spec.rules[{index}]"))
         };
         field.unwrap_or_else(|| "spec".to_owned())
     }
@@ -279,5 +383,7 @@ fn object(route: &Route) -> ObjectRef {
 
 fn matches(host: &Host) -> impl Iterator<Item = (PathMatch, &Arc<Route>)> {
     let entries = host.routes.entries();
-    entries.flat_map(|(kind, _, first)| Route::with_alternatives(first).map(move |route| (kind, route)))
+    entries.flat_map(|(kind, _, first)| {
+        Route::with_alternatives(first).map(move |route| (kind, route))
+    })
 }

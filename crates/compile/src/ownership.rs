@@ -47,8 +47,20 @@ impl Ownership<'_> {
             short(&field)
         );
         [
-            Diagnostic::new(severity, guest, field, Reason::HostNotOwned, message.clone()),
-            Diagnostic::new(Severity::Warning, oldest, "spec", Reason::HostContested, message),
+            Diagnostic::new(
+                severity,
+                guest,
+                field,
+                Reason::HostNotOwned,
+                message.clone(),
+            ),
+            Diagnostic::new(
+                Severity::Warning,
+                oldest,
+                "spec",
+                Reason::HostContested,
+                message,
+            ),
         ]
     }
 
@@ -62,5 +74,8 @@ impl Ownership<'_> {
 
 /// The name of an annotation without its prefix, or the path of another field.
 fn short(field: &str) -> &str {
-    field.strip_suffix("\"]").and_then(|key| key.rsplit('/').next()).unwrap_or(field)
+    field
+        .strip_suffix("\"]")
+        .and_then(|key| key.rsplit('/').next())
+        .unwrap_or(field)
 }

@@ -19,7 +19,9 @@ use std::sync::Arc;
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_snapshot::policies::{Authorization, PolicySet, SharedGraphs, WorkloadPolicies};
-use portcullis_store::objects::{AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, ReadyPolicy};
+use portcullis_store::objects::{
+    AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, ReadyPolicy,
+};
 
 pub use authorization::Acceptance;
 pub use peer::Transport;
@@ -92,15 +94,24 @@ pub fn compile_policies(
         diagnostics,
     };
     for policy in authorization_policies {
-        let _mark = mark(Kind::AuthorizationPolicy, &policy.metadata.name, Blame::Full);
+        let _mark = mark(
+            Kind::AuthorizationPolicy,
+            &policy.metadata.name,
+            Blame::Full,
+        );
         policies.add(mesh, policy);
     }
     policies.diagnostics.sort();
     policies.set = PolicySet::new(policies.authorizations.values().cloned());
-    let selecting =
-        authorization_policies.iter().filter(|it| it.targets.is_none() && !it.selector.is_empty());
-    let compiled =
-        selecting.filter_map(|it| Some((&it.selector, policies.authorizations.get(&it.metadata.name)?)));
+    let selecting = authorization_policies
+        .iter()
+        .filter(|it| it.targets.is_none() && !it.selector.is_empty());
+    let compiled = selecting.filter_map(|it| {
+        Some((
+            &it.selector,
+            policies.authorizations.get(&it.metadata.name)?,
+        ))
+    });
     policies.selections = Selections::new(&mesh.root_namespace, &policies.set, compiled);
     policies
 }
@@ -110,13 +121,20 @@ impl Policies {
         let name = &policy.metadata.name;
         if let Some(targets) = &policy.targets {
             let compiled = Arc::new(TargetedPolicy::new(mesh, policy));
-            [&compiled.http, &compiled.tcp].into_iter().for_each(|it| self.targeted_graphs.add(it));
+            [&compiled.http, &compiled.tcp]
+                .into_iter()
+                .for_each(|it| self.targeted_graphs.add(it));
             let key = (Kind::AuthorizationPolicy, name);
-            for target in Target::all_of(&mesh.root_namespace, key, targets, &mut self.diagnostics) {
-                self.targeted.entry(target).or_default().push(compiled.clone());
+            for target in Target::all_of(&mesh.root_namespace, key, targets, &mut self.diagnostics)
+            {
+                self.targeted
+                    .entry(target)
+                    .or_default()
+                    .push(compiled.clone());
             }
             let object = ObjectRef::new(Kind::AuthorizationPolicy, name);
-            let message = "the policy applies only at a waypoint, not to direct connections or Ingresses";
+            let message =
+                "the policy applies only at a waypoint, not to direct connections or Ingresses";
             self.diagnostics.push(Diagnostic::new(
                 Severity::Info,
                 object,
@@ -131,7 +149,9 @@ impl Policies {
             self.diagnostics.push(diagnostic);
         }
         self.acceptances.insert(name.clone(), acceptance);
-        let Some(compiled) = authorization::compile(mesh, policy) else { return };
+        let Some(compiled) = authorization::compile(mesh, policy) else {
+            return;
+        };
         if policy.refused {
             self.refused.insert(name.clone());
         }
@@ -142,12 +162,15 @@ impl Policies {
     /// to it and operators edit those objects.
     pub fn add_ready<'a>(&mut self, ready: impl Iterator<Item = &'a ReadyPolicy>) {
         let mut added = Vec::new();
-        for ReadyPolicy { metadata, policy, .. } in ready {
+        for ReadyPolicy {
+            metadata, policy, ..
+        } in ready
+        {
             if self.authorizations.contains_key(&metadata.name) {
                 let object = ObjectRef::new(Kind::Authorization, &metadata.name);
-                let message =
-                    "a policy with this name is compiled from other objects, so this document is ignored";
-                let taken = Diagnostic::new(Severity::Error, object, "name", Reason::NameTaken, message);
+                let message = "a policy with this name is compiled from other objects, so this document is ignored";
+                let taken =
+                    Diagnostic::new(Severity::Error, object, "name", Reason::NameTaken, message);
                 self.diagnostics.push(taken);
             } else {
                 added.push((metadata.name.clone(), policy.clone()));
@@ -174,7 +197,10 @@ impl Policies {
     /// References of a workload to policies other than the global ones and those of its namespace:
     /// AuthorizationPolicies sorted by key, then the one for its PeerAuthentications.
     pub fn keys(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Vec<ObjectName> {
-        let selecting = self.selections.matching(namespace, labels).flat_map(|it| it.group.policies());
+        let selecting = self
+            .selections
+            .matching(namespace, labels)
+            .flat_map(|it| it.group.policies());
         let mut keys: Vec<_> = selecting.map(|policy| policy.name.clone()).collect();
         // Like istiod.
         keys.sort_by_cached_key(ToString::to_string);
@@ -189,14 +215,29 @@ impl Policies {
         labels: &BTreeMap<String, String>,
         listed: &[ObjectName],
     ) -> References {
-        let mut selections: Vec<_> =
-            self.selections.matching(namespace, labels).map(|it| it.first.clone()).collect();
+        let mut selections: Vec<_> = self
+            .selections
+            .matching(namespace, labels)
+            .map(|it| it.first.clone())
+            .collect();
         selections.sort();
-        let selects =
-            |key| self.selections.of(key).is_some_and(|it| selections.binary_search(&it.first).is_ok());
+        let selects = |key| {
+            self.selections
+                .of(key)
+                .is_some_and(|it| selections.binary_search(&it.first).is_ok())
+        };
         let mut keys = Vec::from_iter(self.transport(namespace, labels).key());
-        let mut seen: BTreeSet<_> = keys.iter().filter(|_| !listed.is_empty()).cloned().collect();
-        keys.extend(listed.iter().filter(|key| !selects(key) && seen.insert((*key).clone())).cloned());
+        let mut seen: BTreeSet<_> = keys
+            .iter()
+            .filter(|_| !listed.is_empty())
+            .cloned()
+            .collect();
+        keys.extend(
+            listed
+                .iter()
+                .filter(|key| !selects(key) && seen.insert((*key).clone()))
+                .cloned(),
+        );
         References { selections, keys }
     }
 
@@ -205,14 +246,21 @@ impl Policies {
     }
 
     pub fn resolve(&self, namespace: &str, references: &References) -> WorkloadPolicies {
-        let selections = references.selections.iter().filter_map(|first| self.selections.of(first));
+        let selections = references
+            .selections
+            .iter()
+            .filter_map(|first| self.selections.of(first));
         let groups: Vec<_> = selections.map(|selection| &selection.group).collect();
-        self.set.selected_workload(namespace, &groups, &references.keys)
+        self.set
+            .selected_workload(namespace, &groups, &references.keys)
     }
 
     /// The policies with one of these targets, by name.
     pub fn targeting(&self, targets: &[Target]) -> BTreeMap<&ObjectName, &TargetedPolicy> {
-        let all = targets.iter().filter_map(|target| self.targeted.get(target)).flatten();
+        let all = targets
+            .iter()
+            .filter_map(|target| self.targeted.get(target))
+            .flatten();
         all.map(|policy| (&policy.http.name, &**policy)).collect()
     }
 
@@ -223,6 +271,9 @@ impl Policies {
 
     /// Namespaces with policies of their own.
     pub fn namespaces(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.authorizations.keys().map(|name| &name.namespace).chain(self.levels.namespaces())
+        self.authorizations
+            .keys()
+            .map(|name| &name.namespace)
+            .chain(self.levels.namespaces())
     }
 }

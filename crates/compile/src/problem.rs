@@ -20,16 +20,28 @@ pub(super) struct Problem {
 
 impl Problem {
     pub fn error(annotation: &'static str, reason: Reason, message: String) -> Self {
-        Self { severity: Severity::Error, annotation, reason, message, closes: false }
+        Self {
+            severity: Severity::Error,
+            annotation,
+            reason,
+            message,
+            closes: false,
+        }
     }
 
     pub fn warning(annotation: &'static str, reason: Reason, message: String) -> Self {
-        Self { severity: Severity::Warning, ..Self::error(annotation, reason, message) }
+        Self {
+            severity: Severity::Warning,
+            ..Self::error(annotation, reason, message)
+        }
     }
 
     pub fn closing(annotation: &'static str, reason: Reason, error: impl Display) -> Self {
         let message = format!("{error}. Requests get 503 until this is corrected.");
-        Self { closes: true, ..Self::error(annotation, reason, message) }
+        Self {
+            closes: true,
+            ..Self::error(annotation, reason, message)
+        }
     }
 }
 
@@ -39,7 +51,12 @@ pub(super) fn required_secret<'a>(
     annotation: &'static str,
     name: &ObjectName,
 ) -> Result<&'a Arc<Secret>, Problem> {
-    let missing =
-        || Problem::closing(annotation, Reason::SecretNotFound, format!("Secret {name} does not exist"));
+    let missing = || {
+        Problem::closing(
+            annotation,
+            Reason::SecretNotFound,
+            format!("Secret {name} does not exist"),
+        )
+    };
     store.secret(name).ok_or_else(missing)
 }

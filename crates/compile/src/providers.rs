@@ -60,7 +60,12 @@ pub(super) fn resolve(
     store: &Store,
     settings: &Settings,
 ) -> Result<Arc<Provider>, ProviderError> {
-    let StatedProvider { issuer, keys, ca_secret, namespace } = stated.clone();
+    let StatedProvider {
+        issuer,
+        keys,
+        ca_secret,
+        namespace,
+    } = stated.clone();
     let url = match &keys {
         KeySource::Discovery => Some(discovery::url_of(&issuer)),
         KeySource::Url(url) => Some(url.to_string()),
@@ -70,18 +75,40 @@ pub(super) fn resolve(
         guarded_endpoint(&url.host(), url.port, settings)?;
     }
     let ca_secret = ca_secret.transpose().map_err(ProviderError::CaName)?;
-    let tls = ca_secret.as_ref().map(|name| client(name, store)).transpose()?;
+    let tls = ca_secret
+        .as_ref()
+        .map(|name| client(name, store))
+        .transpose()?;
     // With the name of the Secret and not its content, so that the keys stay when the CA is renewed.
     let ca = ca_secret.map(|name| name.to_string()).unwrap_or_default();
     let id = format!("{issuer} {} {ca}", url.unwrap_or_default()).into();
-    Ok(Arc::new(Provider { issuer, namespace, id, keys, tls }))
+    Ok(Arc::new(Provider {
+        issuer,
+        namespace,
+        id,
+        keys,
+        tls,
+    }))
 }
 
 fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderError> {
-    let secret = store.secret(name).ok_or_else(|| ProviderError::CaNotFound(name.clone()))?;
-    let ca = secret.client_ca.as_ref().ok_or_else(|| ProviderError::CaMissing(name.clone()))?;
-    let authorities = ca.authorities().map_err(|error| ProviderError::Ca(name.clone(), error.clone()))?;
+    let secret = store
+        .secret(name)
+        .ok_or_else(|| ProviderError::CaNotFound(name.clone()))?;
+    let ca = secret
+        .client_ca
+        .as_ref()
+        .ok_or_else(|| ProviderError::CaMissing(name.clone()))?;
+    let authorities = ca
+        .authorities()
+        .map_err(|error| ProviderError::Ca(name.clone(), error.clone()))?;
     let accepted = BackendTrust::IssuedBy(authorities.clone(), MAX_INTERMEDIATES);
-    let options = BackendTlsOptions { own: None, accepted, versions: &[], ciphers: &[], sends_name: true };
+    let options = BackendTlsOptions {
+        own: None,
+        accepted,
+        versions: &[],
+        ciphers: &[],
+        sends_name: true,
+    };
     Ok(ClientTls::to_backends(&options)?)
 }

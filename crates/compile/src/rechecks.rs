@@ -21,7 +21,10 @@ impl Rechecks {
     }
 
     pub fn due(&self, now: i64) -> impl Iterator<Item = &Subject> {
-        self.in_order.iter().take_while(move |(time, _)| *time <= now).map(|(_, subject)| &**subject)
+        self.in_order
+            .iter()
+            .take_while(move |(time, _)| *time <= now)
+            .map(|(_, subject)| &**subject)
     }
 
     pub fn time_of(&self, subject: &Subject) -> Option<i64> {

@@ -67,7 +67,11 @@ const MAX_PER_SUBJECT: usize = 100;
 impl Report {
     /// Without duplicates, sorted by object and field, the most severe first.
     pub fn all(&self) -> impl Iterator<Item = &Diagnostic> {
-        let mut all: Vec<&Diagnostic> = self.by_subject.values().flat_map(|found| found.iter()).collect();
+        let mut all: Vec<&Diagnostic> = self
+            .by_subject
+            .values()
+            .flat_map(|found| found.iter())
+            .collect();
         all.sort_by(|a, b| display_order(a).cmp(&display_order(b)));
         all.dedup();
         all.into_iter()
@@ -79,8 +83,12 @@ impl Report {
 
     /// Diagnostics that `before` did not have.
     pub fn new_since<'a>(&'a self, before: &'a Self) -> Vec<&'a Diagnostic> {
-        let changed = self.changes_since(before).map(|(subject, found)| (before.about(subject), found));
-        changed.flat_map(|(old, found)| found.iter().filter(|it| !old.contains(it))).collect()
+        let changed = self
+            .changes_since(before)
+            .map(|(subject, found)| (before.about(subject), found));
+        changed
+            .flat_map(|(old, found)| found.iter().filter(|it| !old.contains(it)))
+            .collect()
     }
 
     /// The subjects whose diagnostics changed, with their current ones. The cost depends on the difference only.
@@ -88,12 +96,17 @@ impl Report {
         &'a self,
         before: &'a Self,
     ) -> impl Iterator<Item = (&'a Subject, &'a [Diagnostic])> {
-        before.by_subject.diff(&self.by_subject).map(|difference| match difference {
-            DiffItem::Add(subject, found) | DiffItem::Update { new: (subject, found), .. } => {
-                (subject, &**found)
-            }
-            DiffItem::Remove(subject, _) => (subject, &[][..]),
-        })
+        before
+            .by_subject
+            .diff(&self.by_subject)
+            .map(|difference| match difference {
+                DiffItem::Add(subject, found)
+                | DiffItem::Update {
+                    new: (subject, found),
+                    ..
+                } => (subject, &**found),
+                DiffItem::Remove(subject, _) => (subject, &[][..]),
+            })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -110,11 +123,21 @@ impl Report {
             return;
         }
         found.sort_by(|a, b| display_order(a).cmp(&display_order(b)));
-        if let Some(more) = found.len().checked_sub(MAX_PER_SUBJECT).filter(|more| *more > 0) {
+        if let Some(more) = found
+            .len()
+            .checked_sub(MAX_PER_SUBJECT)
+            .filter(|more| *more > 0)
+        {
             found.truncate(MAX_PER_SUBJECT);
             if let Some(object) = found.first().and_then(|first| first.object.clone()) {
                 let message = format!("{more} more problems are not shown.");
-                found.push(Diagnostic::new(Severity::Info, object, "", Reason::MoreFindings, message));
+                found.push(Diagnostic::new(
+                    Severity::Info,
+                    object,
+                    "",
+                    Reason::MoreFindings,
+                    message,
+                ));
             }
         }
         if self.about(&subject) != found {
@@ -127,9 +150,22 @@ impl Report {
     }
 }
 
-type DisplayOrder<'a> = (&'a Option<ObjectRef>, &'a str, Reverse<Severity>, Reason, &'a str);
+type DisplayOrder<'a> = (
+    &'a Option<ObjectRef>,
+    &'a str,
+    Reverse<Severity>,
+    Reason,
+    &'a str,
+);
 
 fn display_order(diagnostic: &Diagnostic) -> DisplayOrder<'_> {
-    let Diagnostic { severity, file: _, object, field, reason, message } = diagnostic;
+    let Diagnostic {
+        severity,
+        file: _,
+        object,
+        field,
+        reason,
+        message,
+    } = diagnostic;
     (object, field, Reverse(*severity), *reason, message)
 }

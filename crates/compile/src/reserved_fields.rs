@@ -19,14 +19,21 @@ use super::api_keys;
 pub(super) fn of<'a>(objects: impl Iterator<Item = (&'a Owner, &'a Effects)>) -> Vec<Reservation> {
     let mut by_namespace = BTreeMap::<_, (Vec<HeaderName>, Vec<HeaderName>)>::new();
     for (owner, effects) in objects {
-        let has_login =
-            effects.oidc.is_some() || effects.refusal.is_some_and(|it| it.name().starts_with("oidc-"));
+        let has_login = effects.oidc.is_some()
+            || effects
+                .refusal
+                .is_some_and(|it| it.name().starts_with("oidc-"));
         if !has_login && effects.token.is_none() && effects.api_key.is_none() {
             continue;
         }
         let (identity, credentials) = by_namespace.entry(&owner.name.namespace).or_default();
         identity.extend(USER_FIELDS.iter().filter(|_| has_login).cloned());
-        identity.extend(effects.oidc.as_ref().and_then(|oidc| oidc.options.token_field.clone()));
+        identity.extend(
+            effects
+                .oidc
+                .as_ref()
+                .and_then(|oidc| oidc.options.token_field.clone()),
+        );
         if let Some(token) = &effects.token {
             identity.extend(token.fields.iter().map(|(name, _)| name.clone()));
             credentials.push(token.source.field().cloned().unwrap_or(COOKIE));
@@ -36,14 +43,21 @@ pub(super) fn of<'a>(objects: impl Iterator<Item = (&'a Owner, &'a Effects)>) ->
             credentials.push(key);
         }
     }
-    let reservations = by_namespace.into_iter().map(|(namespace, (identity, credentials))| {
-        let credentials: FieldNames = credentials.iter().collect();
-        // Access rules must read these first. The route that names one replaces it afterwards.
-        let is_read =
-            |name: &HeaderName| name == AUTHORIZATION || name == COOKIE || credentials.contains(name);
-        let identity = identity.iter().filter(|name| !is_read(name)).collect();
-        Reservation { namespace: namespace.clone(), identity, credentials }
-    });
+    let reservations = by_namespace
+        .into_iter()
+        .map(|(namespace, (identity, credentials))| {
+            let credentials: FieldNames = credentials.iter().collect();
+            // Access rules must read these first. The route that names one replaces it afterwards.
+            let is_read = |name: &HeaderName| {
+                name == AUTHORIZATION || name == COOKIE || credentials.contains(name)
+            };
+            let identity = identity.iter().filter(|name| !is_read(name)).collect();
+            Reservation {
+                namespace: namespace.clone(),
+                identity,
+                credentials,
+            }
+        });
     reservations.collect()
 }
 

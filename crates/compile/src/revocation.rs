@@ -14,14 +14,22 @@ pub(super) fn findings(map: &CertificateMap, pair: &KeyPair) -> impl Iterator<It
     let (verdict, status) = (map.verdict(pair), map.revocation(pair));
     // `OcspFailed` is the warning for a certificate with a responder.
     let is_only_warning = verdict == Verdict::Unknown && pair.ocsp_responder.is_none();
-    let severity = if is_only_warning { Severity::Warning } else { Severity::Info };
-    let crl = status.and_then(|status| status.crl.as_ref()?.error.as_ref()).map(|error| {
-        (
-            severity,
-            Reason::CrlFailed,
-            format!("cannot check the certificate against its CRL (enable-crl-checks): {error}"),
-        )
-    });
+    let severity = if is_only_warning {
+        Severity::Warning
+    } else {
+        Severity::Info
+    };
+    let crl = status
+        .and_then(|status| status.crl.as_ref()?.error.as_ref())
+        .map(|error| {
+            (
+                severity,
+                Reason::CrlFailed,
+                format!(
+                    "cannot check the certificate against its CRL (enable-crl-checks): {error}"
+                ),
+            )
+        });
     let ari = status.and_then(|status| status.ari.as_ref()?.error.as_ref()).map(|error| {
         (
             severity,
@@ -29,7 +37,9 @@ pub(super) fn findings(map: &CertificateMap, pair: &KeyPair) -> impl Iterator<It
             format!("cannot get the renewal information of the certificate (enable-ari-checks): {error}"),
         )
     });
-    [of_verdict(verdict, status), crl, ari].into_iter().flatten()
+    [of_verdict(verdict, status), crl, ari]
+        .into_iter()
+        .flatten()
 }
 
 fn of_verdict(verdict: Verdict, status: Option<&RevocationStatus>) -> Option<Finding> {
@@ -37,12 +47,20 @@ fn of_verdict(verdict: Verdict, status: Option<&RevocationStatus>) -> Option<Fin
     Some(match verdict {
         Verdict::Revoked => {
             let entry = status.and_then(|status| status.crl_answer()?.revocation);
-            let entry = entry.map(|it| format!(" since {} (CRL, reason {})", date(it.at), it.reason_name()));
-            let message = format!("the certificate is revoked{}: replace it", entry.unwrap_or_default());
+            let entry = entry
+                .map(|it| format!(" since {} (CRL, reason {})", date(it.at), it.reason_name()));
+            let message = format!(
+                "the certificate is revoked{}: replace it",
+                entry.unwrap_or_default()
+            );
             (Severity::Error, Reason::CertificateRevoked, message)
         }
         Verdict::RevocationAnnounced => {
-            let see = ari?.explanation.as_ref().map(|url| format!(" (see {url})")).unwrap_or_default();
+            let see = ari?
+                .explanation
+                .as_ref()
+                .map(|url| format!(" (see {url})"))
+                .unwrap_or_default();
             let message = format!(
                 "the CA requests an early renewal, so it has revoked the certificate or is about to{see}: replace it now"
             );

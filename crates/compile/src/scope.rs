@@ -81,7 +81,9 @@ impl Scope {
         });
         let is_first = previous.snapshot.revision == 0;
         let changed = |secret: &Option<ObjectName>| {
-            secret.as_ref().is_some_and(|secret| changes.secrets.contains(secret))
+            secret
+                .as_ref()
+                .is_some_and(|secret| changes.secrets.contains(secret))
         };
         Self {
             hosts: changes.hosts.iter().chain(hosts_due).cloned().collect(),
@@ -90,7 +92,12 @@ impl Scope {
                 .iter()
                 .chain(&changes.certificates)
                 .chain(certificates_due)
-                .chain(previous.inherited_certificates.keys().filter(|host| **host != HostPattern::Any))
+                .chain(
+                    previous
+                        .inherited_certificates
+                        .keys()
+                        .filter(|host| **host != HostPattern::Any),
+                )
                 .cloned()
                 .collect(),
             clusters: changes
@@ -106,7 +113,10 @@ impl Scope {
             trust: changes.trust
                 || is_first
                 || due.contains(&Subject::Trust)
-                || changes.secrets.iter().any(|secret| trust::is_about(settings, secret)),
+                || changes
+                    .secrets
+                    .iter()
+                    .any(|secret| trust::is_about(settings, secret)),
             default_certificate: is_first
                 || due.contains(&Subject::DefaultCertificate)
                 || changed(&settings.default_ssl_certificate),
@@ -119,7 +129,12 @@ impl Scope {
     }
 
     /// All current and all previous objects.
-    fn everything(store: &Store, changes: &Changes, settings: &Settings, previous: &Compiled) -> Self {
+    fn everything(
+        store: &Store,
+        changes: &Changes,
+        settings: &Settings,
+        previous: &Compiled,
+    ) -> Self {
         let snapshot = &previous.snapshot;
         let mut scope = Self {
             hosts: store.hosts(),
@@ -141,10 +156,18 @@ impl Scope {
         scope.hosts.extend(snapshot.hosts.patterns());
         scope.hosts.extend(snapshot.certificates.patterns());
         scope.hosts.extend(
-            previous.inherited_certificates.keys().filter(|host| **host != HostPattern::Any).cloned(),
+            previous
+                .inherited_certificates
+                .keys()
+                .filter(|host| **host != HostPattern::Any)
+                .cloned(),
         );
-        scope.clusters.extend(clusters::of_settings(settings).map(|(_, key)| key));
-        scope.clusters.extend(snapshot.clusters.0.keys().map(|key| key.reached(false)));
+        scope
+            .clusters
+            .extend(clusters::of_settings(settings).map(|(_, key)| key));
+        scope
+            .clusters
+            .extend(snapshot.clusters.0.keys().map(|key| key.reached(false)));
         for subject in previous.report.subjects() {
             match subject {
                 Subject::Host(pattern) | Subject::Certificates(pattern) => {

@@ -78,17 +78,28 @@ impl Leaves {
         add: fn(usize, usize) -> usize,
         touched: &mut BTreeSet<Leaf>,
     ) {
-        let served = certificates.iter().map(|binding| (&binding.certificate, 1, 0));
-        let awaited = certificates.awaited().iter().map(|awaited| (&awaited.certificate, 0, 1));
+        let served = certificates
+            .iter()
+            .map(|binding| (&binding.certificate, 1, 0));
+        let awaited = certificates
+            .awaited()
+            .iter()
+            .map(|awaited| (&awaited.certificate, 0, 1));
         for (certificate, served, awaited) in served.chain(awaited) {
             if certificate.secret.is_none() {
                 continue;
             }
             let leaf = certificate.pair.fingerprint;
             let mut uses = self.uses(&leaf).to_vec();
-            let known = uses.iter().position(|known| is_same(&known.certificate, certificate));
+            let known = uses
+                .iter()
+                .position(|known| is_same(&known.certificate, certificate));
             let position = known.unwrap_or_else(|| {
-                uses.push(Use { certificate: certificate.clone(), served: 0, awaited: 0 });
+                uses.push(Use {
+                    certificate: certificate.clone(),
+                    served: 0,
+                    awaited: 0,
+                });
                 uses.len() - 1
             });
             if let Some(used) = uses.get_mut(position) {
@@ -113,7 +124,9 @@ fn is_same(a: &Certificate, b: &Certificate) -> bool {
 
 /// Prefers a certificate with its issuer, which OCSP and CRLs require.
 fn representative(uses: &[Use]) -> Option<&Arc<Certificate>> {
-    let with_issuer = uses.iter().find(|used| used.certificate.pair.issuer().is_some());
+    let with_issuer = uses
+        .iter()
+        .find(|used| used.certificate.pair.issuer().is_some());
     with_issuer.or(uses.first()).map(|used| &used.certificate)
 }
 
@@ -125,20 +138,38 @@ pub(super) struct StapleChanges {
 }
 
 impl StapleChanges {
-    pub fn new(compiled: &Compiled, store: &Store, changes: &Changes, scope: &Scope, now: i64) -> Self {
-        let due = compiled.rechecks.due(now).filter_map(|subject| match subject {
-            Subject::Staple(leaf) => Some(*leaf),
-            _ => None,
-        });
+    pub fn new(
+        compiled: &Compiled,
+        store: &Store,
+        changes: &Changes,
+        scope: &Scope,
+        now: i64,
+    ) -> Self {
+        let due = compiled
+            .rechecks
+            .due(now)
+            .filter_map(|subject| match subject {
+                Subject::Staple(leaf) => Some(*leaf),
+                _ => None,
+            });
         let mut touched: BTreeSet<_> = changes.staples.iter().copied().chain(due).collect();
         // An annotation or a setting may have accepted a certificate that is in use.
-        let pairs = changes.secrets.iter().filter_map(|name| store.secret(name)?.key_pair());
-        touched
-            .extend(pairs.map(|pair| pair.fingerprint).filter(|leaf| compiled.leaves.0.contains_key(leaf)));
+        let pairs = changes
+            .secrets
+            .iter()
+            .filter_map(|name| store.secret(name)?.key_pair());
+        touched.extend(
+            pairs
+                .map(|pair| pair.fingerprint)
+                .filter(|leaf| compiled.leaves.0.contains_key(leaf)),
+        );
         if scope.gateways || compiled.snapshot.revision == 0 {
             touched.extend(compiled.leaves.0.keys().chain(compiled.doubts.keys()));
         }
-        Self { before: compiled.leaves.clone(), touched }
+        Self {
+            before: compiled.leaves.clone(),
+            touched,
+        }
     }
 }
 
@@ -155,7 +186,10 @@ impl Compiled {
 
     /// Must be called after all hosts are compiled.
     pub(super) fn compile_staples(&mut self, gate: &Gate<'_>, changes: StapleChanges) {
-        let StapleChanges { before, mut touched } = changes;
+        let StapleChanges {
+            before,
+            mut touched,
+        } = changes;
         for doubt in gate.take_raised() {
             touched.insert(doubt.leaf);
             self.doubts.insert(doubt.leaf, doubt);
@@ -169,10 +203,18 @@ impl Compiled {
     }
 
     fn follow_demand(&mut self, leaf: &Leaf, before: &Leaves) {
-        let (old, new) = (representative(before.uses(leaf)), representative(self.leaves.uses(leaf)));
-        let has_responder = old.or(new).is_some_and(|it| it.pair.ocsp_responder.is_some());
+        let (old, new) = (
+            representative(before.uses(leaf)),
+            representative(self.leaves.uses(leaf)),
+        );
+        let has_responder = old
+            .or(new)
+            .is_some_and(|it| it.pair.ocsp_responder.is_some());
         let staple_demand = has_responder.then_some(&mut self.staple_demand);
-        for demand in staple_demand.into_iter().chain([&mut self.revocation_demand]) {
+        for demand in staple_demand
+            .into_iter()
+            .chain([&mut self.revocation_demand])
+        {
             match (old, new) {
                 (Some(_), None) => demand.dropped.push(*leaf),
                 (Some(old), Some(new)) if is_same(old, new) => {}
@@ -184,21 +226,48 @@ impl Compiled {
 
     fn compile_staple(&mut self, store: &Store, leaf: &Leaf, before: &Leaves) {
         let uses = self.leaves.uses(leaf);
-        if before.uses(leaf).iter().chain(uses).all(|used| used.certificate.pair.ocsp_responder.is_none()) {
+        if before
+            .uses(leaf)
+            .iter()
+            .chain(uses)
+            .all(|used| used.certificate.pair.ocsp_responder.is_none())
+        {
             return;
         }
         let staples = &mut self.snapshot.certificates.staples;
-        let is_used = |digest| uses.iter().any(|used| used.certificate.pair.digest == digest);
-        for digest in before.uses(leaf).iter().map(|used| used.certificate.pair.digest) {
+        let is_used = |digest| {
+            uses.iter()
+                .any(|used| used.certificate.pair.digest == digest)
+        };
+        for digest in before
+            .uses(leaf)
+            .iter()
+            .map(|used| used.certificate.pair.digest)
+        {
             if !is_used(digest) {
                 staples.remove(&digest);
             }
         }
-        let status = store.staple(leaf).cloned().unwrap_or_else(|| Arc::new(OcspStatus::pending(*leaf)));
+        let status = store
+            .staple(leaf)
+            .cloned()
+            .unwrap_or_else(|| Arc::new(OcspStatus::pending(*leaf)));
         for pair in uses.iter().map(|used| &used.certificate.pair) {
-            if staples.get(&pair.digest).is_none_or(|known| !Arc::ptr_eq(&known.status, &status)) {
-                let stapled = status.staple.as_ref().map(|staple| Stapled::new(pair, staple));
-                staples.insert(pair.digest, Arc::new(Stapling { status: status.clone(), stapled }));
+            if staples
+                .get(&pair.digest)
+                .is_none_or(|known| !Arc::ptr_eq(&known.status, &status))
+            {
+                let stapled = status
+                    .staple
+                    .as_ref()
+                    .map(|staple| Stapled::new(pair, staple));
+                staples.insert(
+                    pair.digest,
+                    Arc::new(Stapling {
+                        status: status.clone(),
+                        stapled,
+                    }),
+                );
             }
         }
     }
@@ -213,7 +282,10 @@ impl Compiled {
             None => {}
         }
         let is_over = |doubt: &Doubt| {
-            now >= doubt.until || uses.iter().all(|it| it.certificate.pair.digest != doubt.chain)
+            now >= doubt.until
+                || uses
+                    .iter()
+                    .all(|it| it.certificate.pair.digest != doubt.chain)
         };
         if self.doubts.get(leaf).is_some_and(is_over) {
             self.doubts.remove(leaf);
@@ -221,17 +293,37 @@ impl Compiled {
         let doubt = self.doubts.get(leaf);
         let (mut found, mut recheck_at) = (Vec::new(), doubt.map(|doubt| doubt.until));
         for used in uses {
-            let Certificate { secret: Some(secret), pair, .. } = &*used.certificate else { continue };
-            let of_staple = map.stapling(pair).and_then(|stapling| staple_finding(used, &stapling.status));
+            let Certificate {
+                secret: Some(secret),
+                pair,
+                ..
+            } = &*used.certificate
+            else {
+                continue;
+            };
+            let of_staple = map
+                .stapling(pair)
+                .and_then(|stapling| staple_finding(used, &stapling.status));
             let validity = (used.served > 0).then(|| validity_at(pair, now));
-            recheck_at = validity.iter().filter_map(|it| it.next_change).chain(recheck_at).min();
+            recheck_at = validity
+                .iter()
+                .filter_map(|it| it.next_change)
+                .chain(recheck_at)
+                .min();
             let of_validity = validity.and_then(|it| it.diagnostic);
-            let of_gate = gate.warning(secret, pair, doubt).filter(|_| used.served > 0);
+            let of_gate = gate
+                .warning(secret, pair, doubt)
+                .filter(|_| used.served > 0);
             let of_gate = of_gate.map(|(reason, message)| (Severity::Warning, reason, message));
-            for (severity, reason, message) in
-                revocation::findings(map, pair).chain(of_staple).chain(of_validity).chain(of_gate)
+            for (severity, reason, message) in revocation::findings(map, pair)
+                .chain(of_staple)
+                .chain(of_validity)
+                .chain(of_gate)
             {
-                let (object, field) = (ObjectRef::new(Kind::Secret, secret), store.certificate_field(secret));
+                let (object, field) = (
+                    ObjectRef::new(Kind::Secret, secret),
+                    store.certificate_field(secret),
+                );
                 found.push(Diagnostic::new(severity, object, field, reason, message));
             }
         }
@@ -248,13 +340,15 @@ fn staple_finding(used: &Use, status: &OcspStatus) -> Option<Finding> {
         OcspState::Revoked => return None,
         OcspState::Unknown => {
             let message =
-                "the OCSP responder does not know the certificate, so it has no OCSP staple".to_owned();
+                "the OCSP responder does not know the certificate, so it has no OCSP staple"
+                    .to_owned();
             (Severity::Warning, Reason::CertificateUnknown, message)
         }
         _ if status.staple.is_some() => return None,
         _ if must_staple && used.served > 0 => {
-            let message =
-                format!("the certificate requires an OCSP staple (must-staple) but has none: {error}");
+            let message = format!(
+                "the certificate requires an OCSP staple (must-staple) but has none: {error}"
+            );
             (Severity::Error, Reason::MustStapleUnstapled, message)
         }
         OcspState::IssuerUnknown => {
@@ -262,9 +356,13 @@ fn staple_finding(used: &Use, status: &OcspStatus) -> Option<Finding> {
                 "there is no OCSP staple because the chain lacks the issuer: add its certificate to the Secret".to_owned();
             (Severity::Info, Reason::OcspIssuerUnknown, message)
         }
-        OcspState::Error => {
-            (Severity::Warning, Reason::OcspFailed, format!("there is no OCSP staple: {error}"))
+        OcspState::Error => (
+            Severity::Warning,
+            Reason::OcspFailed,
+            format!("there is no OCSP staple: {error}"),
+        ),
+        OcspState::Disabled | OcspState::NoResponder | OcspState::Pending | OcspState::Good => {
+            return None;
         }
-        OcspState::Disabled | OcspState::NoResponder | OcspState::Pending | OcspState::Good => return None,
     })
 }

@@ -20,10 +20,16 @@ use super::report::Subject;
 impl Compiled {
     pub(super) fn compile_streams(&mut self, store: &Store) {
         let settings = self.snapshot.settings.clone();
-        let config_maps = [&settings.tcp_services_configmap, &settings.udp_services_configmap];
+        let config_maps = [
+            &settings.tcp_services_configmap,
+            &settings.udp_services_configmap,
+        ];
         // The same ConfigMap may list TCP and UDP services.
-        let mut found: BTreeMap<_, Vec<_>> =
-            config_maps.into_iter().flatten().map(|name| (name, Vec::new())).collect();
+        let mut found: BTreeMap<_, Vec<_>> = config_maps
+            .into_iter()
+            .flatten()
+            .map(|name| (name, Vec::new()))
+            .collect();
         let mut report = |listed: &StreamServices, diagnostics: Vec<Diagnostic>| {
             if let Some(found) = found.get_mut(&listed.config_map) {
                 found.extend(listed.diagnostics.iter().cloned().chain(diagnostics));
@@ -42,7 +48,10 @@ impl Compiled {
         }
         self.snapshot.streams = Arc::new(streams);
         for (name, found) in found {
-            self.report.set(Subject::Object(ObjectRef::new(Kind::ConfigMap, name)), found);
+            self.report.set(
+                Subject::Object(ObjectRef::new(Kind::ConfigMap, name)),
+                found,
+            );
         }
     }
 
@@ -54,7 +63,10 @@ impl Compiled {
         let (mut services, mut found) = (BTreeMap::new(), Vec::new());
         for service in &listed.services {
             if let Some(setting) = taken_by(settings, service.port) {
-                let message = format!("Port {} is already used by the setting {setting}.", service.port);
+                let message = format!(
+                    "Port {} is already used by the setting {setting}.",
+                    service.port
+                );
                 found.push(listed.about(service, Severity::Error, Reason::PortConflict, message));
                 continue;
             }
@@ -78,12 +90,20 @@ impl Compiled {
         let (mut services, mut found) = (BTreeMap::new(), Vec::new());
         for service in &listed.services {
             if settings.use_http3 && service.port == settings.https_port {
-                let message = format!("UDP port {} serves HTTP/3: see the setting use-http3.", service.port);
+                let message = format!(
+                    "UDP port {} serves HTTP/3: see the setting use-http3.",
+                    service.port
+                );
                 found.push(listed.about(service, Severity::Error, Reason::PortConflict, message));
                 continue;
             }
             let key = service.cluster();
-            let previous = self.snapshot.streams.udp.get(&service.port).filter(|cluster| *cluster.key == key);
+            let previous = self
+                .snapshot
+                .streams
+                .udp
+                .get(&service.port)
+                .filter(|cluster| *cluster.key == key);
             let (cluster, problem) = compile_datagram_cluster(store, settings, &key, previous);
             found.extend(problem.map(|problem| problem.of_service(listed, service)));
             services.insert(service.port, cluster);
@@ -95,13 +115,19 @@ impl Compiled {
 /// Whether a UDP service uses one of these backends.
 pub(super) fn is_about_datagrams(store: &Store, clusters: &BTreeSet<ClusterKey>) -> bool {
     let listed = store.stream_services(PortProtocol::Udp);
-    listed.is_some_and(|listed| listed.services.iter().any(|service| clusters.contains(&service.cluster())))
+    listed.is_some_and(|listed| {
+        listed
+            .services
+            .iter()
+            .any(|service| clusters.contains(&service.cluster()))
+    })
 }
 
 /// The setting that uses this port.
 pub(super) fn taken_by(settings: &Settings, port: u16) -> Option<&'static str> {
-    let is_open =
-        |setting: &str| setting != "validating-webhook" || settings.source.capabilities().api_server;
+    let is_open = |setting: &str| {
+        setting != "validating-webhook" || settings.source.capabilities().api_server
+    };
     settings
         .listeners()
         .find(|(setting, taken)| *taken == port && is_open(setting))

@@ -66,7 +66,13 @@ impl World {
     }
 
     fn in_cluster(objects: impl IntoIterator<Item = Object>) -> Self {
-        Self::with(Settings { source: Source::Kubernetes, ..Settings::default() }, objects)
+        Self::with(
+            Settings {
+                source: Source::Kubernetes,
+                ..Settings::default()
+            },
+            objects,
+        )
     }
 
     fn with(settings: Settings, objects: impl IntoIterator<Item = Object>) -> Self {
@@ -74,18 +80,26 @@ impl World {
         let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
         let now = OffsetDateTime::now_utc().unix_timestamp();
         let compiled = Compiled::empty(&settings, &tickets, now).unwrap();
-        let mut world = Self { store: Store::new(), settings, compiled, now };
+        let mut world = Self {
+            store: Store::new(),
+            settings,
+            compiled,
+            now,
+        };
         world.apply(objects);
         world
     }
 
     fn apply(&mut self, objects: impl IntoIterator<Item = Object>) {
-        objects.into_iter().for_each(|object| self.store.apply(Event::Apply(object)));
+        objects
+            .into_iter()
+            .for_each(|object| self.store.apply(Event::Apply(object)));
         self.compile();
     }
 
     fn delete(&mut self, kind: Kind, namespace: &str, name: &str) {
-        self.store.apply(Event::Delete(kind, ObjectName::new(namespace, name)));
+        self.store
+            .apply(Event::Delete(kind, ObjectName::new(namespace, name)));
         self.compile();
     }
 
@@ -97,12 +111,20 @@ impl World {
     fn compile(&mut self) {
         self.store.set_snippet_settings(&self.settings);
         let changes = self.store.take_changes();
-        self.compiled = compile(&self.store, &changes, &self.settings, &self.compiled, self.now);
+        self.compiled = compile(
+            &self.store,
+            &changes,
+            &self.settings,
+            &self.compiled,
+            self.now,
+        );
     }
 
     fn route(&self, host: &str, path: &str) -> Option<&Arc<Route>> {
         let host = self.compiled.snapshot.hosts.find(host)?;
-        host.routes.find(path).or(host.unmatched.as_ref().filter(|_| host.is_refused()))
+        host.routes
+            .find(path)
+            .or(host.unmatched.as_ref().filter(|_| host.is_refused()))
     }
 
     /// The backend of a request, or the status that answers it.
@@ -131,18 +153,32 @@ impl World {
 
     fn endpoints(&self, cluster: &str) -> Vec<String> {
         let clusters = &self.compiled.snapshot.clusters.0;
-        let (_, cluster) = clusters.iter().find(|(key, _)| key.to_string() == cluster).expect("a cluster");
+        let (_, cluster) = clusters
+            .iter()
+            .find(|(key, _)| key.to_string() == cluster)
+            .expect("a cluster");
         cluster.endpoints.iter().map(ToString::to_string).collect()
     }
 
     fn diagnostics(&self) -> Vec<String> {
-        self.compiled.report.all().map(ToString::to_string).collect()
+        self.compiled
+            .report
+            .all()
+            .map(ToString::to_string)
+            .collect()
     }
 
     /// Reasons with the names of their objects.
     fn reasons(&self) -> Vec<(&'static str, String)> {
         let found = self.compiled.report.all();
-        found.map(|found| (found.reason.as_str(), found.object.as_ref().unwrap().name.to_string())).collect()
+        found
+            .map(|found| {
+                (
+                    found.reason.as_str(),
+                    found.object.as_ref().unwrap().name.to_string(),
+                )
+            })
+            .collect()
     }
 
     /// The snapshot and the diagnostics as text.
@@ -151,15 +187,22 @@ impl World {
         let mut lines = Vec::new();
         for pattern in snapshot.hosts.patterns() {
             let host = snapshot.hosts.get(&pattern).unwrap();
-            lines.push(format!("host {pattern} tls={} {}", host.has_tls, client_auth::view(host)));
-            let passthrough = host.passthrough.as_ref().map(|it| (&it.route.owner, it.closed_by.clone()));
+            lines.push(format!(
+                "host {pattern} tls={} {}",
+                host.has_tls,
+                client_auth::view(host)
+            ));
+            let passthrough = host
+                .passthrough
+                .as_ref()
+                .map(|it| (&it.route.owner, it.closed_by.clone()));
             lines.push(format!(
                 "options {pattern} {:?} {} {passthrough:?}",
                 host.snippet,
                 host.tls.is_some()
             ));
-            let found =
-                ["/", "/a", "/a/b", "/ab"].map(|path| host.routes.find(path).map(|route| &route.path));
+            let found = ["/", "/a", "/a/b", "/ab"]
+                .map(|path| host.routes.find(path).map(|route| &route.path));
             lines.push(format!("matches {pattern} {found:?}"));
             for (kind, path, route) in host.routes.entries() {
                 let Route {
@@ -210,16 +253,25 @@ impl World {
         }
         for cluster in snapshot.clusters.0.values() {
             let endpoints: Vec<_> = cluster.endpoints.iter().map(ToString::to_string).collect();
-            lines.push(format!("cluster {} {endpoints:?} {:?}", cluster.key, cluster.unavailable));
+            lines.push(format!(
+                "cluster {} {endpoints:?} {:?}",
+                cluster.key, cluster.unavailable
+            ));
         }
         for pattern in snapshot.certificates.patterns() {
             let bindings = snapshot.certificates.get(&pattern).unwrap().iter();
-            let serials: Vec<_> = bindings.map(|binding| &binding.certificate.pair.serial).collect();
+            let serials: Vec<_> = bindings
+                .map(|binding| &binding.certificate.pair.serial)
+                .collect();
             lines.push(format!("certificates {pattern} {serials:?}"));
         }
         lines.sort();
         // That warning is about the history.
-        lines.extend(self.diagnostics().into_iter().filter(|it| !it.ends_with("(GuardRemoved)")));
+        lines.extend(
+            self.diagnostics()
+                .into_iter()
+                .filter(|it| !it.ends_with("(GuardRemoved)")),
+        );
         lines
     }
 }
@@ -237,20 +289,44 @@ fn an_empty_store_serves_nothing() {
         compiled.is_current(&Default::default(), settings, world.now)
     };
     assert!(current(&world.settings, &world.compiled));
-    assert!(!current(&Arc::new(Settings::default()), &world.compiled), "other settings");
-    let never = Compiled::empty(&world.settings, &Tickets::new(PERIOD).unwrap(), world.now).unwrap();
-    assert!(!current(&world.settings, &never), "the first snapshot is compiled even without objects");
-    assert!(world.compiled.report.about(&Subject::DefaultCertificate).is_empty());
+    assert!(
+        !current(&Arc::new(Settings::default()), &world.compiled),
+        "other settings"
+    );
+    let never =
+        Compiled::empty(&world.settings, &Tickets::new(PERIOD).unwrap(), world.now).unwrap();
+    assert!(
+        !current(&world.settings, &never),
+        "the first snapshot is compiled even without objects"
+    );
+    assert!(
+        world
+            .compiled
+            .report
+            .about(&Subject::DefaultCertificate)
+            .is_empty()
+    );
 }
 
 #[test]
 fn unsupported_tls_settings_keep_the_previous_policy() {
     let mut world = World::new([]);
     let before = world.compiled.snapshot.tls.clone();
-    world.set(Settings { ssl_ciphers: vec!["NO-SUCH-SUITE".into()], ..Settings::default() });
+    world.set(Settings {
+        ssl_ciphers: vec!["NO-SUCH-SUITE".into()],
+        ..Settings::default()
+    });
     assert!(Arc::ptr_eq(&before, &world.compiled.snapshot.tls));
-    assert!(world.diagnostics()[0].contains("NO-SUCH-SUITE"), "{:?}", world.diagnostics());
-    world.set(Settings { ssl_ciphers: Vec::new(), use_http2: false, ..Settings::default() });
+    assert!(
+        world.diagnostics()[0].contains("NO-SUCH-SUITE"),
+        "{:?}",
+        world.diagnostics()
+    );
+    world.set(Settings {
+        ssl_ciphers: Vec::new(),
+        use_http2: false,
+        ..Settings::default()
+    });
     assert!(!Arc::ptr_eq(&before, &world.compiled.snapshot.tls));
     assert!(world.compiled.report.is_empty());
 }

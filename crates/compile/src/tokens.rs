@@ -21,7 +21,9 @@ use super::providers::{self, ProviderError};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TokenError {
-    #[error("The other jwt annotations require jwt-issuer; with jwt-issuers, each entry has its own options")]
+    #[error(
+        "The other jwt annotations require jwt-issuer; with jwt-issuers, each entry has its own options"
+    )]
     NoIssuer,
     #[error("jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *")]
     NoAudiences,
@@ -43,7 +45,9 @@ pub(super) enum TokenError {
         "Keys from elsewhere do not tell what tokens have in iss: name that issuer, or let discovery find the keys"
     )]
     Alias,
-    #[error("The issuer cluster requires a Kubernetes source and the setting accept-service-account-tokens")]
+    #[error(
+        "The issuer cluster requires a Kubernetes source and the setting accept-service-account-tokens"
+    )]
     ClusterForbidden,
     #[error("The keys for ServiceAccount tokens cannot be read from the API server: {0}")]
     ClusterUnavailable(String),
@@ -60,7 +64,9 @@ impl TokenError {
         match self {
             Self::SecretNotFound(_) => Reason::SecretNotFound,
             Self::ConfigMapNotFound(_) => Reason::ConfigMapNotFound,
-            Self::NoKeys(_) | Self::Keys(..) | Self::ClusterUnavailable(_) => Reason::UnusableKeySet,
+            Self::NoKeys(_) | Self::Keys(..) | Self::ClusterUnavailable(_) => {
+                Reason::UnusableKeySet
+            }
             Self::Provider(error) => error.reason(),
             _ => Reason::InvalidAnnotation,
         }
@@ -71,7 +77,9 @@ impl TokenError {
             (Self::Provider(error), ..) if error.is_about_ca() => "jwt-ca-secret",
             (Self::Provider(_), _, KeySource::Url(_)) => "jwt-jwks-url",
             (Self::ClusterAudience, ..) => "jwt-audiences",
-            (Self::NoIssuer | Self::NoAudiences | Self::Tenants(_), ..) | (_, None, _) => "jwt-issuer",
+            (Self::NoIssuer | Self::NoAudiences | Self::Tenants(_), ..) | (_, None, _) => {
+                "jwt-issuer"
+            }
             (_, Some(StoredKeys::Secret(_)), _) => "jwt-jwks-secret",
             (_, Some(StoredKeys::ConfigMap(_)), _) => "jwt-jwks-config-map",
         }
@@ -87,13 +95,27 @@ pub(super) fn resolve(
     let mut all: Vec<TokenIssuer> = Vec::new();
     for (stated, is_listed) in stated.issuers() {
         let problem = |error: TokenError| {
-            let annotation = if is_listed { "jwt-issuers" } else { error.annotation(stated) };
+            let annotation = if is_listed {
+                "jwt-issuers"
+            } else {
+                error.annotation(stated)
+            };
             Problem::closing(annotation, error.reason(), error)
         };
         let issuer = resolve_one(stated, store, settings).map_err(problem)?;
-        if all.iter().any(|other| other.provider.issuer == issuer.provider.issuer) {
-            let why = format!("The issuer {} is named twice: give it one entry", issuer.provider.issuer);
-            return Err(Problem::closing("jwt-issuers", Reason::InvalidAnnotation, why));
+        if all
+            .iter()
+            .any(|other| other.provider.issuer == issuer.provider.issuer)
+        {
+            let why = format!(
+                "The issuer {} is named twice: give it one entry",
+                issuer.provider.issuer
+            );
+            return Err(Problem::closing(
+                "jwt-issuers",
+                Reason::InvalidAnnotation,
+                why,
+            ));
         }
         all.push(issuer);
     }
@@ -102,8 +124,17 @@ pub(super) fn resolve(
     Ok(all.into())
 }
 
-fn resolve_one(stated: &StatedIssuer, store: &Store, settings: &Settings) -> Result<TokenIssuer, TokenError> {
-    let StatedIssuer { mut provider, stored_keys, audiences, required } = stated.clone();
+fn resolve_one(
+    stated: &StatedIssuer,
+    store: &Store,
+    settings: &Settings,
+) -> Result<TokenIssuer, TokenError> {
+    let StatedIssuer {
+        mut provider,
+        stored_keys,
+        audiences,
+        required,
+    } = stated.clone();
     if provider.issuer.is_empty() {
         return Err(TokenError::NoIssuer);
     }
@@ -112,13 +143,19 @@ fn resolve_one(stated: &StatedIssuer, store: &Store, settings: &Settings) -> Res
     match (&*provider.issuer == CLUSTER, &provider.keys, &*stored_keys) {
         (false, _, []) => {}
         (true, KeySource::Discovery, []) => provider = of_cluster(provider, &audiences, store)?,
-        (false, KeySource::Discovery, [stored]) => provider.keys = KeySource::Inline(read(stored, store)?),
+        (false, KeySource::Discovery, [stored]) => {
+            provider.keys = KeySource::Inline(read(stored, store)?)
+        }
         _ => return Err(TokenError::SeveralSources),
     }
     if provider.keys != KeySource::Discovery && vendors::needs_discovery(&provider.issuer) {
         return Err(TokenError::Alias);
     }
-    Ok(TokenIssuer { provider: providers::resolve(&provider, store, settings)?, audiences, required })
+    Ok(TokenIssuer {
+        provider: providers::resolve(&provider, store, settings)?,
+        audiences,
+        required,
+    })
 }
 
 fn of_cluster(
@@ -143,13 +180,26 @@ fn of_cluster(
 fn read(stored: &StoredKeys, store: &Store) -> Result<Arc<KeySet>, TokenError> {
     let (object, keys) = match stored {
         StoredKeys::Secret(name) => {
-            let secret = store.secret(name).ok_or_else(|| TokenError::SecretNotFound(name.clone()))?;
-            (format!("Secret {name}"), secret.users.as_ref().and_then(|users| users.key_set.clone()))
+            let secret = store
+                .secret(name)
+                .ok_or_else(|| TokenError::SecretNotFound(name.clone()))?;
+            (
+                format!("Secret {name}"),
+                secret
+                    .users
+                    .as_ref()
+                    .and_then(|users| users.key_set.clone()),
+            )
         }
         StoredKeys::ConfigMap(name) => {
-            let map = store.config_map(name).ok_or_else(|| TokenError::ConfigMapNotFound(name.clone()))?;
+            let map = store
+                .config_map(name)
+                .ok_or_else(|| TokenError::ConfigMapNotFound(name.clone()))?;
             let text = KEY_SET_KEYS.iter().find_map(|key| map.data.get(*key));
-            (format!("ConfigMap {name}"), text.map(|text| KeySet::from_json(text.as_bytes()).map(Arc::new)))
+            (
+                format!("ConfigMap {name}"),
+                text.map(|text| KeySet::from_json(text.as_bytes()).map(Arc::new)),
+            )
         }
     };
     match keys {

@@ -22,9 +22,12 @@ impl Compiled {
 }
 
 pub(super) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic> {
-    (set.effects.traces.is_enabled == Some(true) && settings.otlp_collector_host.is_none()).then(|| {
-        let field = field_in(set, "enable-opentelemetry", settings);
-        let message = "enable-opentelemetry has no effect without the setting otlp-collector-host.";
-        set.warning(field, Reason::UnsupportedAnnotation, message)
-    })
+    (set.effects.traces.is_enabled == Some(true) && settings.otlp_collector_host.is_none()).then(
+        || {
+            let field = field_in(set, "enable-opentelemetry", settings);
+            let message =
+                "enable-opentelemetry has no effect without the setting otlp-collector-host.";
+            set.warning(field, Reason::UnsupportedAnnotation, message)
+        },
+    )
 }

@@ -18,7 +18,10 @@ use super::certificates::validity_at;
 
 /// Whether the settings refer to this Secret for the mesh.
 pub(super) fn is_about(settings: &Settings, secret: &ObjectName) -> bool {
-    let own = settings.hbone_certificate.as_ref().map(|place| place.object());
+    let own = settings
+        .hbone_certificate
+        .as_ref()
+        .map(|place| place.object());
     own.as_ref() == Some(secret) || settings.mesh_trust_bundle.object() == *secret
 }
 
@@ -32,9 +35,19 @@ pub(super) fn compile_trust(
     let (kind, name) = location(settings);
     let about_roots = |severity, reason, message: String| {
         let field = format!("data.{ROOT_CERTIFICATES}");
-        vec![Diagnostic::new(severity, ObjectRef::new(kind, &name), field, reason, message)]
+        vec![Diagnostic::new(
+            severity,
+            ObjectRef::new(kind, &name),
+            field,
+            reason,
+            message,
+        )]
     };
-    let stays = if previous.is_some() { "; the last valid ones stay in use" } else { "" };
+    let stays = if previous.is_some() {
+        "; the last valid ones stay in use"
+    } else {
+        ""
+    };
     let diagnostic =
         |reason, message: String| about_roots(Severity::Error, reason, format!("{message}{stays}"));
     let Some(bundle) = find_bundle(store, settings, kind, &name) else {
@@ -42,13 +55,17 @@ pub(super) fn compile_trust(
         let found = match settings.mesh_port.or(settings.hbone_port) {
             Some(_) => diagnostic(
                 Reason::TrustBundleNotFound,
-                "there are no root certificates, so clients of the mesh ports cannot be verified".into(),
+                "there are no root certificates, so clients of the mesh ports cannot be verified"
+                    .into(),
             ),
             None => Vec::new(),
         };
         return (previous, found);
     };
-    if store.list_urls(&(kind, name.clone())).map_or(true, |urls| !urls.is_empty()) {
+    if store
+        .list_urls(&(kind, name.clone()))
+        .map_or(true, |urls| !urls.is_empty())
+    {
         let message = format!(
             "the mesh downloads no revocation lists, so these roots are not used: remove {ANNOTATION}, and store the \
              lists in {REVOCATION_LISTS}"
@@ -56,13 +73,17 @@ pub(super) fn compile_trust(
         let found = diagnostic(Reason::InvalidTrustBundle, message);
         return (previous, found);
     }
-    let same = previous.as_ref().filter(|previous| previous.is_made_of(&bundle, now)).cloned();
+    let same = previous
+        .as_ref()
+        .filter(|previous| previous.is_made_of(&bundle, now))
+        .cloned();
     match same.map_or_else(|| MeshTrust::new(bundle, now).map(Arc::new), Ok) {
         Ok(trust) => {
             let found = match trust.expired() {
                 0 => Vec::new(),
                 ended => {
-                    let message = format!("{ended} of the root certificates are expired and ignored");
+                    let message =
+                        format!("{ended} of the root certificates are expired and ignored");
                     about_roots(Severity::Warning, Reason::RootExpired, message)
                 }
             };
@@ -73,11 +94,16 @@ pub(super) fn compile_trust(
             let message = format!(
                 "the root certificates are invalid: {error}; clients of the mesh ports cannot be verified"
             );
-            (None, about_roots(Severity::Error, Reason::InvalidTrustBundle, message))
+            (
+                None,
+                about_roots(Severity::Error, Reason::InvalidTrustBundle, message),
+            )
         }
         Err(error) => {
-            let found =
-                diagnostic(Reason::InvalidTrustBundle, format!("the root certificates are invalid: {error}"));
+            let found = diagnostic(
+                Reason::InvalidTrustBundle,
+                format!("the root certificates are invalid: {error}"),
+            );
             (previous, found)
         }
     }
@@ -100,11 +126,21 @@ pub(super) fn find_bundle(
     let (roots, revocations) = match kind {
         Kind::ConfigMap => {
             let data = &store.config_map(name)?.data;
-            let others = settings.mesh_trust_bundle.lists().and_then(|name| store.config_map(&name));
+            let others = settings
+                .mesh_trust_bundle
+                .lists()
+                .and_then(|name| store.config_map(&name));
             let others = others.and_then(|map| map.data.get(REVOCATION_LISTS));
-            let lists: Vec<&str> =
-                data.get(REVOCATION_LISTS).into_iter().chain(others).map(String::as_str).collect();
-            (data.get(ROOT_CERTIFICATES)?.as_str().into(), lists.join("\n").into())
+            let lists: Vec<&str> = data
+                .get(REVOCATION_LISTS)
+                .into_iter()
+                .chain(others)
+                .map(String::as_str)
+                .collect();
+            (
+                data.get(ROOT_CERTIFICATES)?.as_str().into(),
+                lists.join("\n").into(),
+            )
         }
         _ => {
             let authorities = store.secret(name)?.authorities.as_ref()?;
@@ -112,8 +148,15 @@ pub(super) fn find_bundle(
         }
     };
     let own = std::iter::once(&settings.mesh_trust_domain);
-    let trust_domains = own.chain(&settings.mesh_trust_domain_aliases).cloned().collect();
-    Some(TrustBundle { roots, revocations, trust_domains })
+    let trust_domains = own
+        .chain(&settings.mesh_trust_domain_aliases)
+        .cloned()
+        .collect();
+    Some(TrustBundle {
+        roots,
+        revocations,
+        trust_domains,
+    })
 }
 
 /// The mesh certificate of the gateway.
@@ -133,13 +176,34 @@ pub(super) fn compile_own_certificate(
         });
         return (None, found.into_iter().collect());
     };
-    let (name, source) = (place.object(), if place.path().is_some() { "file or folder" } else { "Secret" });
+    let (name, source) = (
+        place.object(),
+        if place.path().is_some() {
+            "file or folder"
+        } else {
+            "Secret"
+        },
+    );
     let diagnostic = |severity, reason, message: String| {
-        vec![Diagnostic::new(severity, ObjectRef::new(Kind::Secret, &name), "", reason, message)]
+        vec![Diagnostic::new(
+            severity,
+            ObjectRef::new(Kind::Secret, &name),
+            "",
+            reason,
+            message,
+        )]
     };
-    let stays = if previous.is_some() { "; the last valid one stays in use" } else { "" };
+    let stays = if previous.is_some() {
+        "; the last valid one stays in use"
+    } else {
+        ""
+    };
     let lost = |reason, why: &str| {
-        diagnostic(Severity::Error, reason, format!("the mesh certificate of the gateway {why}{stays}"))
+        diagnostic(
+            Severity::Error,
+            reason,
+            format!("the mesh certificate of the gateway {why}{stays}"),
+        )
     };
     match store.secret(&name).map(|secret| &secret.pair) {
         Some(Some(Ok(pair))) => {
@@ -158,11 +222,17 @@ pub(super) fn compile_own_certificate(
         }
         Some(None) => (
             previous.clone(),
-            lost(Reason::NoCertificate, &format!("is missing: the {source} has no certificate and key")),
+            lost(
+                Reason::NoCertificate,
+                &format!("is missing: the {source} has no certificate and key"),
+            ),
         ),
         None => (
             previous.clone(),
-            lost(Reason::SecretNotFound, &format!("is missing: the {source} does not exist")),
+            lost(
+                Reason::SecretNotFound,
+                &format!("is missing: the {source} does not exist"),
+            ),
         ),
     }
 }
@@ -173,11 +243,20 @@ pub(super) fn validity_of_own(
     own: Option<&KeyPair>,
     now: i64,
 ) -> (Option<Diagnostic>, Option<i64>) {
-    let Some((place, pair)) = settings.hbone_certificate.as_ref().zip(own) else { return (None, None) };
+    let Some((place, pair)) = settings.hbone_certificate.as_ref().zip(own) else {
+        return (None, None);
+    };
     let validity = validity_at(pair, now);
     let found = validity.diagnostic.map(|(severity, reason, what)| {
-        let message = format!("{what}; it is the identity of the gateway in the mesh, so check its issuer");
-        Diagnostic::new(severity, ObjectRef::new(Kind::Secret, &place.object()), "", reason, message)
+        let message =
+            format!("{what}; it is the identity of the gateway in the mesh, so check its issuer");
+        Diagnostic::new(
+            severity,
+            ObjectRef::new(Kind::Secret, &place.object()),
+            "",
+            reason,
+            message,
+        )
     });
     (found, validity.next_change)
 }

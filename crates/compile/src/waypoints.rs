@@ -74,22 +74,30 @@ impl Compiled {
             if has_mesh_port(settings) {
                 found.extend(self.unenforced_at_missing_gateways(store));
                 targeted = self.targeted_services();
-                let previous = std::mem::replace(&mut self.targeted_services, targeted.clone().into());
+                let previous =
+                    std::mem::replace(&mut self.targeted_services, targeted.clone().into());
                 targeted.extend(previous.iter().cloned());
             }
             self.report.set(Subject::Waypoints, found);
         }
-        let has_moved =
-            settings.waypoint_service.as_ref().is_some_and(|it| changes.mesh_services.contains(it));
+        let has_moved = settings
+            .waypoint_service
+            .as_ref()
+            .is_some_and(|it| changes.mesh_services.contains(it));
         let assessments = (all || has_moved).then(|| self.waypoints.assessments(store, settings));
-        self.assessments.update(&self.gateways.assessments, assessments);
+        self.assessments
+            .update(&self.gateways.assessments, assessments);
         if !has_mesh_port(settings) {
             return;
         }
         let all = all || changes.policies;
         let mut services: BTreeSet<_> = changes.mesh_services.iter().chain(&targeted).collect();
         if all || !changes.namespaces.is_empty() {
-            services.extend(store.services().filter(|it| all || changes.namespaces.contains(&it.namespace)));
+            services.extend(
+                store
+                    .services()
+                    .filter(|it| all || changes.namespaces.contains(&it.namespace)),
+            );
         }
         self.bind_services(store, services);
     }
@@ -97,42 +105,56 @@ impl Compiled {
     fn bind_services(&mut self, store: &Store, services: BTreeSet<&ObjectName>) {
         let mut by_policies = BTreeMap::new();
         for service in services {
-            let (waypoint, mut found) = match self.waypoints.binding(store, &self.snapshot.settings, service)
-            {
-                Binding::None => (None, self.unenforced_at_service(store, service)),
-                Binding::Other => (Some(Arc::new(Waypoint::Other)), Vec::new()),
-                Binding::NotAllowed(gateway) => {
-                    (Some(Arc::new(Waypoint::Other)), vec![not_allowed(service, gateway)])
-                }
-                Binding::Own(gateway) => {
-                    let targets = [
-                        Target::Service(service.clone()),
-                        Target::Gateway(gateway.metadata.name.clone()),
-                        Target::GatewayClass(gateway.class.as_str().into()),
-                    ];
-                    let policies = self.policies.policies().targeting(&targets);
-                    let tokens = self.authentications.targeting(&targets);
-                    let names = (policies.keys().copied().collect::<Vec<_>>(), tokens.names());
-                    let graphs = &self.policies.policies().targeted_graphs;
-                    let waypoint = by_policies.entry(names).or_insert_with(|| {
-                        let routes = self.snapshot.mesh_services.routes.as_ref();
-                        enforcing(&policies, graphs, routes.and_then(|usual| tokens.routes(usual)))
-                    });
-                    let found = policies.values().flat_map(|it| it.diagnostics.clone());
-                    (Some(waypoint.clone()), found.chain(tokens.diagnose(service)).collect())
-                }
-            };
+            let (waypoint, mut found) =
+                match self
+                    .waypoints
+                    .binding(store, &self.snapshot.settings, service)
+                {
+                    Binding::None => (None, self.unenforced_at_service(store, service)),
+                    Binding::Other => (Some(Arc::new(Waypoint::Other)), Vec::new()),
+                    Binding::NotAllowed(gateway) => (
+                        Some(Arc::new(Waypoint::Other)),
+                        vec![not_allowed(service, gateway)],
+                    ),
+                    Binding::Own(gateway) => {
+                        let targets = [
+                            Target::Service(service.clone()),
+                            Target::Gateway(gateway.metadata.name.clone()),
+                            Target::GatewayClass(gateway.class.as_str().into()),
+                        ];
+                        let policies = self.policies.policies().targeting(&targets);
+                        let tokens = self.authentications.targeting(&targets);
+                        let names = (policies.keys().copied().collect::<Vec<_>>(), tokens.names());
+                        let graphs = &self.policies.policies().targeted_graphs;
+                        let waypoint = by_policies.entry(names).or_insert_with(|| {
+                            let routes = self.snapshot.mesh_services.routes.as_ref();
+                            enforcing(
+                                &policies,
+                                graphs,
+                                routes.and_then(|usual| tokens.routes(usual)),
+                            )
+                        });
+                        let found = policies.values().flat_map(|it| it.diagnostics.clone());
+                        (
+                            Some(waypoint.clone()),
+                            found.chain(tokens.diagnose(service)).collect(),
+                        )
+                    }
+                };
             if self.snapshot.settings.hbone_port.is_some() {
                 found.extend(super::mesh_services::diagnose(store, service));
             }
             let closed = &mut self.snapshot.workloads.waypoint_only;
-            if waypoint.as_ref().is_some_and(|it| it.may_deny()) && ingress_uses_waypoint(store, service) {
+            if waypoint.as_ref().is_some_and(|it| it.may_deny())
+                && ingress_uses_waypoint(store, service)
+            {
                 closed.insert(service.clone(), ());
                 found.push(closed_to_routes(service));
             } else if closed.get(service).is_some() {
                 closed.remove(service);
             }
-            self.report.set(Subject::MeshService(service.clone()), found);
+            self.report
+                .set(Subject::MeshService(service.clone()), found);
             // Any write to the map makes the workers check all open exchanges again.
             let bound = &mut self.snapshot.workloads.waypoints;
             match (bound.get(service), waypoint) {
@@ -148,25 +170,49 @@ impl Compiled {
 impl Waypoints {
     fn new(store: &Store, settings: &Settings) -> Self {
         let candidate = |gateway: &Arc<Gateway>| {
-            let class = classes(store, settings).find(|class| *class.metadata.name.name == gateway.class)?;
+            let class = classes(store, settings)
+                .find(|class| *class.metadata.name.name == gateway.class)?;
             let namespaces = accept(gateway, class, settings);
-            Some((gateway.metadata.name.clone(), Candidate { gateway: gateway.clone(), namespaces }))
+            Some((
+                gateway.metadata.name.clone(),
+                Candidate {
+                    gateway: gateway.clone(),
+                    namespaces,
+                },
+            ))
         };
-        Self(Arc::new(store.gateways().gateways().into_iter().filter_map(candidate).collect()))
+        Self(Arc::new(
+            store
+                .gateways()
+                .gateways()
+                .into_iter()
+                .filter_map(candidate)
+                .collect(),
+        ))
     }
 
     fn diagnose(&self) -> Vec<Diagnostic> {
         let diagnose = |(name, candidate): (_, &Candidate)| {
             let Rejection { field, message, .. } = candidate.namespaces.as_ref().err()?;
             let object = ObjectRef::new(Kind::Gateway, name);
-            Some(Diagnostic::new(Severity::Error, object, *field, Reason::InvalidWaypoint, &**message))
+            Some(Diagnostic::new(
+                Severity::Error,
+                object,
+                *field,
+                Reason::InvalidWaypoint,
+                &**message,
+            ))
         };
         self.0.iter().filter_map(diagnose).collect()
     }
 
     fn binding(&self, store: &Store, settings: &Settings, name: &ObjectName) -> Binding<'_> {
-        let Some(service) = store.service(name) else { return Binding::None };
-        let namespace = store.namespace(&name.namespace).map(|namespace| &namespace.metadata);
+        let Some(service) = store.service(name) else {
+            return Binding::None;
+        };
+        let namespace = store
+            .namespace(&name.namespace)
+            .map(|namespace| &namespace.metadata);
         let wanted = match [Some(&service.metadata), namespace]
             .into_iter()
             .flatten()
@@ -174,14 +220,24 @@ impl Waypoints {
         {
             Some(wanted) if &*wanted.name != "none" => wanted,
             // A namespace that cannot be read may have the label.
-            None if namespace.is_none() && settings.source == Source::Kubernetes => return Binding::Other,
+            None if namespace.is_none() && settings.source == Source::Kubernetes => {
+                return Binding::Other;
+            }
             _ => return Binding::None,
         };
-        let Some(Candidate { gateway, namespaces: Ok(allowed) }) = self.0.get(&wanted) else {
+        let Some(Candidate {
+            gateway,
+            namespaces: Ok(allowed),
+        }) = self.0.get(&wanted)
+        else {
             return Binding::Other;
         };
         let is_allowed = store.allows_namespace(allowed, &wanted.namespace, &name.namespace);
-        if is_allowed { Binding::Own(gateway) } else { Binding::NotAllowed(&gateway.metadata.name) }
+        if is_allowed {
+            Binding::Own(gateway)
+        } else {
+            Binding::NotAllowed(&gateway.metadata.name)
+        }
     }
 }
 
@@ -193,12 +249,18 @@ pub(super) fn has_mesh_port(settings: &Settings) -> bool {
 fn ingress_uses_waypoint(store: &Store, service: &ObjectName) -> bool {
     let namespace = store.namespace(&service.namespace).map(|it| &it.metadata);
     let labelled = [store.service(service).map(|it| &it.metadata), namespace];
-    let value = labelled.into_iter().flatten().find_map(|it| it.labels.get(INGRESS_USE_WAYPOINT));
+    let value = labelled
+        .into_iter()
+        .flatten()
+        .find_map(|it| it.labels.get(INGRESS_USE_WAYPOINT));
     value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 fn classes<'a>(store: &'a Store, settings: &Settings) -> impl Iterator<Item = &'a GatewayClass> {
-    store.gateways().classes().filter(|class| class.controller == settings.waypoint_controller)
+    store
+        .gateways()
+        .classes()
+        .filter(|class| class.controller == settings.waypoint_controller)
 }
 
 fn is_hbone(listener: &ListenerSpec) -> bool {
@@ -210,8 +272,16 @@ fn accept(
     class: &GatewayClass,
     settings: &Settings,
 ) -> Result<AllowedNamespaces, Rejection> {
-    let reject = |field, reason, message: &str| Err(Rejection { field, reason, message: message.into() });
-    let traffic = [&gateway.metadata, &class.metadata].into_iter().find_map(|it| it.labels.get(WAYPOINT_FOR));
+    let reject = |field, reason, message: &str| {
+        Err(Rejection {
+            field,
+            reason,
+            message: message.into(),
+        })
+    };
+    let traffic = [&gateway.metadata, &class.metadata]
+        .into_iter()
+        .find_map(|it| it.labels.get(WAYPOINT_FOR));
     if settings.hbone_port.is_none() {
         return reject(
             "spec.gatewayClassName",
@@ -220,7 +290,8 @@ fn accept(
         );
     }
     if traffic.is_some_and(|traffic| traffic != "service") {
-        let message = "only waypoints for Services are supported: set istio.io/waypoint-for to service";
+        let message =
+            "only waypoints for Services are supported: set istio.io/waypoint-for to service";
         return reject("metadata.labels", Reason::Invalid, message);
     }
     let listener = gateway.listeners.iter().find(|listener| is_hbone(listener));
@@ -229,8 +300,13 @@ fn accept(
         .or(gateway.not_understood.as_ref())
         .or(class.not_understood.as_ref())
     {
-        let message = format!("{fields}, which could restrict access: correct or remove the field").into();
-        return Err(Rejection { field: "spec", reason: Reason::UnsupportedValue, message });
+        let message =
+            format!("{fields}, which could restrict access: correct or remove the field").into();
+        return Err(Rejection {
+            field: "spec",
+            reason: Reason::UnsupportedValue,
+            message,
+        });
     }
     match listener {
         Some(listener) => Ok(listener.namespaces.clone()),
@@ -245,7 +321,10 @@ fn accept(
 /// The waypoint in the labels of `service` or of its namespace.
 fn named_by(labelled: &Metadata, service: &ObjectName) -> Option<ObjectName> {
     let name = labelled.labels.get(USE_WAYPOINT)?;
-    let namespace = labelled.labels.get(USE_WAYPOINT_NAMESPACE).map_or(&*service.namespace, String::as_str);
+    let namespace = labelled
+        .labels
+        .get(USE_WAYPOINT_NAMESPACE)
+        .map_or(&*service.namespace, String::as_str);
     Some(ObjectName::new(namespace, name.as_str()))
 }
 
@@ -255,8 +334,13 @@ fn enforcing(
     routes: Option<WaypointRoutes>,
 ) -> Arc<Waypoint> {
     Arc::new(Waypoint::Own {
-        http: WorkloadPolicies::sharing(policies.values().map(|policy| policy.http.clone()), graphs).into(),
-        tcp: WorkloadPolicies::sharing(policies.values().map(|policy| policy.tcp.clone()), graphs).into(),
+        http: WorkloadPolicies::sharing(
+            policies.values().map(|policy| policy.http.clone()),
+            graphs,
+        )
+        .into(),
+        tcp: WorkloadPolicies::sharing(policies.values().map(|policy| policy.tcp.clone()), graphs)
+            .into(),
         routes,
     })
 }
@@ -266,7 +350,13 @@ fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
         "the waypoint {gateway} does not allow this namespace: add it to allowedRoutes of its listener"
     );
     let object = ObjectRef::new(Kind::Service, service);
-    Diagnostic::new(Severity::Error, object, "metadata.labels", Reason::WaypointNotAllowed, message)
+    Diagnostic::new(
+        Severity::Error,
+        object,
+        "metadata.labels",
+        Reason::WaypointNotAllowed,
+        message,
+    )
 }
 
 fn closed_to_routes(service: &ObjectName) -> Diagnostic {
@@ -275,5 +365,11 @@ fn closed_to_routes(service: &ObjectName) -> Diagnostic {
          bypassing its waypoint: restrict them with annotations, then set the label to false on the Service"
     );
     let object = ObjectRef::new(Kind::Service, service);
-    Diagnostic::new(Severity::Warning, object, "metadata.labels", Reason::IngressBypassesWaypoint, message)
+    Diagnostic::new(
+        Severity::Warning,
+        object,
+        "metadata.labels",
+        Reason::IngressBypassesWaypoint,
+        message,
+    )
 }

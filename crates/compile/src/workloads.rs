@@ -32,7 +32,11 @@ impl WorkloadTable {
     pub fn new(settings: &Settings) -> Self {
         let mesh = mesh_of(settings);
         let policies = Arc::new(compile_policies(&mesh, &[], &[]));
-        Self { mesh: Arc::new(mesh), policies, resolved: SharedMap::default() }
+        Self {
+            mesh: Arc::new(mesh),
+            policies,
+            resolved: SharedMap::default(),
+        }
     }
 
     pub fn policies(&self) -> &Arc<Policies> {
@@ -47,14 +51,25 @@ impl WorkloadTable {
     /// Compiles all policies.
     pub fn recompile(&mut self, store: &Store, settings: &Settings) -> Vec<Diagnostic> {
         let mesh = mesh_of(settings);
-        let peer: Vec<PeerAuthentication> = store.peer_authentications().active().cloned().collect();
-        let policies: Vec<AuthorizationPolicy> = store.authorization_policies().active().cloned().collect();
+        let peer: Vec<PeerAuthentication> =
+            store.peer_authentications().active().cloned().collect();
+        let policies: Vec<AuthorizationPolicy> =
+            store.authorization_policies().active().cloned().collect();
         let mut compiled = compile_policies(&mesh, &peer, &policies);
         compiled.add_ready(store.ready_policies().active());
         let mut found = compiled.diagnostics.clone();
-        found.extend(outdated(Kind::PeerAuthentication, store.peer_authentications().outdated()));
-        found.extend(outdated(Kind::AuthorizationPolicy, store.authorization_policies().outdated()));
-        found.extend(outdated(Kind::Authorization, store.ready_policies().outdated()));
+        found.extend(outdated(
+            Kind::PeerAuthentication,
+            store.peer_authentications().outdated(),
+        ));
+        found.extend(outdated(
+            Kind::AuthorizationPolicy,
+            store.authorization_policies().outdated(),
+        ));
+        found.extend(outdated(
+            Kind::Authorization,
+            store.ready_policies().outdated(),
+        ));
         found.extend(store.listing_pods().flat_map(|pod| missing(&compiled, pod)));
         let mut resolved = SharedMap::default();
         for ((namespace, references), before) in &self.resolved {
@@ -63,7 +78,11 @@ impl WorkloadTable {
                 continue;
             }
             let after = compiled.resolve(namespace, references);
-            let after = if after.is_same(before) { before.clone() } else { Arc::new(after) };
+            let after = if after.is_same(before) {
+                before.clone()
+            } else {
+                Arc::new(after)
+            };
             resolved.insert((namespace.clone(), references.clone()), after);
         }
         (self.mesh, self.policies, self.resolved) = (Arc::new(mesh), Arc::new(compiled), resolved);
@@ -73,12 +92,17 @@ impl WorkloadTable {
     /// Compiles all addresses and namespaces, after a change of policies.
     pub fn compile_all(&mut self, store: &Store, workloads: &mut Workloads) {
         let known: BTreeSet<IpAddr> = workloads.by_address.keys().copied().collect();
-        for address in known.into_iter().chain(store.pod_addresses()).collect::<BTreeSet<_>>() {
+        for address in known
+            .into_iter()
+            .chain(store.pod_addresses())
+            .collect::<BTreeSet<_>>()
+        {
             self.compile_address(store, workloads, address);
         }
         // A pod can refer to policies in other namespaces.
         let listing = store.listing_pods().map(|pod| &pod.metadata.name.namespace);
-        let namespaces: BTreeSet<Arc<str>> = self.policies.namespaces().chain(listing).cloned().collect();
+        let namespaces: BTreeSet<Arc<str>> =
+            self.policies.namespaces().chain(listing).cloned().collect();
         let mut by_namespace = SharedMap::default();
         for namespace in namespaces {
             let before = workloads.by_namespace.get(&namespace);
@@ -87,11 +111,17 @@ impl WorkloadTable {
         }
         workloads.by_namespace = by_namespace;
         let elsewhere = self.without_pod("", workloads.elsewhere.as_ref());
-        workloads.elsewhere = elsewhere.iter().any(|workload| workload.policies.any()).then_some(elsewhere);
+        workloads.elsewhere = elsewhere
+            .iter()
+            .any(|workload| workload.policies.any())
+            .then_some(elsewhere);
     }
 
     pub fn compile_address(&mut self, store: &Store, workloads: &mut Workloads, address: IpAddr) {
-        let found: Arc<[Workload]> = store.pods_at(&address).map(|pod| self.workload(pod)).collect();
+        let found: Arc<[Workload]> = store
+            .pods_at(&address)
+            .map(|pod| self.workload(pod))
+            .collect();
         match workloads.by_address.get(&address) {
             _ if found.is_empty() => drop(workloads.by_address.remove(&address)),
             Some(before) if same(before, &found) => {}
@@ -103,16 +133,34 @@ impl WorkloadTable {
         let name = &pod.metadata.name;
         Workload {
             pod: Some(name.clone()),
-            principal: SpiffeId::new(&self.mesh.trust_domain, &name.namespace, &pod.service_account).ok(),
+            principal: SpiffeId::new(
+                &self.mesh.trust_domain,
+                &name.namespace,
+                &pod.service_account,
+            )
+            .ok(),
             host_network: pod.host_network,
             hbone: pod.hbone,
             policies: self.resolve(&name.namespace, references_of(&self.policies, pod)),
         }
     }
 
-    fn without_pod(&mut self, namespace: &str, before: Option<&Arc<[Workload]>>) -> Arc<[Workload]> {
-        let policies = self.resolve(namespace, self.policies.references(namespace, &BTreeMap::new(), &[]));
-        let after = [Workload { pod: None, principal: None, host_network: false, hbone: false, policies }];
+    fn without_pod(
+        &mut self,
+        namespace: &str,
+        before: Option<&Arc<[Workload]>>,
+    ) -> Arc<[Workload]> {
+        let policies = self.resolve(
+            namespace,
+            self.policies.references(namespace, &BTreeMap::new(), &[]),
+        );
+        let after = [Workload {
+            pod: None,
+            principal: None,
+            host_network: false,
+            hbone: false,
+            policies,
+        }];
         match before {
             Some(before) if same(before, &after) => before.clone(),
             _ => after.into(),
@@ -131,29 +179,52 @@ impl WorkloadTable {
 }
 
 fn references_of(policies: &Policies, pod: &Pod) -> References {
-    policies.references(&pod.metadata.name.namespace, &pod.metadata.labels, &pod.listed)
+    policies.references(
+        &pod.metadata.name.namespace,
+        &pod.metadata.labels,
+        &pod.listed,
+    )
 }
 
 /// Reports references to missing policies.
 fn missing(policies: &Policies, pod: &Pod) -> Vec<Diagnostic> {
     let resolved = policies.resolve(&pod.metadata.name.namespace, &references_of(policies, pod));
     let diagnostic = |key: &ObjectName| {
-        let refused = if is_peer_authentication(key) { "plaintext" } else { "all connections" };
+        let refused = if is_peer_authentication(key) {
+            "plaintext"
+        } else {
+            "all connections"
+        };
         let message = format!("the policy {key} does not exist: {refused} to the pod is denied");
         pod.policy_list_error(Reason::PolicyNotFound, message)
     };
     // Invalid references have no namespace and were already reported.
-    resolved.dangling().iter().filter(|key| !key.namespace.is_empty()).map(diagnostic).collect()
+    resolved
+        .dangling()
+        .iter()
+        .filter(|key| !key.namespace.is_empty())
+        .map(diagnostic)
+        .collect()
 }
 
 /// Compiles the ClusterIP of a Service.
 pub(super) fn compile_service_address(store: &Store, workloads: &mut Workloads, address: IpAddr) {
-    let namespaces: BTreeSet<Arc<str>> =
-        store.services_at(&address).map(|service| service.namespace.clone()).collect();
+    let namespaces: BTreeSet<Arc<str>> = store
+        .services_at(&address)
+        .map(|service| service.namespace.clone())
+        .collect();
     if namespaces.is_empty() {
         drop(workloads.services.remove(&address))
-    } else if workloads.services.get(&address).is_none_or(|before| before.iter().ne(&namespaces)) {
-        drop(workloads.services.insert(address, namespaces.into_iter().collect()))
+    } else if workloads
+        .services
+        .get(&address)
+        .is_none_or(|before| before.iter().ne(&namespaces))
+    {
+        drop(
+            workloads
+                .services
+                .insert(address, namespaces.into_iter().collect()),
+        )
     }
 }
 
@@ -199,10 +270,20 @@ fn same(before: &[Workload], after: &[Workload]) -> bool {
     before.len() == after.len() && before.iter().zip(after).all(same)
 }
 
-pub(super) fn outdated<'a>(kind: Kind, names: impl Iterator<Item = &'a ObjectName>) -> Vec<Diagnostic> {
-    let message = "the newest version is invalid, so the last valid one stays in use until it is fixed";
+pub(super) fn outdated<'a>(
+    kind: Kind,
+    names: impl Iterator<Item = &'a ObjectName>,
+) -> Vec<Diagnostic> {
+    let message =
+        "the newest version is invalid, so the last valid one stays in use until it is fixed";
     let diagnostic = |name| {
-        Diagnostic::new(Severity::Warning, ObjectRef::new(kind, name), "", Reason::LastGoodStays, message)
+        Diagnostic::new(
+            Severity::Warning,
+            ObjectRef::new(kind, name),
+            "",
+            Reason::LastGoodStays,
+            message,
+        )
     };
     names.map(diagnostic).collect()
 }

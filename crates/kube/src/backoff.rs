@@ -34,10 +34,19 @@ impl Retries {
             // delay.
             ApiError::Expired | ApiError::Rewound if self.failures == 0 => Duration::ZERO,
             ApiError::Refused { code: 403, .. } => FORBIDDEN.delay(self.failures),
-            ApiError::Absent | ApiError::Refused { code: 400 | 401 | 404, .. } => REFUSED,
-            ApiError::Refused { retry_after: Some(wait), .. } => {
+            ApiError::Absent
+            | ApiError::Refused {
+                code: 400 | 401 | 404,
+                ..
+            } => REFUSED,
+            ApiError::Refused {
+                retry_after: Some(wait),
+                ..
+            } => {
                 self.failures = self.failures.saturating_add(1);
-                return (*wait).clamp(PAUSE.first, RETRY_AFTER).mul_f64(1.0 + fastrand::f64() / 2.0);
+                return (*wait)
+                    .clamp(PAUSE.first, RETRY_AFTER)
+                    .mul_f64(1.0 + fastrand::f64() / 2.0);
             }
             _ => PAUSE.delay(self.failures),
         };
@@ -51,7 +60,11 @@ mod tests {
     use super::*;
 
     fn refused(code: u16, retry_after: Option<Duration>) -> ApiError {
-        ApiError::Refused { code, message: String::new(), retry_after }
+        ApiError::Refused {
+            code,
+            message: String::new(),
+            retry_after,
+        }
     }
 
     #[test]
@@ -60,7 +73,12 @@ mod tests {
         let pauses: Vec<_> = (0..40).map(|_| backoff.next(&ApiError::Ended)).collect();
         assert!(pauses[0] >= PAUSE.first / 2 && pauses[0] <= PAUSE.first);
         assert!(pauses[3] >= PAUSE.first * 4 && pauses[3] <= PAUSE.first * 8);
-        assert!(pauses.iter().skip(5).all(|pause| *pause >= PAUSE.max / 2 && *pause <= PAUSE.max));
+        assert!(
+            pauses
+                .iter()
+                .skip(5)
+                .all(|pause| *pause >= PAUSE.max / 2 && *pause <= PAUSE.max)
+        );
         backoff.reset();
         assert!(backoff.next(&ApiError::Ended) <= PAUSE.first);
     }

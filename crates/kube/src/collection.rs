@@ -23,26 +23,48 @@ impl Collection {
     /// All objects of a resource type, in all namespaces.
     pub fn new(versions: &'static [&'static str], plural: &'static str) -> Self {
         let api_version = versions.first().copied().unwrap_or_default();
-        Self { versions, api_version, plural, namespace: None, fields: None, labels: None, is_single: false }
+        Self {
+            versions,
+            api_version,
+            plural,
+            namespace: None,
+            fields: None,
+            labels: None,
+            is_single: false,
+        }
     }
 
     pub fn in_namespace(self, namespace: &str) -> Self {
-        Self { namespace: Some(namespace.to_owned()), ..self }
+        Self {
+            namespace: Some(namespace.to_owned()),
+            ..self
+        }
     }
 
     /// `selector` is a field selector such as `type=kubernetes.io/tls`.
     pub fn with_fields(self, selector: impl Into<String>) -> Self {
-        Self { fields: Some(selector.into()), ..self }
+        Self {
+            fields: Some(selector.into()),
+            ..self
+        }
     }
 
     pub fn with_labels(self, selector: impl Into<String>) -> Self {
-        Self { labels: Some(selector.into()), ..self }
+        Self {
+            labels: Some(selector.into()),
+            ..self
+        }
     }
 
     /// Only the object with this name, whether it exists or not.
     pub fn single(self, name: &ObjectName) -> Self {
-        let named = self.in_namespace(&name.namespace).with_fields(format!("metadata.name={}", name.name));
-        Self { is_single: true, ..named }
+        let named = self
+            .in_namespace(&name.namespace)
+            .with_fields(format!("metadata.name={}", name.name));
+        Self {
+            is_single: true,
+            ..named
+        }
     }
 
     /// Path of a single object.
@@ -61,9 +83,20 @@ impl Collection {
     /// Like [`path`](Self::path), limited to `namespace` if the collection spans all namespaces.
     pub(super) fn path_within(&self, namespace: Option<&str>, query: &[(&str, &str)]) -> String {
         let mut path = self.root(namespace);
-        let fields = self.fields.as_deref().map(|fields| ("fieldSelector", fields));
-        let labels = self.labels.as_deref().map(|labels| ("labelSelector", labels));
-        let query = query.iter().copied().chain(fields).chain(labels).filter(|(_, value)| !value.is_empty());
+        let fields = self
+            .fields
+            .as_deref()
+            .map(|fields| ("fieldSelector", fields));
+        let labels = self
+            .labels
+            .as_deref()
+            .map(|labels| ("labelSelector", labels));
+        let query = query
+            .iter()
+            .copied()
+            .chain(fields)
+            .chain(labels)
+            .filter(|(_, value)| !value.is_empty());
         for (index, (key, value)) in query.enumerate() {
             path.push(if index == 0 { '?' } else { '&' });
             path.push_str(key);
@@ -74,7 +107,11 @@ impl Collection {
     }
 
     fn root(&self, namespace: Option<&str>) -> String {
-        let group = if self.api_version.contains('/') { "apis" } else { "api" };
+        let group = if self.api_version.contains('/') {
+            "apis"
+        } else {
+            "api"
+        };
         let mut path = format!("/{group}/{}", self.api_version);
         let namespace = namespace.filter(|namespace| !namespace.is_empty());
         if let Some(namespace) = self.namespace.as_deref().or(namespace) {

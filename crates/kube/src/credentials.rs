@@ -69,9 +69,18 @@ impl RenewingClient {
             None => Source::kubeconfig(default_kubeconfigs())?,
         };
         let (config, files) = source.load().await?;
-        let current = Current { client: transport::client(config.clone())?, files, read: Instant::now() };
+        let current = Current {
+            client: transport::client(config.clone())?,
+            files,
+            read: Instant::now(),
+        };
         let server = config.cluster_url.clone();
-        let shared = Shared { source, server, refused: AtomicBool::new(false), current: Mutex::new(current) };
+        let shared = Shared {
+            source,
+            server,
+            refused: AtomicBool::new(false),
+            current: Mutex::new(current),
+        };
         Ok((Self(Arc::new(shared)), config))
     }
 }
@@ -97,8 +106,12 @@ impl Shared {
                         tracing::info!("the credentials for the API server have changed");
                     }
                 }
-                (Err(error), true) => tracing::warn!("{error}; the gateway keeps the previous credentials"),
-                (Err(error), false) => tracing::debug!("{error}; the gateway keeps the previous credentials"),
+                (Err(error), true) => {
+                    tracing::warn!("{error}; the gateway keeps the previous credentials")
+                }
+                (Err(error), false) => {
+                    tracing::debug!("{error}; the gateway keeps the previous credentials")
+                }
             }
         }
         current.client.clone()
@@ -107,7 +120,8 @@ impl Shared {
     async fn load(&self) -> Result<(Client, Vec<Version>), ApiError> {
         let (config, files) = self.source.load().await?;
         if config.cluster_url != self.server {
-            let message = "the kubeconfig now names another API server; restart the gateway to use it";
+            let message =
+                "the kubeconfig now names another API server; restart the gateway to use it";
             return Err(ApiError::Credentials(message.into()));
         }
         Ok((transport::client(config)?, files))
@@ -123,7 +137,8 @@ impl Source {
     async fn load(&self) -> Result<(Config, Vec<Version>), ApiError> {
         let Self::Kubeconfig(paths, context) = self else {
             // `kube` itself reads the files of a ServiceAccount again.
-            let config = Config::incluster().map_err(|error| ApiError::Credentials(chain(&error)))?;
+            let config =
+                Config::incluster().map_err(|error| ApiError::Credentials(chain(&error)))?;
             return Ok((config, Vec::new()));
         };
         // Before reading the files, so that a change during the read is noticed.
@@ -131,7 +146,10 @@ impl Source {
         let file = merge(paths)?;
         let (named, authority) = named_files(&file, context.as_deref());
         files.extend(named.into_iter().map(Version::of));
-        let options = KubeConfigOptions { context: context.clone(), ..KubeConfigOptions::default() };
+        let options = KubeConfigOptions {
+            context: context.clone(),
+            ..KubeConfigOptions::default()
+        };
         let mut config = configure(file, &options).await?;
         config.root_cert_file = authority;
         Ok((config, files))
@@ -140,7 +158,10 @@ impl Source {
 
 impl Version {
     fn of(path: PathBuf) -> Self {
-        Self { stamp: stamp(&path), path }
+        Self {
+            stamp: stamp(&path),
+            path,
+        }
     }
 }
 
@@ -151,9 +172,14 @@ fn stamp(path: &Path) -> Option<Stamp> {
 
 pub(super) fn default_kubeconfigs() -> Vec<PathBuf> {
     let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let listed: Vec<_> = std::env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()).collect();
+    let listed: Vec<_> = std::env::split_paths(&listed)
+        .filter(|path| !path.as_os_str().is_empty())
+        .collect();
     if listed.is_empty() {
-        std::env::home_dir().map(|home| home.join(".kube/config")).into_iter().collect()
+        std::env::home_dir()
+            .map(|home| home.join(".kube/config"))
+            .into_iter()
+            .collect()
     } else {
         listed
     }
@@ -163,14 +189,26 @@ pub(super) fn default_kubeconfigs() -> Vec<PathBuf> {
 pub(super) fn merge(paths: &[PathBuf]) -> Result<Kubeconfig, ApiError> {
     let merged = paths
         .iter()
-        .try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?));
+        .try_fold(Kubeconfig::default(), |merged, path| {
+            merged.merge(Kubeconfig::read_from(path)?)
+        });
     merged.map_err(unusable)
 }
 
-pub(super) async fn configure(file: Kubeconfig, options: &KubeConfigOptions) -> Result<Config, ApiError> {
-    let mut config = Config::from_custom_kubeconfig(file, options).await.map_err(unusable)?;
+pub(super) async fn configure(
+    file: Kubeconfig,
+    options: &KubeConfigOptions,
+) -> Result<Config, ApiError> {
+    let mut config = Config::from_custom_kubeconfig(file, options)
+        .await
+        .map_err(unusable)?;
     // kubectl ignores the line break at the end of the file.
-    if let Some(Ok(text)) = config.auth_info.token_file.as_ref().map(std::fs::read_to_string) {
+    if let Some(Ok(text)) = config
+        .auth_info
+        .token_file
+        .as_ref()
+        .map(std::fs::read_to_string)
+    {
         (config.auth_info.token, config.auth_info.token_file) = (Some(text.trim().into()), None);
     }
     Ok(config)
@@ -180,14 +218,23 @@ pub(super) async fn configure(file: Kubeconfig, options: &KubeConfigOptions) -> 
 /// inline CA; `transport` reads it again every minute.
 fn named_files(file: &Kubeconfig, context: Option<&str>) -> (Vec<PathBuf>, Option<PathBuf>) {
     let context = file.contexts.iter().find(|it| Some(&*it.name) == context);
-    let Some(context) = context.and_then(|it| it.context.as_ref()) else { return Default::default() };
+    let Some(context) = context.and_then(|it| it.context.as_ref()) else {
+        return Default::default();
+    };
     let cluster = file.clusters.iter().find(|it| it.name == context.cluster);
     let cluster = cluster.and_then(|it| it.cluster.as_ref());
     let authority = cluster.filter(|cluster| cluster.certificate_authority_data.is_none());
-    let authority = authority.and_then(|cluster| cluster.certificate_authority.as_ref()).map(PathBuf::from);
-    let user = file.auth_infos.iter().find(|it| Some(&it.name) == context.user.as_ref());
+    let authority = authority
+        .and_then(|cluster| cluster.certificate_authority.as_ref())
+        .map(PathBuf::from);
+    let user = file
+        .auth_infos
+        .iter()
+        .find(|it| Some(&it.name) == context.user.as_ref());
     let user = user.and_then(|it| it.auth_info.as_ref());
-    let of_user = user.into_iter().flat_map(|it| [&it.client_certificate, &it.client_key, &it.token_file]);
+    let of_user = user
+        .into_iter()
+        .flat_map(|it| [&it.client_certificate, &it.client_key, &it.token_file]);
     (of_user.flatten().map(PathBuf::from).collect(), authority)
 }
 

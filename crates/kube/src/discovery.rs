@@ -61,7 +61,11 @@ impl Api {
             if groups.has(version) {
                 let text = self.get(&format!("/apis/{version}")).await?;
                 let kinds: Kinds = serde_json::from_slice(&text).map_err(read)?;
-                if kinds.resources.iter().any(|resource| resource.name == plural) {
+                if kinds
+                    .resources
+                    .iter()
+                    .any(|resource| resource.name == plural)
+                {
                     return Ok(Some(version));
                 }
             }

@@ -100,12 +100,16 @@ impl Election {
         }
         let problem = error.clone().filter(|_| self.known.elapsed() >= DEADLINE);
         self.last_logged = error;
-        self.problem.send_if_modified(|known| mem::replace(known, problem) != *known);
+        self.problem
+            .send_if_modified(|known| mem::replace(known, problem) != *known);
     }
 
     fn publish(&self) {
-        let leads = self.renewed.is_some_and(|renewed| renewed.elapsed() < DEADLINE);
-        self.leader.send_if_modified(|known| mem::replace(known, leads) != leads);
+        let leads = self
+            .renewed
+            .is_some_and(|renewed| renewed.elapsed() < DEADLINE);
+        self.leader
+            .send_if_modified(|known| mem::replace(known, leads) != leads);
     }
 
     /// Renews the Lease, or takes it if it is free.
@@ -113,8 +117,21 @@ impl Election {
         let started = Instant::now();
         let Some(lease) = self.leases.get_opt(&self.name).await? else {
             let spec = self.spec(None);
-            let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
-            match self.leases.create(&PostParams::default(), &Lease { metadata, spec: Some(spec) }).await {
+            let metadata = ObjectMeta {
+                name: Some(self.name.clone()),
+                ..ObjectMeta::default()
+            };
+            match self
+                .leases
+                .create(
+                    &PostParams::default(),
+                    &Lease {
+                        metadata,
+                        spec: Some(spec),
+                    },
+                )
+                .await
+            {
                 Ok(_) => self.renewed = Some(started),
                 // Another replica was faster.
                 Err(Error::Api(status)) if status.code == 409 => {}
@@ -129,8 +146,15 @@ impl Election {
             return Ok(());
         }
         // The `resourceVersion` in the metadata makes this fail if another replica was faster.
-        let lease = Lease { metadata: lease.metadata, spec: Some(self.spec(Some(&spec))) };
-        match self.leases.replace(&self.name, &PostParams::default(), &lease).await {
+        let lease = Lease {
+            metadata: lease.metadata,
+            spec: Some(self.spec(Some(&spec))),
+        };
+        match self
+            .leases
+            .replace(&self.name, &PostParams::default(), &lease)
+            .await
+        {
             Ok(_) => self.renewed = Some(started),
             Err(Error::Api(status)) if status.code == 409 => self.seen = None,
             Err(error) => return Err(error),
@@ -140,7 +164,9 @@ impl Election {
 
     /// Whether this replica has seen no renewal for the duration of the Lease.
     fn is_abandoned(&mut self, spec: &LeaseSpec) -> bool {
-        let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+        let seconds = spec
+            .lease_duration_seconds
+            .and_then(|seconds| u64::try_from(seconds).ok());
         let duration = seconds.map_or(DURATION, Duration::from_secs);
         match &self.seen {
             Some((seen, since)) if seen == spec => since.elapsed() > duration,
@@ -153,15 +179,21 @@ impl Election {
 
     fn spec(&self, before: Option<&LeaseSpec>) -> LeaseSpec {
         let now = MicroTime(Timestamp::now());
-        let transitions = before.and_then(|spec| spec.lease_transitions).unwrap_or_default();
+        let transitions = before
+            .and_then(|spec| spec.lease_transitions)
+            .unwrap_or_default();
         let ours = before.and_then(|spec| spec.holder_identity.as_ref()) == Some(&self.identity);
-        let acquired = before.and_then(|spec| spec.acquire_time.clone()).filter(|_| ours);
+        let acquired = before
+            .and_then(|spec| spec.acquire_time.clone())
+            .filter(|_| ours);
         LeaseSpec {
             holder_identity: Some(self.identity.clone()),
             lease_duration_seconds: i32::try_from(DURATION.as_secs()).ok(),
             acquire_time: Some(acquired.unwrap_or_else(|| now.clone())),
             renew_time: Some(now),
-            lease_transitions: Some(transitions.saturating_add(i32::from(before.is_some() && !ours))),
+            lease_transitions: Some(
+                transitions.saturating_add(i32::from(before.is_some() && !ours)),
+            ),
             ..LeaseSpec::default()
         }
     }
@@ -171,8 +203,13 @@ impl Election {
         let mut spec = lease.spec.clone().unwrap_or_default();
         if spec.holder_identity.as_ref() == Some(&self.identity) {
             spec.holder_identity = Some(String::new());
-            let lease = Lease { metadata: lease.metadata, spec: Some(spec) };
-            self.leases.replace(&self.name, &PostParams::default(), &lease).await?;
+            let lease = Lease {
+                metadata: lease.metadata,
+                spec: Some(spec),
+            };
+            self.leases
+                .replace(&self.name, &PostParams::default(), &lease)
+                .await?;
         }
         Ok(())
     }

@@ -66,7 +66,11 @@ pub enum ApiError {
     #[error("the API server closed the response")]
     Ended,
     #[error("{message} (HTTP {code})")]
-    Refused { code: u16, message: String, retry_after: Option<Duration> },
+    Refused {
+        code: u16,
+        message: String,
+        retry_after: Option<Duration>,
+    },
     /// Status code 410: the requested version is no longer available.
     #[error("the watched version is no longer available on the API server")]
     Expired,
@@ -108,7 +112,9 @@ pub async fn connect(kubeconfig: Option<&Path>) -> Result<Api, ApiError> {
 
 fn server_of(config: &Config) -> Arc<str> {
     let url = &config.cluster_url;
-    let port = url.port_u16().map_or(String::new(), |port| format!(":{port}"));
+    let port = url
+        .port_u16()
+        .map_or(String::new(), |port| format!(":{port}"));
     format!("{}{port}{}", url.host().unwrap_or_default(), url.path()).into()
 }
 
@@ -129,9 +135,16 @@ impl Api {
 
     /// The token of the gateway; empty if it authenticates in another way.
     pub fn bearer_token(&self) -> Zeroizing<String> {
-        let AuthInfo { token, token_file, .. } = &*self.credentials;
-        let of_file = token_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok());
-        of_file.or_else(|| Some(token.as_ref()?.expose_secret().into())).unwrap_or_default().into()
+        let AuthInfo {
+            token, token_file, ..
+        } = &*self.credentials;
+        let of_file = token_file
+            .as_ref()
+            .and_then(|file| std::fs::read_to_string(file).ok());
+        of_file
+            .or_else(|| Some(token.as_ref()?.expose_secret().into()))
+            .unwrap_or_default()
+            .into()
     }
 
     /// For requests through the typed API of `kube`.
@@ -153,7 +166,9 @@ impl Api {
     }
 
     async fn watch(&self, path: &str) -> Result<Lines, ApiError> {
-        Ok(Lines::new(self.send(Method::GET, path, None).await?.into_body()))
+        Ok(Lines::new(
+            self.send(Method::GET, path, None).await?.into_body(),
+        ))
     }
 
     /// Sends a request with a JSON body of this media type and returns the response body.
@@ -164,7 +179,12 @@ impl Api {
         media_type: &'static str,
         body: Zeroizing<String>,
     ) -> Result<Zeroizing<Vec<u8>>, ApiError> {
-        read(self.send(method, path, Some((media_type, body))).await?.into_body()).await
+        read(
+            self.send(method, path, Some((media_type, body)))
+                .await?
+                .into_body(),
+        )
+        .await
     }
 
     async fn send(
@@ -173,8 +193,15 @@ impl Api {
         path: &str,
         content: Option<(&'static str, Zeroizing<String>)>,
     ) -> Result<Response<Body>, ApiError> {
-        let accepted = if path == KEY_SET { "application/jwk-set+json" } else { "application/json" };
-        let mut request = Request::builder().method(method).uri(path).header(ACCEPT, accepted);
+        let accepted = if path == KEY_SET {
+            "application/jwk-set+json"
+        } else {
+            "application/json"
+        };
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(ACCEPT, accepted);
         let body = match content {
             None => Body::empty(),
             Some((media_type, body)) => {
@@ -182,8 +209,12 @@ impl Api {
                 Body::from(body.as_bytes().to_vec())
             }
         };
-        let request = request.body(body).map_err(|error| ApiError::Unreachable(error.to_string()))?;
-        let response = timeout(HEAD, self.client.send(request)).await.map_err(|_| ApiError::Timeout)??;
+        let request = request
+            .body(body)
+            .map_err(|error| ApiError::Unreachable(error.to_string()))?;
+        let response = timeout(HEAD, self.client.send(request))
+            .await
+            .map_err(|_| ApiError::Timeout)??;
         match response.status() {
             status if status.is_success() => Ok(response),
             StatusCode::GONE => Err(ApiError::Expired),
@@ -201,7 +232,10 @@ struct Status {
 
 async fn refusal(response: Response<Body>) -> ApiError {
     let code = response.status().as_u16();
-    let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    let seconds = response
+        .headers()
+        .get(RETRY_AFTER)
+        .and_then(|value| value.to_str().ok()?.parse().ok());
     let body = read(response.into_body()).await.unwrap_or_default();
     let status: Status = serde_json::from_slice(&body).unwrap_or_default();
     let message = match status.message {
@@ -209,12 +243,19 @@ async fn refusal(response: Response<Body>) -> ApiError {
         message if message.is_empty() => "the API server rejected the request".to_owned(),
         message => message,
     };
-    ApiError::Refused { code, message, retry_after: seconds.map(Duration::from_secs) }
+    ApiError::Refused {
+        code,
+        message,
+        retry_after: seconds.map(Duration::from_secs),
+    }
 }
 
 async fn read(mut body: Body) -> Result<Zeroizing<Vec<u8>>, ApiError> {
     let mut bytes = Zeroizing::new(Vec::new());
-    while let Some(frame) = timeout(BODY, body.frame()).await.map_err(|_| ApiError::Timeout)? {
+    while let Some(frame) = timeout(BODY, body.frame())
+        .await
+        .map_err(|_| ApiError::Timeout)?
+    {
         if let Ok(data) = frame?.into_data() {
             if bytes.len() + data.len() > MAX_RESPONSE_SIZE {
                 return Err(ApiError::TooLarge);
@@ -233,9 +274,11 @@ impl From<kube::Error> for ApiError {
             kube::Error::Auth(AuthError::AuthExecRun { cmd, out }) => {
                 Self::Credentials(format!("{cmd} failed with {}", out.status))
             }
-            kube::Error::Api(status) => {
-                Self::Refused { code: status.code, message: status.message, retry_after: None }
-            }
+            kube::Error::Api(status) => Self::Refused {
+                code: status.code,
+                message: status.message,
+                retry_after: None,
+            },
             kube::Error::Auth(error) => Self::Credentials(chain(&error)),
             error => Self::Unreachable(chain(&error)),
         }

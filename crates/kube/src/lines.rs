@@ -18,12 +18,18 @@ pub(super) struct Lines {
 
 impl Lines {
     pub fn new(body: Body) -> Self {
-        Self { body, buffer: Zeroizing::default(), taken: 0 }
+        Self {
+            body,
+            buffer: Zeroizing::default(),
+            taken: 0,
+        }
     }
 
     /// Waits for more data; `false` at the end of the response. Cancel-safe.
     pub async fn fill(&mut self) -> Result<bool, ApiError> {
-        let Some(frame) = self.body.frame().await else { return Ok(false) };
+        let Some(frame) = self.body.frame().await else {
+            return Ok(false);
+        };
         self.buffer.drain(..self.taken);
         self.taken = 0;
         if let Ok(data) = frame?.into_data() {

@@ -66,7 +66,10 @@ impl List {
 
     /// Sets a time limit for the first complete list.
     pub fn with_first_list_timeout(self, first_list_timeout: Duration) -> Self {
-        Self { first_list_timeout: Some(first_list_timeout), ..self }
+        Self {
+            first_list_timeout: Some(first_list_timeout),
+            ..self
+        }
     }
 
     /// Reads the next page; after the last one, the first page of a new list.
@@ -77,12 +80,21 @@ impl List {
         let mut progress = self.progress.take().unwrap_or_else(|| Progress {
             limit: PAGE,
             next: String::new(),
-            deadline: self.first_list_timeout.take().map(|timeout| Instant::now() + timeout),
+            deadline: self
+                .first_list_timeout
+                .take()
+                .map(|timeout| Instant::now() + timeout),
         });
         self.text = self.fetch(&mut progress).await?;
-        let page: PageText = serde_json::from_slice(&self.text).map_err(|_| ApiError::Unreadable)?;
+        let page: PageText =
+            serde_json::from_slice(&self.text).map_err(|_| ApiError::Unreadable)?;
         let version = page.metadata.version(&page.kind)?.to_owned();
-        let objects: Vec<_> = page.items.unwrap_or_default().into_iter().filter_map(ApiObject::new).collect();
+        let objects: Vec<_> = page
+            .items
+            .unwrap_or_default()
+            .into_iter()
+            .filter_map(ApiObject::new)
+            .collect();
         if let Some(object) = objects.first() {
             self.namespace = Some(object.name.namespace.clone());
         }
@@ -100,7 +112,13 @@ impl List {
             None
         };
         let api_version = self.collection.api_version;
-        Ok(Page { is_first, is_rewound, api_version, objects, completes })
+        Ok(Page {
+            is_first,
+            is_rewound,
+            api_version,
+            objects,
+            completes,
+        })
     }
 
     /// Continues with the first page of a new list.
@@ -120,7 +138,9 @@ impl List {
     pub(super) async fn check_version(&self) -> Result<(), ApiError> {
         // With a selector, the server reads all objects that do not match, such as Helm's large Secrets. A request
         // for one namespace with a matching object is cheaper and returns the same version.
-        let path = self.collection.path_within(self.namespace.as_deref(), &[("limit", "1")]);
+        let path = self
+            .collection
+            .path_within(self.namespace.as_deref(), &[("limit", "1")]);
         let text = self.api.get(&path).await?;
         let page: PageText = serde_json::from_slice(&text).map_err(|_| ApiError::Unreadable)?;
         if is_older(page.metadata.version(&page.kind)?, self.latest) {
@@ -133,12 +153,16 @@ impl List {
     async fn fetch(&mut self, progress: &mut Progress) -> Result<Zeroizing<Vec<u8>>, ApiError> {
         loop {
             let limit = progress.limit.to_string();
-            let path = self.collection.path(&[("limit", &limit), ("continue", &progress.next)]);
+            let path = self
+                .collection
+                .path(&[("limit", &limit), ("continue", &progress.next)]);
             match in_time(progress.deadline, self.api.get(&path)).await {
                 Err(ApiError::TooLarge) if progress.limit > 1 => progress.limit /= 2,
                 Err(not_found @ ApiError::Refused { code: 404, .. }) => {
                     let (versions, plural) = (self.collection.versions, self.collection.plural);
-                    let found = in_time(progress.deadline, self.api.first_version(versions, plural)).await?;
+                    let found =
+                        in_time(progress.deadline, self.api.first_version(versions, plural))
+                            .await?;
                     let found = found.ok_or(ApiError::Absent)?;
                     if found == self.collection.api_version {
                         return Err(not_found);
@@ -154,7 +178,9 @@ impl List {
 
 fn is_older(version: &str, latest: Option<u64>) -> bool {
     let number = version.parse::<u64>().ok();
-    number.zip(latest).is_some_and(|(number, latest)| number < latest)
+    number
+        .zip(latest)
+        .is_some_and(|(number, latest)| number < latest)
 }
 
 async fn in_time<T>(
@@ -162,7 +188,9 @@ async fn in_time<T>(
     request: impl Future<Output = Result<T, ApiError>>,
 ) -> Result<T, ApiError> {
     match deadline {
-        Some(deadline) => timeout_at(deadline, request).await.map_err(|_| ApiError::Timeout)?,
+        Some(deadline) => timeout_at(deadline, request)
+            .await
+            .map_err(|_| ApiError::Timeout)?,
         None => request.await,
     }
 }

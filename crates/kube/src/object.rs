@@ -15,12 +15,17 @@ impl<'a> ApiObject<'a> {
     /// # Errors
     /// [`ApiError::Unreadable`]: the text is not valid JSON or has no name.
     pub fn parse(text: &'a [u8]) -> Result<Self, ApiError> {
-        serde_json::from_slice(text).ok().and_then(Self::new).ok_or(ApiError::Unreadable)
+        serde_json::from_slice(text)
+            .ok()
+            .and_then(Self::new)
+            .ok_or(ApiError::Unreadable)
     }
 
     /// `None` if the document has no name.
     pub fn new(document: Element<'a>) -> Option<Self> {
-        let namespace = document.text_at(["metadata", "namespace"]).unwrap_or_default();
+        let namespace = document
+            .text_at(["metadata", "namespace"])
+            .unwrap_or_default();
         let name = ObjectName::new(namespace, document.text_at(["metadata", "name"])?);
         Some(Self { name, document })
     }
@@ -39,5 +44,7 @@ impl Drop for ApiObject<'_> {
 }
 
 pub(super) fn version_of<'n>(document: &'n Element<'_>) -> &'n str {
-    document.text_at(["metadata", "resourceVersion"]).unwrap_or_default()
+    document
+        .text_at(["metadata", "resourceVersion"])
+        .unwrap_or_default()
 }

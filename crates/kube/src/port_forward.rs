@@ -13,11 +13,17 @@ impl Api {
         pod: &ObjectName,
         port: u16,
     ) -> Result<
-        (impl AsyncRead + AsyncWrite + Unpin + use<>, impl Future<Output = Option<String>> + use<>),
+        (
+            impl AsyncRead + AsyncWrite + Unpin + use<>,
+            impl Future<Output = Option<String>> + use<>,
+        ),
         ApiError,
     > {
         let pods = kube::Api::<Pod>::namespaced(self.client.clone(), &pod.namespace);
         let mut forwarder = pods.portforward(&pod.name, &[port]).await?;
-        forwarder.take_stream(port).zip(forwarder.take_error(port)).ok_or(ApiError::Unreadable)
+        forwarder
+            .take_stream(port)
+            .zip(forwarder.take_error(port))
+            .ok_or(ApiError::Unreadable)
     }
 }

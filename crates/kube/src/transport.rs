@@ -37,7 +37,10 @@ const IDLE: Duration = Duration::from_secs(5);
 
 /// Does not connect yet.
 pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
-    config.proxy_url = config.proxy_url.take().and_then(|proxy| usable_proxy(proxy, &config.cluster_url));
+    config.proxy_url = config
+        .proxy_url
+        .take()
+        .and_then(|proxy| usable_proxy(proxy, &config.cluster_url));
     if config.proxy_url.is_some() {
         return Client::try_from(config);
     }
@@ -58,14 +61,19 @@ pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
 
 /// The crate kube compares `NO_PROXY` with the proxy instead of the server, and needs a scheme in `HTTPS_PROXY`.
 fn usable_proxy(proxy: Uri, server: &Uri) -> Option<Uri> {
-    let mut variables =
-        ["HTTPS_PROXY", "https_proxy"].into_iter().filter_map(|name| std::env::var(name).ok());
+    let mut variables = ["HTTPS_PROXY", "https_proxy"]
+        .into_iter()
+        .filter_map(|name| std::env::var(name).ok());
     let is_from_variable = variables.any(|text| text.parse::<Uri>().is_ok_and(|it| it == proxy));
     let url = HttpUrl::parse_trusted(&server.to_string());
     if is_from_variable && url.is_ok_and(|url| outgoing::is_direct(&url)) {
         return None;
     }
-    Some(if proxy.scheme().is_some() { proxy } else { format!("http://{proxy}").parse().unwrap_or(proxy) })
+    Some(if proxy.scheme().is_some() {
+        proxy
+    } else {
+        format!("http://{proxy}").parse().unwrap_or(proxy)
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -142,7 +150,8 @@ where
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = self.0.call(uri);
         Box::pin(async move {
-            let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting");
+            let timed_out =
+                |_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting");
             timeout(CONNECT, connecting).await.map_err(timed_out)?
         })
     }
@@ -157,12 +166,21 @@ mod tests {
     #[tokio::test]
     async fn dead_connections_are_closed_after_30_seconds() {
         let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let uri = format!("http://{}", server.local_addr().unwrap()).parse().unwrap();
+        let uri = format!("http://{}", server.local_addr().unwrap())
+            .parse()
+            .unwrap();
         let stream = tcp().call(uri).await.unwrap().into_inner();
         let socket = SockRef::from(&stream);
         assert!(socket.keepalive().unwrap());
-        let probes = socket.tcp_keepalive_interval().unwrap() * socket.tcp_keepalive_retries().unwrap();
-        assert_eq!(socket.tcp_keepalive_time().unwrap() + probes, Duration::from_secs(30));
-        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(Duration::from_secs(30)));
+        let probes =
+            socket.tcp_keepalive_interval().unwrap() * socket.tcp_keepalive_retries().unwrap();
+        assert_eq!(
+            socket.tcp_keepalive_time().unwrap() + probes,
+            Duration::from_secs(30)
+        );
+        assert_eq!(
+            socket.tcp_user_timeout().unwrap(),
+            Some(Duration::from_secs(30))
+        );
     }
 }

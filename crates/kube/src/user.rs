@@ -28,23 +28,49 @@ pub struct Overrides {
 /// # Errors
 /// The credentials are missing or invalid.
 pub async fn connect_as_user(overrides: Overrides) -> Result<Api, ApiError> {
-    let Overrides { kubeconfig, context, cluster, user, server, token, .. } = overrides;
-    let existing = || default_kubeconfigs().into_iter().filter(|path| path.exists()).collect();
+    let Overrides {
+        kubeconfig,
+        context,
+        cluster,
+        user,
+        server,
+        token,
+        ..
+    } = overrides;
+    let existing = || {
+        default_kubeconfigs()
+            .into_iter()
+            .filter(|path| path.exists())
+            .collect()
+    };
     let paths: Vec<_> = kubeconfig.map_or_else(existing, |path| vec![path]);
     let mut config = match &server {
         _ if !paths.is_empty() => {
-            configure(merge(&paths)?, &KubeConfigOptions { context, cluster, user }).await?
+            configure(
+                merge(&paths)?,
+                &KubeConfigOptions {
+                    context,
+                    cluster,
+                    user,
+                },
+            )
+            .await?
         }
         Some(server) => Config::new(server.clone()),
         None => Config::incluster().map_err(|_| {
-            ApiError::Credentials("there is no kubeconfig: set KUBECONFIG, or use --kubeconfig FILE".into())
+            ApiError::Credentials(
+                "there is no kubeconfig: set KUBECONFIG, or use --kubeconfig FILE".into(),
+            )
         })?,
     };
     if let Some(server) = server {
         config.cluster_url = server;
     }
     if let Some(token) = token {
-        config.auth_info = AuthInfo { token: Some(token.into()), ..AuthInfo::default() };
+        config.auth_info = AuthInfo {
+            token: Some(token.into()),
+            ..AuthInfo::default()
+        };
     }
     if let Some(file) = overrides.certificate_authority {
         (config.root_cert, config.root_cert_file) = (None, Some(file));

@@ -80,7 +80,12 @@ struct OpenWatch {
 
 impl Watch {
     pub fn new(list: List) -> Self {
-        Self { list, step: Step::List, backoff: Retries::default(), resume: None }
+        Self {
+            list,
+            step: Step::List,
+            backoff: Retries::default(),
+            resume: None,
+        }
     }
 
     /// Lists again immediately.
@@ -168,7 +173,11 @@ enum Waited {
 impl OpenWatch {
     async fn open(list: &List, version: &str) -> Result<Self, ApiError> {
         let opened = Instant::now();
-        let (shortest, spread) = if list.collection.is_single { LIFE_OF_SINGLE } else { LIFE };
+        let (shortest, spread) = if list.collection.is_single {
+            LIFE_OF_SINGLE
+        } else {
+            LIFE
+        };
         let life = shortest + spread.mul_f64(fastrand::f64());
         let path = list.collection.path(&[
             ("watch", "1"),
@@ -178,7 +187,13 @@ impl OpenWatch {
         ]);
         let lines = list.api.watch(&path).await?;
         let deadline = opened + life + GRACE;
-        Ok(Self { lines, version: version.to_owned(), opened, deadline, is_busy: false })
+        Ok(Self {
+            lines,
+            version: version.to_owned(),
+            opened,
+            deadline,
+            is_busy: false,
+        })
     }
 
     async fn wait(&mut self) -> Result<Waited, ApiError> {
@@ -187,20 +202,32 @@ impl OpenWatch {
                 // The next call sees the end of the response again.
                 self.lines.fill().now_or_never().unwrap_or(Ok(false))?
             } else {
-                timeout_at(self.deadline, self.lines.fill()).await.map_err(|_| ApiError::Timeout)??
+                timeout_at(self.deadline, self.lines.fill())
+                    .await
+                    .map_err(|_| ApiError::Timeout)??
             };
             if !filled {
                 let was_busy = std::mem::take(&mut self.is_busy);
-                return Ok(if was_busy { Waited::Idle } else { Waited::Closed });
+                return Ok(if was_busy {
+                    Waited::Idle
+                } else {
+                    Waited::Closed
+                });
             }
         }
         self.is_busy = true;
         Ok(Waited::Line)
     }
 
-    fn next_change(&mut self, list: &mut List, backoff: &mut Retries) -> Result<WatchEvent<'_>, ApiError> {
+    fn next_change(
+        &mut self,
+        list: &mut List,
+        backoff: &mut Retries,
+    ) -> Result<WatchEvent<'_>, ApiError> {
         let line = self.lines.next_line().unwrap_or_default();
-        let Some(Line { kind, object }) = Line::parse(line)? else { return Ok(WatchEvent::Idle) };
+        let Some(Line { kind, object }) = Line::parse(line)? else {
+            return Ok(WatchEvent::Idle);
+        };
         backoff.reset();
         let version = version_of(&object);
         if !version.is_empty() {
@@ -262,7 +289,11 @@ fn refusal(status: &Element<'_>) -> ApiError {
     let message = status.get_str("message").unwrap_or_default().to_owned();
     match code {
         410 => ApiError::Expired,
-        code => ApiError::Refused { code, message, retry_after: None },
+        code => ApiError::Refused {
+            code,
+            message,
+            retry_after: None,
+        },
     }
 }
 

@@ -25,7 +25,10 @@ struct Sizes {
     are_small: bool,
 }
 
-const AMPLE: Sizes = Sizes { queue: MAX_QUEUE, are_small: false };
+const AMPLE: Sizes = Sizes {
+    queue: MAX_QUEUE,
+    are_small: false,
+};
 
 thread_local! {
     static SIZES: Cell<Sizes> = const { Cell::new(AMPLE) };
@@ -41,8 +44,11 @@ pub fn are_small() -> bool {
 /// `queue` is what each queue of a transfer may hold, in bytes.
 #[inline]
 pub fn set_sizes(queue: usize, are_small: bool) {
-    let queue =
-        if are_small { MIN_QUEUE } else { queue.clamp(MIN_QUEUE as usize, MAX_QUEUE as usize) as u32 };
+    let queue = if are_small {
+        MIN_QUEUE
+    } else {
+        queue.clamp(MIN_QUEUE as usize, MAX_QUEUE as usize) as u32
+    };
     SIZES.set(Sizes { queue, are_small });
 }
 
@@ -81,7 +87,10 @@ pub struct Queues {
 
 impl Default for Queues {
     fn default() -> Self {
-        Self { sizes: AMPLE, is_capped: false }
+        Self {
+            sizes: AMPLE,
+            is_capped: false,
+        }
     }
 }
 
@@ -99,13 +108,17 @@ impl Queues {
     fn apply(&mut self, socket: &TcpStream, sizes: Sizes) {
         self.sizes = sizes;
         limit_unsent(socket);
-        let Some(state) = tcp_state(socket.as_raw_fd()) else { return };
+        let Some(state) = tcp_state(socket.as_raw_fd()) else {
+            return;
+        };
         let is_near = Duration::from_micros(state.tcpi_rtt.into()) < NEAR;
         if self.is_capped || sizes.are_small || is_near && sizes != AMPLE {
             // The kernel doubles it. With room for less than two segments, the sender would wait for delayed
             // acknowledgements.
             let size = sizes.queue.max(state.tcpi_snd_mss);
-            self.is_capped |= SockRef::from(socket).set_recv_buffer_size(size as usize).is_ok();
+            self.is_capped |= SockRef::from(socket)
+                .set_recv_buffer_size(size as usize)
+                .is_ok();
         }
     }
 
@@ -125,19 +138,34 @@ mod tests {
     #[tokio::test]
     async fn queues_shrink_in_a_crowd_and_grow_after_it() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
         let mut queues = Queues::default();
         let mut sizes_with = |queue, are_small| {
             set_sizes(queue, are_small);
             queues.follow(Some(&socket));
             let socket = SockRef::from(&socket);
-            (socket.tcp_notsent_lowat().unwrap(), socket.recv_buffer_size().unwrap(), queues.are_outgrown())
+            (
+                socket.tcp_notsent_lowat().unwrap(),
+                socket.recv_buffer_size().unwrap(),
+                queues.are_outgrown(),
+            )
         };
         assert!(matches!(sizes_with(usize::MAX, false), (0, _, false)));
         let (unsent, capped, is_outgrown) = sizes_with(usize::MAX, true);
-        assert_eq!((unsent, read_size(1 << 20), is_outgrown), (MIN_QUEUE, 16 << 10, false));
+        assert_eq!(
+            (unsent, read_size(1 << 20), is_outgrown),
+            (MIN_QUEUE, 16 << 10, false)
+        );
         let (unsent, relaxed, is_outgrown) = sizes_with(usize::MAX, false);
-        assert_eq!((unsent, read_size(1 << 20), is_outgrown), (MAX_UNSENT, 1 << 20, true));
-        assert!(capped <= 256 << 10 && capped < relaxed, "{capped} {relaxed}");
+        assert_eq!(
+            (unsent, read_size(1 << 20), is_outgrown),
+            (MAX_UNSENT, 1 << 20, true)
+        );
+        assert!(
+            capped <= 256 << 10 && capped < relaxed,
+            "{capped} {relaxed}"
+        );
     }
 }

@@ -39,7 +39,9 @@ pub async fn connect_unix(path: &str) -> io::Result<UnixStream> {
     loop {
         match UnixStream::connect(path).await {
             // No event tells a non-blocking socket that there is room again.
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => tokio::time::sleep(pause).await,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                tokio::time::sleep(pause).await
+            }
             connected => return connected,
         }
         pause = MAX_PAUSE.min(pause * 2);
@@ -89,7 +91,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn waits_for_room_in_the_backlog_of_a_unix_socket() {
-        let path = format!("{}/portcullis-backlog-{}", std::env::temp_dir().display(), std::process::id());
+        let path = format!(
+            "{}/portcullis-backlog-{}",
+            std::env::temp_dir().display(),
+            std::process::id()
+        );
         let socket = UnixSocket::new_stream().unwrap();
         socket.bind(&path).unwrap();
         let listener = socket.listen(0).unwrap();

@@ -103,20 +103,33 @@ impl Connections {
 
     /// Whether one has had requests in progress without a pause since `time`.
     pub fn is_any_busy_since(&self, time: Tick) -> bool {
-        self.open.borrow().iter().any(|(_, it)| it.idle_since.get().is_none() && it.busy_since.get() <= time)
+        self.open
+            .borrow()
+            .iter()
+            .any(|(_, it)| it.idle_since.get().is_none() && it.busy_since.get() <= time)
     }
 
     /// The connection must be [removed](Self::remove) before its task yields without `socket`.
-    pub fn add(&self, network: IpAddr, socket: Option<RawFd>, deadlines: &Deadlines) -> Rc<OpenConnection> {
+    pub fn add(
+        &self,
+        network: IpAddr,
+        socket: Option<RawFd>,
+        deadlines: &Deadlines,
+    ) -> Rc<OpenConnection> {
         let connection = OpenConnection::new(network, socket, self.busy.clone(), deadlines);
-        connection.key.set(Some(self.open.borrow_mut().insert(connection.clone())));
+        connection
+            .key
+            .set(Some(self.open.borrow_mut().insert(connection.clone())));
         connection
     }
 
     /// Returns `false` if it was removed before.
     pub fn remove(&self, connection: &OpenConnection) -> bool {
-        let Some(key) = connection.key.take() else { return false };
-        self.busy.set(self.busy.get() - usize::from(connection.idle_since.get().is_none()));
+        let Some(key) = connection.key.take() else {
+            return false;
+        };
+        self.busy
+            .set(self.busy.get() - usize::from(connection.idle_since.get().is_none()));
         self.open.borrow_mut().try_remove(key).is_some()
     }
 
@@ -124,13 +137,22 @@ impl Connections {
     pub fn footprints(&self) -> Vec<(Footprint, Weak<OpenConnection>)> {
         let measure = |connection: &Rc<OpenConnection>| {
             let server = connection.server.borrow().as_ref().and_then(Weak::upgrade);
-            let footprint =
-                Footprint::of(connection.socket, server.as_ref().map_or(0, |server| server.held()));
+            let footprint = Footprint::of(
+                connection.socket,
+                server.as_ref().map_or(0, |server| server.held()),
+            );
             // An idle WebSocket has no server, and is no reason to refuse the requests of its backend.
-            connection.held.set(footprint.bytes - if server.is_some() { 0 } else { OPEN });
+            connection
+                .held
+                .set(footprint.bytes - if server.is_some() { 0 } else { OPEN });
             (footprint, Rc::downgrade(connection))
         };
-        let mut all: Vec<_> = self.open.borrow().iter().map(|(_, connection)| measure(connection)).collect();
+        let mut all: Vec<_> = self
+            .open
+            .borrow()
+            .iter()
+            .map(|(_, connection)| measure(connection))
+            .collect();
         all.sort_by_key(|(footprint, _)| (footprint.is_stalled, footprint.rank));
         all
     }
@@ -139,7 +161,10 @@ impl Connections {
     pub fn shed(&self, connection: &OpenConnection) -> bool {
         let is_open = self.remove(connection);
         if is_open {
-            connection.socket.into_iter().for_each(footprint::discard_at_close);
+            connection
+                .socket
+                .into_iter()
+                .for_each(footprint::discard_at_close);
             connection.is_shed.set(true);
             connection.evict();
         }
@@ -150,7 +175,10 @@ impl Connections {
     pub fn evict(&self, now: Tick) -> bool {
         let mut candidates = self.candidates.borrow_mut();
         if candidates.at != Some(now) {
-            *candidates = Candidates { at: Some(now), networks: find_idle(&self.open.borrow(), now) };
+            *candidates = Candidates {
+                at: Some(now),
+                networks: find_idle(&self.open.borrow(), now),
+            };
         }
         while let Some(mut network) = candidates.networks.pop() {
             while let Some((Reverse(since), number)) = network.idle.pop() {
@@ -181,7 +209,10 @@ fn find_idle(open: &Slab<Rc<OpenConnection>>, now: Tick) -> BinaryHeap<Network> 
             network.idle.push((Reverse(since), number));
         }
     }
-    let mut networks: Vec<_> = networks.into_values().filter(|network| !network.idle.is_empty()).collect();
+    let mut networks: Vec<_> = networks
+        .into_values()
+        .filter(|network| !network.idle.is_empty())
+        .collect();
     for network in &mut networks {
         network.idle.sort_unstable();
     }
@@ -189,7 +220,12 @@ fn find_idle(open: &Slab<Rc<OpenConnection>>, now: Tick) -> BinaryHeap<Network> 
 }
 
 impl OpenConnection {
-    fn new(network: IpAddr, socket: Option<RawFd>, busy: Rc<Cell<usize>>, deadlines: &Deadlines) -> Rc<Self> {
+    fn new(
+        network: IpAddr,
+        socket: Option<RawFd>,
+        busy: Rc<Cell<usize>>,
+        deadlines: &Deadlines,
+    ) -> Rc<Self> {
         Rc::new(Self {
             network: Cell::new(network),
             idle_since: Cell::new(Some(deadlines.now())),
@@ -209,7 +245,12 @@ impl OpenConnection {
 
     /// A connection that does not count towards the limit and is never evicted.
     pub fn uncounted() -> Rc<Self> {
-        Self::new(Ipv4Addr::UNSPECIFIED.into(), None, Rc::default(), &Deadlines::new())
+        Self::new(
+            Ipv4Addr::UNSPECIFIED.into(),
+            None,
+            Rc::default(),
+            &Deadlines::new(),
+        )
     }
 
     /// Called once the PROXY protocol header has supplied the client address.
@@ -226,7 +267,12 @@ impl OpenConnection {
     }
 
     pub fn set_idle(&self) {
-        if self.idle_since.replace(Some(self.deadlines.now())).is_none() && self.key.get().is_some() {
+        if self
+            .idle_since
+            .replace(Some(self.deadlines.now()))
+            .is_none()
+            && self.key.get().is_some()
+        {
             self.busy.set(self.busy.get() - 1);
         }
     }
@@ -272,9 +318,13 @@ impl OpenConnection {
     /// Runs `future` until the connection is evicted.
     pub async fn unless_evicted<T>(&self, future: impl Future<Output = T>) -> Result<T, Evicted> {
         let mut future = pin!(future);
-        poll_fn(
-            |cx| if self.is_evicted() { Poll::Ready(Err(Evicted)) } else { future.as_mut().poll(cx).map(Ok) },
-        )
+        poll_fn(|cx| {
+            if self.is_evicted() {
+                Poll::Ready(Err(Evicted))
+            } else {
+                future.as_mut().poll(cx).map(Ok)
+            }
+        })
         .await
     }
 

@@ -51,9 +51,17 @@ impl ControlPort {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Self { listener, name, max_connections, mut stop } = self;
+        let Self {
+            listener,
+            name,
+            max_connections,
+            mut stop,
+        } = self;
         // A standard listener sees the whole queue; the runtime's one may have an outdated state.
-        let queue = listener.as_fd().try_clone_to_owned().map(std::net::TcpListener::from);
+        let queue = listener
+            .as_fd()
+            .try_clone_to_owned()
+            .map(std::net::TcpListener::from);
         let listener = LimitedListener::new(listener, max_connections, name);
         let mut tasks = JoinSet::new();
         loop {
@@ -76,7 +84,11 @@ impl ControlPort {
         }
         let drained = async { while tasks.join_next().await.is_some() {} };
         if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
-            tracing::info!(port = name, connections = tasks.len(), "drain timeout: closing connections");
+            tracing::info!(
+                port = name,
+                connections = tasks.len(),
+                "drain timeout: closing connections"
+            );
         }
     }
 }
@@ -84,6 +96,9 @@ impl ControlPort {
 fn take_queued(listener: std::net::TcpListener) -> impl Iterator<Item = TcpStream> {
     let queued = std::iter::from_fn(move || listener.accept().ok()).take(MAX_QUEUED);
     queued.filter_map(|(stream, _)| {
-        stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream)).ok()
+        stream
+            .set_nonblocking(true)
+            .and_then(|()| TcpStream::from_std(stream))
+            .ok()
     })
 }

@@ -40,8 +40,8 @@ impl Tick {
     /// The first tick at which `duration` has certainly passed.
     fn after(self, duration: Duration) -> Self {
         // Dividing 128 bits would be a function call.
-        let ticks =
-            u64::try_from(duration.as_millis()).map_or(u64::MAX, |ms| ms.div_ceil(TICK.as_millis() as u64));
+        let ticks = u64::try_from(duration.as_millis())
+            .map_or(u64::MAX, |ms| ms.div_ceil(TICK.as_millis() as u64));
         Self(self.0.saturating_add(ticks).saturating_add(1))
     }
 
@@ -75,7 +75,10 @@ struct Table {
 impl Table {
     /// Whole ticks since `known`.
     fn passed(&self) -> u64 {
-        let elapsed = self.known.get().map_or(Duration::ZERO, |known| known.elapsed());
+        let elapsed = self
+            .known
+            .get()
+            .map_or(Duration::ZERO, |known| known.elapsed());
         u64::try_from(elapsed.as_millis() / TICK.as_millis()).unwrap_or(u64::MAX)
     }
 }
@@ -122,7 +125,11 @@ impl Deadlines {
 
     pub fn now(&self) -> Tick {
         let now = self.0.now.get();
-        if self.0.stopped.get() { Tick(now.0.saturating_add(self.0.passed())) } else { now }
+        if self.0.stopped.get() {
+            Tick(now.0.saturating_add(self.0.passed()))
+        } else {
+            now
+        }
     }
 
     /// Resumes the interval, so that `at_tick` runs soon.
@@ -138,21 +145,35 @@ impl Deadlines {
             return false;
         }
         let passed = self.0.passed();
-        self.0.now.set(Tick(self.0.now.get().0.saturating_add(passed)));
+        self.0
+            .now
+            .set(Tick(self.0.now.get().0.saturating_add(passed)));
         let ticks = TICK.saturating_mul(u32::try_from(passed).unwrap_or(u32::MAX));
         // The rest of a tick counts towards the next one.
-        self.0.known.set(self.0.known.get().and_then(|known| known.checked_add(ticks)));
+        self.0.known.set(
+            self.0
+                .known
+                .get()
+                .and_then(|known| known.checked_add(ticks)),
+        );
         self.0.stopped.set(false);
         true
     }
 
     pub fn deadline(&self, duration: Duration) -> Deadline {
-        Deadline { table: self.clone(), at: self.now().after(duration), slot: None }
+        Deadline {
+            table: self.clone(),
+            at: self.now().after(duration),
+            slot: None,
+        }
     }
 
     /// Returns [`Elapsed`] if `future` takes longer than `duration`.
     pub fn timeout<F: Future>(&self, duration: Duration, future: F) -> Timeout<F> {
-        Timeout { future, deadline: self.deadline(duration) }
+        Timeout {
+            future,
+            deadline: self.deadline(duration),
+        }
     }
 
     /// Advances the time and returns when the next deadline is due.
@@ -193,7 +214,12 @@ impl Deadline {
                 entry.at = self.at;
                 entry.waker.clone_from(cx.waker());
             }
-            None => self.slot = Some(entries.insert(Entry { at: self.at, waker: cx.waker().clone() })),
+            None => {
+                self.slot = Some(entries.insert(Entry {
+                    at: self.at,
+                    waker: cx.waker().clone(),
+                }))
+            }
         }
         drop(entries);
         self.table.wake();

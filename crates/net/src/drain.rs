@@ -61,7 +61,13 @@ impl Drain {
 
     pub fn start(&self) {
         self.0.started.set(true);
-        let wakers: Vec<_> = self.0.wakers.borrow_mut().iter().map(|(_, waker)| waker.clone()).collect();
+        let wakers: Vec<_> = self
+            .0
+            .wakers
+            .borrow_mut()
+            .iter()
+            .map(|(_, waker)| waker.clone())
+            .collect();
         wakers.into_iter().for_each(Waker::wake);
     }
 
@@ -71,7 +77,11 @@ impl Drain {
     }
 
     pub fn watch_for(&self, connection: Rc<OpenConnection>) -> DrainWatch {
-        DrainWatch { drain: self.clone(), slot: None, connection }
+        DrainWatch {
+            drain: self.clone(),
+            slot: None,
+            connection,
+        }
     }
 }
 
@@ -89,7 +99,11 @@ impl DrainWatch {
 
     /// How long an idle HTTP/1 connection stays open once the drain has started.
     pub fn http1_idle_time(&self) -> Duration {
-        if self.drain.0.is_restart.get() { LAST_HTTP1_REQUEST } else { LAST_REQUEST }
+        if self.drain.0.is_restart.get() {
+            LAST_HTTP1_REQUEST
+        } else {
+            LAST_REQUEST
+        }
     }
 
     /// Whether the current request is the last one on this connection.
@@ -128,12 +142,18 @@ mod tests {
     async fn waiting_connections_are_woken_and_dropped_ones_removed() {
         let drain = Drain::default();
         let mut left = drain.watch();
-        assert!(poll_fn(|cx| Poll::Ready(left.poll_started(cx))).await.is_pending());
+        assert!(
+            poll_fn(|cx| Poll::Ready(left.poll_started(cx)))
+                .await
+                .is_pending()
+        );
         drop(left);
         assert!(drain.0.wakers.borrow().is_empty());
 
         let mut watch = drain.watch();
-        tokio::join!(poll_fn(|cx| watch.poll_started(cx)), async { drain.start() });
+        tokio::join!(poll_fn(|cx| watch.poll_started(cx)), async {
+            drain.start()
+        });
         assert!(watch.started());
     }
 }

@@ -23,7 +23,12 @@ pub struct WorkerFiles {
 impl FileLimit {
     pub fn of_process() -> Self {
         let limit = getrlimit(Resource::Nofile).current;
-        Self(limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX).min(1 << 30))
+        Self(
+            limit
+                .and_then(|limit| limit.try_into().ok())
+                .unwrap_or(usize::MAX)
+                .min(1 << 30),
+        )
     }
 
     /// The reserve covers listeners, watches, files and the connections of the CA.
@@ -31,7 +36,10 @@ impl FileLimit {
         let of_further_workers = workers.saturating_sub(1) * OF_IDLE_WORKER;
         let reserve = (self.0 / 8 + CONTROL_PORTS + of_further_workers).min(self.0 / 2);
         let all = ((self.0 - reserve) / workers.max(1)).max(8);
-        WorkerFiles { active: all - all / 8, idle: all / 8 }
+        WorkerFiles {
+            active: all - all / 8,
+            idle: all / 8,
+        }
     }
 
     /// Connections to a CA that runs in the gateway.
@@ -49,7 +57,10 @@ mod tests {
         for (limit, workers) in [(1024, 1), (1024, 16), (4096, 8), (65_536, 64), (1 << 20, 3)] {
             let WorkerFiles { active, idle } = FileLimit(limit).of_worker(workers);
             let used = workers * (active + idle) + FileLimit(limit).of_ca() + CONTROL_PORTS;
-            assert!(used + limit / 16 <= limit && active > idle && idle > 0, "{limit} {workers}");
+            assert!(
+                used + limit / 16 <= limit && active > idle && idle > 0,
+                "{limit} {workers}"
+            );
         }
     }
 

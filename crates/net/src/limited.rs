@@ -21,13 +21,19 @@ pub struct LimitedListener {
 
 impl LimitedListener {
     pub fn new(listener: TcpListener, connections: usize, port: &'static str) -> Self {
-        Self { listener, permits: Arc::new(Semaphore::new(connections)), port }
+        Self {
+            listener,
+            permits: Arc::new(Semaphore::new(connections)),
+            port,
+        }
     }
 
     /// Returns the next connection and its permit, which must be kept until the connection closes. Cancel-safe.
     pub async fn accept(&self) -> (TcpStream, OwnedSemaphorePermit) {
         // The semaphore is never closed.
-        let Ok(permit) = self.permits.clone().acquire_owned().await else { pending().await };
+        let Ok(permit) = self.permits.clone().acquire_owned().await else {
+            pending().await
+        };
         loop {
             match self.listener.accept().await {
                 Ok((stream, _)) => return (stream, permit),
@@ -50,13 +56,18 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let listener = LimitedListener::new(listener, 1, "test");
-        let _clients =
-            [TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap()];
+        let _clients = [
+            TcpStream::connect(address).await.unwrap(),
+            TcpStream::connect(address).await.unwrap(),
+        ];
         let (_first, permit) = listener.accept().await;
         let second = tokio::spawn(async move { listener.accept().await });
         tokio::task::yield_now().await;
         assert!(!second.is_finished(), "there is no permit yet");
         drop(permit);
-        eventually_async("the second connection to be accepted", async || second.is_finished()).await;
+        eventually_async("the second connection to be accepted", async || {
+            second.is_finished()
+        })
+        .await;
     }
 }

@@ -51,7 +51,9 @@ pub fn join(socket: &TcpListener, count: usize) -> io::Result<Vec<TcpListener>> 
     let address = socket.local_addr()?;
     // With another value the new sockets would take IPv4 connections from other sockets.
     let only_v6 = address.is_ipv6() && SockRef::from(socket).only_v6()?;
-    (0..count).map(|_| bind_one(address, true, only_v6)).collect()
+    (0..count)
+        .map(|_| bind_one(address, true, only_v6))
+        .collect()
 }
 
 /// Starts to listen on the first socket of an address.
@@ -82,11 +84,16 @@ pub fn has_queued(socket: &impl AsFd) -> bool {
 }
 
 fn open(address: SocketAddr, shared: bool) -> io::Result<TcpListener> {
-    with_ipv4_fallback(address, |address| bind_one(address, shared, !address.ip().is_unspecified()))
+    with_ipv4_fallback(address, |address| {
+        bind_one(address, shared, !address.ip().is_unspecified())
+    })
 }
 
 /// On a machine without IPv6, `::` means all IPv4 addresses.
-fn with_ipv4_fallback<T>(address: SocketAddr, bind: impl Fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
+fn with_ipv4_fallback<T>(
+    address: SocketAddr,
+    bind: impl Fn(SocketAddr) -> io::Result<T>,
+) -> io::Result<T> {
     match bind(address) {
         Err(e) if address.ip().is_unspecified() && address.is_ipv6() && is_no_ipv6(&e) => {
             bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
@@ -102,19 +109,28 @@ fn with_ipv4_fallback<T>(address: SocketAddr, bind: impl Fn(SocketAddr) -> io::R
 ///
 /// Another process uses the address, or this process may not bind it.
 pub fn bind_datagrams(address: SocketAddr, count: usize) -> io::Result<Vec<UdpSocket>> {
-    let open = || with_ipv4_fallback(address, |address| bind_udp(address, true)).map(UdpSocket::from);
+    let open =
+        || with_ipv4_fallback(address, |address| bind_udp(address, true)).map(UdpSocket::from);
     (0..count).map(|_| open()).collect()
 }
 
 pub(super) fn bind_udp(address: SocketAddr, shared: bool) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::DGRAM,
+        Some(Protocol::UDP),
+    )?;
     socket.set_reuse_port(shared)?;
     bind_socket(&socket, address, !address.ip().is_unspecified())?;
     Ok(socket)
 }
 
 fn bind_one(address: SocketAddr, shared: bool, only_v6: bool) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::STREAM,
+        Some(Protocol::TCP),
+    )?;
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(shared)?;
     // Accepted sockets inherit the option on Linux, which saves a system call for each connection.
@@ -132,8 +148,10 @@ fn bind_socket(socket: &Socket, address: SocketAddr, only_v6: bool) -> io::Resul
 }
 
 fn is_no_ipv6(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::AddrNotAvailable)
-        || error.raw_os_error() == Some(rustix::io::Errno::AFNOSUPPORT.raw_os_error())
+    matches!(
+        error.kind(),
+        io::ErrorKind::Unsupported | io::ErrorKind::AddrNotAvailable
+    ) || error.raw_os_error() == Some(rustix::io::Errno::AFNOSUPPORT.raw_os_error())
 }
 
 #[cfg(test)]
@@ -150,7 +168,10 @@ mod tests {
         let address = sockets[0].local_addr().unwrap();
         assert!(sockets.iter().all(|s| s.local_addr().unwrap() == address));
         claim(&sockets[0]).unwrap();
-        assert_eq!(bind(address, 1).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        assert_eq!(
+            bind(address, 1).unwrap_err().kind(),
+            io::ErrorKind::AddrInUse
+        );
     }
 
     #[test]
@@ -158,9 +179,15 @@ mod tests {
         let ours = bind(ANY, 2).unwrap();
         let address = ours[0].local_addr().unwrap();
         let other = bind(address, 1).unwrap();
-        assert_eq!(TcpStream::connect(address).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(
+            TcpStream::connect(address).unwrap_err().kind(),
+            io::ErrorKind::ConnectionRefused
+        );
         claim(&other[0]).unwrap();
-        assert_eq!(claim(&ours[0]).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        assert_eq!(
+            claim(&ours[0]).unwrap_err().kind(),
+            io::ErrorKind::AddrInUse
+        );
         drop(other);
         claim(&ours[0]).unwrap();
         start(&ours[1]).unwrap();
@@ -170,7 +197,9 @@ mod tests {
     /// Opens `count` connections and returns how many are queued on each socket.
     fn spread(sockets: &[TcpListener], count: usize) -> Vec<usize> {
         let address = sockets[0].local_addr().unwrap();
-        let clients: Vec<_> = (0..count).map(|_| TcpStream::connect(address).unwrap()).collect();
+        let clients: Vec<_> = (0..count)
+            .map(|_| TcpStream::connect(address).unwrap())
+            .collect();
         let waiting = sockets.iter().map(|socket| {
             socket.set_nonblocking(true).unwrap();
             std::iter::from_fn(|| socket.accept().ok()).count()

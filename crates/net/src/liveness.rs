@@ -30,7 +30,10 @@ impl Probe {
         let socket = unsafe { BorrowedFd::borrow_raw(self.0) };
         let socket = SockRef::from(&socket);
         if socket.keepalive().is_ok_and(|is_on| !is_on) {
-            let probes = TcpKeepalive::new().with_time(INTERVAL).with_interval(INTERVAL).with_retries(PROBES);
+            let probes = TcpKeepalive::new()
+                .with_time(INTERVAL)
+                .with_interval(INTERVAL)
+                .with_retries(PROBES);
             // Without them, only the timeouts apply.
             let _ = socket.set_tcp_keepalive(&probes);
         }

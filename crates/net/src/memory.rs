@@ -24,16 +24,26 @@ pub struct MemoryProbe {
 
 impl MemoryProbe {
     pub fn open() -> Self {
-        let paths = ["/proc/self/statm", "/proc/self/status", "/proc/net/sockstat"];
+        let paths = [
+            "/proc/self/statm",
+            "/proc/self/status",
+            "/proc/net/sockstat",
+        ];
         let [statm, status, sockstat] = paths.map(|path| File::open(path).ok());
-        Self { statm, status, sockstat }
+        Self {
+            statm,
+            status,
+            sockstat,
+        }
     }
 
     /// Without most pages of the program's file, which the kernel drops before it kills a process.
     pub fn resident(&self) -> u64 {
         read(self.statm.as_ref(), |text| {
-            let mut sizes =
-                text.split(' ').skip(1).map(|pages| Some(pages.parse::<u64>().ok()? * page_size()));
+            let mut sizes = text
+                .split(' ')
+                .skip(1)
+                .map(|pages| Some(pages.parse::<u64>().ok()? * page_size()));
             let (all, of_files) = (sizes.next()??, sizes.next()??);
             Some(all.saturating_sub(of_files.saturating_sub(HOT_CODE)))
         })
@@ -41,15 +51,21 @@ impl MemoryProbe {
 
     /// The sockets of this process. Takes one system call per descriptor.
     pub fn sockets(&self) -> u64 {
-        let table = read(self.status.as_ref(), |text| numbers_after(text, "FDSize:").next());
+        let table = read(self.status.as_ref(), |text| {
+            numbers_after(text, "FDSize:").next()
+        });
         let all = 0..RawFd::try_from(table).unwrap_or(RawFd::MAX);
-        all.filter_map(socket_buffers).map(|buffers| buffers + SOCKET).sum()
+        all.filter_map(socket_buffers)
+            .map(|buffers| buffers + SOCKET)
+            .sum()
     }
 
     /// The buffers of all TCP and UDP sockets of the machine. Takes one system call, so it shows cheaply when
     /// [`Self::sockets`] may have changed.
     pub fn machine_sockets(&self) -> u64 {
-        read(self.sockstat.as_ref(), |text| Some(numbers_after(text, "mem").sum())) * page_size()
+        read(self.sockstat.as_ref(), |text| {
+            Some(numbers_after(text, "mem").sum())
+        }) * page_size()
     }
 }
 
@@ -61,29 +77,50 @@ fn page_size() -> u64 {
 
 fn read(file: Option<&File>, parse: impl FnOnce(&str) -> Option<u64>) -> u64 {
     let mut text = [0; 1024];
-    let length = file.and_then(|file| file.read_at(&mut text, 0).ok()).unwrap_or(0);
+    let length = file
+        .and_then(|file| file.read_at(&mut text, 0).ok())
+        .unwrap_or(0);
     parse(&String::from_utf8_lossy(&text[..length])).unwrap_or(0)
 }
 
 fn numbers_after(text: &str, label: &str) -> impl Iterator<Item = u64> {
     let pairs = text.split_whitespace().zip(text.split_whitespace().skip(1));
-    pairs.filter(move |(word, _)| *word == label).filter_map(|(_, number)| number.parse().ok())
+    pairs
+        .filter(move |(word, _)| *word == label)
+        .filter_map(|(_, number)| number.parse().ok())
 }
 
 /// Memory of the receive and send queues. `None` if `descriptor` is not an open socket.
 pub fn socket_buffers(descriptor: RawFd) -> Option<u64> {
     let values = socket_counters(descriptor)?;
     let parts = [libc::SK_MEMINFO_RMEM_ALLOC, libc::SK_MEMINFO_WMEM_QUEUED];
-    Some(parts.into_iter().map(|part| u64::from(values[part as usize])).sum())
+    Some(
+        parts
+            .into_iter()
+            .map(|part| u64::from(values[part as usize]))
+            .sum(),
+    )
 }
 
 /// The values of `SO_MEMINFO`, indexed by `SK_MEMINFO_*`.
-pub(crate) fn socket_counters(descriptor: RawFd) -> Option<[u32; libc::SK_MEMINFO_DROPS as usize + 1]> {
+pub(crate) fn socket_counters(
+    descriptor: RawFd,
+) -> Option<[u32; libc::SK_MEMINFO_DROPS as usize + 1]> {
     let mut values = [0_u32; _];
-    let (pointer, mut length) = (values.as_mut_ptr().cast(), size_of_val(&values) as libc::socklen_t);
+    let (pointer, mut length) = (
+        values.as_mut_ptr().cast(),
+        size_of_val(&values) as libc::socklen_t,
+    );
     // SAFETY: The kernel writes at most `length` bytes, and changes no state of the descriptor.
-    let result =
-        unsafe { libc::getsockopt(descriptor, libc::SOL_SOCKET, libc::SO_MEMINFO, pointer, &mut length) };
+    let result = unsafe {
+        libc::getsockopt(
+            descriptor,
+            libc::SOL_SOCKET,
+            libc::SO_MEMINFO,
+            pointer,
+            &mut length,
+        )
+    };
     (result == 0).then_some(values)
 }
 
@@ -98,7 +135,13 @@ pub fn release_free_pages() {
     // SAFETY: The name is a C string, and the call neither reads nor writes a value. Arena 4096 stands for all.
     unsafe {
         use std::ptr::null_mut;
-        tikv_jemalloc_sys::mallctl(c"arena.4096.purge".as_ptr(), null_mut(), null_mut(), null_mut(), 0);
+        tikv_jemalloc_sys::mallctl(
+            c"arena.4096.purge".as_ptr(),
+            null_mut(),
+            null_mut(),
+            null_mut(),
+            0,
+        );
     }
 }
 
@@ -116,8 +159,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (receiver, _) = listener.accept().unwrap();
-        let queued =
-            |sender: &TcpStream| [sender, &receiver].map(|it| socket_buffers(it.as_raw_fd()).unwrap());
+        let queued = |sender: &TcpStream| {
+            [sender, &receiver].map(|it| socket_buffers(it.as_raw_fd()).unwrap())
+        };
         assert_eq!(queued(&sender), [0, 0]);
         sender.set_nonblocking(true).unwrap();
         let written: usize = std::iter::from_fn(|| sender.write(&[0; 10_000]).ok()).sum();
@@ -125,7 +169,10 @@ mod tests {
         assert!(to_send > 0 && to_receive > 0 && to_send + to_receive >= written as u64);
         let probe = MemoryProbe::open();
         assert!(probe.sockets() >= written as u64 && probe.machine_sockets() > 0);
-        assert_eq!(socket_buffers(File::open("/dev/null").unwrap().as_raw_fd()), None);
+        assert_eq!(
+            socket_buffers(File::open("/dev/null").unwrap().as_raw_fd()),
+            None
+        );
     }
 
     #[test]

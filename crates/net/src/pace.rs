@@ -24,7 +24,10 @@ pub struct Pace {
 
 impl Default for Pace {
     fn default() -> Self {
-        Self { turns: Rc::new(Semaphore::new(STEPS)), taken: Cell::new(0) }
+        Self {
+            turns: Rc::new(Semaphore::new(STEPS)),
+            taken: Cell::new(0),
+        }
     }
 }
 
@@ -50,7 +53,9 @@ impl Pace {
     /// For a single step, which must follow at once.
     pub async fn take_turn(&self) {
         // The semaphore is never closed.
-        let Ok(turn) = self.turns.acquire().await else { return };
+        let Ok(turn) = self.turns.acquire().await else {
+            return;
+        };
         turn.forget();
         self.taken.set((self.taken.get() + 1) % STEPS);
         if self.taken.get() == 0 {
@@ -77,22 +82,30 @@ mod tests {
 
     use super::*;
 
-    fn start<T: 'static>(pace: &Rc<Pace>, future: impl Future<Output = T> + 'static) -> JoinHandle<T> {
+    fn start<T: 'static>(
+        pace: &Rc<Pace>,
+        future: impl Future<Output = T> + 'static,
+    ) -> JoinHandle<T> {
         let pace = pace.clone();
         spawn_local(async move { pace.run(pin!(future)).await })
     }
 
     #[test]
     fn a_readable_socket_waits_for_few_steps_and_those_keep_their_order() {
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build_local(Default::default());
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build_local(Default::default());
         runtime.unwrap().block_on(async {
             let (pace, done) = (Rc::default(), Rc::new(RefCell::new(Vec::new())));
             let (client, server) = std::os::unix::net::UnixStream::pair().unwrap();
             server.set_nonblocking(true).unwrap();
-            let (client, server, seen) =
-                (Rc::new(client), UnixStream::from_std(server).unwrap(), done.clone());
-            let request = spawn_local(async move { server.readable().await.map(|()| seen.borrow().len()) });
+            let (client, server, seen) = (
+                Rc::new(client),
+                UnixStream::from_std(server).unwrap(),
+                done.clone(),
+            );
+            let request =
+                spawn_local(async move { server.readable().await.map(|()| seen.borrow().len()) });
             let steps = (0..500).map(|number| {
                 let (client, done) = (client.clone(), done.clone());
                 start(&pace, async move {
@@ -106,7 +119,10 @@ mod tests {
                 step.await.unwrap();
             }
             let served_after = request.await.unwrap().unwrap();
-            assert!((101..=100 + 2 * STEPS).contains(&served_after), "{served_after}");
+            assert!(
+                (101..=100 + 2 * STEPS).contains(&served_after),
+                "{served_after}"
+            );
             assert!(done.borrow().iter().copied().eq(0..500));
         });
     }

@@ -65,7 +65,10 @@ pub async fn read_header(stream: &mut TcpStream) -> Result<Option<Proxied>, Prox
     parse(&header)
 }
 
-async fn read_version_2(stream: &mut TcpStream, header: &mut Vec<u8>) -> Result<(), ProxyProtocolError> {
+async fn read_version_2(
+    stream: &mut TcpStream,
+    header: &mut Vec<u8>,
+) -> Result<(), ProxyProtocolError> {
     let mut rest = [0; 4];
     stream.read_exact(&mut rest).await?;
     let [_, _, high, low] = rest;
@@ -76,12 +79,17 @@ async fn read_version_2(stream: &mut TcpStream, header: &mut Vec<u8>) -> Result<
     header.extend(rest);
     let begin = header.len();
     header.resize(begin + length, 0);
-    stream.read_exact(header.get_mut(begin..).unwrap_or_default()).await?;
+    stream
+        .read_exact(header.get_mut(begin..).unwrap_or_default())
+        .await?;
     Ok(())
 }
 
 /// Reads up to the line end, which may arrive in several segments. Peeks first, in order not to read beyond it.
-async fn read_version_1(stream: &mut TcpStream, header: &mut Vec<u8>) -> Result<(), ProxyProtocolError> {
+async fn read_version_1(
+    stream: &mut TcpStream,
+    header: &mut Vec<u8>,
+) -> Result<(), ProxyProtocolError> {
     let mut ahead = [0; MAX_VERSION_1];
     while !header.ends_with(b"\n") {
         let room = MAX_VERSION_1.saturating_sub(header.len());
@@ -91,9 +99,14 @@ async fn read_version_1(stream: &mut TcpStream, header: &mut Vec<u8>) -> Result<
         let window = ahead.get_mut(..room).unwrap_or_default();
         let seen = stream.peek(window).await?;
         let line = window.get(..seen).unwrap_or_default();
-        let take = line.iter().position(|byte| *byte == b'\n').map_or(seen, |end| end + 1);
+        let take = line
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .map_or(seen, |end| end + 1);
         if take == 0 {
-            return Err(ProxyProtocolError::Closed(io::ErrorKind::UnexpectedEof.into()));
+            return Err(ProxyProtocolError::Closed(
+                io::ErrorKind::UnexpectedEof.into(),
+            ));
         }
         let taken = window.get_mut(..take).unwrap_or_default();
         stream.read_exact(taken).await?;
@@ -107,16 +120,21 @@ async fn read_version_1(stream: &mut TcpStream, header: &mut Vec<u8>) -> Result<
 /// # Errors
 /// The header is malformed or describes a protocol other than TCP.
 pub fn parse(header: &[u8]) -> Result<Option<Proxied>, ProxyProtocolError> {
-    let config = ParseConfig { include_tlvs: false, ..ParseConfig::default() };
-    let (parsed, length) = ProxyHeader::parse(header, config).map_err(|_| ProxyProtocolError::Malformed)?;
+    let config = ParseConfig {
+        include_tlvs: false,
+        ..ParseConfig::default()
+    };
+    let (parsed, length) =
+        ProxyHeader::parse(header, config).map_err(|_| ProxyProtocolError::Malformed)?;
     if length != header.len() {
         return Err(ProxyProtocolError::Malformed);
     }
     match parsed.proxied_address() {
         None => Ok(None),
-        Some(address) if address.protocol == Protocol::Stream => {
-            Ok(Some(Proxied { client: address.source, destination: address.destination }))
-        }
+        Some(address) if address.protocol == Protocol::Stream => Ok(Some(Proxied {
+            client: address.source,
+            destination: address.destination,
+        })),
         Some(_) => Err(ProxyProtocolError::Malformed),
     }
 }
@@ -170,9 +188,14 @@ mod tests {
     const IPV4: [u8; 12] = [192, 0, 2, 1, 198, 51, 100, 2, 0x10, 0x00, 0x01, 0xbb];
 
     /// Sends `bytes` in segments of `cut` bytes. Returns the parsed header and the remaining bytes.
-    async fn read(bytes: &[u8], cut: usize) -> (Result<Option<Proxied>, ProxyProtocolError>, Vec<u8>) {
+    async fn read(
+        bytes: &[u8],
+        cut: usize,
+    ) -> (Result<Option<Proxied>, ProxyProtocolError>, Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
         client.set_nodelay(true).unwrap();
         let (mut server, _) = listener.accept().await.unwrap();
         let send = async move {
@@ -194,23 +217,40 @@ mod tests {
     #[tokio::test]
     async fn headers_arrive_in_segments_of_any_length() {
         let address = |text: &str| text.parse::<SocketAddr>().unwrap();
-        let ipv4 =
-            Some(Proxied { client: address("192.0.2.1:4096"), destination: address("198.51.100.2:443") });
+        let ipv4 = Some(Proxied {
+            client: address("192.0.2.1:4096"),
+            destination: address("198.51.100.2:443"),
+        });
         let ipv6 = Some(Proxied {
             client: address("[2001:db8::1]:4096"),
             destination: address("[2001:db8::2]:443"),
         });
         let v6: Vec<u8> = [
-            &"2001:db8::1".parse::<std::net::Ipv6Addr>().unwrap().octets()[..],
-            &"2001:db8::2".parse::<std::net::Ipv6Addr>().unwrap().octets(),
+            &"2001:db8::1"
+                .parse::<std::net::Ipv6Addr>()
+                .unwrap()
+                .octets()[..],
+            &"2001:db8::2"
+                .parse::<std::net::Ipv6Addr>()
+                .unwrap()
+                .octets(),
             &[0x10, 0x00, 0x01, 0xbb],
         ]
         .concat();
         for (header, expected) in [
-            (b"PROXY TCP4 192.0.2.1 198.51.100.2 4096 443\r\n".to_vec(), ipv4),
-            (b"PROXY TCP6 2001:db8::1 2001:db8::2 4096 443\r\n".to_vec(), ipv6),
+            (
+                b"PROXY TCP4 192.0.2.1 198.51.100.2 4096 443\r\n".to_vec(),
+                ipv4,
+            ),
+            (
+                b"PROXY TCP6 2001:db8::1 2001:db8::2 4096 443\r\n".to_vec(),
+                ipv6,
+            ),
             (b"PROXY UNKNOWN\r\n".to_vec(), None),
-            (b"PROXY UNKNOWN ffff:f...f:ffff ffff:f...f:ffff 65535 65535\r\n".to_vec(), None),
+            (
+                b"PROXY UNKNOWN ffff:f...f:ffff ffff:f...f:ffff 65535 65535\r\n".to_vec(),
+                None,
+            ),
             (version_2(1, 0x11, &IPV4, 0), ipv4),
             (version_2(1, 0x11, &IPV4, 512), ipv4),
             (version_2(1, 0x21, &v6, 0), ipv6),
@@ -219,7 +259,12 @@ mod tests {
         ] {
             for cut in [1, 5, 13, 1000] {
                 let (found, rest) = read(&[&header[..], b"GET / HTTP/1.1\r\n"].concat(), cut).await;
-                assert_eq!(found.unwrap(), expected, "{:?}", String::from_utf8_lossy(&header));
+                assert_eq!(
+                    found.unwrap(),
+                    expected,
+                    "{:?}",
+                    String::from_utf8_lossy(&header)
+                );
                 assert_eq!(rest, b"GET / HTTP/1.1\r\n", "cut every {cut}");
             }
         }
@@ -230,16 +275,32 @@ mod tests {
         use ProxyProtocolError::{Closed, Malformed, Missing, TooLong};
         let long = [b"PROXY UNKNOWN ".to_vec(), vec![b'x'; 200]].concat();
         let huge = [&SIGNATURE[..], &[0x21, 0x11, 0xff, 0xff]].concat();
-        let is = |found: &ProxyProtocolError, wanted: &str| format!("{found:?}").starts_with(wanted);
+        let is =
+            |found: &ProxyProtocolError, wanted: &str| format!("{found:?}").starts_with(wanted);
         for (bytes, wanted) in [
             (b"GET / HTTP/1.1\r\n".to_vec(), "Missing"),
-            (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\x00".to_vec(), "Missing"),
+            (
+                b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\x00".to_vec(),
+                "Missing",
+            ),
             (b"PROXY".to_vec(), "Closed"),
             (b"PROXY TCP4 192.0.2.1 198.51".to_vec(), "Closed"),
-            (b"PROXY TCP4 192.0.2.1 198.51.100.2 4096 443\n".to_vec(), "Malformed"),
-            (b"PROXY TCP4 192.0.2.1 198.51.100.2 4096 99999\r\n".to_vec(), "Malformed"),
-            (b"PROXY TCP4 2001:db8::1 198.51.100.2 4096 443\r\n".to_vec(), "Malformed"),
-            (b"PROXY UDP4 192.0.2.1 198.51.100.2 4096 443\r\n".to_vec(), "Malformed"),
+            (
+                b"PROXY TCP4 192.0.2.1 198.51.100.2 4096 443\n".to_vec(),
+                "Malformed",
+            ),
+            (
+                b"PROXY TCP4 192.0.2.1 198.51.100.2 4096 99999\r\n".to_vec(),
+                "Malformed",
+            ),
+            (
+                b"PROXY TCP4 2001:db8::1 198.51.100.2 4096 443\r\n".to_vec(),
+                "Malformed",
+            ),
+            (
+                b"PROXY UDP4 192.0.2.1 198.51.100.2 4096 443\r\n".to_vec(),
+                "Malformed",
+            ),
             (long, "TooLong"),
             (huge, "TooLong"),
             (version_2(1, 0x12, &IPV4, 0), "Malformed"),
@@ -248,7 +309,11 @@ mod tests {
         ] {
             let found = read(&bytes, 1000).await.0.unwrap_err();
             assert!(matches!(found, Closed(_) | Malformed | Missing | TooLong));
-            assert!(is(&found, wanted), "{:?}: {found:?}", String::from_utf8_lossy(&bytes));
+            assert!(
+                is(&found, wanted),
+                "{:?}: {found:?}",
+                String::from_utf8_lossy(&bytes)
+            );
         }
     }
 
@@ -257,18 +322,35 @@ mod tests {
         let address = |text: &str| text.parse::<SocketAddr>().unwrap();
         for (client, destination, read) in [
             ("192.0.2.1:4096", "198.51.100.2:443", "192.0.2.1:4096"),
-            ("[2001:db8::1]:4096", "[2001:db8::2]:443", "[2001:db8::1]:4096"),
-            ("192.0.2.1:4096", "[2001:db8::2]:443", "[::ffff:192.0.2.1]:4096"),
+            (
+                "[2001:db8::1]:4096",
+                "[2001:db8::2]:443",
+                "[2001:db8::1]:4096",
+            ),
+            (
+                "192.0.2.1:4096",
+                "[2001:db8::2]:443",
+                "[::ffff:192.0.2.1]:4096",
+            ),
         ] {
-            let proxied = Proxied { client: address(client), destination: address(destination) };
+            let proxied = Proxied {
+                client: address(client),
+                destination: address(destination),
+            };
             for version in [ProxyVersion::V1, ProxyVersion::V2] {
                 let found = parse(&proxied.header(version)).unwrap().unwrap();
                 assert_eq!(found.client, address(read), "{version:?}");
                 assert_eq!(found.destination, address(destination), "{version:?}");
             }
         }
-        let proxied = Proxied { client: address("192.0.2.1:4096"), destination: address("198.51.100.2:443") };
-        assert_eq!(proxied.header(ProxyVersion::V1), b"PROXY TCP4 192.0.2.1 198.51.100.2 4096 443\r\n");
+        let proxied = Proxied {
+            client: address("192.0.2.1:4096"),
+            destination: address("198.51.100.2:443"),
+        };
+        assert_eq!(
+            proxied.header(ProxyVersion::V1),
+            b"PROXY TCP4 192.0.2.1 198.51.100.2 4096 443\r\n"
+        );
     }
 
     proptest! {

@@ -34,7 +34,8 @@ pub trait RelayStream: AsyncRead + AsyncWrite + Unpin {
 
     /// Returns the rest of `idle`, counted from when the peer last took queued data.
     fn time_left(&mut self, idle: Duration) -> Duration {
-        self.socket().map_or(Duration::ZERO, |socket| time_left(socket, idle))
+        self.socket()
+            .map_or(Duration::ZERO, |socket| time_left(socket, idle))
     }
 }
 
@@ -76,8 +77,12 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
     /// The relay must then be dropped.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let before = self.passed();
-        let a_to_b = self.a_to_b.poll(cx, &mut self.a, &mut self.b, self.b_to_a.state)?;
-        let b_to_a = self.b_to_a.poll(cx, &mut self.b, &mut self.a, self.a_to_b.state)?;
+        let a_to_b = self
+            .a_to_b
+            .poll(cx, &mut self.a, &mut self.b, self.b_to_a.state)?;
+        let b_to_a = self
+            .b_to_a
+            .poll(cx, &mut self.b, &mut self.a, self.a_to_b.state)?;
         if a_to_b.is_ready() && b_to_a.is_ready() {
             return self.poll_sent(cx).map(Ok);
         }
@@ -101,9 +106,12 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
     fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let (to_b, to_a) = self.passed();
         let large = [(self.a.socket(), to_a), (self.b.socket(), to_b)].map(|(socket, passed)| {
-            socket.filter(|_| passed > UNTRACKED).map(|socket| (socket, socket.unsent()))
+            socket
+                .filter(|_| passed > UNTRACKED)
+                .map(|socket| (socket, socket.unsent()))
         });
-        let Some((socket, unsent)) = large.into_iter().flatten().find(|(_, unsent)| *unsent > 0) else {
+        let Some((socket, unsent)) = large.into_iter().flatten().find(|(_, unsent)| *unsent > 0)
+        else {
             return Poll::Ready(());
         };
         // The last direction has left its FIN to the end of the socket. Fails if the connection is lost.
@@ -136,7 +144,13 @@ enum State {
 
 impl Direction {
     fn new(first: Vec<u8>) -> Self {
-        Self { waiting: first, written: 0, state: State::Open, passed: 0, last_read: 0 }
+        Self {
+            waiting: first,
+            written: 0,
+            state: State::Open,
+            passed: 0,
+            last_read: 0,
+        }
     }
 
     fn poll(
@@ -215,7 +229,11 @@ impl Direction {
     }
 }
 
-fn write(cx: &mut Context<'_>, sink: &mut impl RelayStream, bytes: &[u8]) -> Poll<io::Result<usize>> {
+fn write(
+    cx: &mut Context<'_>,
+    sink: &mut impl RelayStream,
+    bytes: &[u8],
+) -> Poll<io::Result<usize>> {
     match ready!(Pin::new(sink).poll_write(cx, bytes))? {
         0 => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
         written => Poll::Ready(Ok(written)),
@@ -255,8 +273,12 @@ mod tests {
 
     async fn socket_pair() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let connected = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        socket2::SockRef::from(&connected).set_send_buffer_size(64 << 10).unwrap();
+        let connected = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        socket2::SockRef::from(&connected)
+            .set_send_buffer_size(64 << 10)
+            .unwrap();
         (connected, listener.accept().await.unwrap().0)
     }
 
@@ -267,22 +289,36 @@ mod tests {
             let data: Vec<u8> = (0..LENGTH).map(|at| (at % modulus) as u8).collect();
             let ((mut sender, a), (b, receiver)) = (socket_pair().await, socket_pair().await);
             let relayed = async {
-                let mut relay =
-                    Relay::new((a, Vec::new()), (b, Vec::new()), &Deadlines::new(), Duration::MAX);
-                poll_fn(|cx| relay.poll(cx)).await.ok().map(|()| relay.passed())
+                let mut relay = Relay::new(
+                    (a, Vec::new()),
+                    (b, Vec::new()),
+                    &Deadlines::new(),
+                    Duration::MAX,
+                );
+                poll_fn(|cx| relay.poll(cx))
+                    .await
+                    .ok()
+                    .map(|()| relay.passed())
             };
             let sent = async { sender.write_all(&data).await.and(sender.shutdown().await) };
             let received = async {
                 tokio::time::sleep(Duration::from_millis(modulus)).await;
                 let mut received = Vec::new();
-                receiver.take(wanted).read_to_end(&mut received).await.unwrap();
+                receiver
+                    .take(wanted)
+                    .read_to_end(&mut received)
+                    .await
+                    .unwrap();
                 received
             };
             let (passed, _, received) = tokio::join!(relayed, sent, received);
             assert!(received == data[..wanted.min(LENGTH) as usize]);
             assert_eq!(passed, (wanted > LENGTH).then_some((LENGTH, 0)));
         };
-        futures_util::future::join_all([(3, u64::MAX), (7, 300_000), (101, u64::MAX)].map(&transfer)).await;
+        futures_util::future::join_all(
+            [(3, u64::MAX), (7, 300_000), (101, u64::MAX)].map(&transfer),
+        )
+        .await;
     }
 
     #[tokio::test]

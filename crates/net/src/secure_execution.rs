@@ -13,7 +13,13 @@ use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
 /// The variables that glibc deletes and that configure the gateway or its name resolution. The others, such as
 /// `LD_PRELOAD`, stay deleted.
-const RESTORED: [&str; 5] = ["TMPDIR", "LOCALDOMAIN", "RES_OPTIONS", "HOSTALIASES", "RESOLV_HOST_CONF"];
+const RESTORED: [&str; 5] = [
+    "TMPDIR",
+    "LOCALDOMAIN",
+    "RES_OPTIONS",
+    "HOSTALIASES",
+    "RESOLV_HOST_CONF",
+];
 
 /// Enables `CAP_NET_BIND_SERVICE` if it is permitted, and undoes the side effects of getting it from the file.
 ///
@@ -26,7 +32,11 @@ pub fn undo_side_effects() -> io::Result<()> {
     // not granted. Processes that bind no port need it too. Without it, Linux denies them `/proc/PID/fd` of the other
     // generations, through which they measure memory.
     let mut sets = capabilities(None)?;
-    if sets.permitted.difference(sets.effective).contains(CapabilitySet::NET_BIND_SERVICE) {
+    if sets
+        .permitted
+        .difference(sets.effective)
+        .contains(CapabilitySet::NET_BIND_SERVICE)
+    {
         sets.effective |= CapabilitySet::NET_BIND_SERVICE;
         set_capabilities(None, sets)?;
     }
@@ -80,7 +90,10 @@ mod tests {
     fn finds_the_first_variable_with_the_whole_name() {
         let environment = b"TMPDIRS=/a\0OLD_TMPDIR=/b\0TMPDIR=/c=d\0TMPDIR=/e\0";
 
-        assert_eq!(find_variable(environment, "TMPDIR"), Some(OsStr::new("/c=d")));
+        assert_eq!(
+            find_variable(environment, "TMPDIR"),
+            Some(OsStr::new("/c=d"))
+        );
         assert_eq!(find_variable(environment, "TMP"), None);
     }
 }

@@ -84,8 +84,13 @@ pub fn time_left(socket: &TcpStream, timeout: Duration) -> Duration {
 
 /// Time since the kernel last sent or received data.
 pub(crate) fn quiet_time(socket: RawFd) -> Option<Duration> {
-    tcp_info(socket)
-        .map(|info| Duration::from_millis(info.tcpi_last_data_sent.min(info.tcpi_last_data_recv).into()))
+    tcp_info(socket).map(|info| {
+        Duration::from_millis(
+            info.tcpi_last_data_sent
+                .min(info.tcpi_last_data_recv)
+                .into(),
+        )
+    })
 }
 
 fn tcp_info(socket: RawFd) -> Option<libc::tcp_info> {
@@ -99,8 +104,13 @@ pub(crate) fn tcp_state(socket: RawFd) -> Option<libc::tcp_info> {
     #[allow(unsafe_code)]
     let (info, result) = unsafe {
         let mut info: libc::tcp_info = std::mem::zeroed();
-        let result =
-            libc::getsockopt(socket, libc::SOL_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut length);
+        let result = libc::getsockopt(
+            socket,
+            libc::SOL_TCP,
+            libc::TCP_INFO,
+            (&raw mut info).cast(),
+            &mut length,
+        );
         (info, result)
     };
     (result == 0).then_some(info)
@@ -117,7 +127,9 @@ pub fn poll_emptied(
     if queued == 0 || queue.is_lost() {
         return Poll::Ready(queued == 0);
     }
-    stall.poll(cx, deadlines, || u64::MAX / 2 - queued).map(|()| false)
+    stall
+        .poll(cx, deadlines, || u64::MAX / 2 - queued)
+        .map(|()| false)
 }
 
 /// How long a client may need for `bytes` that its own buffers have taken. Meanwhile it does not close the connection,
@@ -136,7 +148,9 @@ mod tests {
     #[tokio::test]
     async fn reports_what_the_peer_has_not_taken() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let sender = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let sender = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
         let (mut receiver, _) = listener.accept().await.unwrap();
         let fill = || std::iter::from_fn(|| sender.try_write(&[0; 10_000]).ok()).sum::<usize>();
         sender.writable().await.unwrap();

@@ -53,7 +53,12 @@ fn add_shared(sockets: &mut Vec<ActivatedSocket>, count: usize) -> io::Result<()
     let mut added = Vec::new();
     for (index, first) in sockets.iter().enumerate() {
         let address = first.socket.local_addr()?;
-        let same = |other: &&ActivatedSocket| other.socket.local_addr().is_ok_and(|other| other == address);
+        let same = |other: &&ActivatedSocket| {
+            other
+                .socket
+                .local_addr()
+                .is_ok_and(|other| other == address)
+        };
         let is_known = sockets.iter().take(index).any(|other| same(&other));
         let missing = count.saturating_sub(sockets.iter().filter(same).count());
         if is_known || missing == 0 || !socket_reuseport(&first.socket)? {
@@ -61,9 +66,10 @@ fn add_shared(sockets: &mut Vec<ActivatedSocket>, count: usize) -> io::Result<()
         }
         match listen::join(&first.socket, missing) {
             Ok(more) => {
-                added.extend(
-                    more.into_iter().map(|socket| ActivatedSocket { name: first.name.clone(), socket }),
-                );
+                added.extend(more.into_iter().map(|socket| ActivatedSocket {
+                    name: first.name.clone(),
+                    socket,
+                }));
             }
             // Clearing the option makes later generations share the socket instead of failing again.
             Err(error) => {
@@ -79,7 +85,8 @@ fn add_shared(sockets: &mut Vec<ActivatedSocket>, count: usize) -> io::Result<()
 fn listening_socket(descriptor: OwnedFd, name: String) -> io::Result<ActivatedSocket> {
     let socket = TcpListener::from(descriptor);
     let invalid = |error: io::Error| {
-        let message = format!("socket {name:?} from systemd is not a listening TCP socket: {error}");
+        let message =
+            format!("socket {name:?} from systemd is not a listening TCP socket: {error}");
         io::Error::new(io::ErrorKind::InvalidInput, message)
     };
     if !rustix::net::sockopt::socket_acceptconn(&socket).map_err(|error| invalid(error.into()))? {
@@ -101,11 +108,16 @@ mod tests {
     use super::*;
 
     fn activated(socket: TcpListener) -> ActivatedSocket {
-        ActivatedSocket { name: "https-port".into(), socket }
+        ActivatedSocket {
+            name: "https-port".into(),
+            socket,
+        }
     }
 
     fn shared() -> TcpListener {
-        let socket = listen::bind((Ipv4Addr::LOCALHOST, 0).into(), 1).unwrap().remove(0);
+        let socket = listen::bind((Ipv4Addr::LOCALHOST, 0).into(), 1)
+            .unwrap()
+            .remove(0);
         listen::start(&socket).unwrap();
         socket
     }
@@ -113,11 +125,15 @@ mod tests {
     #[test]
     fn with_reuse_port_each_worker_gets_a_socket() {
         let alone = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let addresses = [shared(), alone].map(|socket| (socket.local_addr().unwrap(), activated(socket)));
+        let addresses =
+            [shared(), alone].map(|socket| (socket.local_addr().unwrap(), activated(socket)));
         let [(first, shared), (second, alone)] = addresses;
         let mut sockets = vec![shared, alone];
         add_shared(&mut sockets, 3).unwrap();
-        let opened: Vec<_> = sockets.iter().map(|it| it.socket.local_addr().unwrap()).collect();
+        let opened: Vec<_> = sockets
+            .iter()
+            .map(|it| it.socket.local_addr().unwrap())
+            .collect();
         assert_eq!(opened, [first, second, first, first]);
         assert!(sockets.iter().all(|it| it.name == "https-port"));
         add_shared(&mut sockets, 3).unwrap();
@@ -132,11 +148,16 @@ mod tests {
         socket.set_reuse_port(true).unwrap();
         // Before `bind`, when the kernel records the owner.
         fchown(&socket, Some(Uid::from_raw(65534)), None).expect("run this test as root");
-        socket.bind(&std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).unwrap();
+        socket
+            .bind(&std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())
+            .unwrap();
         socket.listen(1).unwrap();
         let mut sockets = vec![activated(socket.into())];
         add_shared(&mut sockets, 3).unwrap();
         assert_eq!(sockets.len(), 1);
-        assert!(!socket_reuseport(&sockets[0].socket).unwrap(), "a restart must not try again");
+        assert!(
+            !socket_reuseport(&sockets[0].socket).unwrap(),
+            "a restart must not try again"
+        );
     }
 }

@@ -28,10 +28,16 @@ pub struct Spliced {
 /// Both sockets must be non-blocking. After `None`, the caller must read from `source`: it is empty, has ended or is
 /// at urgent data, or `splice` is unavailable.
 pub fn transfer(source: impl AsFd, sink: impl AsFd) -> io::Result<Option<Spliced>> {
-    let Some((mut reader, writer)) = PIPE.take().or_else(open_pipe) else { return Ok(None) };
+    let Some((mut reader, writer)) = PIPE.take().or_else(open_pipe) else {
+        return Ok(None);
+    };
     // An error drops the pipe with its content.
     let taken = step(source, &writer, read_size(LENGTH))?;
-    let written = if taken > 0 { step(&reader, sink, taken)? } else { 0 };
+    let written = if taken > 0 {
+        step(&reader, sink, taken)?
+    } else {
+        0
+    };
     let mut rest = vec![0; taken - written];
     reader.read_exact(&mut rest)?;
     PIPE.set(Some((reader, writer)));

@@ -52,12 +52,19 @@ impl Stall {
         });
         ready!(wait.next_sample.poll_passed(cx));
         let (position, now) = (progress(), deadlines.now());
-        let mark = wait.mark.filter(|(mark, _)| position < mark.saturating_add(MIN_PROGRESS));
+        let mark = wait
+            .mark
+            .filter(|(mark, _)| position < mark.saturating_add(MIN_PROGRESS));
         let (_, since) = *wait.mark.insert(mark.unwrap_or((position, now)));
-        let Some(left) = self.limit.checked_sub(now.since(since)).filter(|left| !left.is_zero()) else {
+        let Some(left) = self
+            .limit
+            .checked_sub(now.since(since))
+            .filter(|left| !left.is_zero())
+        else {
             return Poll::Ready(());
         };
-        wait.next_sample.reset((now.since(wait.started) / 2).min(MAX_PAUSE).min(left));
+        wait.next_sample
+            .reset((now.since(wait.started) / 2).min(MAX_PAUSE).min(left));
         wait.next_sample.poll_passed(cx)
     }
 }
@@ -73,7 +80,11 @@ mod tests {
         let (deadlines, mut stall) = (Deadlines::new(), Stall::new(Duration::from_secs(60)));
         let ended = (0..6000).find(|tick| {
             deadlines.advance(1);
-            stall.poll(&mut Context::from_waker(Waker::noop()), &deadlines, || position(tick / 10)).is_ready()
+            stall
+                .poll(&mut Context::from_waker(Waker::noop()), &deadlines, || {
+                    position(tick / 10)
+                })
+                .is_ready()
         });
         ended.map(|tick| tick / 10)
     }
@@ -84,6 +95,9 @@ mod tests {
         assert_eq!(stalls_after(|second| second * 10), Some(60));
         assert_eq!(stalls_after(|second| second * 20), None);
         assert_eq!(stalls_after(|second| second / 50 * 65_536), None);
-        assert!(matches!(stalls_after(|second| second.min(100) * 2000), Some(160..=161)));
+        assert!(matches!(
+            stalls_after(|second| second.min(100) * 2000),
+            Some(160..=161)
+        ));
     }
 }

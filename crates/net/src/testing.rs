@@ -27,7 +27,10 @@ pub fn eventually<O: Outcome>(what: &str, mut check: impl FnMut() -> O) -> O::Va
 }
 
 /// Like [`eventually`], without blocking the thread.
-pub async fn eventually_async<O: Outcome>(what: &str, mut check: impl AsyncFnMut() -> O) -> O::Value {
+pub async fn eventually_async<O: Outcome>(
+    what: &str,
+    mut check: impl AsyncFnMut() -> O,
+) -> O::Value {
     let started_at = Instant::now();
     loop {
         match check().await.into_result() {

@@ -20,7 +20,10 @@ pub struct Priority {
 /// streams to be independent.
 impl Default for Priority {
     fn default() -> Self {
-        Self { urgency: 3, incremental: true }
+        Self {
+            urgency: 3,
+            incremental: true,
+        }
     }
 }
 
@@ -43,7 +46,11 @@ impl Place {
 
     /// Lower classes go first.
     fn class(&self) -> u8 {
-        if self.is_small() { 0 } else { 1 + self.priority.urgency }
+        if self.is_small() {
+            0
+        } else {
+            1 + self.priority.urgency
+        }
     }
 
     fn is_sequential(&self) -> bool {
@@ -67,7 +74,13 @@ pub struct Turns {
 
 impl Turns {
     pub fn place(&self, id: u64, priority: Priority) -> Place {
-        Place { priority, sent: 0, wanted: 0, id, last_turn: self.taken }
+        Place {
+            priority,
+            sent: 0,
+            wanted: 0,
+            id,
+            last_turn: self.taken,
+        }
     }
 
     /// Records that a stream has sent `length` bytes.
@@ -84,13 +97,20 @@ impl Turns {
     pub fn order<T>(&mut self, waiting: &mut [T], place: impl Fn(&T) -> Place) {
         waiting.sort_by_key(|stream| {
             let place = place(stream);
-            let last_turn = if place.is_sequential() { self.last_sequential } else { place.last_turn };
+            let last_turn = if place.is_sequential() {
+                self.last_sequential
+            } else {
+                place.last_turn
+            };
             (place.class(), last_turn, place.id)
         });
         self.rounds = (self.rounds + 1) % ROUNDS;
         if self.rounds == 0
-            && let Some((longest, _)) =
-                waiting.iter().map(place).enumerate().min_by_key(|(_, it)| it.last_turn)
+            && let Some((longest, _)) = waiting
+                .iter()
+                .map(place)
+                .enumerate()
+                .min_by_key(|(_, it)| it.last_turn)
         {
             waiting[..=longest].rotate_right(1);
         }
@@ -106,7 +126,13 @@ mod tests {
         let mut turns = Turns::default();
         let place = |(id, &(urgency, incremental, wanted))| Place {
             wanted,
-            ..turns.place(id, Priority { urgency, incremental })
+            ..turns.place(
+                id,
+                Priority {
+                    urgency,
+                    incremental,
+                },
+            )
         };
         let mut waiting: Vec<Place> = (0..).zip(streams).map(place).collect();
         let round = |_| {
@@ -121,9 +147,18 @@ mod tests {
 
     #[test]
     fn orders_by_size_urgency_and_age() {
-        assert_eq!(winners(&[(3, true, LONG), (3, true, LONG), (3, true, LONG)], 6), [0, 1, 2, 0, 1, 2]);
-        assert_eq!(winners(&[(3, false, LONG), (3, false, LONG)], 4), [0, 0, 0, 0]);
-        assert_eq!(winners(&[(3, false, LONG), (3, false, LONG), (3, true, LONG)], 4), [0, 2, 0, 2]);
+        assert_eq!(
+            winners(&[(3, true, LONG), (3, true, LONG), (3, true, LONG)], 6),
+            [0, 1, 2, 0, 1, 2]
+        );
+        assert_eq!(
+            winners(&[(3, false, LONG), (3, false, LONG)], 4),
+            [0, 0, 0, 0]
+        );
+        assert_eq!(
+            winners(&[(3, false, LONG), (3, false, LONG), (3, true, LONG)], 4),
+            [0, 2, 0, 2]
+        );
         assert_eq!(winners(&[(5, true, LONG), (1, true, LONG)], 3), [1, 1, 1]);
         assert_eq!(winners(&[(0, false, LONG), (7, false, 4096)], 2), [1, 0]);
         assert_eq!(winners(&[(0, false, LONG), (7, false, 4097)], 2), [0, 0]);

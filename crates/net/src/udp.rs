@@ -13,13 +13,20 @@ const MAX_BUFFERED: usize = 16 * 1024;
 
 /// Datagrams that the kernel has dropped since the socket was opened. The number wraps.
 pub fn dropped(socket: &impl AsFd) -> Option<u32> {
-    socket_counters(socket.as_fd().as_raw_fd()).map(|values| values[libc::SK_MEMINFO_DROPS as usize])
+    socket_counters(socket.as_fd().as_raw_fd())
+        .map(|values| values[libc::SK_MEMINFO_DROPS as usize])
 }
 
 /// Empties the receive buffer of a non-blocking socket, and returns the number of its datagrams.
 pub fn discard_buffered(socket: &impl AsFd) -> usize {
     let socket = SockRef::from(socket);
-    let results =
-        (0..MAX_BUFFERED).map(|_| socket.recv(&mut [MaybeUninit::uninit()]).map_err(|error| error.kind()));
-    results.take_while(|result| *result != Err(ErrorKind::WouldBlock)).flatten().count()
+    let results = (0..MAX_BUFFERED).map(|_| {
+        socket
+            .recv(&mut [MaybeUninit::uninit()])
+            .map_err(|error| error.kind())
+    });
+    results
+        .take_while(|result| *result != Err(ErrorKind::WouldBlock))
+        .flatten()
+        .count()
 }

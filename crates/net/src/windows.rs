@@ -29,7 +29,11 @@ thread_local! {
 
 /// Makes this thread share its budget with all threads that pass the same counter.
 pub fn share_budget(lent_by_all: Arc<AtomicUsize>) {
-    debug_assert_eq!(LENT_BY_THREAD.get(), 0, "growth must return to the counter that it came from");
+    debug_assert_eq!(
+        LENT_BY_THREAD.get(),
+        0,
+        "growth must return to the counter that it came from"
+    );
     LENT_BY_ALL.set(lent_by_all);
 }
 
@@ -56,13 +60,21 @@ impl Path {
     pub fn answered(&mut self) {
         if let Self::Asked(start) = self {
             let round_trip = start.elapsed();
-            *self = if round_trip < NEAR { Self::Near } else { Self::Distant(round_trip.min(FARTHEST)) };
+            *self = if round_trip < NEAR {
+                Self::Near
+            } else {
+                Self::Distant(round_trip.min(FARTHEST))
+            };
         }
     }
 
     #[inline]
     pub fn distance(self) -> Option<Duration> {
-        if let Self::Distant(round_trip) = self { Some(round_trip) } else { None }
+        if let Self::Distant(round_trip) = self {
+            Some(round_trip)
+        } else {
+            None
+        }
     }
 }
 
@@ -89,7 +101,10 @@ impl Growth {
         self.read += length;
         if self.read >= size as usize / 2 {
             let fixed = size.saturating_sub(before);
-            self.wanted = self.measure(size, round_trip).saturating_sub(fixed).min(MAX_GROWTH);
+            self.wanted = self
+                .measure(size, round_trip)
+                .saturating_sub(fixed)
+                .min(MAX_GROWTH);
         }
 
         // Most streams are too short to grow, and never touch the shared counter.
@@ -122,7 +137,9 @@ impl Growth {
 
                 let new_total = others + self.lent as usize;
                 if new_total == total
-                    || lent_by_all.compare_exchange(total, new_total, Relaxed, Relaxed).is_ok()
+                    || lent_by_all
+                        .compare_exchange(total, new_total, Relaxed, Relaxed)
+                        .is_ok()
                 {
                     break;
                 }
@@ -140,8 +157,11 @@ impl Growth {
     /// Returns the size that the speed of the reader needs, and starts the next measurement.
     fn measure(&mut self, size: u32, round_trip: Duration) -> u32 {
         let (now, read) = (Instant::now(), std::mem::take(&mut self.read));
-        let Some(since) = self.since.replace(now) else { return size };
-        let per_round_trip = read as u128 * round_trip.as_micros() / (now - since).as_micros().max(1);
+        let Some(since) = self.since.replace(now) else {
+            return size;
+        };
+        let per_round_trip =
+            read as u128 * round_trip.as_micros() / (now - since).as_micros().max(1);
         // Data arrives in bursts, but never more than the window in a round trip.
         (per_round_trip.min(size.into()) as u32).saturating_mul(ROUND_TRIPS)
     }
@@ -193,9 +213,15 @@ mod tests {
         for growth in &mut windows {
             transfer(growth, u32::MAX, 5).await;
         }
-        assert_eq!(windows.each_ref().map(Growth::bytes), [4 << 20, 2 << 20, 1 << 20]);
+        assert_eq!(
+            windows.each_ref().map(Growth::bytes),
+            [4 << 20, 2 << 20, 1 << 20]
+        );
         drop(windows);
-        assert_eq!(transfer(&mut Growth::default(), u32::MAX, 5).await, FIXED + (4 << 20));
+        assert_eq!(
+            transfer(&mut Growth::default(), u32::MAX, 5).await,
+            FIXED + (4 << 20)
+        );
     }
 
     #[tokio::test(start_paused = true)]

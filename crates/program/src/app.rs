@@ -118,7 +118,9 @@ pub fn serve(
     let runtime = runtime::local()?;
     if let Some(name) = config_map::name(&loaded.settings) {
         // Reported if waiting takes too long.
-        link.send(&FromGeneration::Waiting { reason: format!("waiting for ConfigMap {name}") });
+        link.send(&FromGeneration::Waiting {
+            reason: format!("waiting for ConfigMap {name}"),
+        });
     }
     let loaded = runtime.block_on(config_map::load(&mut inputs, loaded, start, &link))?;
     logging.set(&loaded.settings);
@@ -140,8 +142,16 @@ pub fn serve(
     let handover = Handover::new(link, start, successor_state);
     let mut control = Control::new(settings, compiled, tickets, sockets, logging, handover)?;
     control.http3 = http3;
-    control.handover.successor_state.gate().apply_to(&mut control.compiled, &mut control.store);
-    control.handover.successor_state.lists().apply_to(&mut control.store);
+    control
+        .handover
+        .successor_state
+        .gate()
+        .apply_to(&mut control.compiled, &mut control.store);
+    control
+        .handover
+        .successor_state
+        .lists()
+        .apply_to(&mut control.store);
     control.stapler.inherit(withdrawals);
     control.edits.file = inputs.file.clone().map(Arc::new);
     control.edits.notices.clone_from(&loaded.notices);
@@ -223,11 +233,15 @@ impl Control {
             workers,
             tickets,
             stapler: Stapler::new(&settings),
-            revocation: RevocationChecks::new(&settings, handover.successor_state.revocations().collect()),
+            revocation: RevocationChecks::new(
+                &settings,
+                handover.successor_state.revocations().collect(),
+            ),
             issuers: Issuers::default(),
             limit_sharing: LimitSharing::default(),
             ca: WorkloadCa::new(&settings, sockets.ca, &identity, &pod),
-            configured_identity: (!settings.ca || settings.ca_gateway_account.is_none()).then_some(identity),
+            configured_identity: (!settings.ca || settings.ca_gateway_account.is_none())
+                .then_some(identity),
             cluster: None,
             webhook: Webhook::new(sockets.webhook),
             admin,
@@ -247,8 +261,14 @@ impl Control {
         let (reloads, mut reload) = mpsc::channel(4);
         let mut relay = config_map::Relay::new(inputs.config_map.clone());
         let mut config_map = relay.subscribe();
-        let spans = SpanQueue::start(self.followers.settings.subscribe(), self.pod.instance().to_owned());
-        self.workers.stats.iter().for_each(|worker| _ = worker.spans.set(spans.clone()));
+        let spans = SpanQueue::start(
+            self.followers.settings.subscribe(),
+            self.pod.instance().to_owned(),
+        );
+        self.workers
+            .stats
+            .iter()
+            .for_each(|worker| _ = worker.spans.set(spans.clone()));
         watchdog::start(self.admin.view.clone())?;
         if !self.handover.takes_over {
             self.start_admin()?;
@@ -363,7 +383,10 @@ impl Control {
             }
         };
         self.drain(closing).await;
-        tokio::join!(spans.flush(), std::mem::take(&mut self.limit_sharing).finish());
+        tokio::join!(
+            spans.flush(),
+            std::mem::take(&mut self.limit_sharing).finish()
+        );
         Ok(())
     }
 
@@ -375,7 +398,8 @@ impl Control {
         }
         self.share_limits();
         let _publication = self.admin.monitor.publishing.start();
-        self.workers.start(std::mem::take(&mut self.http3.sockets))?;
+        self.workers
+            .start(std::mem::take(&mut self.http3.sockets))?;
         self.issuers.start();
         self.start_admin()?;
         if let Some(ca) = &mut self.ca {
@@ -398,8 +422,10 @@ impl Control {
 }
 
 pub(crate) fn empty_store(settings: &Settings) -> Store {
-    Store::with_annotation_options(AnnotationOptions::new(settings))
-        .with_services(settings.tcp_services_configmap.clone(), settings.udp_services_configmap.clone())
+    Store::with_annotation_options(AnnotationOptions::new(settings)).with_services(
+        settings.tcp_services_configmap.clone(),
+        settings.udp_services_configmap.clone(),
+    )
 }
 
 /// Time until the next check of what is `due`. At most 30 seconds, because the system clock can be set and timers do

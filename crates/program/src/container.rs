@@ -13,7 +13,9 @@ pub fn is_own_image() -> bool {
 
 /// Adds the repair to an error in the state folder, which keeps its owner if it is mounted from the host.
 pub fn with_volume_advice(error: anyhow::Error) -> anyhow::Error {
-    let cause = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>());
+    let cause = error
+        .chain()
+        .find_map(|cause| cause.downcast_ref::<io::Error>());
     let is_denied = cause.is_some_and(|cause| cause.kind() == io::ErrorKind::PermissionDenied);
     if !is_own_image() || !is_denied {
         return error;
@@ -27,12 +29,20 @@ pub fn with_volume_advice(error: anyhow::Error) -> anyhow::Error {
 
 /// Returns the command that copies `file` out of this container.
 pub fn copy_command(file: &Path, destination: &str) -> String {
-    let engine = if Path::new("/run/.containerenv").exists() { "podman" } else { "docker" };
+    let engine = if Path::new("/run/.containerenv").exists() {
+        "podman"
+    } else {
+        "docker"
+    };
 
     // The host name is the short ID of the container, unless the user has selected another name.
     let host_name = env::var("HOSTNAME").unwrap_or_default();
     let is_id = host_name.len() == 12 && host_name.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let container = if is_id { host_name.as_str() } else { "CONTAINER" };
+    let container = if is_id {
+        host_name.as_str()
+    } else {
+        "CONTAINER"
+    };
 
     format!("{engine} cp {container}:{} {destination}", file.display())
 }

@@ -52,9 +52,13 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
     let mut termination = pin!(termination()?);
     let authority = Rc::new(DemoCa::new()?);
-    let backends = [backend::start_echo("web-1").await?, backend::start_echo("web-2").await?];
+    let backends = [
+        backend::start_echo("web-1").await?,
+        backend::start_echo("web-2").await?,
+    ];
     let issuer = authority.clone();
-    let responder = backend::start(move |request| responder::answer(issuer.clone(), request)).await?;
+    let responder =
+        backend::start(move |request| responder::answer(issuer.clone(), request)).await?;
     let files = DemoFiles::create(&authority, &backends, &format!("http://{responder}"))?;
 
     let terminal = Terminal::new();
@@ -62,8 +66,12 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
     let clients = Rc::new(Clients::new(gateway.https(), authority.der().clone()));
     let first_serial = gateway.until_ready(&clients).await?;
     // Only for commands such as `problems`, so the demo also runs without a home directory.
-    let _entry = running::default_state_dir()
-        .and_then(|folder| running::Registry::lock(&folder).ok()?.add("demo", gateway.admin().port()).ok());
+    let _entry = running::default_state_dir().and_then(|folder| {
+        running::Registry::lock(&folder)
+            .ok()?
+            .add("demo", gateway.admin().port())
+            .ok()
+    });
     terminal.print_introduction(&files, &gateway, options.rotate_every);
 
     let mut load = JoinSet::new();
@@ -71,7 +79,10 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
     load.spawn_local(clients.clone().send_on_new_connections());
     load.spawn_local(clients.clone().send_on_new_connections());
 
-    let mut rotations = Rotations { serials: (0, first_serial), ..Rotations::default() };
+    let mut rotations = Rotations {
+        serials: (0, first_serial),
+        ..Rotations::default()
+    };
     let mut rotation = interval_at(Instant::now() + options.rotate_every, options.rotate_every);
     rotation.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut accidents = Accident::ALL.into_iter();

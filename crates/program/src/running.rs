@@ -49,19 +49,31 @@ impl Registry {
                 let _ = fs::remove_dir_all(folder);
             }
         }
-        Ok(Self { state_dir: state_dir.into(), _lock: lock })
+        Ok(Self {
+            state_dir: state_dir.into(),
+            _lock: lock,
+        })
     }
 
     pub fn add(&self, command: &str, admin_port: u16) -> io::Result<Entry> {
         let private = Permissions::from_mode(0o700);
-        let folder =
-            tempfile::Builder::new().prefix(PREFIX).permissions(private).tempdir_in(&self.state_dir)?;
+        let folder = tempfile::Builder::new()
+            .prefix(PREFIX)
+            .permissions(private)
+            .tempdir_in(&self.state_dir)?;
         let lock = File::open(folder.path())?;
         let _ = lock.lock();
-        let gateway =
-            Gateway { command: command.into(), admin_port, started: SystemTime::now(), network: network() };
+        let gateway = Gateway {
+            command: command.into(),
+            admin_port,
+            started: SystemTime::now(),
+            network: network(),
+        };
         fs::write(folder.path().join(RECORD), serde_json::to_vec(&gateway)?)?;
-        Ok(Entry { folder, _lock: lock })
+        Ok(Entry {
+            folder,
+            _lock: lock,
+        })
     }
 }
 
@@ -91,13 +103,22 @@ pub fn list(state_dir: &Path) -> Vec<(PathBuf, Gateway)> {
 /// Those that only this user can access.
 fn own_folders(state_dir: &Path) -> impl Iterator<Item = PathBuf> {
     let is_own = |entry: &fs::DirEntry| {
-        let is_private =
-            |it: fs::Metadata| it.is_dir() && it.uid() == geteuid().as_raw() && it.mode() & 0o077 == 0;
-        entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())
+        let is_private = |it: fs::Metadata| {
+            it.is_dir() && it.uid() == geteuid().as_raw() && it.mode() & 0o077 == 0
+        };
+        entry
+            .file_name()
+            .as_encoded_bytes()
+            .starts_with(PREFIX.as_bytes())
             && entry.metadata().is_ok_and(is_private)
             && entry.path().join(RECORD).exists()
     };
-    fs::read_dir(state_dir).into_iter().flatten().flatten().filter(is_own).map(|entry| entry.path())
+    fs::read_dir(state_dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(is_own)
+        .map(|entry| entry.path())
 }
 
 fn is_locked(folder: &Path) -> Option<bool> {
@@ -119,14 +140,27 @@ mod tests {
     #[test]
     fn only_private_folders_of_living_processes_are_listed() {
         let state_dir = tempfile::tempdir().unwrap();
-        let add = |port| Registry::lock(state_dir.path()).unwrap().add("demo", port).unwrap();
-        let ports = || list(state_dir.path()).iter().map(|(_, it)| it.admin_port).collect::<Vec<_>>();
+        let add = |port| {
+            Registry::lock(state_dir.path())
+                .unwrap()
+                .add("demo", port)
+                .unwrap()
+        };
+        let ports = || {
+            list(state_dir.path())
+                .iter()
+                .map(|(_, it)| it.admin_port)
+                .collect::<Vec<_>>()
+        };
         let [_older, killed, shared, _newer] = [1, 2, 3, 4].map(add);
         assert_eq!(ports(), [4, 3, 2, 1]);
         killed._lock.unlock().unwrap();
         fs::set_permissions(shared.path(), Permissions::from_mode(0o777)).unwrap();
         assert_eq!(ports(), [4, 1]);
         drop(add(5));
-        assert_eq!((killed.path().exists(), shared.path().exists(), ports()), (false, true, vec![4, 1]));
+        assert_eq!(
+            (killed.path().exists(), shared.path().exists(), ports()),
+            (false, true, vec![4, 1])
+        );
     }
 }

@@ -14,7 +14,9 @@ pub fn current_thread() -> io::Result<Runtime> {
 
 /// For tasks that are not `Send`.
 pub fn local() -> io::Result<LocalRuntime> {
-    Builder::new_current_thread().enable_all().build_local(Default::default())
+    Builder::new_current_thread()
+        .enable_all()
+        .build_local(Default::default())
 }
 
 /// Raises the soft limit of open files, which is often 1,024, to the hard limit. A generation needs two files for each
@@ -37,7 +39,10 @@ pub async fn wait_until(time: Option<Instant>) {
 
 /// Resolves at the first SIGINT or SIGTERM after this call.
 pub fn termination() -> io::Result<impl Future<Output = ()>> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
     Ok(async move {
         tokio::select! {
             _ = interrupt.recv() => {}

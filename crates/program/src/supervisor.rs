@@ -75,10 +75,16 @@ pub struct Shutdown {
 /// # Errors
 /// A system call failed at the start. Invalid settings are reported by the first generation, whose exit code this
 /// process returns.
-pub fn run(arguments: Vec<OsString>, logging: Rc<Logging>, shutdown: Shutdown) -> anyhow::Result<ExitCode> {
+pub fn run(
+    arguments: Vec<OsString>,
+    logging: Rc<Logging>,
+    shutdown: Shutdown,
+) -> anyhow::Result<ExitCode> {
     runtime::raise_file_limit();
-    let activated = socket_activation::take_sockets().context("cannot use the sockets from systemd")?;
-    let (image, path) = Image::own().context("cannot open the executable of this process in /proc")?;
+    let activated =
+        socket_activation::take_sockets().context("cannot use the sockets from systemd")?;
+    let (image, path) =
+        Image::own().context("cannot open the executable of this process in /proc")?;
     let runtime = runtime::local()?;
     let exit = runtime.block_on(async move {
         let (sender, events) = mpsc::unbounded_channel();
@@ -166,7 +172,8 @@ impl Supervisor {
         let mut child = signal(SignalKind::child())?;
 
         let mut actions = if self_upgrade::is_resuming() {
-            self.resume().context("cannot read the state of the previous supervisor")?;
+            self.resume()
+                .context("cannot read the state of the previous supervisor")?;
             Vec::new()
         } else {
             self.lifecycle.start()
@@ -200,7 +207,10 @@ impl Supervisor {
             Signal::TERM => self.stop("SIGTERM"),
             Signal::QUIT => self.stop("SIGQUIT"),
             Signal::INT => {
-                self.kill_at = self.shutdown.interrupt_timeout.map(|timeout| Instant::now() + timeout);
+                self.kill_at = self
+                    .shutdown
+                    .interrupt_timeout
+                    .map(|timeout| Instant::now() + timeout);
                 self.stop("SIGINT")
             }
             Signal::HUP => {
@@ -224,7 +234,11 @@ impl Supervisor {
     }
 
     /// A signal or a message that this process has taken from the kernel would be lost in `exec`, so it goes first.
-    async fn upgrade_self_if_idle(&mut self, signals: &mut Signals, events: &mut Events) -> Vec<Action> {
+    async fn upgrade_self_if_idle(
+        &mut self,
+        signals: &mut Signals,
+        events: &mut Events,
+    ) -> Vec<Action> {
         signals::postpone();
         // This lets the runtime deliver the signals that arrived before.
         tokio::task::yield_now().await;
@@ -273,7 +287,8 @@ impl Supervisor {
             return Err("restarts are disabled by the setting restart: off".into());
         }
         let path = self.path.display();
-        let image = Image::at(&self.path).map_err(|error| format!("cannot open {path}: {error}"))?;
+        let image =
+            Image::at(&self.path).map_err(|error| format!("cannot open {path}: {error}"))?;
         tracing::info!(program = %path, "SIGHUP: starting a new generation");
         self.next_image = NextImage::Waiting(image);
         Ok(())
@@ -292,7 +307,10 @@ impl Supervisor {
         };
         let living = self.generations.iter().filter(|(number, _)| needs(number));
         let listeners = living.flat_map(|(_, generation)| &generation.listeners);
-        let wanted: Vec<_> = listeners.chain(&self.last_good.listeners).cloned().collect();
+        let wanted: Vec<_> = listeners
+            .chain(&self.last_good.listeners)
+            .cloned()
+            .collect();
         self.sockets.keep(&wanted);
     }
 

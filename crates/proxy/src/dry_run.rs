@@ -49,11 +49,16 @@ pub enum DryRun {
 
 /// # Errors
 /// The server name is invalid, or a thread could not be started.
-pub fn run(snapshot: &Arc<Snapshot>, arrival: Arrival<'_>, request: Request<()>) -> io::Result<DryRun> {
+pub fn run(
+    snapshot: &Arc<Snapshot>,
+    arrival: Arrival<'_>,
+    request: Request<()>,
+) -> io::Result<DryRun> {
     // Canaries and weighted backends are drawn at random, but the same question should get the same answer.
     let seed = fastrand::get_seed();
     fastrand::seed(0);
-    let result = pipeline(snapshot).and_then(|pipeline| accept(&pipeline, snapshot, arrival, request));
+    let result =
+        pipeline(snapshot).and_then(|pipeline| accept(&pipeline, snapshot, arrival, request));
     fastrand::seed(seed);
     result
 }
@@ -62,9 +67,17 @@ fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
     let (settings, deadlines) = (&snapshot.settings, Deadlines::new());
     let log = AccessLogs::start(io::sink())?.for_worker();
     let journal = Journal::new(Arc::default(), log, deadlines.clone(), settings);
-    let upstream = Upstream::new(PoolLimits::new(settings), ClientTls::unverified(), deadlines.clone());
-    let worker =
-        WorkerState::new(Shared::new(snapshot.clone()).reader(), deadlines, journal, Default::default());
+    let upstream = Upstream::new(
+        PoolLimits::new(settings),
+        ClientTls::unverified(),
+        deadlines.clone(),
+    );
+    let worker = WorkerState::new(
+        Shared::new(snapshot.clone()).reader(),
+        deadlines,
+        journal,
+        Default::default(),
+    );
     Ok(Pipeline::new(
         worker,
         upstream,
@@ -79,7 +92,12 @@ fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
 fn accept(
     pipeline: &Rc<Pipeline>,
     snapshot: &Snapshot,
-    Arrival { site, server_name, client, only_redirects }: Arrival<'_>,
+    Arrival {
+        site,
+        server_name,
+        client,
+        only_redirects,
+    }: Arrival<'_>,
     request: Request<()>,
 ) -> io::Result<DryRun> {
     let peer = SocketAddr::new(client, 0);
@@ -88,35 +106,60 @@ fn accept(
         connection.only_redirects = only_redirects;
         connection.dry_run(request.into())
     };
-    let Some(name) = server_name else { return Ok(DryRun::Routed(None, route(None).into())) };
+    let Some(name) = server_name else {
+        return Ok(DryRun::Routed(None, route(None).into()));
+    };
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),
-        None => {
-            snapshot.answer(TlsPort::Https, site, hello, None, clock::seconds()).map(HelloAction::Handshake)
-        }
+        None => snapshot
+            .answer(TlsPort::Https, site, hello, None, clock::seconds())
+            .map(HelloAction::Handshake),
     });
-    Ok(match answer.ok_or_else(|| io::Error::other("the host is not a valid TLS server name"))? {
-        Err(error) => DryRun::HandshakeRejected(error),
-        Ok(HelloAction::Challenge(_)) => DryRun::HandshakeRejected(HandshakeError::NoRoute),
-        Ok(HelloAction::Passthrough(passed)) => DryRun::Routed(None, relay(pipeline, &passed, client).into()),
-        Ok(HelloAction::Handshake(decision)) => {
-            let certificate = Some(decision.identity.certificate.clone());
-            let listener = snapshot.listener(site, server_name);
-            let listener = listener.filter(|listener| listener.mode == ListenerMode::TlsTerminate);
-            match listener.and_then(|listener| listener.backend(server_name)) {
-                Some(passed) => DryRun::Routed(certificate, relay(pipeline, &passed, client).into()),
-                None => DryRun::Routed(certificate, route(Some(decision.identity)).into()),
+    Ok(
+        match answer.ok_or_else(|| io::Error::other("the host is not a valid TLS server name"))? {
+            Err(error) => DryRun::HandshakeRejected(error),
+            Ok(HelloAction::Challenge(_)) => DryRun::HandshakeRejected(HandshakeError::NoRoute),
+            Ok(HelloAction::Passthrough(passed)) => {
+                DryRun::Routed(None, relay(pipeline, &passed, client).into())
             }
-        }
-    })
+            Ok(HelloAction::Handshake(decision)) => {
+                let certificate = Some(decision.identity.certificate.clone());
+                let listener = snapshot.listener(site, server_name);
+                let listener =
+                    listener.filter(|listener| listener.mode == ListenerMode::TlsTerminate);
+                match listener.and_then(|listener| listener.backend(server_name)) {
+                    Some(passed) => {
+                        DryRun::Routed(certificate, relay(pipeline, &passed, client).into())
+                    }
+                    None => DryRun::Routed(certificate, route(Some(decision.identity)).into()),
+                }
+            }
+        },
+    )
 }
 
 fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
     let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tls, client);
     let outcome = passthrough::admit(pipeline, &passed.passthrough, None, client, &mut record)
-        .map(|(cluster, _)| Forwarding { cluster, target: None })
-        .map_err(|(status, reason)| LocalResponse { status, reason, location: None });
-    let (route, admission) =
-        (Some(passed.passthrough.route.clone()), outcome.is_ok().then(Admission::default));
-    Routing { is_relayed: true, of_gateway: None, listener_filters: None, route, admission, outcome }
+        .map(|(cluster, _)| Forwarding {
+            cluster,
+            target: None,
+        })
+        .map_err(|(status, reason)| LocalResponse {
+            status,
+            reason,
+            location: None,
+        });
+    let (route, admission) = (
+        Some(passed.passthrough.route.clone()),
+        outcome.is_ok().then(Admission::default),
+    );
+    Routing {
+        is_relayed: true,
+        of_gateway: None,
+        listener_filters: None,
+        route,
+        admission,
+        outcome,
+    }
 }

@@ -28,7 +28,8 @@ pub fn check_response(bytes: &[u8]) {
 
 /// The decoded data must not be longer than the input.
 pub fn chunked_body(bytes: &[u8]) {
-    let (mut decoder, mut input, mut length) = (ChunkDecoder::of_request(), BytesMut::from(bytes), 0);
+    let (mut decoder, mut input, mut length) =
+        (ChunkDecoder::of_request(), BytesMut::from(bytes), 0);
     while let Ok(Some(Decoded::Data(data))) = decoder.decode(&mut input) {
         length += data.len();
     }
@@ -37,10 +38,17 @@ pub fn chunked_body(bytes: &[u8]) {
 
 /// Frames of a client after the preface. The server responds to each request with its headers and body.
 pub fn http2_frames(bytes: &[u8]) {
-    let limits = http2::ReceiveLimits { streams: 10, header_bytes: 4096 };
+    let limits = http2::ReceiveLimits {
+        streams: 10,
+        header_bytes: 4096,
+    };
     let config = http2::Config {
         limits,
-        windows: http2::Windows { initial: 4096, largest: 8192, spare: 10_000 },
+        windows: http2::Windows {
+            initial: 4096,
+            largest: 8192,
+            spare: 10_000,
+        },
         extended_connect: true,
     };
     let (mut client, server) = tokio::io::duplex(1 << 20);
@@ -53,12 +61,18 @@ pub fn http2_frames(bytes: &[u8]) {
     // Each poll reads up to 64 KiB.
     for _ in 0..4 {
         let end = connection.poll(cx, |mut request| {
-            let headers = request.head.as_ref().map(|head| head.headers.clone()).unwrap_or_default();
+            let headers = request
+                .head
+                .as_ref()
+                .map(|head| head.headers.clone())
+                .unwrap_or_default();
             let _ = request.response.send_head(StatusCode::OK, &headers, false);
             requests.push(request);
         });
         for http2::Request { body, response, .. } in &mut requests {
-            while let Some(Poll::Ready(Some(Ok(mut data)))) = body.as_mut().map(|body| body.poll_data(cx)) {
+            while let Some(Poll::Ready(Some(Ok(mut data)))) =
+                body.as_mut().map(|body| body.poll_data(cx))
+            {
                 let length = data.len();
                 let _ = response.poll_send(cx, &mut data, false);
                 body.iter_mut().for_each(|body| body.release(length));
@@ -80,7 +94,12 @@ pub fn passwords(bytes: &[u8]) {
 
 /// The result must not depend on the size of the reads.
 pub fn request_head(bytes: &[u8]) {
-    let limits = HeadLimits { bytes: 4096, fields: 100, keeps_case: false, is_tolerant: false };
+    let limits = HeadLimits {
+        bytes: 4096,
+        fields: 100,
+        keeps_case: false,
+        is_tolerant: false,
+    };
     let whole = take_head(&mut BytesMut::from(bytes), &mut 0, limits);
     let (mut input, mut scanned) = (BytesMut::new(), 0);
     for byte in bytes {

@@ -83,7 +83,10 @@ impl Drop for Running {
 /// Checks the endpoints in the current snapshot until `shared` is dropped.
 pub async fn run(shared: Shared) {
     let mut published = shared.published();
-    let checker = Rc::new(Checker { places: Semaphore::new(MAX_CHECKS), resolver: Resolver::default() });
+    let checker = Rc::new(Checker {
+        places: Semaphore::new(MAX_CHECKS),
+        resolver: Resolver::default(),
+    });
     let mut running = HashMap::new();
     loop {
         running = follow(shared.load().clusters.0.values(), running, &checker);
@@ -103,17 +106,22 @@ fn follow<'a>(
     let mut wanted = HashMap::new();
     for checked in clusters.into_iter().flat_map(checked).map(Rc::new) {
         let identity = Arc::as_ptr(&checked.health).addr();
-        let goes_on = running.remove(&identity).filter(|Running { checked: old, .. }| {
-            // The addresses of a name get the options of the cluster that resolves it.
-            old.check == checked.check && old.cluster.balancing == checked.cluster.balancing
-        });
+        let goes_on = running
+            .remove(&identity)
+            .filter(|Running { checked: old, .. }| {
+                // The addresses of a name get the options of the cluster that resolves it.
+                old.check == checked.check && old.cluster.balancing == checked.cluster.balancing
+            });
         let start = || {
             let (own, checker) = (checked.clone(), checker.clone());
             let task = match checked.cluster.name() {
                 Some(_) => spawn_local(own.watch_name(checker)),
                 None => spawn_local(own.watch(checker)),
             };
-            Running { checked, task: task.abort_handle() }
+            Running {
+                checked,
+                task: task.abort_handle(),
+            }
         };
         wanted.insert(identity, goes_on.unwrap_or_else(start));
     }
@@ -122,7 +130,9 @@ fn follow<'a>(
         checked.health.check_passed();
         if checked.cluster.name().is_some() {
             let addresses = checked.cluster.live();
-            (0..).map_while(|at| addresses.health(at)).for_each(|health| _ = health.check_passed());
+            (0..)
+                .map_while(|at| addresses.health(at))
+                .for_each(|health| _ = health.check_passed());
         }
     }
     wanted
@@ -130,7 +140,11 @@ fn follow<'a>(
 
 fn checked(cluster: &Arc<Cluster>) -> impl Iterator<Item = Checked> {
     let endpoints = cluster.check.iter().flat_map(|check| {
-        cluster.endpoints.iter().enumerate().map(move |(at, endpoint)| (check, at, endpoint))
+        cluster
+            .endpoints
+            .iter()
+            .enumerate()
+            .map(move |(at, endpoint)| (check, at, endpoint))
     });
     endpoints.filter_map(|(check, at, endpoint)| {
         Some(Checked {
@@ -146,8 +160,11 @@ impl Checked {
     async fn watch_name(self: Rc<Self>, checker: Rc<Checker>) {
         let mut running = HashMap::new();
         loop {
-            let addresses =
-                checker.resolver.resolve(&self.cluster).await.map_err(|error| with_causes(&error.into()));
+            let addresses = checker
+                .resolver
+                .resolve(&self.cluster)
+                .await
+                .map_err(|error| with_causes(&error.into()));
             match &addresses {
                 Ok(_) => self.passed(),
                 Err(error) => self.failed(&CheckError::Name(error.clone())),
@@ -165,7 +182,9 @@ impl Checked {
             let outcome = {
                 // The semaphore is never closed.
                 let _place = checker.places.acquire().await;
-                timeout(TIMEOUT, self.check()).await.unwrap_or(Err(CheckError::Timeout))
+                timeout(TIMEOUT, self.check())
+                    .await
+                    .unwrap_or(Err(CheckError::Timeout))
             };
             match outcome {
                 Ok(()) => {
@@ -203,9 +222,16 @@ impl Checked {
             Endpoint::Unix(path) => {
                 http_exchange::status(connect_unix(path).await?, self.request("localhost")?).await?
             }
-            other => self.over_tcp(TcpStream::connect(&*Vec::from_iter(other.addresses())).await?).await?,
+            other => {
+                self.over_tcp(TcpStream::connect(&*Vec::from_iter(other.addresses())).await?)
+                    .await?
+            }
         };
-        if status.is_success() || status.is_redirection() { Ok(()) } else { Err(CheckError::Status(status)) }
+        if status.is_success() || status.is_redirection() {
+            Ok(())
+        } else {
+            Err(CheckError::Status(status))
+        }
     }
 
     async fn over_tcp(&self, tcp: TcpStream) -> Result<StatusCode, CheckError> {
@@ -217,7 +243,9 @@ impl Checked {
             return Ok(http_exchange::status(tcp, request).await?);
         }
         let address = tcp.peer_addr()?.ip();
-        let tls = ClientTls::unverified().connect(tcp, &address.to_string(), address, Alpn::Http1).await?;
+        let tls = ClientTls::unverified()
+            .connect(tcp, &address.to_string(), address, Alpn::Http1)
+            .await?;
         Ok(http_exchange::status(tls, request).await?)
     }
 
@@ -226,7 +254,10 @@ impl Checked {
         *request.uri_mut() = self.check.path.clone().into();
         let fields = request.headers_mut();
         fields.insert(HOST, authority.parse().map_err(|_| ExchangeError::Http)?);
-        fields.insert(USER_AGENT, http::HeaderValue::from_static("portcullis-health-check"));
+        fields.insert(
+            USER_AGENT,
+            http::HeaderValue::from_static("portcullis-health-check"),
+        );
         fields.insert(CONNECTION, http::HeaderValue::from_static("close"));
         Ok(request)
     }

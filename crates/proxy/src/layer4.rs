@@ -52,8 +52,13 @@ struct RelayTarget<'a> {
 
 impl Client {
     fn proxied(&self) -> Option<Proxied> {
-        let destination = self.destination.or_else(|| self.stream.tcp()?.local_addr().ok())?;
-        Some(Proxied { client: self.address, destination })
+        let destination = self
+            .destination
+            .or_else(|| self.stream.tcp()?.local_addr().ok())?;
+        Some(Proxied {
+            client: self.address,
+            destination,
+        })
     }
 }
 
@@ -70,8 +75,9 @@ impl Drop for RecordedRelay<'_> {
     fn drop(&mut self) {
         let (received, sent) = self.relay.passed();
         // A few bytes may be the FIN or the overhead of TLS.
-        let unsent =
-            (sent > UNTRACKED).then(|| self.relay.a.unsent()).filter(|unsent| *unsent >= MIN_PROGRESS);
+        let unsent = (sent > UNTRACKED)
+            .then(|| self.relay.a.unsent())
+            .filter(|unsent| *unsent >= MIN_PROGRESS);
         self.record.received = received.saturating_sub(self.added);
         self.record.sent = sent.saturating_sub(unsent.unwrap_or(0));
         self.record.upstream = Some(self.started.elapsed());
@@ -125,13 +131,29 @@ async fn relay(
     let _open = stats.open.count();
 
     let started = Instant::now();
-    let header = target.proxy_header.and_then(|version| Some(client.proxied()?.header(version)));
+    let header = target
+        .proxy_header
+        .and_then(|version| Some(client.proxied()?.header(version)));
     let header = header.unwrap_or_default();
     let added = header.len() as u64;
-    let first = if header.is_empty() { client.sent } else { [header, client.sent].concat() };
+    let first = if header.is_empty() {
+        client.sent
+    } else {
+        [header, client.sent].concat()
+    };
     let idle = worker.settings().proxy_stream_timeout;
-    let relay = Relay::new((client.stream, first), (backend, Vec::new()), &worker.deadlines, idle);
-    let RecordedRelay { relay, record, .. } = &mut RecordedRelay { relay, record, added, started };
+    let relay = Relay::new(
+        (client.stream, first),
+        (backend, Vec::new()),
+        &worker.deadlines,
+        idle,
+    );
+    let RecordedRelay { relay, record, .. } = &mut RecordedRelay {
+        relay,
+        record,
+        added,
+        started,
+    };
     let ended = poll_fn(|cx| match guard.poll_denied(cx) {
         Poll::Ready(()) => Poll::Ready(Err("policy_changed")),
         Poll::Pending => relay.poll(cx).map_err(|error| match error.kind() {
@@ -152,5 +174,9 @@ async fn relay(
 fn refuse(record: &mut Record, status: StatusCode, reason: &'static str, stats: &Relayed) {
     record.status = status;
     record.set_reason(reason);
-    if status == StatusCode::FORBIDDEN { stats.denied.add_one() } else { stats.unavailable.add_one() }
+    if status == StatusCode::FORBIDDEN {
+        stats.denied.add_one()
+    } else {
+        stats.unavailable.add_one()
+    }
 }

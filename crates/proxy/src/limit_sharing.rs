@@ -65,7 +65,11 @@ impl LimitSharing {
     ///
     /// # Errors
     /// The thread could not be started.
-    pub fn configure(&mut self, limiter: &Arc<Limiter>, server: &ConfiguredServer) -> io::Result<()> {
+    pub fn configure(
+        &mut self,
+        limiter: &Arc<Limiter>,
+        server: &ConfiguredServer,
+    ) -> io::Result<()> {
         if *self.server.borrow() != *server {
             self.server.send_replace(server.clone());
         }
@@ -77,7 +81,9 @@ impl LimitSharing {
             };
             self.thread = Some(task.start()?);
         }
-        limiter.pending.set_enabled(matches!(server, ConfiguredServer::Usable(_)));
+        limiter
+            .pending
+            .set_enabled(matches!(server, ConfiguredServer::Usable(_)));
         Ok(())
     }
 
@@ -98,12 +104,16 @@ struct Task {
 
 impl Task {
     fn start(self) -> io::Result<oneshot::Receiver<()>> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
         let (running, ended) = oneshot::channel();
-        std::thread::Builder::new().name("limit-sharing".into()).spawn(move || {
-            runtime.block_on(self.run());
-            _ = running.send(());
-        })?;
+        std::thread::Builder::new()
+            .name("limit-sharing".into())
+            .spawn(move || {
+                runtime.block_on(self.run());
+                _ = running.send(());
+            })?;
         Ok(ended)
     }
 
@@ -113,7 +123,9 @@ impl Task {
             let changed = match configured {
                 ConfiguredServer::Usable(server) => self.follow(&server).await,
                 ConfiguredServer::UnusableSecret(name) => {
-                    self.report_outage(format!("Secret {name} of rate-limit-server-secret cannot be used"));
+                    self.report_outage(format!(
+                        "Secret {name} of rate-limit-server-secret cannot be used"
+                    ));
                     self.servers.changed().await
                 }
                 ConfiguredServer::None => {
@@ -132,14 +144,22 @@ impl Task {
         let (mut connection, mut peers, mut checked) = (None, Vec::new(), Instant::now());
         loop {
             let batch = self.limiter.pending.take();
-            if connection.is_none() || !batch.namespaces.is_empty() || checked.elapsed() >= LONG_PAUSE {
+            if connection.is_none()
+                || !batch.namespaces.is_empty()
+                || checked.elapsed() >= LONG_PAUSE
+            {
                 connection = self.send(server, connection, &mut peers, &batch).await;
                 checked = Instant::now();
             }
-            let pause = if connection.is_some() { PAUSE } else { LONG_PAUSE };
+            let pause = if connection.is_some() {
+                PAUSE
+            } else {
+                LONG_PAUSE
+            };
             if let Ok(changed) = timeout(pause, self.servers.changed()).await {
                 if connection.is_some() {
-                    self.send(server, connection, &mut peers, &self.limiter.pending.take()).await;
+                    self.send(server, connection, &mut peers, &self.limiter.pending.take())
+                        .await;
                 }
                 return changed;
             }
@@ -163,7 +183,9 @@ impl Task {
             connection.add(batch, &self.limiter).await?;
             Ok::<_, ServerError>(connection)
         };
-        let result = timeout(server.timeout, exchange).await.unwrap_or(Err(ServerError::Timeout));
+        let result = timeout(server.timeout, exchange)
+            .await
+            .unwrap_or(Err(ServerError::Timeout));
         self.status.overflow.add(batch.overflow);
         match &result {
             Ok(_) => {
@@ -175,7 +197,10 @@ impl Task {
             }
             Err(error) => {
                 self.status.failed.add(batch.requests());
-                self.report_outage(format!("The rate limit server {} is unavailable: {error}", server.url));
+                self.report_outage(format!(
+                    "The rate limit server {} is unavailable: {error}",
+                    server.url
+                ));
             }
         }
         result.ok()

@@ -80,7 +80,8 @@ impl ClientConnection {
                 context.plan.allowance = allowance;
                 match admitted {
                     Ok(mut request) => {
-                        break 'response forward::forward(&mut request, &mut context, interim).await;
+                        break 'response forward::forward(&mut request, &mut context, interim)
+                            .await;
                     }
                     Err(refusal) => refusal,
                 }
@@ -94,8 +95,9 @@ impl ClientConnection {
             response = Box::pin(respond::replace_error(response, &mut context)).await;
         }
         if context.accel.is_some() {
-            let next = respond::redirect(&mut response, &mut head, authority.as_ref(), &mut context)
-                .map(|(head, accel)| Box::pin(self.serve(head, interim, Some(accel))));
+            let next =
+                respond::redirect(&mut response, &mut head, authority.as_ref(), &mut context)
+                    .map(|(head, accel)| Box::pin(self.serve(head, interim, Some(accel))));
             if let Some(next) = next {
                 drop(context);
                 return next.await;
@@ -111,8 +113,8 @@ async fn admit<'a, 'c: 'a>(
     authority: &'a mut Option<HeaderValue>,
     context: &mut RequestContext<'c>,
 ) -> Result<BackendRequest<'a>, Box<Refusal>> {
-    let mut request =
-        receive::receive(head, authority, context).inspect_err(|_| route::withhold_unrouted(context))?;
+    let mut request = receive::receive(head, authority, context)
+        .inspect_err(|_| route::withhold_unrouted(context))?;
     let outcome = match decide(&mut request, context).await {
         Ok((matched, admitted)) => prepare::prepare(request, matched, admitted, context),
         Err(refusal) => {
@@ -142,7 +144,12 @@ async fn decide(
     let admitted = access::decide(request, &matched, context).await?;
     request.check_data()?;
     if buffering::applies(request, &matched.route.policy) {
-        Box::pin(buffering::buffer(request, &matched.route, &mut context.record)).await?;
+        Box::pin(buffering::buffer(
+            request,
+            &matched.route,
+            &mut context.record,
+        ))
+        .await?;
     }
     Ok((matched, admitted))
 }

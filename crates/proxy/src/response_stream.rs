@@ -33,8 +33,12 @@ pub trait ResponseStream {
 
     /// Sends the start of `data`, removes it from `data` and returns its length. Must be called again until `data` is
     /// empty. `last` ends the response after all of `data`.
-    fn poll_send(&mut self, cx: &mut Context<'_>, data: &mut Bytes, last: bool)
-    -> Poll<Result<usize, Reset>>;
+    fn poll_send(
+        &mut self,
+        cx: &mut Context<'_>,
+        data: &mut Bytes,
+        last: bool,
+    ) -> Poll<Result<usize, Reset>>;
 
     /// Trailers end the response.
     fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset>;

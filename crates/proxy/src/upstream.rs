@@ -173,8 +173,14 @@ impl Upstream {
 
     /// Lets retries use the endpoints of the newest snapshot.
     #[must_use]
-    pub fn following(self, find: impl Fn(&Arc<ClusterKey>) -> Option<Arc<Cluster>> + 'static) -> Self {
-        Self { find_cluster: Box::new(find), ..self }
+    pub fn following(
+        self,
+        find: impl Fn(&Arc<ClusterKey>) -> Option<Arc<Cluster>> + 'static,
+    ) -> Self {
+        Self {
+            find_cluster: Box::new(find),
+            ..self
+        }
     }
 
     #[must_use]
@@ -202,7 +208,10 @@ impl Upstream {
     /// [`ResponseBody::Upgraded`]. `Upgrade` is not sent to HTTP/2 backends, and CONNECT is not forwarded. Interim
     /// responses other than 100 are added to `interim`. `bound` belongs to the client connection, and is `None` for
     /// subrequests. `request` gets its head back if the response has an `X-Accel-Redirect` to follow.
-    #[expect(clippy::too_many_arguments, reason = "a struct would be stored twice in the future")]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "a struct would be stored twice in the future"
+    )]
     pub async fn forward<B: UploadBody>(
         &self,
         backend: SelectedBackend<'_>,
@@ -218,16 +227,34 @@ impl Upstream {
         if parts.method == Method::CONNECT {
             return Err(FailureReason::Method.into());
         }
-        let RoutePolicy { persistence, keeps_case, is_tolerant, .. } = *backend.policy;
-        let head =
-            OutgoingHead { parts: &parts, client_fields, interim, persistence, keeps_case, is_tolerant };
-        let SelectedBackend { cluster: configured, policy, preference, stats } = backend;
+        let RoutePolicy {
+            persistence,
+            keeps_case,
+            is_tolerant,
+            ..
+        } = *backend.policy;
+        let head = OutgoingHead {
+            parts: &parts,
+            client_fields,
+            interim,
+            persistence,
+            keeps_case,
+            is_tolerant,
+        };
+        let SelectedBackend {
+            cluster: configured,
+            policy,
+            preference,
+            stats,
+        } = backend;
         let mut live = match configured.name() {
             None => LiveCluster::Configured(configured),
             Some(_) => Box::pin(self.live(configured, policy.connect_timeout, admit)).await?,
         };
         let binding = Binding::of(head, bound, configured, preference);
-        let preference = binding.as_ref().map_or(preference, |binding| binding.preference());
+        let preference = binding
+            .as_ref()
+            .map_or(preference, |binding| binding.preference());
         let mut tried = Attempts::default();
         let started = self.deadlines.now();
         let mut check = Some(idle_check(&parts.method, &body));
@@ -235,31 +262,56 @@ impl Upstream {
         loop {
             let cluster = &*live;
             let Some(mut choice) = tried.next(cluster, preference) else {
-                return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
+                return Err(FailureReason::NoEndpoint(
+                    cluster.unavailable.unwrap_or("no endpoint"),
+                )
+                .into());
             };
             choice.stats = stats;
             let endpoint = choice.endpoint;
             let transport = admit(endpoint)?;
             self.connector.check(endpoint)?;
             let key = self.key(endpoint, transport, policy, head);
-            let of_login = binding.as_ref().and_then(|binding| binding.pools(&key, || self.bound_pools()));
+            let of_login = binding
+                .as_ref()
+                .and_then(|binding| binding.pools(&key, || self.bound_pools()));
             let pools = of_login.as_deref().unwrap_or(&self.pools);
             let may_move = &|| {
                 parts.method.is_idempotent()
                     && body.is_possible()
                     && self.without(configured, endpoint).is_some()
             };
-            let timeouts = Timeouts { send: policy.send_timeout, read: policy.read_timeout };
-            let patience = Patience { timeouts, health: choice.health(), may_move };
+            let timeouts = Timeouts {
+                send: policy.send_timeout,
+                read: policy.read_timeout,
+            };
+            let patience = Patience {
+                timeouts,
+                health: choice.health(),
+                may_move,
+            };
             let too_late = tried.too_late;
-            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check, too_late, patience };
+            let attempt = Attempt {
+                pools,
+                key: &key,
+                choice: &choice,
+                policy,
+                check,
+                too_late,
+                patience,
+            };
             let (delay, newer) = {
                 let waiting = Waiting::start(&choice, &self.deadlines);
                 let outcome = match (retries.rule, key.protocol) {
-                    (None, PoolProtocol::Http1) => self.send_http1(&attempt, head, body.start()).await,
+                    (None, PoolProtocol::Http1) => {
+                        self.send_http1(&attempt, head, body.start()).await
+                    }
                     // Boxed, as is connecting, to keep the future of the common case small.
                     (rule, _) => {
-                        pin_in_place(|| self.send_within(rule, started, &attempt, head, body.start())).await
+                        pin_in_place(|| {
+                            self.send_within(rule, started, &attempt, head, body.start())
+                        })
+                        .await
                     }
                 };
                 waiting.end();
@@ -282,14 +334,19 @@ impl Upstream {
                         Failure::Error(error)
                     }
                 };
-                if configured.name().is_some() && outcome.as_ref().is_err_and(UpstreamError::is_unreachable) {
+                if configured.name().is_some()
+                    && outcome.as_ref().is_err_and(UpstreamError::is_unreachable)
+                {
                     // The name may have moved. Otherwise the first error stands.
                     let _ = Box::pin(self.connector.resolver.resolve(configured)).await;
                 }
                 let elapsed = self.deadlines.now().since(started);
-                let newer = self.without(configured, endpoint).inspect(|_| tried.forget_endpoints());
+                let newer = self
+                    .without(configured, endpoint)
+                    .inspect(|_| tried.forget_endpoints());
                 let next = newer.as_deref().unwrap_or(cluster);
-                let Some(delay) = retries.plan(failure, &parts.method, next, &mut tried, elapsed) else {
+                let Some(delay) = retries.plan(failure, &parts.method, next, &mut tried, elapsed)
+                else {
                     return outcome;
                 };
                 if !body.is_possible() {
@@ -317,7 +374,9 @@ impl Upstream {
     pub fn sweep(&self) {
         self.pools.sweep();
         self.connector.tunnels.sweep();
-        self.bound.borrow_mut().retain(|pools| pools.upgrade().inspect(|pools| pools.sweep()).is_some());
+        self.bound
+            .borrow_mut()
+            .retain(|pools| pools.upgrade().inspect(|pools| pools.sweep()).is_some());
     }
 
     /// Whether there are no connections to sweep.
@@ -347,13 +406,21 @@ impl Upstream {
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
         let sent = pin!(async {
             match attempt.key.protocol {
-                PoolProtocol::Http1 | PoolProtocol::Opaque => self.send_http1(attempt, head, body).await,
+                PoolProtocol::Http1 | PoolProtocol::Opaque => {
+                    self.send_http1(attempt, head, body).await
+                }
                 PoolProtocol::Http2 => self.send_http2(attempt, head, body).await,
             }
         });
         let Some(rule) = rule else { return sent.await };
         let (choice, client, deadlines) = (attempt.choice, head.client_fields, &self.deadlines);
-        let overdue = RequestTimeout { choice, client, deadlines, started, timeout: rule.request_timeout };
+        let overdue = RequestTimeout {
+            choice,
+            client,
+            deadlines,
+            started,
+            timeout: rule.request_timeout,
+        };
         let outcome = match rule.backend_timeout {
             Some(timeout) => deadlines.timeout(timeout, sent).await,
             None => Ok(sent.await),
@@ -368,7 +435,14 @@ impl Upstream {
         head: OutgoingHead<'_>,
         body: AttemptBody<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let &Attempt { pools, key, choice, policy, check, .. } = attempt;
+        let &Attempt {
+            pools,
+            key,
+            choice,
+            policy,
+            check,
+            ..
+        } = attempt;
         let stack = pools.http1.stack(key);
         let idle = check.and_then(|check| stack.take(check)).filter(|idle| {
             // A new connection would lack the login of a bound one.
@@ -378,7 +452,15 @@ impl Upstream {
             Some(connection) => connection,
             None => Box::pin(self.connect(key, choice, policy)).await?,
         };
-        http1::send(connection, stack, head, body, &attempt.patience, &self.deadlines).await
+        http1::send(
+            connection,
+            stack,
+            head,
+            body,
+            &attempt.patience,
+            &self.deadlines,
+        )
+        .await
     }
 
     async fn send_http2<B: UploadBody>(
@@ -387,7 +469,14 @@ impl Upstream {
         head: OutgoingHead<'_>,
         body: AttemptBody<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let &Attempt { pools, key, choice, policy, too_late, .. } = attempt;
+        let &Attempt {
+            pools,
+            key,
+            choice,
+            policy,
+            too_late,
+            ..
+        } = attempt;
         body.keep_unsent();
         let length = match body.size_hint().exact() {
             // gRPC calls state no length, but most arrive whole. Reading a body would send `100 Continue`.
@@ -403,15 +492,27 @@ impl Upstream {
         };
         let size = http2::HeadSize::of(head.parts);
         // A backend may take only a few requests on each connection, so each repetition moves to the front of one.
-        let position = if too_late < 2 { u32::MAX } else { 128_u32.checked_shr(too_late).unwrap_or(0) };
-        let may_use =
-            |open: &SharedConnection| size.is_safe(open.max_header_list()) && open.streams() <= position;
+        let position = if too_late < 2 {
+            u32::MAX
+        } else {
+            128_u32.checked_shr(too_late).unwrap_or(0)
+        };
+        let may_use = |open: &SharedConnection| {
+            size.is_safe(open.max_header_list()) && open.streams() <= position
+        };
         let connect = async || {
             let dial = choice.dial(&self.deadlines, policy.connect_timeout);
             dial.conclude(self.connect_http2(key).await)
         };
-        let lease = pools.http2.lease(key, upload, policy.connect_timeout, may_use, connect).await?;
-        let scheme = if key.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
+        let lease = pools
+            .http2
+            .lease(key, upload, policy.connect_timeout, may_use, connect)
+            .await?;
+        let scheme = if key.tls.is_some() {
+            Scheme::HTTPS
+        } else {
+            Scheme::HTTP
+        };
         http2::send(lease, head, &scheme, body, &attempt.patience).await
     }
 
@@ -420,8 +521,11 @@ impl Upstream {
         let probe = stream.socket().map(Probe::of);
         let connection =
             SharedConnection::establish(stream, probe, http2::STREAM_WINDOW, &self.deadlines).await;
-        connection
-            .map_err(|error| UpstreamError::new(FailureReason::Http2).caused_by(error).retry(Retry::Safe))
+        connection.map_err(|error| {
+            UpstreamError::new(FailureReason::Http2)
+                .caused_by(error)
+                .retry(Retry::Safe)
+        })
     }
 
     async fn connect(
@@ -431,7 +535,10 @@ impl Upstream {
         policy: &RoutePolicy,
     ) -> Result<Box<UpstreamConnection>, UpstreamError> {
         let stream = self.open(key, choice, policy.connect_timeout).await?;
-        Ok(Box::new(UpstreamConnection::new(stream, self.deadlines.now())))
+        Ok(Box::new(UpstreamConnection::new(
+            stream,
+            self.deadlines.now(),
+        )))
     }
 
     async fn open(
@@ -458,7 +565,9 @@ impl Upstream {
         let (protocol, secured) = match policy.protocol {
             BackendProtocol::Http1 => (PoolProtocol::Http1, false),
             BackendProtocol::Https => (PoolProtocol::Http1, true),
-            BackendProtocol::ClientScheme => (PoolProtocol::Http1, head.client_fields.selects_tls()),
+            BackendProtocol::ClientScheme => {
+                (PoolProtocol::Http1, head.client_fields.selects_tls())
+            }
             BackendProtocol::H2c => (PoolProtocol::Http2, false),
             BackendProtocol::Grpcs => (PoolProtocol::Http2, true),
         };
@@ -468,12 +577,23 @@ impl Upstream {
             (false, Some(stated)) => stated.tls.clone(),
             (false, None) => self.tls.clone(),
         };
-        let name =
-            || stated.and_then(|stated| stated.name.clone()).unwrap_or_else(|| server_name(head.parts));
-        let tls = secured.then(|| TlsIdentity { tls: tls(), server_name: name() });
+        let name = || {
+            stated
+                .and_then(|stated| stated.name.clone())
+                .unwrap_or_else(|| server_name(head.parts))
+        };
+        let tls = secured.then(|| TlsIdentity {
+            tls: tls(),
+            server_name: name(),
+        });
         // HBONE tunnels are only used for plain connections.
         let via = transport.tunnel.filter(|_| tls.is_none());
-        PoolKey { endpoint: endpoint.clone(), tls, protocol, via }
+        PoolKey {
+            endpoint: endpoint.clone(),
+            tls,
+            protocol,
+            via,
+        }
     }
 }
 
@@ -484,12 +604,21 @@ fn restore_head<B: Default>(request: &mut Request<B>, parts: &RequestParts) {
 
 /// The thorough check costs a system call.
 fn idle_check(method: &Method, body: &impl Body) -> IdleCheck {
-    if method.is_idempotent() && body.is_end_stream() { IdleCheck::Cheap } else { IdleCheck::Thorough }
+    if method.is_idempotent() && body.is_end_stream() {
+        IdleCheck::Cheap
+    } else {
+        IdleCheck::Thorough
+    }
 }
 
 /// Returns the name for SNI and certificate verification: the host of the request.
 fn server_name(parts: &RequestParts) -> Box<str> {
-    let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    let host = host.or_else(|| parts.uri.authority().map(|authority| authority.as_str())).unwrap_or("");
+    let host = parts
+        .headers
+        .get(header::HOST)
+        .and_then(|host| host.to_str().ok());
+    let host = host
+        .or_else(|| parts.uri.authority().map(|authority| authority.as_str()))
+        .unwrap_or("");
     canonical_host(host).map_or_else(|_| host.into(), |name| name.into())
 }

@@ -85,31 +85,55 @@ pub struct WorkerParts {
 /// # Errors
 /// The runtime or its sockets could not be created.
 pub fn run(parts: WorkerParts) -> io::Result<()> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build_local(Default::default())?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build_local(Default::default())?;
     runtime.block_on(serve(parts))
 }
 
 async fn serve(parts: WorkerParts) -> io::Result<()> {
-    let WorkerParts { commands, shared, stats, access_log, files, memory, spool, providers, .. } = parts;
-    let WorkerParts { limiter, password_cache, untrusted_peers, upstream_tls, mesh_tls, api_server, .. } =
-        parts;
+    let WorkerParts {
+        commands,
+        shared,
+        stats,
+        access_log,
+        files,
+        memory,
+        spool,
+        providers,
+        ..
+    } = parts;
+    let WorkerParts {
+        limiter,
+        password_cache,
+        untrusted_peers,
+        upstream_tls,
+        mesh_tls,
+        api_server,
+        ..
+    } = parts;
     let deadlines = Deadlines::new();
     let snapshot = shared.load();
     // Called only for names and retries, also while the worker reads its own snapshot.
     let (newest, backends) = (shared.clone(), shared.clone());
     let is_protected = move |address| {
         let snapshot = newest.load();
-        snapshot.workloads.may_guard(address, &snapshot.settings.mesh_root_namespace)
+        snapshot
+            .workloads
+            .may_guard(address, &snapshot.settings.mesh_root_namespace)
     };
     let journal = Journal::new(stats, access_log, deadlines.clone(), &snapshot.settings);
-    let upstream = Upstream::new(PoolLimits::new(&snapshot.settings), upstream_tls, deadlines.clone())
-        .with_max_idle(files.idle)
-        .with_mesh(mesh_tls)
-        .in_cluster(api_server)
-        .remembering(parts.last_addresses)
-        .protecting_addresses(is_protected)
-        .following(move |key| backends.load().newest_cluster(key).cloned());
+    let upstream = Upstream::new(
+        PoolLimits::new(&snapshot.settings),
+        upstream_tls,
+        deadlines.clone(),
+    )
+    .with_max_idle(files.idle)
+    .with_mesh(mesh_tls)
+    .in_cluster(api_server)
+    .remembering(parts.last_addresses)
+    .protecting_addresses(is_protected)
+    .following(move |key| backends.load().newest_cluster(key).cloned());
     windows::share_budget(parts.pools.window_growth.clone());
     let state = WorkerState::new(shared.reader(), deadlines.clone(), journal, parts.pools);
     let worker = Rc::new(Worker {
@@ -146,7 +170,9 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
 async fn drain(worker: &Rc<Worker>, limit: Duration) {
     worker.drain.start();
     let started = worker.state.deadlines.now();
-    while worker.stats().connections.get() > 0 && worker.state.deadlines.now().since(started) < limit {
+    while worker.stats().connections.get() > 0
+        && worker.state.deadlines.now().since(started) < limit
+    {
         tokio::time::sleep(TICK / 4).await;
     }
     worker.state.journal.flush();

@@ -17,7 +17,10 @@ impl Bound {
 
 impl Scalar for Bound {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        text.parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0).map(Self)
+        text.parse()
+            .ok()
+            .filter(|number: &f64| number.is_finite() && *number >= 0.0)
+            .map(Self)
     }
 
     fn write(&self, _: Unit) -> Json {

@@ -123,8 +123,16 @@ pub struct Capabilities {
 impl Source {
     pub const fn capabilities(self) -> Capabilities {
         match self {
-            Self::Directory => Capabilities { api_server: false, readiness: false, shared: false },
-            Self::Kubernetes => Capabilities { api_server: true, readiness: true, shared: true },
+            Self::Directory => Capabilities {
+                api_server: false,
+                readiness: false,
+                shared: false,
+            },
+            Self::Kubernetes => Capabilities {
+                api_server: true,
+                readiness: true,
+                shared: true,
+            },
         }
     }
 }

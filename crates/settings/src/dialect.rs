@@ -14,7 +14,10 @@ pub struct Lifetime {
 }
 
 impl Lifetime {
-    pub const UNLIMITED: Self = Self { requests: u32::MAX, time: Duration::MAX };
+    pub const UNLIMITED: Self = Self {
+        requests: u32::MAX,
+        time: Duration::MAX,
+    };
 
     #[inline]
     pub fn is_over(self, requests: u32, age: impl FnOnce() -> Duration) -> bool {
@@ -29,31 +32,48 @@ impl Settings {
     }
 
     pub fn buffers_requests(&self) -> bool {
-        self.proxy_request_buffering.map_or_else(|| self.is_nginx(), |stated| stated.0)
+        self.proxy_request_buffering
+            .map_or_else(|| self.is_nginx(), |stated| stated.0)
     }
 
     /// For connections and Ingresses. Other routes are tolerant only if the setting has a value.
     pub fn is_tolerant(&self) -> bool {
-        self.tolerant_http.map_or_else(|| self.is_nginx(), |stated| stated.0)
+        self.tolerant_http
+            .map_or_else(|| self.is_nginx(), |stated| stated.0)
     }
 
     pub fn has_nginx_metrics(&self) -> bool {
-        self.nginx_metrics.map_or_else(|| self.is_nginx(), |stated| stated.0)
+        self.nginx_metrics
+            .map_or_else(|| self.is_nginx(), |stated| stated.0)
     }
 
     /// `log-format-upstream`.
     pub fn log_line(&self) -> Option<LogLineFormat> {
         let format = self.log_format_upstream.as_ref()?;
-        Some(self.is_nginx().then(|| format.as_nginx_string()).flatten().unwrap_or_else(|| format.clone()))
+        Some(
+            self.is_nginx()
+                .then(|| format.as_nginx_string())
+                .flatten()
+                .unwrap_or_else(|| format.clone()),
+        )
     }
 
     pub fn requests_per_client_connection(&self) -> u32 {
-        self.keep_alive_requests.or(self.is_nginx().then_some(1000)).unwrap_or(u32::MAX)
+        self.keep_alive_requests
+            .or(self.is_nginx().then_some(1000))
+            .unwrap_or(u32::MAX)
     }
 
     pub fn upstream_lifetime(&self) -> Lifetime {
-        let of_nginx = Lifetime { requests: 10_000, time: Duration::from_secs(3600) };
-        let default = if self.is_nginx() { of_nginx } else { Lifetime::UNLIMITED };
+        let of_nginx = Lifetime {
+            requests: 10_000,
+            time: Duration::from_secs(3600),
+        };
+        let default = if self.is_nginx() {
+            of_nginx
+        } else {
+            Lifetime::UNLIMITED
+        };
         Lifetime {
             requests: self.upstream_keepalive_requests.unwrap_or(default.requests),
             time: self.upstream_keepalive_time.unwrap_or(default.time),

@@ -50,9 +50,16 @@ fn markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
     page += "| Setting | Default | Class |\n|---|---|---|\n";
     for field in FIELDS {
-        let default =
-            Some(default(field)).filter(|text| text.len() <= LONG_LIST).unwrap_or("a long list".into());
-        writeln!(page, "| [`{0}`](#{0}) | {default} | {1} |", field.key, field.class.as_str()).unwrap();
+        let default = Some(default(field))
+            .filter(|text| text.len() <= LONG_LIST)
+            .unwrap_or("a long list".into());
+        writeln!(
+            page,
+            "| [`{0}`](#{0}) | {default} | {1} |",
+            field.key,
+            field.class.as_str()
+        )
+        .unwrap();
     }
     for field in FIELDS {
         page += &section(field);
@@ -68,7 +75,9 @@ fn section(field: &Field) -> String {
     }
     match field.class {
         Class::Dynamic => writeln!(section, "- Class: dynamic").unwrap(),
-        Class::Restart(reason) => writeln!(section, "- Class: restart-requiring, because {reason}").unwrap(),
+        Class::Restart(reason) => {
+            writeln!(section, "- Class: restart-requiring, because {reason}").unwrap()
+        }
     }
     writeln!(section, "- Example: `{}: {}`", field.key, field.example).unwrap();
     let env = field.env();
@@ -107,7 +116,10 @@ fn documentation_is_up_to_date() {
         std::fs::write(&path, &expected).unwrap();
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(found == expected, "docs/settings.md is stale: run cargo xtask generate pages");
+    assert!(
+        found == expected,
+        "docs/settings.md is stale: run cargo xtask generate pages"
+    );
 }
 
 #[test]
@@ -117,9 +129,17 @@ fn examples_are_valid_in_a_settings_file() {
     // These two exclude each other.
     for omitted in ["share-ports", "use-http3"] {
         let fields = FIELDS.iter().filter(|field| field.key != omitted);
-        let examples: String = fields.map(|field| format!("{}: {}\n", field.key, field.example)).collect();
+        let examples: String = fields
+            .map(|field| format!("{}: {}\n", field.key, field.example))
+            .collect();
         std::fs::write(&file, examples).unwrap();
-        let settings = Inputs { file: Some(file.clone()), ..Inputs::default() }.load().unwrap().settings;
+        let settings = Inputs {
+            file: Some(file.clone()),
+            ..Inputs::default()
+        }
+        .load()
+        .unwrap()
+        .settings;
         assert_eq!(Settings::default().diff(&settings).len(), FIELDS.len() - 1);
     }
 }

@@ -80,7 +80,10 @@ pub struct Field {
 impl Field {
     /// Returns the name of the environment variable.
     pub fn env(&self) -> String {
-        format!("PORTCULLIS_{}", self.key.to_ascii_uppercase().replace('-', "_"))
+        format!(
+            "PORTCULLIS_{}",
+            self.key.to_ascii_uppercase().replace('-', "_")
+        )
     }
 }
 
@@ -112,8 +115,10 @@ pub fn display(value: &Json) -> String {
         Json::String(text) => text.clone(),
         Json::Array(items) => items.iter().map(display).collect::<Vec<_>>().join(", "),
         Json::Object(entries) => {
-            let entries: Vec<_> =
-                entries.iter().map(|(key, value)| format!("{key}={}", display(value))).collect();
+            let entries: Vec<_> = entries
+                .iter()
+                .map(|(key, value)| format!("{key}={}", display(value)))
+                .collect();
             entries.join(", ")
         }
         Json::Bool(_) | Json::Number(_) => value.to_string(),
@@ -125,7 +130,11 @@ pub(super) const fn kebab_case<const N: usize>(name: &str) -> [u8; N] {
     let mut key = [0; N];
     let mut i = 0;
     while i < N {
-        key[i] = if name.as_bytes()[i] == b'_' { b'-' } else { name.as_bytes()[i] };
+        key[i] = if name.as_bytes()[i] == b'_' {
+            b'-'
+        } else {
+            name.as_bytes()[i]
+        };
         i += 1;
     }
     key

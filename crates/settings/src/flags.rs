@@ -94,13 +94,22 @@ impl ServeArgs {
     /// Combines the arguments with the environment variables of this process.
     pub fn inputs(self, variables: impl IntoIterator<Item = (OsString, OsString)>) -> Inputs {
         // Names of Portcullis variables are always valid Unicode.
-        let text =
-            |(name, value): (OsString, OsString)| Some((name.into_string().ok()?, value.into_string().ok()?));
+        let text = |(name, value): (OsString, OsString)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        };
         let environment: Vec<_> = variables.into_iter().filter_map(text).collect();
-        let variable =
-            environment.iter().find(|(name, value)| name == SETTINGS_VARIABLE && !value.is_empty());
-        let file = self.settings.or_else(|| variable.map(|(_, value)| PathBuf::from(value)));
-        Inputs { flags: self.flags, environment, file, ..Inputs::default() }
+        let variable = environment
+            .iter()
+            .find(|(name, value)| name == SETTINGS_VARIABLE && !value.is_empty());
+        let file = self
+            .settings
+            .or_else(|| variable.map(|(_, value)| PathBuf::from(value)));
+        Inputs {
+            flags: self.flags,
+            environment,
+            file,
+            ..Inputs::default()
+        }
     }
 }
 
@@ -116,8 +125,12 @@ impl Args for ServeArgs {
             .long("settings")
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
-            .help(format!("Settings file (YAML or JSON), reloaded on changes [env: {SETTINGS_VARIABLE}]"));
-        let defaults = Arg::new(INGRESS_NGINX_DEFAULTS).long(INGRESS_NGINX_DEFAULTS).hide(true);
+            .help(format!(
+                "Settings file (YAML or JSON), reloaded on changes [env: {SETTINGS_VARIABLE}]"
+            ));
+        let defaults = Arg::new(INGRESS_NGINX_DEFAULTS)
+            .long(INGRESS_NGINX_DEFAULTS)
+            .hide(true);
         let paths = Arg::new(PATHS)
             .value_name("PATH")
             .action(ArgAction::Append)
@@ -140,9 +153,15 @@ impl FromArgMatches for ServeArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let settings = matches.get_one::<PathBuf>("settings").cloned();
         let given = |name: &'static str| {
-            let ids = (name == "manifests").then_some(PATHS).into_iter().chain([name]);
-            let values: Vec<String> =
-                ids.filter_map(|id| matches.try_get_many(id).ok()?).flatten().cloned().collect();
+            let ids = (name == "manifests")
+                .then_some(PATHS)
+                .into_iter()
+                .chain([name]);
+            let values: Vec<String> = ids
+                .filter_map(|id| matches.try_get_many(id).ok()?)
+                .flatten()
+                .cloned()
+                .collect();
             (!values.is_empty()).then(|| (name, Raw::Text(values.join(","))))
         };
         let mut flags = Vec::new();
@@ -164,7 +183,9 @@ impl FromArgMatches for ServeArgs {
 /// Rejects the second word of `--switch false`, which would otherwise enable the switch.
 fn path(text: &str) -> Result<String, String> {
     match bool::read(text, Unit::None) {
-        Some(_) => Err(format!("write --FLAG={text} for a switch, or ./{text} for a folder")),
+        Some(_) => Err(format!(
+            "write --FLAG={text} for a switch, or ./{text} for a folder"
+        )),
         None => Ok(text.to_owned()),
     }
 }
@@ -175,7 +196,10 @@ fn flag(field: &'static Field) -> Arg {
         Ok(()) => Ok(text.to_owned()),
         Err(invalid) => Err(format!("expected {}", invalid.expected)),
     };
-    let arg = Arg::new(field.key).long(field.key).value_parser(check).help(help(field));
+    let arg = Arg::new(field.key)
+        .long(field.key)
+        .value_parser(check)
+        .help(help(field));
     let arg = arg.value_name(match field.key {
         "manifests" | "state-dir" => "DIR",
         "kubeconfig" => "FILE",
@@ -185,20 +209,29 @@ fn flag(field: &'static Field) -> Arg {
     match field.key {
         "manifests" | "bind-address" => arg.action(ArgAction::Append),
         // Like in Kubernetes, the last one applies. The Helm chart appends `extraArgs` to its own.
-        _ if (field.get)(&Settings::default()).is_boolean() => switch(arg).overrides_with(field.key),
+        _ if (field.get)(&Settings::default()).is_boolean() => {
+            switch(arg).overrides_with(field.key)
+        }
         _ => arg.action(ArgAction::Set).overrides_with(field.key),
     }
 }
 
 /// Like in Kubernetes, a flag without a value means `true`.
 fn switch(arg: Arg) -> Arg {
-    arg.action(ArgAction::Set).num_args(0..=1).require_equals(true).default_missing_value("true")
+    arg.action(ArgAction::Set)
+        .num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("true")
 }
 
 /// Flag of ingress-nginx that is not a setting.
 fn foreign(name: &'static str, takes: Takes) -> Arg {
     let arg = Arg::new(name).long(name).hide(true);
-    let arg = if name.len() == 1 { arg.short(name.chars().next()) } else { arg };
+    let arg = if name.len() == 1 {
+        arg.short(name.chars().next())
+    } else {
+        arg
+    };
     match takes {
         Takes::Switch => switch(arg).overrides_with(name),
         Takes::Value => arg.action(ArgAction::Append),
@@ -207,9 +240,21 @@ fn foreign(name: &'static str, takes: Takes) -> Arg {
 
 fn help(field: &Field) -> String {
     let default = super::field::display(&(field.get)(&Settings::default()));
-    let default = if default.is_empty() { "none".into() } else { default };
-    let restart = if let Class::Restart(_) = field.class { ", restart-requiring" } else { "" };
-    format!("{} [default: {default}{restart}] [env: {}]", field.doc.replace('`', ""), field.env())
+    let default = if default.is_empty() {
+        "none".into()
+    } else {
+        default
+    };
+    let restart = if let Class::Restart(_) = field.class {
+        ", restart-requiring"
+    } else {
+        ""
+    };
+    format!(
+        "{} [default: {default}{restart}] [env: {}]",
+        field.doc.replace('`', ""),
+        field.env()
+    )
 }
 
 #[cfg(test)]

@@ -30,16 +30,22 @@ impl Scalar for GatewayAddresses {
         }
         let parts = text.split([',', ' ']).filter(|part| !part.is_empty());
         let networks: Option<Vec<_>> = parts.map(|part| IpNet::read(part, unit)).collect();
-        networks.filter(|networks| !networks.is_empty()).map(Self::Networks)
+        networks
+            .filter(|networks| !networks.is_empty())
+            .map(Self::Networks)
     }
 
     fn write(&self, _: Unit) -> Json {
         match self {
             Self::Shared => Json::from(SHARED),
             Self::Service => Json::from(SERVICE),
-            Self::Networks(networks) => {
-                Json::from(networks.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
-            }
+            Self::Networks(networks) => Json::from(
+                networks
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join(","),
+            ),
         }
     }
 
@@ -59,15 +65,24 @@ pub struct PortMapping {
 
 impl Scalar for PortMapping {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        let (text, protocol) =
-            text.strip_suffix("/udp").map_or((text, PortProtocol::Tcp), |it| (it, PortProtocol::Udp));
+        let (text, protocol) = text
+            .strip_suffix("/udp")
+            .map_or((text, PortProtocol::Tcp), |it| (it, PortProtocol::Udp));
         let (listener, local) = text.split_once(':').unwrap_or((text, text));
         let port = |text: &str| text.parse().ok().filter(|port| *port != 0);
-        Some(Self { listener: port(listener)?, local: port(local)?, protocol })
+        Some(Self {
+            listener: port(listener)?,
+            local: port(local)?,
+            protocol,
+        })
     }
 
     fn write(&self, _: Unit) -> Json {
-        let suffix = if self.protocol == PortProtocol::Udp { "/udp" } else { "" };
+        let suffix = if self.protocol == PortProtocol::Udp {
+            "/udp"
+        } else {
+            ""
+        };
         Json::from(format!("{}:{}{suffix}", self.listener, self.local))
     }
 
@@ -82,7 +97,12 @@ mod tests {
 
     #[test]
     fn values_are_written_as_they_are_read() {
-        for text in ["shared", "service", "127.78.0.0/16", "192.0.2.0/28,2001:db8::/64"] {
+        for text in [
+            "shared",
+            "service",
+            "127.78.0.0/16",
+            "192.0.2.0/28,2001:db8::/64",
+        ] {
             let value = GatewayAddresses::read(text, Unit::None).unwrap();
             assert_eq!(value.write(Unit::None), text);
         }

@@ -84,7 +84,10 @@ pub(super) fn flag(flag: &str, value: &Raw) -> Option<Treatment> {
 
 /// Names in the table can end with `*`.
 fn find(table: &[(&str, Rule)], key: &str) -> Option<Rule> {
-    table.iter().find(|(name, _)| name_pattern::matches(name, key)).map(|(_, rule)| *rule)
+    table
+        .iter()
+        .find(|(name, _)| name_pattern::matches(name, key))
+        .map(|(_, rule)| *rule)
 }
 
 fn is(value: &Raw, text: &str) -> bool {

@@ -8,10 +8,16 @@ impl Settings {
     /// Port-forwarding to a pod needs the loopback address. Gateways that share their ports must all bind it, because
     /// the kernel prefers the most specific address, and the readiness probe of each must reach its own.
     pub fn admin_addresses(&self, is_in_pod: bool) -> impl Iterator<Item = SocketAddr> + use<> {
-        let (ip, port, loopback) = (self.admin_bind_address, self.admin_port, Ipv4Addr::LOCALHOST.into());
+        let (ip, port, loopback) = (
+            self.admin_bind_address,
+            self.admin_port,
+            Ipv4Addr::LOCALHOST.into(),
+        );
         let is_needed = self.share_ports || is_in_pod && !ip.is_unspecified() && !ip.is_loopback();
         let second = (is_needed && ip != loopback && port != 0).then_some(loopback);
-        [ip].into_iter().chain(second).map(move |ip| SocketAddr::new(ip, port))
+        [ip].into_iter()
+            .chain(second)
+            .map(move |ip| SocketAddr::new(ip, port))
     }
 
     /// Returns the configured ports with their settings. Excludes ports that the system selects (0).
@@ -25,8 +31,13 @@ impl Settings {
             ("hbone-port", self.hbone_port),
             ("ca-port", self.ca.then_some(self.ca_port)),
             ("ca-bundle-port", self.ca_bundle_port.filter(|_| self.ca)),
-            ("validating-webhook", self.validating_webhook.map(|address| address.port())),
+            (
+                "validating-webhook",
+                self.validating_webhook.map(|address| address.port()),
+            ),
         ];
-        listeners.into_iter().filter_map(|(key, port)| Some((key, port.filter(|port| *port != 0)?)))
+        listeners
+            .into_iter()
+            .filter_map(|(key, port)| Some((key, port.filter(|port| *port != 0)?)))
     }
 }

@@ -56,10 +56,16 @@ impl Inputs {
     pub fn log_settings(&self) -> Settings {
         let mut settings = Settings::default();
         for field in ["log-level", "log-format"].into_iter().filter_map(field) {
-            let variable =
-                self.environment.iter().find(|(name, value)| *name == field.env() && !value.is_empty());
+            let variable = self
+                .environment
+                .iter()
+                .find(|(name, value)| *name == field.env() && !value.is_empty());
             let variable = variable.map(|(_, value)| Raw::Text(value.clone()));
-            let flag = self.flags.iter().find(|(key, _)| *key == field.key).map(|(_, value)| value.clone());
+            let flag = self
+                .flags
+                .iter()
+                .find(|(key, _)| *key == field.key)
+                .map(|(_, value)| value.clone());
             if let Some(value) = flag.or(variable) {
                 // Invalid values are reported by `load`.
                 let _ = (field.set)(&mut settings, &value);
@@ -70,7 +76,10 @@ impl Inputs {
 
     /// Merges all sources.
     pub fn load(&self) -> Result<Loaded, LoadError> {
-        let mut merge = Merge { in_force: self.in_force.as_deref(), ..Merge::default() };
+        let mut merge = Merge {
+            in_force: self.in_force.as_deref(),
+            ..Merge::default()
+        };
         if let Some(config_map) = &self.config_map {
             let origin = Origin::ConfigMap(config_map.name.clone());
             for (key, value) in &config_map.data {
@@ -78,11 +87,17 @@ impl Inputs {
             }
         }
         if let Some(file) = &self.file {
-            let text = text::read_to_string(file)
-                .map_err(|source| LoadError::Read { file: file.clone(), source })?;
+            let text = text::read_to_string(file).map_err(|source| LoadError::Read {
+                file: file.clone(),
+                source,
+            })?;
             let name = Arc::new(file.clone());
             let document = document::parse(file, &text)?;
-            let origin = if document.is_manifest { Origin::Manifest } else { Origin::File };
+            let origin = if document.is_manifest {
+                Origin::Manifest
+            } else {
+                Origin::File
+            };
             for entry in document.entries {
                 merge.entry(&origin(name.clone(), entry.line), &entry.key, &entry.value);
             }
@@ -119,7 +134,13 @@ impl Merge<'_> {
             _ => ingress_nginx::key(key, value),
         };
         let Some(treatment) = treatment else {
-            return self.fault(origin, key, SettingError::Unknown { nearest: nearest(key) });
+            return self.fault(
+                origin,
+                key,
+                SettingError::Unknown {
+                    nearest: nearest(key),
+                },
+            );
         };
         self.treat(origin, key, treatment);
     }
@@ -133,20 +154,44 @@ impl Merge<'_> {
             }
             Treatment::NotNeeded(why) => {
                 let message = format!("has no effect: {why}");
-                self.notice(Severity::Info, Reason::SettingWithoutEffect, origin, key, message);
+                self.notice(
+                    Severity::Info,
+                    Reason::SettingWithoutEffect,
+                    origin,
+                    key,
+                    message,
+                );
             }
             Treatment::Unsupported(why) => {
                 let message = format!("is not supported: {why}");
-                self.notice(Severity::Warning, Reason::UnsupportedSetting, origin, key, message);
+                self.notice(
+                    Severity::Warning,
+                    Reason::UnsupportedSetting,
+                    origin,
+                    key,
+                    message,
+                );
             }
             Treatment::Invalid(expected) => {
                 let message = format!("has an invalid value and is ignored: expected {expected}");
-                self.notice(Severity::Warning, Reason::InvalidSetting, origin, key, message);
+                self.notice(
+                    Severity::Warning,
+                    Reason::InvalidSetting,
+                    origin,
+                    key,
+                    message,
+                );
             }
             Treatment::Unenforced(why) => {
                 self.settings.unenforced_restrictions.push(key.to_owned());
                 let message = format!("restricts access and is not supported: {why}. {CLOSED}");
-                self.notice(Severity::Error, Reason::UnenforcedRestriction, origin, key, message);
+                self.notice(
+                    Severity::Error,
+                    Reason::UnenforcedRestriction,
+                    origin,
+                    key,
+                    message,
+                );
             }
         }
     }
@@ -154,13 +199,21 @@ impl Merge<'_> {
     fn config_map_entry(&mut self, origin: &Origin, key: &str, value: &Raw) {
         if NEEDED_FOR_CONFIG_MAP.contains(&key) {
             let message = "cannot be set in the ConfigMap, because it is needed to read it: use a flag or an environment variable";
-            return self.notice(Severity::Warning, Reason::InvalidSetting, origin, key, message.into());
+            return self.notice(
+                Severity::Warning,
+                Reason::InvalidSetting,
+                origin,
+                key,
+                message.into(),
+            );
         }
         self.entry(origin, key, value);
     }
 
     fn variable(&mut self, name: &str, value: &str) {
-        let Some(suffix) = name.strip_prefix(ENVIRONMENT_PREFIX) else { return };
+        let Some(suffix) = name.strip_prefix(ENVIRONMENT_PREFIX) else {
+            return;
+        };
         // Scripts often set empty variables.
         if value.is_empty() || suffix == "SETTINGS" || is_service_link(suffix, value) {
             return;
@@ -170,8 +223,17 @@ impl Merge<'_> {
             Some(field) => self.set(&Origin::Environment, field, &Raw::Text(value.to_owned())),
             // Other programs can have variables with the same prefix.
             None => {
-                let message = SettingError::Unknown { nearest: nearest(&key) }.to_string();
-                self.notice(Severity::Warning, Reason::UnknownSetting, &Origin::Environment, &key, message);
+                let message = SettingError::Unknown {
+                    nearest: nearest(&key),
+                }
+                .to_string();
+                self.notice(
+                    Severity::Warning,
+                    Reason::UnknownSetting,
+                    &Origin::Environment,
+                    &key,
+                    message,
+                );
             }
         }
     }
@@ -197,9 +259,17 @@ impl Merge<'_> {
             Ok(ignored) => {
                 self.origins.insert(field.key, origin.clone());
                 // A source with lower precedence may have had an invalid value.
-                self.settings.unenforced_restrictions.retain(|key| key != field.key);
+                self.settings
+                    .unenforced_restrictions
+                    .retain(|key| key != field.key);
                 if let Some(message) = ignored {
-                    self.notice(Severity::Info, Reason::SettingWithoutEffect, origin, field.key, message);
+                    self.notice(
+                        Severity::Info,
+                        Reason::SettingWithoutEffect,
+                        origin,
+                        field.key,
+                        message,
+                    );
                 }
                 let unsupported = match field.key {
                     "server-snippet" => self.settings.server_snippet.unsupported(),
@@ -207,11 +277,19 @@ impl Merge<'_> {
                     _ => Vec::new(),
                 };
                 for message in unsupported {
-                    self.notice(Severity::Warning, Reason::UnsupportedSetting, origin, field.key, message);
+                    self.notice(
+                        Severity::Warning,
+                        Reason::UnsupportedSetting,
+                        origin,
+                        field.key,
+                        message,
+                    );
                 }
                 if field.key == "http-snippet" {
                     let treatments = self.settings.http_snippet.treatments();
-                    treatments.into_iter().for_each(|it| self.treat(origin, field.key, it));
+                    treatments
+                        .into_iter()
+                        .for_each(|it| self.treat(origin, field.key, it));
                 }
             }
             Err(invalid) => self.fault(origin, field.key, invalid.into()),
@@ -221,7 +299,11 @@ impl Merge<'_> {
     /// Adds an error, or a notice for ConfigMaps.
     fn fault(&mut self, origin: &Origin, key: &str, fault: SettingError) {
         if !origin.is_config_map() {
-            return self.problems.push(SettingProblem { origin: origin.clone(), key: key.into(), fault });
+            return self.problems.push(SettingProblem {
+                origin: origin.clone(),
+                key: key.into(),
+                fault,
+            });
         }
         match field(key) {
             Some(field) => {
@@ -230,11 +312,26 @@ impl Merge<'_> {
                 } else if (field.get)(&self.settings) == (field.get)(&Settings::default()) {
                     (Severity::Warning, "The default is used.")
                 } else {
-                    (Severity::Warning, "The last value stays in use, but a new pod will not have it.")
+                    (
+                        Severity::Warning,
+                        "The last value stays in use, but a new pod will not have it.",
+                    )
                 };
-                self.notice(severity, Reason::InvalidSetting, origin, key, format!("{fault}. {outcome}"));
+                self.notice(
+                    severity,
+                    Reason::InvalidSetting,
+                    origin,
+                    key,
+                    format!("{fault}. {outcome}"),
+                );
             }
-            None => self.notice(Severity::Warning, Reason::UnknownSetting, origin, key, fault.to_string()),
+            None => self.notice(
+                Severity::Warning,
+                Reason::UnknownSetting,
+                origin,
+                key,
+                fault.to_string(),
+            ),
         }
     }
 
@@ -245,13 +342,18 @@ impl Merge<'_> {
         (field.copy)(self.in_force.unwrap_or(&default), &mut self.settings);
         let is_closed = match self.in_force {
             Some(settings) => {
-                settings.unenforced_restrictions.iter().any(|key| key == field.key)
+                settings
+                    .unenforced_restrictions
+                    .iter()
+                    .any(|key| key == field.key)
                     || self.settings.lacks_definition(field.key)
             }
             None => RESTRICTIONS.contains(&field.key),
         };
         if is_closed {
-            self.settings.unenforced_restrictions.push(field.key.to_owned());
+            self.settings
+                .unenforced_restrictions
+                .push(field.key.to_owned());
         }
         !is_closed
     }
@@ -260,18 +362,40 @@ impl Merge<'_> {
         self.origins.get(key).cloned().unwrap_or(Origin::Default)
     }
 
-    fn notice(&mut self, severity: Severity, reason: Reason, origin: &Origin, key: &str, message: String) {
-        self.notices.push(Notice { severity, reason, origin: origin.clone(), key: key.into(), message });
+    fn notice(
+        &mut self,
+        severity: Severity,
+        reason: Reason,
+        origin: &Origin,
+        key: &str,
+        message: String,
+    ) {
+        self.notices.push(Notice {
+            severity,
+            reason,
+            origin: origin.clone(),
+            key: key.into(),
+            message,
+        });
     }
 
     fn finish(mut self) -> Result<Loaded, LoadError> {
-        let (mut snippets, origin) = (std::mem::take(&mut self.snippets), self.origin_of("http-snippet"));
-        for treatment in self.settings.define(snippets.iter().map(|(_, field, value)| (field.key, value))) {
+        let (mut snippets, origin) = (
+            std::mem::take(&mut self.snippets),
+            self.origin_of("http-snippet"),
+        );
+        for treatment in self
+            .settings
+            .define(snippets.iter().map(|(_, field, value)| (field.key, value)))
+        {
             self.treat(&origin, "http-snippet", treatment);
         }
         // Even an empty one inherits directives.
-        let _ = self.settings.set_snippet("server-snippet", &Raw::Text(String::new()));
-        snippets.sort_by_key(|(_, field, _)| snippet::KEYS.iter().position(|key| *key == field.key));
+        let _ = self
+            .settings
+            .set_snippet("server-snippet", &Raw::Text(String::new()));
+        snippets
+            .sort_by_key(|(_, field, _)| snippet::KEYS.iter().position(|key| *key == field.key));
         for (origin, field, value) in snippets {
             self.apply(&origin, field, &value);
         }
@@ -298,16 +422,27 @@ impl Merge<'_> {
             );
         }
         for (key, message) in unsupported_variables(&self.settings) {
-            self.notice(Severity::Warning, Reason::DoubtfulSetting, &self.origin_of(key), key, message);
+            self.notice(
+                Severity::Warning,
+                Reason::DoubtfulSetting,
+                &self.origin_of(key),
+                key,
+                message,
+            );
         }
-        Ok(Loaded { settings: self.settings, notices: self.notices })
+        Ok(Loaded {
+            settings: self.settings,
+            notices: self.notices,
+        })
     }
 
     /// Removes ConfigMap settings that violate rules between settings.
     fn remove_invalid_combinations(&mut self) {
         let next = |merge: &Self| {
             let broken = broken_rules(&merge.settings);
-            broken.into_iter().find_map(|broken| Some((merge.culprit(broken.key)?, broken)))
+            broken
+                .into_iter()
+                .find_map(|broken| Some((merge.culprit(broken.key)?, broken)))
         };
         while let Some((key, broken)) = next(self) {
             let fault = self.broken(key, &broken);
@@ -320,32 +455,50 @@ impl Merge<'_> {
     /// Returns the ConfigMap setting that violates the rule for `key`: the key itself, or another one without which
     /// the rule is satisfied.
     fn culprit(&self, key: &'static str) -> Option<&'static str> {
-        let is_from_config_map = |key: &&str| self.origins.get(key).is_some_and(Origin::is_config_map);
+        let is_from_config_map =
+            |key: &&str| self.origins.get(key).is_some_and(Origin::is_config_map);
         if is_from_config_map(&key) {
             return Some(key);
         }
         let default = Settings::default();
-        self.origins.keys().copied().filter(is_from_config_map).find(|other| {
-            let mut without = self.settings.clone();
-            if let Some(field) = field(other) {
-                (field.copy)(&default, &mut without);
-            }
-            broken_rules(&without).iter().all(|broken| broken.key != key)
-        })
+        self.origins
+            .keys()
+            .copied()
+            .filter(is_from_config_map)
+            .find(|other| {
+                let mut without = self.settings.clone();
+                if let Some(field) = field(other) {
+                    (field.copy)(&default, &mut without);
+                }
+                broken_rules(&without)
+                    .iter()
+                    .all(|broken| broken.key != key)
+            })
     }
 
     fn broken(&self, key: &str, broken: &BrokenRule) -> SettingError {
         let value = field(key).map(|field| display(&(field.get)(&self.settings)));
         // A URL may contain a password.
-        let value = value.filter(|value| !value.contains('@')).unwrap_or_else(|| "…".into());
-        SettingError::BrokenRule { value, expected: broken.reason }
+        let value = value
+            .filter(|value| !value.contains('@'))
+            .unwrap_or_else(|| "…".into());
+        SettingError::BrokenRule {
+            value,
+            expected: broken.reason,
+        }
     }
 }
 
 const ENVIRONMENT_PREFIX: &str = "PORTCULLIS_";
 
 /// Needed to read the ConfigMap.
-const NEEDED_FOR_CONFIG_MAP: &[&str] = &["source", "manifests", "kubeconfig", "watch-namespace", "configmap"];
+const NEEDED_FOR_CONFIG_MAP: &[&str] = &[
+    "source",
+    "manifests",
+    "kubeconfig",
+    "watch-namespace",
+    "configmap",
+];
 
 /// Settings that restrict access. If they have no valid value, all routes are closed.
 const RESTRICTIONS: &[&str] = &[
@@ -366,8 +519,14 @@ pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static s
     }
     let default = Settings::default();
     let is_set = |field: &Field, settings| (field.get)(settings) != (field.get)(&default);
-    let fields = RESTRICTIONS.iter().chain(&["global-auth-url"]).filter_map(|key| field(key));
-    fields.filter(|field| is_set(field, before) && !is_set(field, now)).map(|field| field.key).collect()
+    let fields = RESTRICTIONS
+        .iter()
+        .chain(&["global-auth-url"])
+        .filter_map(|key| field(key));
+    fields
+        .filter(|field| is_set(field, before) && !is_set(field, now))
+        .map(|field| field.key)
+        .collect()
 }
 
 const CLOSED: &str = "All requests get 503 until this is corrected.";
@@ -375,7 +534,9 @@ const CLOSED: &str = "All requests get 503 until this is corrected.";
 /// Whether Kubernetes set the variable: for a Service `portcullis-http`, containers in its namespace get variables
 /// such as `PORTCULLIS_HTTP_PORT=tcp://10.0.0.1:80`.
 fn is_service_link(suffix: &str, value: &str) -> bool {
-    let is_address = ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme));
+    let is_address = ["tcp://", "udp://", "sctp://"]
+        .iter()
+        .any(|scheme| value.starts_with(scheme));
     let ends = ["SERVICE_HOST", "SERVICE_PORT", "_TCP", "_UDP", "_SCTP"];
     let parts = ["SERVICE_PORT_", "_TCP_", "_UDP_", "_SCTP_"];
     (is_address && suffix.ends_with("PORT"))
@@ -386,7 +547,10 @@ fn is_service_link(suffix: &str, value: &str) -> bool {
 /// Returns the most similar key.
 fn nearest(unknown: &str) -> Option<&'static str> {
     let distance = |field: &Field| strsim::damerau_levenshtein(field.key, unknown);
-    let (closest, edits) = FIELDS.iter().map(|field| (field, distance(field))).min_by_key(|(_, d)| *d)?;
+    let (closest, edits) = FIELDS
+        .iter()
+        .map(|field| (field, distance(field)))
+        .min_by_key(|(_, d)| *d)?;
     (edits <= 1 + unknown.len() / 5).then_some(closest.key)
 }
 

@@ -113,23 +113,34 @@ impl LogLineFormat {
             // `${name}` ends with the brace, `$name` before the next character that is not part of a name.
             let name = variable.get(1..).unwrap_or_default();
             let braced = name.strip_prefix('{').and_then(|name| name.split_once('}'));
-            let end = name.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(name.len());
+            let end = name
+                .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+                .unwrap_or(name.len());
             let (name, after) = braced.unwrap_or_else(|| name.split_at(end));
             if !before.is_empty() {
                 pieces.push(Piece::Text(before.to_owned()));
             }
-            pieces.push(if name.is_empty() { Piece::Text("$".to_owned()) } else { Piece::variable(name) });
+            pieces.push(if name.is_empty() {
+                Piece::Text("$".to_owned())
+            } else {
+                Piece::variable(name)
+            });
             rest = after;
         }
         if !rest.is_empty() {
             pieces.push(Piece::Text(rest.to_owned()));
         }
-        Self { written: text.to_owned(), pieces }
+        Self {
+            written: text.to_owned(),
+            pieces,
+        }
     }
 
     /// The format that nginx reads if the text stands in single quotes. `None` if that is invalid.
     pub(super) fn as_nginx_string(&self) -> Option<Self> {
-        Some(Self::parse(&syntax::words(&format!("'{}'", self.written))?.concat()))
+        Some(Self::parse(
+            &syntax::words(&format!("'{}'", self.written))?.concat(),
+        ))
     }
 
     /// Returns the request headers in the format.
@@ -167,7 +178,10 @@ impl Piece {
         if let Some(variable) = Variable::of(name) {
             return Self::Variable(variable);
         }
-        let field = name.to_ascii_lowercase().strip_prefix("http_").map(|field| field.replace('_', "-"));
+        let field = name
+            .to_ascii_lowercase()
+            .strip_prefix("http_")
+            .map(|field| field.replace('_', "-"));
         match field.and_then(|field| HeaderName::from_bytes(field.as_bytes()).ok()) {
             Some(field) => Self::Field(field),
             None => Self::Other(name.to_owned()),
@@ -198,7 +212,8 @@ mod tests {
 
     #[test]
     fn parses_variables() {
-        let form = LogLineFormat::parse("$remote_addr-${status}s [$http_user_agent] $5 $ $geoip2_city");
+        let form =
+            LogLineFormat::parse("$remote_addr-${status}s [$http_user_agent] $5 $ $geoip2_city");
         let text = |text: &str| Piece::Text(text.into());
         assert_eq!(
             form.pieces,

@@ -21,8 +21,14 @@ pub enum Compared<'a> {
 impl MapPattern {
     pub fn compared(&self) -> Compared<'_> {
         match (self.0.strip_prefix("~*"), self.0.strip_prefix('~')) {
-            (Some(text), _) => Compared::Expression { text, ignores_case: true },
-            (None, Some(text)) => Compared::Expression { text, ignores_case: false },
+            (Some(text), _) => Compared::Expression {
+                text,
+                ignores_case: true,
+            },
+            (None, Some(text)) => Compared::Expression {
+                text,
+                ignores_case: false,
+            },
             // A backslash escapes a leading `~`.
             (None, None) => Compared::Text(self.0.strip_prefix('\\').unwrap_or(&self.0)),
         }
@@ -36,12 +42,20 @@ impl Scalar for MapPattern {
     fn read(text: &str, _: Unit) -> Option<Self> {
         // Quotes are removed, because patterns are often copied from an nginx configuration.
         let quoted = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
-        let pattern = Self(quoted('"').or_else(|| quoted('\'')).unwrap_or(text).to_owned());
+        let pattern = Self(
+            quoted('"')
+                .or_else(|| quoted('\''))
+                .unwrap_or(text)
+                .to_owned(),
+        );
         let valid = match pattern.compared() {
             Compared::Text(text) => !text.is_empty(),
-            Compared::Expression { text, .. } => {
-                ParserBuilder::new().unicode(false).utf8(false).build().parse(text).is_ok()
-            }
+            Compared::Expression { text, .. } => ParserBuilder::new()
+                .unicode(false)
+                .utf8(false)
+                .build()
+                .parse(text)
+                .is_ok(),
         };
         valid.then_some(pattern)
     }
@@ -51,7 +65,8 @@ impl Scalar for MapPattern {
     }
 
     fn expected(_: Unit) -> String {
-        "text, or ~ or ~* followed by a regular expression without lookaround and backreferences".into()
+        "text, or ~ or ~* followed by a regular expression without lookaround and backreferences"
+            .into()
     }
 }
 
@@ -74,7 +89,11 @@ mod tests {
             ("", None),
         ] {
             let pattern = MapPattern::read(written, Unit::None);
-            assert_eq!(pattern.as_ref().map(MapPattern::compared), expected, "{written}");
+            assert_eq!(
+                pattern.as_ref().map(MapPattern::compared),
+                expected,
+                "{written}"
+            );
         }
     }
 }

@@ -1,28 +1,49 @@
 //! Tells ModSecurity rules that only log from those that can deny requests. No rule is ever run.
 
 /// Files in the image of ingress-nginx, which leave the engine at `DetectionOnly`.
-const SHIPPED: [&str; 2] = ["/etc/nginx/modsecurity/modsecurity.conf", "/etc/nginx/owasp-modsecurity-crs/"];
+const SHIPPED: [&str; 2] = [
+    "/etc/nginx/modsecurity/modsecurity.conf",
+    "/etc/nginx/owasp-modsecurity-crs/",
+];
 const DISRUPTIVE: [&str; 5] = ["deny", "drop", "block", "redirect", "proxy"];
 
 /// Whether the rules certainly deny no request.
 pub fn only_detects(rules: &str) -> bool {
     // ingress-nginx puts the rules in single quotes, after which directives of nginx could follow.
-    if rules.split('\'').skip(1).any(|rest| rest.trim_start().starts_with(';')) {
+    if rules
+        .split('\'')
+        .skip(1)
+        .any(|rest| rest.trim_start().starts_with(';'))
+    {
         return false;
     }
     let rules = rules.to_ascii_lowercase();
-    let lines: Vec<_> = rules.lines().map(str::trim).filter(|line| !line.starts_with('#')).collect();
+    let lines: Vec<_> = rules
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.starts_with('#'))
+        .collect();
     let (mut is_passive, mut is_disruptive) = (false, false);
     for line in lines.join("\n").replace("\\\n", " ").lines() {
-        let words: Vec<_> = line.split_whitespace().map(|word| word.trim_matches('"')).collect();
+        let words: Vec<_> = line
+            .split_whitespace()
+            .map(|word| word.trim_matches('"'))
+            .collect();
         // One line can have several directives.
-        let hides_directive = ["secruleengine", "include", "secremoterules", "secrulescript"];
+        let hides_directive = [
+            "secruleengine",
+            "include",
+            "secremoterules",
+            "secrulescript",
+        ];
         match words[..] {
             [] => {}
             ["secruleengine", "detectiononly" | "off"] => is_passive = true,
-            ["include", file] if !file.contains("..") && SHIPPED.iter().any(|it| file.starts_with(it)) => {}
+            ["include", file]
+                if !file.contains("..") && SHIPPED.iter().any(|it| file.starts_with(it)) => {}
             [name, _, ..]
-                if name.starts_with("sec") && !words.iter().any(|it| hides_directive.contains(it)) =>
+                if name.starts_with("sec")
+                    && !words.iter().any(|it| hides_directive.contains(it)) =>
             {
                 let mut actions = line.split(|it: char| !it.is_ascii_alphanumeric());
                 is_disruptive |= actions.any(|action| DISRUPTIVE.contains(&action));

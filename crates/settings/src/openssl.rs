@@ -40,8 +40,15 @@ const LACKING: [&str; 19] = [
 ];
 
 /// Key exchange groups, with their names in OpenSSL and in the IANA registry.
-pub const GROUPS: [&str; 7] =
-    ["X25519MLKEM768", "X25519", "prime256v1", "secp384r1", "P-256", "P-384", "secp256r1"];
+pub const GROUPS: [&str; 7] = [
+    "X25519MLKEM768",
+    "X25519",
+    "prime256v1",
+    "secp384r1",
+    "P-256",
+    "P-384",
+    "secp256r1",
+];
 
 pub const OLD_VERSIONS: [&str; 5] = ["SSLv2", "SSLv3", "TLSv1", "TLSv1.0", "TLSv1.1"];
 
@@ -57,7 +64,9 @@ pub(super) fn fit<'a>(key: &str, value: &'a Raw) -> Result<Filtered<'a>, Invalid
     let list = || Vec::<String>::parse(value, Unit::OpenSslNames);
     let (kept, ignored, expected) = match key {
         "ssl-protocols" => {
-            let (old, kept) = list()?.into_iter().partition(|name| is_one_of(&OLD_VERSIONS, name));
+            let (old, kept) = list()?
+                .into_iter()
+                .partition(|name| is_one_of(&OLD_VERSIONS, name));
             (kept, old, "TLSv1.2, TLSv1.3".to_owned())
         }
         "ssl-ciphers" => {
@@ -65,18 +74,34 @@ pub(super) fn fit<'a>(key: &str, value: &'a Raw) -> Result<Filtered<'a>, Invalid
             (kept, ignored, SUITES.join(", "))
         }
         "ssl-ecdh-curve" => {
-            let (kept, ignored) = list()?.into_iter().partition(|name| is_one_of(&GROUPS, name));
+            let (kept, ignored) = list()?
+                .into_iter()
+                .partition(|name| is_one_of(&GROUPS, name));
             (kept, ignored, GROUPS[..4].join(", "))
         }
-        _ => return Ok(Filtered { value: Cow::Borrowed(value), ignored: None }),
+        _ => {
+            return Ok(Filtered {
+                value: Cow::Borrowed(value),
+                ignored: None,
+            });
+        }
     };
     if kept.is_empty() && !ignored.is_empty() {
         let expected = format!("a list that contains one of {expected}");
-        return Err(Invalid { value: ignored.join(" "), expected });
+        return Err(Invalid {
+            value: ignored.join(" "),
+            expected,
+        });
     }
-    let message = format!("{} not supported and ignored; supported are {expected}", ignored.join(", "));
+    let message = format!(
+        "{} not supported and ignored; supported are {expected}",
+        ignored.join(", ")
+    );
     let ignored = (!ignored.is_empty()).then_some(message);
-    Ok(Filtered { value: Cow::Owned(Raw::List(kept)), ignored })
+    Ok(Filtered {
+        value: Cow::Owned(Raw::List(kept)),
+        ignored,
+    })
 }
 
 fn is_one_of(names: &[&str], name: &str) -> bool {
@@ -94,7 +119,9 @@ pub fn lacking_in_groups(list: &str) -> Vec<String> {
     let (mut lacking, _) = select_from(&LACKING, &words);
     // `select` reports words that select nothing else.
     lacking.retain(|name| {
-        words.iter().any(|word| selects(word, name) && SUITES.iter().any(|it| selects(word, it)))
+        words
+            .iter()
+            .any(|word| selects(word, name) && SUITES.iter().any(|it| selects(word, it)))
     });
     lacking
 }
@@ -105,7 +132,11 @@ fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<St
     let (mut tls13, mut ignored) = (Vec::new(), Vec::new());
     for word in list {
         let bare = word.trim_start_matches(['!', '-', '+']);
-        let found: Vec<_> = suites.iter().copied().filter(|name| selects(bare, name)).collect();
+        let found: Vec<_> = suites
+            .iter()
+            .copied()
+            .filter(|name| selects(bare, name))
+            .collect();
         match word.chars().next() {
             Some('!') => {
                 selected.retain(|name| !found.contains(name));
@@ -126,8 +157,11 @@ fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<St
         }
     }
     // TLS 1.3 suites are returned only if they are the only ones: an empty list would select all suites.
-    let selected =
-        if selected.is_empty() { tls13 } else { selected.into_iter().map(str::to_owned).collect() };
+    let selected = if selected.is_empty() {
+        tls13
+    } else {
+        selected.into_iter().map(str::to_owned).collect()
+    };
     (selected, ignored)
 }
 
@@ -164,7 +198,10 @@ mod tests {
     fn filtered(key: &str, text: &str) -> (Vec<String>, Option<String>) {
         let raw = Raw::Text(text.into());
         let filtered = fit(key, &raw).unwrap_or_else(|invalid| panic!("{invalid}"));
-        (Vec::parse(&filtered.value, Unit::OpenSslNames).unwrap(), filtered.ignored)
+        (
+            Vec::parse(&filtered.value, Unit::OpenSslNames).unwrap(),
+            filtered.ignored,
+        )
     }
 
     #[test]
@@ -173,22 +210,46 @@ mod tests {
         let [ecdsa256, rsa256, ecdsa_chacha, rsa_chacha, ecdsa128, rsa128] = all;
         for (list, expected, ignored) in [
             ("HIGH:!aNULL:!MD5", &all[..], ""),
-            ("ECDHE+AESGCM:kEDH+AESGCM", &[ecdsa256, rsa256, ecdsa128, rsa128], "kEDH+AESGCM"),
-            ("EECDH+AES128:EECDH+CHACHA20", &[ecdsa128, rsa128, ecdsa_chacha, rsa_chacha], ""),
-            ("ALL:!ECDSA:-AES256:+CHACHA20:@STRENGTH", &[rsa128, rsa_chacha], ""),
-            ("!AES128:ECDHE-RSA-AES128-GCM-SHA256:aRSA+AES", &[rsa256], ""),
+            (
+                "ECDHE+AESGCM:kEDH+AESGCM",
+                &[ecdsa256, rsa256, ecdsa128, rsa128],
+                "kEDH+AESGCM",
+            ),
+            (
+                "EECDH+AES128:EECDH+CHACHA20",
+                &[ecdsa128, rsa128, ecdsa_chacha, rsa_chacha],
+                "",
+            ),
+            (
+                "ALL:!ECDSA:-AES256:+CHACHA20:@STRENGTH",
+                &[rsa128, rsa_chacha],
+                "",
+            ),
+            (
+                "!AES128:ECDHE-RSA-AES128-GCM-SHA256:aRSA+AES",
+                &[rsa256],
+                "",
+            ),
             (
                 "ECDHE-RSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-SHA:AES128-SHA",
                 &[rsa128],
                 "ECDHE-RSA-AES128-SHA, AES128-SHA",
             ),
-            ("TLS_AES_128_GCM_SHA256, ECDHE-ECDSA-CHACHA20-POLY1305", &[ecdsa_chacha], ""),
+            (
+                "TLS_AES_128_GCM_SHA256, ECDHE-ECDSA-CHACHA20-POLY1305",
+                &[ecdsa_chacha],
+                "",
+            ),
             ("TLS_AES_128_GCM_SHA256", &["TLS_AES_128_GCM_SHA256"], ""),
         ] {
             let (selected, message) = filtered("ssl-ciphers", list);
             assert_eq!(selected, expected, "{list}");
             let message = message.unwrap_or_default();
-            assert_eq!(message.split(" not supported").next(), Some(ignored), "{list}");
+            assert_eq!(
+                message.split(" not supported").next(),
+                Some(ignored),
+                "{list}"
+            );
         }
     }
 
@@ -205,10 +266,15 @@ mod tests {
             "aRSA+AES128:!SSLv3",
             "ECDHE:!TLSv1",
         ] {
-            let output = std::process::Command::new("openssl").args(["ciphers", list]).output().unwrap();
+            let output = std::process::Command::new("openssl")
+                .args(["ciphers", list])
+                .output()
+                .unwrap();
             let text = String::from_utf8(output.stdout).unwrap();
-            let theirs =
-                text.trim().split(':').filter(|name| LACKING.contains(name) || SUITES.contains(name));
+            let theirs = text
+                .trim()
+                .split(':')
+                .filter(|name| LACKING.contains(name) || SUITES.contains(name));
             let words: Vec<_> = list.split(':').map(str::to_owned).collect();
             let ours = [select(&words).0, lacking_in_groups(list)].concat();
             // Not all builds of OpenSSL have DHE.
@@ -227,7 +293,10 @@ mod tests {
             message.unwrap(),
             "TLSv1, TLSv1.1 not supported and ignored; supported are TLSv1.2, TLSv1.3"
         );
-        assert_eq!(filtered("ssl-ecdh-curve", "X25519:secp521r1:P-256").0, ["X25519", "P-256"]);
+        assert_eq!(
+            filtered("ssl-ecdh-curve", "X25519:secp521r1:P-256").0,
+            ["X25519", "P-256"]
+        );
         for key in ["ssl-ecdh-curve", "ssl-ciphers"] {
             assert_eq!(filtered(key, ""), (Vec::new(), None));
         }
@@ -236,12 +305,16 @@ mod tests {
 
     #[test]
     fn rejects_lists_without_supported_entries() {
-        for (key, text) in
-            [("ssl-protocols", "SSLv3 TLSv1"), ("ssl-ciphers", "AES128-SHA"), ("ssl-ecdh-curve", "secp521r1")]
-        {
+        for (key, text) in [
+            ("ssl-protocols", "SSLv3 TLSv1"),
+            ("ssl-ciphers", "AES128-SHA"),
+            ("ssl-ecdh-curve", "secp521r1"),
+        ] {
             let invalid = fit(key, &Raw::Text(text.into())).err().unwrap();
             assert!(
-                invalid.to_string().starts_with(&format!("{text:?} is not a list that contains one of")),
+                invalid
+                    .to_string()
+                    .starts_with(&format!("{text:?} is not a list that contains one of")),
                 "{invalid}"
             );
         }

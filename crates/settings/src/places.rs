@@ -90,9 +90,8 @@ impl Scalar for TrustLocation {
         }
         match text.strip_prefix(SECRET) {
             Some(name) => ObjectName::read(name, unit).map(Self::Secret),
-            None => {
-                ObjectName::read(text.strip_prefix(CONFIG_MAP).unwrap_or(text), unit).map(Self::ConfigMap)
-            }
+            None => ObjectName::read(text.strip_prefix(CONFIG_MAP).unwrap_or(text), unit)
+                .map(Self::ConfigMap),
         }
     }
 
@@ -139,8 +138,14 @@ mod tests {
         let name = ObjectName::new("mesh", "roots");
         for (text, place) in [
             ("mesh/roots", Some(TrustLocation::ConfigMap(name.clone()))),
-            ("configmap:mesh/roots", Some(TrustLocation::ConfigMap(name.clone()))),
-            ("secret:mesh/roots", Some(TrustLocation::Secret(name.clone()))),
+            (
+                "configmap:mesh/roots",
+                Some(TrustLocation::ConfigMap(name.clone())),
+            ),
+            (
+                "secret:mesh/roots",
+                Some(TrustLocation::Secret(name.clone())),
+            ),
             ("/etc/mesh", Some(TrustLocation::Path("/etc/mesh".into()))),
             ("etc/mesh/roots", None),
             ("secret:/etc/mesh", None),
@@ -149,7 +154,10 @@ mod tests {
             assert_eq!(TrustLocation::read(text, Unit::None), place, "{text}");
             if let Some(place) = place {
                 let written = place.write(Unit::None);
-                assert_eq!(TrustLocation::read(written.as_str().unwrap(), Unit::None), Some(place));
+                assert_eq!(
+                    TrustLocation::read(written.as_str().unwrap(), Unit::None),
+                    Some(place)
+                );
             }
         }
         assert_eq!(
@@ -160,7 +168,13 @@ mod tests {
             KeyPairLocation::read("secret:mesh/roots", Unit::None),
             Some(KeyPairLocation::Secret(name))
         );
-        assert_eq!(KeyPairLocation::read("/tls", Unit::None), Some(KeyPairLocation::Path("/tls".into())));
-        assert_eq!(KeyPairLocation::read("configmap:mesh/roots", Unit::None), None);
+        assert_eq!(
+            KeyPairLocation::read("/tls", Unit::None),
+            Some(KeyPairLocation::Path("/tls".into()))
+        );
+        assert_eq!(
+            KeyPairLocation::read("configmap:mesh/roots", Unit::None),
+            None
+        );
     }
 }

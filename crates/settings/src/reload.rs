@@ -48,7 +48,12 @@ impl Reloader {
     /// `started` must be the result of loading `inputs`.
     pub fn new(mut inputs: Inputs, started: Loaded) -> Self {
         inputs.in_force = Some(Box::new(started.settings.clone()));
-        Self { inputs, started: started.settings.clone(), good: started, error: None }
+        Self {
+            inputs,
+            started: started.settings.clone(),
+            good: started,
+            error: None,
+        }
     }
 
     /// Loads the settings. Returns `None` if nothing has changed.
@@ -73,7 +78,12 @@ impl Reloader {
         let notices = loaded.notices.clone();
         self.inputs.in_force = Some(Box::new(loaded.settings.clone()));
         self.good = loaded;
-        Applied { settings, changes, pending, notices }
+        Applied {
+            settings,
+            changes,
+            pending,
+            notices,
+        }
     }
 
     /// Reloads on every change until `reloads` is closed. `config_map` must start with the ConfigMap in the inputs;
@@ -85,7 +95,11 @@ impl Reloader {
     ) {
         let (notify, mut events) = mpsc::channel(1);
         // Dropping the watcher would end the watch.
-        let _watcher = self.inputs.file.as_deref().and_then(|file| watch_folder(file, notify));
+        let _watcher = self
+            .inputs
+            .file
+            .as_deref()
+            .and_then(|file| watch_folder(file, notify));
         let mut poll = interval(POLL_INTERVAL);
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -118,7 +132,10 @@ async fn settle(events: &mut mpsc::Receiver<()>) {
     let deadline = Instant::now() + MAX_SETTLE_TIME;
     while Instant::now() < deadline {
         let quiet = Instant::now() + SETTLE_TIME;
-        if !matches!(timeout_at(quiet.min(deadline), events.recv()).await, Ok(Some(()))) {
+        if !matches!(
+            timeout_at(quiet.min(deadline), events.recv()).await,
+            Ok(Some(()))
+        ) {
             return;
         }
     }
@@ -142,7 +159,11 @@ fn watch_folder(file: &Path, notify: mpsc::Sender<()>) -> Option<RecommendedWatc
             let _ = notify.try_send(());
         }
     })
-    .and_then(|mut watcher| watcher.watch(&folder, RecursiveMode::NonRecursive).map(|()| watcher));
+    .and_then(|mut watcher| {
+        watcher
+            .watch(&folder, RecursiveMode::NonRecursive)
+            .map(|()| watcher)
+    });
     started
         .inspect_err(|error| {
             tracing::warn!(

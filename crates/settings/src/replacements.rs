@@ -6,14 +6,24 @@ use crate::snippets::replacements::{Replacement, ResponsePart, is_off};
 impl Settings {
     /// The replacements for all routes. An error is the key of an invalid value.
     pub fn replacements(&self) -> impl Iterator<Item = Result<Replacement, &'static str>> {
-        let redirect =
-            given(&self.proxy_redirect_from).zip(given(&self.proxy_redirect_to)).map(|(from, to)| {
+        let redirect = given(&self.proxy_redirect_from)
+            .zip(given(&self.proxy_redirect_to))
+            .map(|(from, to)| {
                 Replacement::new(ResponsePart::Redirect, from, to, &[]).ok_or("proxy-redirect-from")
             });
-        let cookie =
-            |key, part, value| given(value).map(|text| Replacement::parse(part, text, &[]).ok_or(key));
-        let domain = cookie("proxy-cookie-domain", ResponsePart::CookieDomain, &self.proxy_cookie_domain);
-        let path = cookie("proxy-cookie-path", ResponsePart::CookiePath, &self.proxy_cookie_path);
+        let cookie = |key, part, value| {
+            given(value).map(|text| Replacement::parse(part, text, &[]).ok_or(key))
+        };
+        let domain = cookie(
+            "proxy-cookie-domain",
+            ResponsePart::CookieDomain,
+            &self.proxy_cookie_domain,
+        );
+        let path = cookie(
+            "proxy-cookie-path",
+            ResponsePart::CookiePath,
+            &self.proxy_cookie_path,
+        );
         [redirect, domain, path].into_iter().flatten()
     }
 }

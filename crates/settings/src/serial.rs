@@ -14,8 +14,13 @@ impl Serial {
 
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.trim().replace(':', "").to_ascii_lowercase();
-        let start = digits.find(|digit| digit != '0').or(digits.len().checked_sub(1))?;
-        digits.bytes().all(|digit| digit.is_ascii_hexdigit()).then(|| Self(digits[start..].into()))
+        let start = digits
+            .find(|digit| digit != '0')
+            .or(digits.len().checked_sub(1))?;
+        digits
+            .bytes()
+            .all(|digit| digit.is_ascii_hexdigit())
+            .then(|| Self(digits[start..].into()))
     }
 }
 
@@ -39,10 +44,18 @@ mod tests {
 
     #[test]
     fn spellings_of_one_number_are_equal() {
-        for (text, digits) in
-            [(" 00:AB:01", Some("ab01")), ("00", Some("0")), ("", None), ("zz", None), ("0é", None)]
-        {
-            assert_eq!(Serial::parse(text), digits.map(|it| Serial(it.into())), "{text}");
+        for (text, digits) in [
+            (" 00:AB:01", Some("ab01")),
+            ("00", Some("0")),
+            ("", None),
+            ("zz", None),
+            ("0é", None),
+        ] {
+            assert_eq!(
+                Serial::parse(text),
+                digits.map(|it| Serial(it.into())),
+                "{text}"
+            );
         }
     }
 }

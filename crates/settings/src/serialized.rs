@@ -21,10 +21,12 @@ impl<'de> Deserialize<'de> for Settings {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut settings = Self::default();
         let mut all = BTreeMap::<String, Raw>::deserialize(deserializer)?;
-        let snippets = snippet::KEYS.map(|key| (key, all.remove(key).unwrap_or(Raw::Text(String::new()))));
+        let snippets =
+            snippet::KEYS.map(|key| (key, all.remove(key).unwrap_or(Raw::Text(String::new()))));
         for (key, raw) in all {
             if let Some(field) = field(&key) {
-                (field.set)(&mut settings, &raw).map_err(|e| D::Error::custom(format!("{key}: {e}")))?;
+                (field.set)(&mut settings, &raw)
+                    .map_err(|e| D::Error::custom(format!("{key}: {e}")))?;
             }
         }
         settings.define(snippets.iter().map(|(key, raw)| (*key, raw)));

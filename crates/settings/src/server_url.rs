@@ -25,21 +25,36 @@ pub struct ServerUrl {
 impl Scalar for ServerUrl {
     fn read(text: &str, _: Unit) -> Option<Self> {
         let (scheme, rest) = text.split_once("://")?;
-        let (scheme, has_sentinels) =
-            scheme.strip_suffix("+sentinel").map_or((scheme, false), |it| (it, true));
+        let (scheme, has_sentinels) = scheme
+            .strip_suffix("+sentinel")
+            .map_or((scheme, false), |it| (it, true));
         let is_tls = match scheme {
             "redis" | "valkey" => false,
             "rediss" | "valkeys" => true,
             _ => return None,
         };
         let mut parts = rest.strip_suffix('/').unwrap_or(rest).split('/');
-        let default_port = if has_sentinels { SENTINEL_PORT } else { DEFAULT_PORT };
-        let servers: Box<[_]> =
-            parts.next()?.split(',').map(|it| server(it, default_port)).collect::<Option<_>>()?;
-        let is_name = |it: &&str| {
-            !it.is_empty() && it.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
+        let default_port = if has_sentinels {
+            SENTINEL_PORT
+        } else {
+            DEFAULT_PORT
         };
-        let primary = if has_sentinels { Some(parts.next().filter(is_name)?.into()) } else { None };
+        let servers: Box<[_]> = parts
+            .next()?
+            .split(',')
+            .map(|it| server(it, default_port))
+            .collect::<Option<_>>()?;
+        let is_name = |it: &&str| {
+            !it.is_empty()
+                && it
+                    .bytes()
+                    .all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
+        };
+        let primary = if has_sentinels {
+            Some(parts.next().filter(is_name)?.into())
+        } else {
+            None
+        };
         let database = parts.next().map_or(Ok(0), str::parse).ok()?;
         (parts.next().is_none() && servers.len() <= MAX_SERVERS).then_some(Self {
             is_tls,
@@ -60,27 +75,44 @@ impl Scalar for ServerUrl {
 
     /// Clients of these servers also take a password from the query.
     fn redacted(text: &str) -> String {
-        if text.contains(['@', '?']) { "***".into() } else { text.to_owned() }
+        if text.contains(['@', '?']) {
+            "***".into()
+        } else {
+            text.to_owned()
+        }
     }
 }
 
 fn server(text: &str, default_port: u16) -> Option<(String, u16)> {
-    let url = HttpUrl::parse_trusted(&format!("http://{text}")).ok().filter(|url| url.path == "/")?;
+    let url = HttpUrl::parse_trusted(&format!("http://{text}"))
+        .ok()
+        .filter(|url| url.path == "/")?;
     let has_port = text.rsplit(']').next()?.contains(':');
     Some((url.host(), if has_port { url.port } else { default_port }))
 }
 
 impl fmt::Display for ServerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { is_tls, servers, primary, database } = self;
+        let Self {
+            is_tls,
+            servers,
+            primary,
+            database,
+        } = self;
         let server = |(host, port): &(String, u16)| match host.contains(':') {
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
         };
-        let (scheme, servers) =
-            (if *is_tls { "rediss" } else { "redis" }, Vec::from_iter(servers.iter().map(server)));
+        let (scheme, servers) = (
+            if *is_tls { "rediss" } else { "redis" },
+            Vec::from_iter(servers.iter().map(server)),
+        );
         match primary {
-            Some(name) => write!(f, "{scheme}+sentinel://{}/{name}/{database}", servers.join(",")),
+            Some(name) => write!(
+                f,
+                "{scheme}+sentinel://{}/{name}/{database}",
+                servers.join(",")
+            ),
             None => write!(f, "{scheme}://{}/{database}", servers.join(",")),
         }
     }
@@ -99,9 +131,15 @@ mod tests {
             ("valkeys://[::1]/", "rediss://[::1]:6379/0"),
             ("redis://[::1]:7000", "redis://[::1]:7000/0"),
             ("redis://a:7000,[::1]", "redis://a:7000,[::1]:6379/0"),
-            ("valkeys+sentinel://a,b:1/main", "rediss+sentinel://a:26379,b:1/main/0"),
+            (
+                "valkeys+sentinel://a,b:1/main",
+                "rediss+sentinel://a:26379,b:1/main/0",
+            ),
         ] {
-            assert_eq!([read(text), read(written)], [Some(written.to_owned()), Some(written.to_owned())]);
+            assert_eq!(
+                [read(text), read(written)],
+                [Some(written.to_owned()), Some(written.to_owned())]
+            );
         }
         for text in [
             "counts:6379",
@@ -115,7 +153,10 @@ mod tests {
             assert_eq!(read(text), None, "{text}");
         }
         for text in ["redis://:secret@counts", "redis://counts/0?password=secret"] {
-            assert!(read(text).is_none() && !ServerUrl::redacted(text).contains("secret"), "{text}");
+            assert!(
+                read(text).is_none() && !ServerUrl::redacted(text).contains("secret"),
+                "{text}"
+            );
         }
     }
 }

@@ -30,29 +30,54 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
     /// Unsupported directives are ignored unless they may restrict access.
     fn read(raw: &Raw, http: &HttpSnippet, server: Option<&Snippet>) -> Result<Self, Invalid> {
         let (written, variables) = (raw.to_string(), http.variables());
-        let inherited = if FOR_SERVERS { http.inherited.clone() } else { String::new() };
+        let inherited = if FOR_SERVERS {
+            http.inherited.clone()
+        } else {
+            String::new()
+        };
         if written.trim().is_empty() && inherited.is_empty() {
             return Ok(Self::default());
         }
-        let context = if FOR_SERVERS { Context::Server } else { Context::Route };
+        let context = if FOR_SERVERS {
+            Context::Server
+        } else {
+            Context::Route
+        };
         let is_read = |name: &str| variable_names(&written).any(|it| it.eq_ignore_ascii_case(name));
-        let defined = variables.iter().filter(|name| is_read(name)).cloned().collect();
+        let defined = variables
+            .iter()
+            .filter(|name| is_read(name))
+            .cloned()
+            .collect();
         let invalid = |error: &dyn Display| Invalid {
             value: written.chars().take(80).collect(),
             expected: format!("a snippet that can be applied: {error}"),
         };
-        let origin = Origin::Setting { dispensable: is_harmless, variables };
+        let origin = Origin::Setting {
+            dispensable: is_harmless,
+            variables,
+        };
         let mut snippet = Snippet::parse(&format!("{inherited}{written}"), context, origin)
             .map_err(|error| invalid(&error))?;
         let of_http = Snippet::parse(&inherited, context, origin).unwrap_or_default();
         replace_inherited(&mut snippet.rates.rules, of_http.rates.rules.len());
         replace_inherited(&mut snippet.error_rules, of_http.error_rules.len());
-        let missing = snippet.missing_pages().filter(|name| server.is_none_or(|it| it.page(name).is_none()));
+        let missing = snippet
+            .missing_pages()
+            .filter(|name| server.is_none_or(|it| it.page(name).is_none()));
         let foreign_pages = missing.map(str::to_owned).collect();
         if let Some(zone) = snippet.zones.iter().find(|zone| !http.has_zone(zone)) {
-            return Err(invalid(&format!("http-snippet does not define the zone {zone:?}")));
+            return Err(invalid(&format!(
+                "http-snippet does not define the zone {zone:?}"
+            )));
         }
-        Ok(Self { written, parsed: Some(snippet.into()), defined, inherited, foreign_pages })
+        Ok(Self {
+            written,
+            parsed: Some(snippet.into()),
+            defined,
+            inherited,
+            foreign_pages,
+        })
     }
 
     /// `None` if it is empty.
@@ -62,10 +87,13 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
 
     /// The notices about ignored directives and about variables.
     pub(super) fn unsupported(&self) -> Vec<String> {
-        let Some(snippet) = &self.parsed else { return Vec::new() };
+        let Some(snippet) = &self.parsed else {
+            return Vec::new();
+        };
         let names = (!snippet.left_out.is_empty()).then(|| snippet.left_out.join(", "));
-        let directives = names
-            .map(|names| format!("is applied without these directives, which are not supported: {names}"));
+        let directives = names.map(|names| {
+            format!("is applied without these directives, which are not supported: {names}")
+        });
         let variables = (!snippet.gaps.listed.is_empty()).then(|| snippet.gaps.to_string());
         let pages = self.foreign_pages.iter().map(|name| {
             format!(
@@ -73,7 +101,11 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
                  server-snippet has one"
             )
         });
-        directives.into_iter().chain(variables).chain(pages).collect()
+        directives
+            .into_iter()
+            .chain(variables)
+            .chain(pages)
+            .collect()
     }
 }
 
@@ -106,12 +138,15 @@ impl Settings {
             "location-snippet" => &self.location_snippet.defined,
             _ => return false,
         };
-        read.iter().any(|name| !self.http_snippet.variables().contains(name))
+        read.iter()
+            .any(|name| !self.http_snippet.variables().contains(name))
     }
 
     /// The variables that the snippets of the settings assign or define.
     pub fn snippet_variables(&self) -> Vec<Box<str>> {
-        let snippets = [&self.server_snippet.parsed, &self.location_snippet.parsed].into_iter().flatten();
+        let snippets = [&self.server_snippet.parsed, &self.location_snippet.parsed]
+            .into_iter()
+            .flatten();
         snippets
             .flat_map(|snippet| &snippet.variables)
             .chain(self.http_snippet.variables())
@@ -121,18 +156,26 @@ impl Settings {
 
     /// The argument of [`Snippet::defer`].
     pub fn deferring_variables(&self) -> Vec<Box<str>> {
-        if self.is_nginx() { self.snippet_variables() } else { Vec::new() }
+        if self.is_nginx() {
+            self.snippet_variables()
+        } else {
+            Vec::new()
+        }
     }
 
     /// The variables of `http-snippet` that an Ingress can read only if it assigns others, each with those.
     pub fn dependent_variables(&self) -> impl Iterator<Item = (&str, &[Box<str>])> {
-        self.http_snippet.definitions().into_iter().flat_map(Definitions::dependent)
+        self.http_snippet
+            .definitions()
+            .into_iter()
+            .flat_map(Definitions::dependent)
     }
 }
 
 impl<const FOR_SERVERS: bool> PartialEq for SettingSnippet<FOR_SERVERS> {
     fn eq(&self, other: &Self) -> bool {
-        (&self.written, &self.defined, &self.inherited) == (&other.written, &other.defined, &other.inherited)
+        (&self.written, &self.defined, &self.inherited)
+            == (&other.written, &other.defined, &other.inherited)
     }
 }
 

@@ -109,21 +109,33 @@ pub enum Context {
 #[derive(Clone, Copy)]
 pub enum Origin<'a> {
     /// Directives that are `dispensable` are left out if they are not supported. `variables` are those of `http-snippet`.
-    Setting { dispensable: fn(&str) -> bool, variables: &'a [Box<str>] },
+    Setting {
+        dispensable: fn(&str) -> bool,
+        variables: &'a [Box<str>],
+    },
     /// `variables` are those that other snippets assign for the object.
-    Annotation { namespace: &'a str, variables: &'a [Box<str>] },
+    Annotation {
+        namespace: &'a str,
+        variables: &'a [Box<str>],
+    },
 }
 
 impl Snippet {
     pub fn parse(text: &str, context: Context, origin: Origin<'_>) -> Result<Self, SnippetError> {
         let reads_groups =
             variable_names(text).any(|name| name.starts_with(|first: char| first.is_ascii_digit()));
-        Ok(Self { reads_groups, ..directives::read(&split(text)?, context, origin)? })
+        Ok(Self {
+            reads_groups,
+            ..directives::read(&split(text)?, context, origin)?
+        })
     }
 
     /// The variables that a snippet assigns; none if it is malformed.
     pub fn variables_in(text: &str) -> Vec<Box<str>> {
-        split(text).and_then(|directives| Declarations::of(&directives)).unwrap_or_default().names
+        split(text)
+            .and_then(|directives| Declarations::of(&directives))
+            .unwrap_or_default()
+            .names
     }
 
     /// Whether requests pass without being changed or denied, apart from header fields.
@@ -138,7 +150,10 @@ impl Snippet {
     }
 
     pub fn page(&self, name: &str) -> Option<&Arc<Self>> {
-        self.pages.iter().find(|(known, _)| **known == *name).map(|(_, page)| page)
+        self.pages
+            .iter()
+            .find(|(known, _)| **known == *name)
+            .map(|(_, page)| page)
     }
 
     /// The named locations that its `error_page` expects in the snippet of the server.
@@ -152,19 +167,34 @@ impl Snippet {
 
     /// Whether no `limit_except` denies the request.
     pub fn admits_method(&self, method: &Method, client: IpAddr) -> bool {
-        self.method_rules.iter().all(|rule| rule.admit(method, client))
+        self.method_rules
+            .iter()
+            .all(|rule| rule.admit(method, client))
     }
 
     /// Calls `visit` with each regular expression.
     pub fn visit_patterns<'a>(&'a self, visit: &mut impl FnMut(&'a BoundedRegex)) {
-        self.statements.iter().for_each(|statement| statement.visit_patterns(visit));
-        self.headers.replacements.iter().filter_map(Replacement::pattern).for_each(&mut *visit);
-        for flags in self.headers.cookie_flags.iter().flat_map(|flags| flags.iter()) {
+        self.statements
+            .iter()
+            .for_each(|statement| statement.visit_patterns(visit));
+        self.headers
+            .replacements
+            .iter()
+            .filter_map(Replacement::pattern)
+            .for_each(&mut *visit);
+        for flags in self
+            .headers
+            .cookie_flags
+            .iter()
+            .flat_map(|flags| flags.iter())
+        {
             if let Cookies::Matching(pattern) = &flags.cookies {
                 visit(pattern);
             }
         }
-        self.pages.iter().for_each(|(_, page)| page.visit_patterns(visit));
+        self.pages
+            .iter()
+            .for_each(|(_, page)| page.visit_patterns(visit));
         for location in &self.locations {
             if let LocationPath::Pattern(pattern) = &location.path {
                 visit(pattern);
@@ -187,7 +217,8 @@ impl Snippet {
         self.reads_groups |= other.reads_groups;
         self.rates.extend(&other.rates);
         // The first rule for a status applies.
-        self.error_rules.splice(..0, other.error_rules.iter().cloned());
+        self.error_rules
+            .splice(..0, other.error_rules.iter().cloned());
         self.pages.extend_from_slice(&other.pages);
         self.proxy = other.proxy.within(self.proxy);
         self.media_type = other.media_type.clone().or(self.media_type.take());
@@ -199,7 +230,12 @@ impl Snippet {
     pub fn defer(&mut self, setting: &Self, shared: &[Box<str>]) {
         let is_shared = |name: &str| shared.iter().any(|it| it.eq_ignore_ascii_case(name));
         let count = setting.statements.len().min(self.statements.len());
-        if self.variables.iter().skip(setting.variables.len()).any(|name| is_shared(name)) {
+        if self
+            .variables
+            .iter()
+            .skip(setting.variables.len())
+            .any(|name| is_shared(name))
+        {
             self.statements.rotate_left(count);
             self.common_statements = self.common_statements.saturating_sub(count);
             self.deferred_statements = count;
@@ -208,15 +244,27 @@ impl Snippet {
 
     /// The statements for a request, and those that follow unless it has a response by then.
     pub fn script(&self, is_in_location: bool) -> [&[Statement]; 2] {
-        let first = self.statements.len().saturating_sub(self.deferred_statements);
+        let first = self
+            .statements
+            .len()
+            .saturating_sub(self.deferred_statements);
         let (first, deferred) = self.statements.split_at(first);
-        [first.get(..self.common_statements).filter(|_| is_in_location).unwrap_or(first), deferred]
+        [
+            first
+                .get(..self.common_statements)
+                .filter(|_| is_in_location)
+                .unwrap_or(first),
+            deferred,
+        ]
     }
 }
 
 fn split(text: &str) -> Result<Vec<syntax::Directive>, SnippetError> {
     if text.len() > MAX_LENGTH {
-        return Err(SnippetError::Limit { limit: MAX_LENGTH, what: "bytes" });
+        return Err(SnippetError::Limit {
+            limit: MAX_LENGTH,
+            what: "bytes",
+        });
     }
     syntax::directives(text).ok_or(SnippetError::Malformed)
 }

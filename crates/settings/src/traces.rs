@@ -19,7 +19,10 @@ impl Ratio {
 
 impl Scalar for Ratio {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        text.parse().ok().filter(|number| (0.0..=1.0).contains(number)).map(Self)
+        text.parse()
+            .ok()
+            .filter(|number| (0.0..=1.0).contains(number))
+            .map(Self)
     }
 
     /// As text, because supervisors of earlier releases reject settings with fractions.
@@ -40,12 +43,14 @@ pub struct SpanName {
 }
 
 impl SpanName {
-    pub const EXPECTED: &str =
-        "text, with variables such as `$request_method`, `$uri`, `$service_name` or `$location_path`";
+    pub const EXPECTED: &str = "text, with variables such as `$request_method`, `$uri`, `$service_name` or `$location_path`";
 
     pub fn new(text: &str) -> Result<Self, UnknownVariable> {
         let template = RequestText::parse_in_snippet(text, &[])?;
-        Ok(Self { written: text.into(), template })
+        Ok(Self {
+            written: text.into(),
+            template,
+        })
     }
 
     pub fn fill(&self, request: &RequestValues<'_>) -> String {

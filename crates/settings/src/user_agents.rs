@@ -22,15 +22,28 @@ impl UserAgents {
 
 impl Scalar for UserAgents {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        let options = Options { ignores_case: true, ..Options::default() };
-        let pattern = if text == "msie6" { r"MSIE [4-6]\.(?!.*SV1)" } else { text };
-        let split = pattern.strip_suffix(')').and_then(|it| it.rsplit_once("(?!.*"));
-        let (pattern, unless) = split.map_or((pattern, None), |(pattern, unless)| (pattern, Some(unless)));
+        let options = Options {
+            ignores_case: true,
+            ..Options::default()
+        };
+        let pattern = if text == "msie6" {
+            r"MSIE [4-6]\.(?!.*SV1)"
+        } else {
+            text
+        };
+        let split = pattern
+            .strip_suffix(')')
+            .and_then(|it| it.rsplit_once("(?!.*"));
+        let (pattern, unless) =
+            split.map_or((pattern, None), |(pattern, unless)| (pattern, Some(unless)));
         let compile = |text: &str| BoundedRegex::with(text, options, Bounds::USUAL);
         Some(Self {
             written: text.into(),
             pattern: compile(pattern).ok()?,
-            unless: unless.map(|it| compile(&format!("(?:{pattern}).*(?:{it})"))).transpose().ok()?,
+            unless: unless
+                .map(|it| compile(&format!("(?:{pattern}).*(?:{it})")))
+                .transpose()
+                .ok()?,
         })
     }
 

@@ -47,7 +47,10 @@ impl fmt::Display for Raw {
             Self::Text(text) => f.write_str(text),
             Self::List(items) => write!(f, "[{}]", items.join(", ")),
             Self::Map(entries) => {
-                let entries: Vec<_> = entries.iter().map(|(key, value)| format!("{key}: {value}")).collect();
+                let entries: Vec<_> = entries
+                    .iter()
+                    .map(|(key, value)| format!("{key}: {value}"))
+                    .collect();
                 write!(f, "{{{}}}", entries.join(", "))
             }
         }
@@ -92,9 +95,10 @@ impl<T: Scalar> Value for T {
     fn parse(raw: &Raw, unit: Unit) -> Result<Self, Invalid> {
         match raw {
             Raw::Text(text) => read(text, unit),
-            Raw::List(_) | Raw::Map(_) => {
-                Err(Invalid { value: raw.to_string(), expected: T::expected(unit) })
-            }
+            Raw::List(_) | Raw::Map(_) => Err(Invalid {
+                value: raw.to_string(),
+                expected: T::expected(unit),
+            }),
         }
     }
 
@@ -107,7 +111,9 @@ impl<T: Scalar> Value for T {
 impl<T: Scalar> Value for Option<T> {
     fn parse(raw: &Raw, unit: Unit) -> Result<Self, Invalid> {
         match raw {
-            Raw::Text(text) if text.trim().is_empty() || (unit == Unit::Bytes && text.trim() == "0") => {
+            Raw::Text(text)
+                if text.trim().is_empty() || (unit == Unit::Bytes && text.trim() == "0") =>
+            {
                 Ok(None)
             }
             raw => T::parse(raw, unit).map(Some),
@@ -130,7 +136,10 @@ impl<T: Scalar> Value for Vec<T> {
             Raw::Text(text) if unit == Unit::OpenSslNames && text == "auto" => Ok(Self::new()),
             Raw::Text(text) => read_list(split(text, T::SEPARATORS, unit), unit),
             Raw::List(items) => read_list(items.iter().map(String::as_str), unit),
-            Raw::Map(_) => Err(Invalid { value: raw.to_string(), expected: "a list".into() }),
+            Raw::Map(_) => Err(Invalid {
+                value: raw.to_string(),
+                expected: "a list".into(),
+            }),
         }
     }
 
@@ -142,24 +151,35 @@ impl<T: Scalar> Value for Vec<T> {
 impl<T: Scalar> Value for BTreeMap<String, T> {
     fn parse(raw: &Raw, unit: Unit) -> Result<Self, Invalid> {
         let entry = |item: &str| match item.split_once('=') {
-            Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), read(value, unit)?)),
-            _ => Err(Invalid { value: T::redacted(item), expected: "an entry such as key=value".into() }),
+            Some((key, value)) if !key.trim().is_empty() => {
+                Ok((key.trim().to_owned(), read(value, unit)?))
+            }
+            _ => Err(Invalid {
+                value: T::redacted(item),
+                expected: "an entry such as key=value".into(),
+            }),
         };
         match raw {
             Raw::Text(text) => split(text, T::SEPARATORS, unit).map(entry).collect(),
             Raw::List(items) => items.iter().map(|item| entry(item)).collect(),
-            Raw::Map(entries) => {
-                entries.iter().map(|(key, value)| Ok((key.clone(), read(value, unit)?))).collect()
-            }
+            Raw::Map(entries) => entries
+                .iter()
+                .map(|(key, value)| Ok((key.clone(), read(value, unit)?)))
+                .collect(),
         }
     }
 
     fn to_json(&self, unit: Unit) -> Json {
-        self.iter().map(|(key, value)| (key.clone(), value.write(unit))).collect()
+        self.iter()
+            .map(|(key, value)| (key.clone(), value.write(unit)))
+            .collect()
     }
 }
 
-fn read_list<'a, T: Scalar>(items: impl Iterator<Item = &'a str>, unit: Unit) -> Result<Vec<T>, Invalid> {
+fn read_list<'a, T: Scalar>(
+    items: impl Iterator<Item = &'a str>,
+    unit: Unit,
+) -> Result<Vec<T>, Invalid> {
     let mut list = Vec::new();
     for item in items {
         match T::expand(item.trim()) {
@@ -171,8 +191,10 @@ fn read_list<'a, T: Scalar>(items: impl Iterator<Item = &'a str>, unit: Unit) ->
 }
 
 fn read<T: Scalar>(text: &str, unit: Unit) -> Result<T, Invalid> {
-    T::read(text.trim(), unit)
-        .ok_or_else(|| Invalid { value: T::redacted(text), expected: T::expected(unit) })
+    T::read(text.trim(), unit).ok_or_else(|| Invalid {
+        value: T::redacted(text),
+        expected: T::expected(unit),
+    })
 }
 
 fn split<'a>(text: &'a str, separators: &'a [char], unit: Unit) -> impl Iterator<Item = &'a str> {
@@ -234,7 +256,10 @@ number!(u16, u32, u64, usize);
 impl Scalar for SocketAddr {
     fn read(text: &str, _: Unit) -> Option<Self> {
         match text.strip_prefix(':') {
-            Some(port) => Some(Self::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), port.parse().ok()?)),
+            Some(port) => Some(Self::new(
+                IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+                port.parse().ok()?,
+            )),
             None => text.parse().ok(),
         }
     }
@@ -325,12 +350,15 @@ impl Scalar for PathBuf {
 
 impl Scalar for IpAddr {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let bare = text
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'));
         bare.unwrap_or(text).parse().ok()
     }
 
     fn expand(word: &str) -> Option<Vec<Self>> {
-        word.eq_ignore_ascii_case("localhost").then(|| loopback_addresses().to_vec())
+        word.eq_ignore_ascii_case("localhost")
+            .then(|| loopback_addresses().to_vec())
     }
 
     fn write(&self, _: Unit) -> Json {
@@ -344,7 +372,9 @@ impl Scalar for IpAddr {
 
 impl Scalar for IpNet {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        let network = text
+            .parse::<IpNet>()
+            .or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
         network.ok().map(|network| network.trunc())
     }
 
@@ -360,7 +390,8 @@ impl Scalar for IpNet {
 impl Scalar for ObjectName {
     fn read(text: &str, _: Unit) -> Option<Self> {
         let is_name = |name: &str| {
-            let inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
+            let inner =
+                |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
             !name.is_empty() && name.len() <= 253 && name.chars().all(inner)
         };
         let (namespace, name) = text.split_once('/')?;
@@ -392,7 +423,10 @@ pub fn parse_duration_up_to(text: &str, max: Duration) -> Option<Duration> {
     let mut rest = text;
     while !rest.is_empty() {
         let (digits, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let (unit, tail) = tail.split_at(tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len()));
+        let (unit, tail) = tail.split_at(
+            tail.find(|c: char| !c.is_ascii_alphabetic())
+                .unwrap_or(tail.len()),
+        );
         let millis: u64 = match unit {
             "ms" => 1,
             "s" => 1_000,
@@ -403,7 +437,11 @@ pub fn parse_duration_up_to(text: &str, max: Duration) -> Option<Duration> {
         };
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let scale = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
-        let scaled = [whole, fraction].concat().parse::<u64>().ok()?.checked_mul(millis)?;
+        let scaled = [whole, fraction]
+            .concat()
+            .parse::<u64>()
+            .ok()?
+            .checked_mul(millis)?;
         let part = scaled.is_multiple_of(scale).then_some(scaled / scale)?;
         total = total.checked_add(Duration::from_millis(part))?;
         rest = tail.trim_start();
@@ -514,9 +552,9 @@ impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match Raw::deserialize(deserializer)? {
             Raw::Text(text) => Ok(Self(text)),
-            Raw::List(_) | Raw::Map(_) => {
-                Err(serde::de::Error::custom("expected a scalar, found a list or map"))
-            }
+            Raw::List(_) | Raw::Map(_) => Err(serde::de::Error::custom(
+                "expected a scalar, found a list or map",
+            )),
         }
     }
 }

@@ -21,9 +21,14 @@ type Ranges = Box<[(u128, u128)]>;
 
 impl Networks {
     pub fn new(networks: &[IpNet]) -> Self {
-        let (v4, v6): (Vec<_>, Vec<_>) =
-            networks.iter().map(|network| canonical_network(*network)).partition(|n| n.addr().is_ipv4());
-        Self { v4: merged(&v4), v6: merged(&v6) }
+        let (v4, v6): (Vec<_>, Vec<_>) = networks
+            .iter()
+            .map(|network| canonical_network(*network))
+            .partition(|n| n.addr().is_ipv4());
+        Self {
+            v4: merged(&v4),
+            v6: merged(&v6),
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -32,18 +37,34 @@ impl Networks {
 
     /// The fewest networks that cover the set, in ascending order.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> {
-        let (v4, v6) = (|number: u128| Ipv4Addr::from_bits(number as u32), Ipv6Addr::from_bits);
-        let v4 = self.v4.iter().flat_map(move |&(first, last)| Ipv4Subnets::new(v4(first), v4(last), 0));
-        let v6 = self.v6.iter().flat_map(move |&(first, last)| Ipv6Subnets::new(v6(first), v6(last), 0));
+        let (v4, v6) = (
+            |number: u128| Ipv4Addr::from_bits(number as u32),
+            Ipv6Addr::from_bits,
+        );
+        let v4 = self
+            .v4
+            .iter()
+            .flat_map(move |&(first, last)| Ipv4Subnets::new(v4(first), v4(last), 0));
+        let v6 = self
+            .v6
+            .iter()
+            .flat_map(move |&(first, last)| Ipv6Subnets::new(v6(first), v6(last), 0));
         v4.map(IpNet::V4).chain(v6.map(IpNet::V6))
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
-        let ranges = if address.is_ipv4() { &self.v4 } else { &self.v6 };
+        let ranges = if address.is_ipv4() {
+            &self.v4
+        } else {
+            &self.v6
+        };
         let number = number(address);
         let after = ranges.partition_point(|(first, _)| *first <= number);
-        after.checked_sub(1).and_then(|at| ranges.get(at)).is_some_and(|(_, last)| number <= *last)
+        after
+            .checked_sub(1)
+            .and_then(|at| ranges.get(at))
+            .is_some_and(|(_, last)| number <= *last)
     }
 }
 
@@ -80,7 +101,12 @@ impl SourceRanges {
     pub fn new(allowed: &[IpNet], denied: &[IpNet]) -> Option<Arc<Self>> {
         let listed = (!allowed.is_empty()).then(|| Networks::new(allowed));
         let is_restricted = listed.is_some() || !denied.is_empty();
-        is_restricted.then(|| Arc::new(Self { allowed: listed, denied: Networks::new(denied) }))
+        is_restricted.then(|| {
+            Arc::new(Self {
+                allowed: listed,
+                denied: Networks::new(denied),
+            })
+        })
     }
 
     /// Whether the ranges name the clients that are allowed, not only those that are denied.
@@ -97,7 +123,11 @@ impl SourceRanges {
     }
 
     pub fn admit(&self, client: IpAddr) -> bool {
-        !self.denied.contains(client) && self.allowed.as_ref().is_none_or(|allowed| allowed.contains(client))
+        !self.denied.contains(client)
+            && self
+                .allowed
+                .as_ref()
+                .is_none_or(|allowed| allowed.contains(client))
     }
 }
 
@@ -118,13 +148,41 @@ mod tests {
     #[test]
     fn an_address_is_in_its_network_alone() {
         for (texts, inside, outside) in [
-            (&["10.0.0.0/8"][..], &["10.0.0.0", "10.255.255.255", "::ffff:10.1.2.3"][..], &["11.0.0.0"][..]),
-            (&["192.0.2.1/32"], &["192.0.2.1"], &["192.0.2.0", "192.0.2.2", "::c000:201"]),
-            (&["0.0.0.0/0"], &["0.0.0.0", "255.255.255.255", "::ffff:1.2.3.4"], &["::1", "2001:db8::1"]),
-            (&["::/0"], &["::", "ffff::1"], &["1.2.3.4", "::ffff:1.2.3.4"]),
-            (&["::ffff:10.0.0.0/104"], &["10.1.2.3", "::ffff:10.1.2.3"], &["11.0.0.0"]),
-            (&["2001:db8::/64", "2001:db8:0:1::/64"], &["2001:db8:0:1:ff::"], &["2001:db8:0:2::"]),
-            (&["10.0.0.0/8", "10.1.0.0/16", "12.0.0.0/8"], &["10.200.0.1", "12.0.0.1"], &["11.1.1.1"]),
+            (
+                &["10.0.0.0/8"][..],
+                &["10.0.0.0", "10.255.255.255", "::ffff:10.1.2.3"][..],
+                &["11.0.0.0"][..],
+            ),
+            (
+                &["192.0.2.1/32"],
+                &["192.0.2.1"],
+                &["192.0.2.0", "192.0.2.2", "::c000:201"],
+            ),
+            (
+                &["0.0.0.0/0"],
+                &["0.0.0.0", "255.255.255.255", "::ffff:1.2.3.4"],
+                &["::1", "2001:db8::1"],
+            ),
+            (
+                &["::/0"],
+                &["::", "ffff::1"],
+                &["1.2.3.4", "::ffff:1.2.3.4"],
+            ),
+            (
+                &["::ffff:10.0.0.0/104"],
+                &["10.1.2.3", "::ffff:10.1.2.3"],
+                &["11.0.0.0"],
+            ),
+            (
+                &["2001:db8::/64", "2001:db8:0:1::/64"],
+                &["2001:db8:0:1:ff::"],
+                &["2001:db8:0:2::"],
+            ),
+            (
+                &["10.0.0.0/8", "10.1.0.0/16", "12.0.0.0/8"],
+                &["10.200.0.1", "12.0.0.1"],
+                &["11.1.1.1"],
+            ),
             (&[], &[], &["1.2.3.4", "::1"]),
         ] {
             for address in inside {
@@ -151,8 +209,10 @@ mod tests {
     }
 
     fn network() -> impl Strategy<Value = IpNet> {
-        let v4 = (any::<[u8; 4]>(), 0..=32u8).prop_map(|(a, p)| IpNet::new(IpAddr::from(a), p).unwrap());
-        let v6 = (any::<[u8; 16]>(), 0..=128u8).prop_map(|(a, p)| IpNet::new(IpAddr::from(a), p).unwrap());
+        let v4 =
+            (any::<[u8; 4]>(), 0..=32u8).prop_map(|(a, p)| IpNet::new(IpAddr::from(a), p).unwrap());
+        let v6 = (any::<[u8; 16]>(), 0..=128u8)
+            .prop_map(|(a, p)| IpNet::new(IpAddr::from(a), p).unwrap());
         prop_oneof![v4, v6]
     }
 

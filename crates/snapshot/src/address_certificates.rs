@@ -28,9 +28,15 @@ impl AddressCertificates {
     /// Behind NAT, `local` is not the address that the client knows, but it usually has the same family.
     pub fn find(&self, local: Option<IpAddr>) -> Option<&Arc<HostCertificates>> {
         let matching = local.map(|local| local.to_canonical()).and_then(|local| {
-            let of_family = || self.0.iter().find(|(address, _)| address.is_ipv4() == local.is_ipv4());
+            let of_family = || {
+                self.0
+                    .iter()
+                    .find(|(address, _)| address.is_ipv4() == local.is_ipv4())
+            };
             self.0.get_key_value(&local).or_else(of_family)
         });
-        matching.or_else(|| self.0.first_key_value()).map(|(_, certificates)| certificates)
+        matching
+            .or_else(|| self.0.first_key_value())
+            .map(|(_, certificates)| certificates)
     }
 }

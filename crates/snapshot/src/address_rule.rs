@@ -35,7 +35,11 @@ impl Reserved {
 
 /// Judges an address that a tenant's name resolved to. Only the port of the API server is refused, because its machine
 /// may run backends too.
-pub fn judge(target: SocketAddr, own: &[IpAddr], api_server: &[SocketAddr]) -> Result<(), Reserved> {
+pub fn judge(
+    target: SocketAddr,
+    own: &[IpAddr],
+    api_server: &[SocketAddr],
+) -> Result<(), Reserved> {
     let address = reached(target.ip());
     let is_it = |other: &IpAddr| reached(*other) == address;
     if is_local(&address) {
@@ -44,7 +48,10 @@ pub fn judge(target: SocketAddr, own: &[IpAddr], api_server: &[SocketAddr]) -> R
         Err(Reserved::Metadata)
     } else if own.iter().any(is_it) {
         Err(Reserved::Own)
-    } else if api_server.iter().any(|server| is_it(&server.ip()) && server.port() == target.port()) {
+    } else if api_server
+        .iter()
+        .any(|server| is_it(&server.ip()) && server.port() == target.port())
+    {
         Err(Reserved::ApiServer)
     } else {
         Ok(())
@@ -68,7 +75,9 @@ pub fn is_local(address: &IpAddr) -> bool {
 /// The IPv4 address to which the kernel or a translator delivers the packets of an IPv6 address. `::` and `::1` have the
 /// IPv4-compatible form, and become addresses in `0.0.0.0/8`.
 fn reached(address: IpAddr) -> IpAddr {
-    let IpAddr::V6(wide) = address else { return address };
+    let IpAddr::V6(wide) = address else {
+        return address;
+    };
     match wide.segments() {
         // IPv4-compatible, IPv4-mapped, and IPv4-translated (RFC 2765).
         [0, 0, 0, 0, 0, 0 | 0xffff, high, low] | [0, 0, 0, 0, 0xffff, 0, high, low]
@@ -85,7 +94,11 @@ mod tests {
     fn check(address: &str, port: u16) -> Result<(), Reserved> {
         let own = ["10.0.0.5", "fd00::5"].map(|it| it.parse().unwrap());
         let api_server = ["10.96.0.1:443", "[::ffff:10.1.0.1]:6443"].map(|it| it.parse().unwrap());
-        judge(SocketAddr::new(address.parse().unwrap(), port), &own, &api_server)
+        judge(
+            SocketAddr::new(address.parse().unwrap(), port),
+            &own,
+            &api_server,
+        )
     }
 
     #[test]
@@ -106,7 +119,11 @@ mod tests {
             ("192.0.2.1", 443, Ok(())),
         ] {
             for prefix in ["", "::", "::ffff:", "::ffff:0:", "64:ff9b::", "64:ff9b:1::"] {
-                assert_eq!(check(&format!("{prefix}{address}"), port), expected, "{prefix}{address}");
+                assert_eq!(
+                    check(&format!("{prefix}{address}"), port),
+                    expected,
+                    "{prefix}{address}"
+                );
             }
         }
     }

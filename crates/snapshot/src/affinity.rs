@@ -121,7 +121,10 @@ impl Token {
             return None;
         }
         let (key, tag) = std::str::from_utf8(value).ok()?.split_at_checked(16)?;
-        Some(Self { key: u64::from_str_radix(key, 16).ok()?, tag: u32::from_str_radix(tag, 16).ok()? })
+        Some(Self {
+            key: u64::from_str_radix(key, 16).ok()?,
+            tag: u32::from_str_radix(tag, 16).ok()?,
+        })
     }
 }
 
@@ -158,7 +161,11 @@ mod tests {
             by_service: false,
         };
         let endpoint = |host| Arc::new(Endpoint::Address(([10, 0, 0, host], 8080).into()));
-        Cluster::new(Arc::new(key), hosts.into_iter().map(endpoint).collect::<Vec<_>>(), None)
+        Cluster::new(
+            Arc::new(key),
+            hosts.into_iter().map(endpoint).collect::<Vec<_>>(),
+            None,
+        )
     }
 
     fn chosen(cluster: &Cluster, key: u64) -> String {
@@ -169,7 +176,10 @@ mod tests {
     #[test]
     fn identities_never_change() {
         let cluster = cluster("web", [1, 2]);
-        assert_eq!(cluster.ids(), [0xebb5_e2ce_f585_a93d, 0xa216_d91a_aac0_a491]);
+        assert_eq!(
+            cluster.ids(),
+            [0xebb5_e2ce_f585_a93d, 0xa216_d91a_aac0_a491]
+        );
         assert_eq!(cluster.tag(), 0x6cba_0872);
         assert_eq!(
             (chosen(&cluster, 1), chosen(&cluster, 3)),
@@ -188,10 +198,15 @@ mod tests {
         let cluster = cluster("web", 1..=5);
         let mut counts = BTreeMap::<_, u32>::new();
         for key in 0..10_000_u64 {
-            *counts.entry(chosen(&cluster, key.wrapping_mul(0x9e37_79b9_7f4a_7c15))).or_default() += 1;
+            *counts
+                .entry(chosen(&cluster, key.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
+                .or_default() += 1;
         }
         assert_eq!(counts.len(), 5);
-        assert!(counts.values().all(|count| (1700..2300).contains(count)), "{counts:?}");
+        assert!(
+            counts.values().all(|count| (1700..2300).contains(count)),
+            "{counts:?}"
+        );
     }
 
     #[test]
@@ -199,7 +214,10 @@ mod tests {
         let (before, after) = (cluster("web", 1..=5), cluster("web", [1, 2, 4, 5, 6]));
         for key in (0..1000_u64).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15)) {
             let (old, new) = (chosen(&before, key), chosen(&after, key));
-            assert!(old == new || old == "10.0.0.3:8080" || new == "10.0.0.6:8080", "{old} {new}");
+            assert!(
+                old == new || old == "10.0.0.3:8080" || new == "10.0.0.6:8080",
+                "{old} {new}"
+            );
         }
     }
 
@@ -211,22 +229,37 @@ mod tests {
 
     #[test]
     fn only_canonical_tokens_are_accepted() {
-        let token = Token { key: 0xdead, tag: 7 };
+        let token = Token {
+            key: 0xdead,
+            tag: 7,
+        };
         assert_eq!(token.to_string(), "000000000000dead00000007");
         assert_eq!(Token::parse(token.to_string().as_bytes()), Some(token));
-        for other in
-            ["", "000000000000DEAD00000007", "+00000000000dead00000007", "000000000000dead000000070", "x"]
-        {
+        for other in [
+            "",
+            "000000000000DEAD00000007",
+            "+00000000000dead00000007",
+            "000000000000dead000000070",
+            "x",
+        ] {
             assert_eq!(Token::parse(other.as_bytes()), None, "{other}");
         }
     }
 
     #[test]
     fn a_session_with_a_lifetime_ends() {
-        let (affinity, token) =
-            (Affinity { lifetime: Some(60), ..Affinity::default() }, Token { key: 1, tag: 2 });
+        let (affinity, token) = (
+            Affinity {
+                lifetime: Some(60),
+                ..Affinity::default()
+            },
+            Token { key: 1, tag: 2 },
+        );
         let value = affinity.write(token, 1000);
-        assert_eq!([1059, 1060].map(|now| affinity.read(value.as_bytes(), || now)), [Some(token), None]);
+        assert_eq!(
+            [1059, 1060].map(|now| affinity.read(value.as_bytes(), || now)),
+            [Some(token), None]
+        );
         assert_eq!(affinity.read(token.to_string().as_bytes(), || 0), None);
     }
 

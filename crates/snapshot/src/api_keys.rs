@@ -39,7 +39,9 @@ impl ApiKeyAuth {
     }
 
     pub fn is_offered(&self, headers: &Fields) -> bool {
-        headers.get_all(&self.field).any(|line| self.key_in(line).is_some())
+        headers
+            .get_all(&self.field)
+            .any(|line| self.key_in(line).is_some())
     }
 }
 
@@ -62,16 +64,26 @@ impl ApiKeys {
     pub fn new<'a>(entries: impl ExactSizeIterator<Item = (&'a str, &'a [u8])>) -> Self {
         let (count, mut names) = (entries.len(), HashMap::new());
         for (name, key) in entries.map(|(name, key)| (name, key.trim_ascii())) {
-            if (MIN_LENGTH..=MAX_LENGTH).contains(&key.len()) && key.iter().all(u8::is_ascii_graphic) {
+            if (MIN_LENGTH..=MAX_LENGTH).contains(&key.len())
+                && key.iter().all(u8::is_ascii_graphic)
+            {
                 let is_valid = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
                 let name = HeaderValue::from_str(name).ok().filter(|_| is_valid);
                 // A key with several names identifies none of them.
-                names.entry(digest(key)).and_modify(|name| *name = None).or_insert(name);
+                names
+                    .entry(digest(key))
+                    .and_modify(|name| *name = None)
+                    .or_insert(name);
             }
         }
-        let names: HashMap<_, _> =
-            names.into_iter().filter_map(|(digest, name)| Some((digest, name?))).collect();
-        Self { unusable: count - names.len(), names }
+        let names: HashMap<_, _> = names
+            .into_iter()
+            .filter_map(|(digest, name)| Some((digest, name?)))
+            .collect();
+        Self {
+            unusable: count - names.len(),
+            names,
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -80,7 +92,8 @@ impl ApiKeys {
 
     /// The identifier and the name of a valid key.
     pub fn find(&self, key: &[u8]) -> Option<(KeyId, &HeaderValue)> {
-        let (digest, name) = (key.len() <= MAX_LENGTH).then(|| self.names.get_key_value(&digest(key)))??;
+        let (digest, name) =
+            (key.len() <= MAX_LENGTH).then(|| self.names.get_key_value(&digest(key)))??;
         Some((KeyId(*digest), name))
     }
 
@@ -91,7 +104,9 @@ impl ApiKeys {
 
 impl fmt::Debug for ApiKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ApiKeys").field("count", &self.names.len()).finish_non_exhaustive()
+        f.debug_struct("ApiKeys")
+            .field("count", &self.names.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -106,7 +121,10 @@ fn digest(key: &[u8]) -> Digest {
     context.update(&*SALT);
     context.update(key);
     let mut digest = Digest::default();
-    digest.iter_mut().zip(context.finish().as_ref()).for_each(|(to, from)| *to = *from);
+    digest
+        .iter_mut()
+        .zip(context.finish().as_ref())
+        .for_each(|(to, from)| *to = *from);
     digest
 }
 
@@ -130,7 +148,9 @@ mod tests {
         ];
         let keys = ApiKeys::new(entries.iter().map(|(name, key, _)| (*name, key.as_bytes())));
         for (name, key, is_usable) in entries {
-            let found = keys.find(key.trim().as_bytes()).map(|(_, name)| name.to_str().unwrap());
+            let found = keys
+                .find(key.trim().as_bytes())
+                .map(|(_, name)| name.to_str().unwrap());
             assert_eq!(found, is_usable.then_some(name), "{name}");
         }
         assert_eq!(keys.unusable, 7);

@@ -59,7 +59,9 @@ impl AuthFilter {
     /// The request fields that only the Service may set, as far as they are known in advance.
     pub fn response_fields(&self) -> &[HeaderName] {
         match &self.protocol {
-            AuthProtocol::Http { response_fields, .. } => response_fields,
+            AuthProtocol::Http {
+                response_fields, ..
+            } => response_fields,
             AuthProtocol::Grpc => &[],
         }
     }

@@ -79,23 +79,30 @@ impl Authentication {
     /// who the user is.
     #[inline]
     pub fn in_order(&self, satisfy: Satisfy) -> impl Iterator<Item = &AuthRule> {
-        let is_swapped =
-            matches!(*self.0, [.., AuthRule::Service(_), AuthRule::Oidc(_)]) && satisfy == Satisfy::All;
+        let is_swapped = matches!(*self.0, [.., AuthRule::Service(_), AuthRule::Oidc(_)])
+            && satisfy == Satisfy::All;
         let (first, last) = self.0.split_at(self.0.len() - 2 * usize::from(is_swapped));
         first.iter().chain(last.iter().rev())
     }
 
     /// The identity providers, each with the prefix of its annotations.
     pub fn providers(&self) -> impl Iterator<Item = (&Arc<Provider>, &'static str)> {
-        let of_token =
-            self.token().into_iter().flat_map(|auth| &auth.issuers).map(|it| (&it.provider, "jwt"));
+        let of_token = self
+            .token()
+            .into_iter()
+            .flat_map(|auth| &auth.issuers)
+            .map(|it| (&it.provider, "jwt"));
         of_token.chain(self.oidc().map(|login| (&login.client.provider, "oidc")))
     }
 
     /// Replaces a rule of the same kind.
     pub fn set(&mut self, rule: AuthRule) {
         self.0.retain(|other| other.position() != rule.position());
-        self.0.insert(self.0.partition_point(|other| other.position() < rule.position()), rule);
+        self.0.insert(
+            self.0
+                .partition_point(|other| other.position() < rule.position()),
+            rule,
+        );
     }
 
     pub fn remove_password(&mut self) {

@@ -43,15 +43,30 @@ mod tests {
     #[test]
     fn patterns_match_anywhere_and_have_a_limited_size() {
         let pattern = BoundedRegex::new("^beta-[0-9]+$|internal", Bounds::USUAL).unwrap();
-        for (value, matches) in
-            [("beta-12", true), ("beta-", false), ("an internal one", true), ("Beta-1", false), ("", false)]
-        {
+        for (value, matches) in [
+            ("beta-12", true),
+            ("beta-", false),
+            ("an internal one", true),
+            ("Beta-1", false),
+            ("", false),
+        ] {
             assert_eq!(pattern.is_match(value.as_bytes()), matches, "{value}");
         }
-        assert!(BoundedRegex::new(r"\w", Bounds::USUAL).unwrap().is_match(b"\xff_"));
-        assert!(!BoundedRegex::new(r"\w", Bounds::USUAL).unwrap().is_match(b"\xff"));
+        assert!(
+            BoundedRegex::new(r"\w", Bounds::USUAL)
+                .unwrap()
+                .is_match(b"\xff_")
+        );
+        assert!(
+            !BoundedRegex::new(r"\w", Bounds::USUAL)
+                .unwrap()
+                .is_match(b"\xff")
+        );
         for refused in ["(", "a{1000}{1000}", "(?=x)", r"(a)\1", &"a".repeat(4097)] {
-            assert!(BoundedRegex::new(refused, Bounds::USUAL).is_err(), "{refused}");
+            assert!(
+                BoundedRegex::new(refused, Bounds::USUAL).is_err(),
+                "{refused}"
+            );
         }
     }
 

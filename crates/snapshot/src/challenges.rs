@@ -45,7 +45,11 @@ impl Challenges {
     ) {
         let old = self.tables.load();
         let pending = pending.flat_map(|(host, text)| {
-            let known = old.pending.get(&host).filter(|known| known.key_authorization == text).cloned();
+            let known = old
+                .pending
+                .get(&host)
+                .filter(|known| known.key_authorization == text)
+                .cloned();
             let challenge = known.unwrap_or_else(|| Challenge {
                 key_authorization: text.to_owned().into(),
                 tls: ChallengeTls::new(&host, text).ok(),
@@ -53,20 +57,39 @@ impl Challenges {
             let reversed = reverse_name(&host).map(|name| (name, challenge.clone()));
             reversed.into_iter().chain([(host, challenge)])
         });
-        let on_demand =
-            on_demand.map(|host| (host.clone(), old.on_demand.get(host).cloned().unwrap_or_default()));
-        self.tables.store(Arc::new(Tables { pending: pending.collect(), on_demand: on_demand.collect() }));
+        let on_demand = on_demand.map(|host| {
+            (
+                host.clone(),
+                old.on_demand.get(host).cloned().unwrap_or_default(),
+            )
+        });
+        self.tables.store(Arc::new(Tables {
+            pending: pending.collect(),
+            on_demand: on_demand.collect(),
+        }));
     }
 
     pub fn is_demanded(&self, host: &HostName) -> bool {
-        self.tables.load().on_demand.get(host).is_some_and(|demanded| demanded.load(Ordering::Relaxed))
+        self.tables
+            .load()
+            .on_demand
+            .get(host)
+            .is_some_and(|demanded| demanded.load(Ordering::Relaxed))
     }
 
     /// The response body for HTTP-01. Other tokens are routed as usual, so backends can run their own ACME clients.
     pub fn http_response(&self, host: &str, path: &str) -> Option<Bytes> {
         let token = path.strip_prefix("/.well-known/acme-challenge/")?;
-        let body = self.tables.load().pending.get(host)?.key_authorization.clone();
-        body.strip_prefix(token.as_bytes())?.starts_with(b".").then_some(body)
+        let body = self
+            .tables
+            .load()
+            .pending
+            .get(host)?
+            .key_authorization
+            .clone();
+        body.strip_prefix(token.as_bytes())?
+            .starts_with(b".")
+            .then_some(body)
     }
 
     /// Records the demand for the server name, and returns the answer if the client validates TLS-ALPN-01.
@@ -75,7 +98,12 @@ impl Challenges {
         if let Some(demanded) = tables.on_demand.get(&*name) {
             demanded.store(true, Ordering::Relaxed);
         }
-        tables.pending.get(&*name).filter(|_| hello.is_acme_validation())?.tls.clone()
+        tables
+            .pending
+            .get(&*name)
+            .filter(|_| hello.is_acme_validation())?
+            .tls
+            .clone()
     }
 
     /// Handshakes record unknown names after the first call.
@@ -90,8 +118,12 @@ impl Challenges {
         answer: &Result<HandshakeParameters, HandshakeError>,
         client: IpAddr,
     ) {
-        let Some(unknown) = self.unknown_names.get() else { return };
-        let Some(name) = hello.server_name() else { return };
+        let Some(unknown) = self.unknown_names.get() else {
+            return;
+        };
+        let Some(name) = hello.server_name() else {
+            return;
+        };
         let is_unknown = match answer.as_ref().map(|it| &it.identity) {
             Ok(identity) => identity.default && !identity.certificate.pair.matches(&name),
             Err(error) => matches!(error, HandshakeError::UnrecognizedName),
@@ -109,9 +141,13 @@ mod tests {
     #[test]
     fn only_the_pending_token_of_the_host_is_answered() {
         let challenges = Challenges::default();
-        challenges.set([(HostName::new("a.example").unwrap(), "token.key")].into_iter(), [].into_iter());
-        let response =
-            |host, token| challenges.http_response(host, &format!("/.well-known/acme-challenge/{token}"));
+        challenges.set(
+            [(HostName::new("a.example").unwrap(), "token.key")].into_iter(),
+            [].into_iter(),
+        );
+        let response = |host, token| {
+            challenges.http_response(host, &format!("/.well-known/acme-challenge/{token}"))
+        };
         assert_eq!(response("a.example", "token").unwrap(), "token.key");
         assert_eq!(response("b.example", "token"), None);
         for other in ["", "tok", "token2", "token.key"] {

@@ -54,7 +54,8 @@ impl ClientAuth {
 
     /// Whether plain HTTP must be rejected, because clients cannot present a certificate there.
     pub fn requires_tls(&self) -> bool {
-        self.check().is_none_or(|check| check.verify != VerifyClient::Off || check.subject.is_some())
+        self.check()
+            .is_none_or(|check| check.verify != VerifyClient::Off || check.subject.is_some())
     }
 }
 
@@ -64,7 +65,10 @@ impl PartialEq for ClientAuth {
         match (self, other) {
             (Self::Refused, Self::Refused) => true,
             (Self::Checked(a), Self::Checked(b)) => {
-                let policies = (a.policy.as_ref().map(Arc::as_ptr), b.policy.as_ref().map(Arc::as_ptr));
+                let policies = (
+                    a.policy.as_ref().map(Arc::as_ptr),
+                    b.policy.as_ref().map(Arc::as_ptr),
+                );
                 (a.verify, a.depth, a.pass_certificate) == (b.verify, b.depth, b.pass_certificate)
                     && (&a.subject, &a.error_page) == (&b.subject, &b.error_page)
                     && a.authorities.is_same(&b.authorities)
@@ -76,7 +80,10 @@ impl PartialEq for ClientAuth {
 }
 
 /// Limits of `auth-tls-match-cn`. The text is limited by the size of the object.
-pub const SUBJECT_PATTERN: Bounds = Bounds { text: 64 << 10, automaton: 2 << 20 };
+pub const SUBJECT_PATTERN: Bounds = Bounds {
+    text: 64 << 10,
+    automaton: 2 << 20,
+};
 
 #[cfg(test)]
 mod tests {
@@ -87,7 +94,9 @@ mod tests {
     #[test]
     fn subject_patterns_match_anywhere_and_are_case_sensitive() {
         let matches = |pattern: &str, subject: &str| {
-            BoundedRegex::new(pattern, SUBJECT_PATTERN).unwrap().is_match(subject.as_bytes())
+            BoundedRegex::new(pattern, SUBJECT_PATTERN)
+                .unwrap()
+                .is_match(subject.as_bytes())
         };
         for (pattern, subject, expected) in [
             ("CN=hello-app", "CN=hello-app", true),
@@ -100,15 +109,36 @@ mod tests {
             (".*", "", true),
             ("CN=", "", false),
         ] {
-            assert_eq!(matches(pattern, subject), expected, "{pattern} on {subject}");
+            assert_eq!(
+                matches(pattern, subject),
+                expected,
+                "{pattern} on {subject}"
+            );
         }
-        assert!(BoundedRegex::new("", SUBJECT_PATTERN).unwrap().is_match(b""));
-        assert!(!BoundedRegex::new("CN=a", SUBJECT_PATTERN).unwrap().is_match(b""));
+        assert!(
+            BoundedRegex::new("", SUBJECT_PATTERN)
+                .unwrap()
+                .is_match(b"")
+        );
+        assert!(
+            !BoundedRegex::new("CN=a", SUBJECT_PATTERN)
+                .unwrap()
+                .is_match(b"")
+        );
     }
 
     #[test]
     fn patterns_without_linear_time_matching_are_rejected() {
-        for text in ["(", "CN=(?!admin)", r"(a)\1", "a{1000}{1000}", "[", "*", "(?P<a>", r"\p{Greek}"] {
+        for text in [
+            "(",
+            "CN=(?!admin)",
+            r"(a)\1",
+            "a{1000}{1000}",
+            "[",
+            "*",
+            "(?P<a>",
+            r"\p{Greek}",
+        ] {
             assert!(BoundedRegex::new(text, SUBJECT_PATTERN).is_err(), "{text}");
         }
     }

@@ -26,7 +26,10 @@ pub struct Closure {
 
 impl Cause {
     pub fn of(self, object: ObjectRef) -> Closure {
-        Closure { cause: self, object }
+        Closure {
+            cause: self,
+            object,
+        }
     }
 
     /// That of the annotation or setting, or else `object` or `path`.
@@ -61,7 +64,9 @@ impl fmt::Display for Cause {
         match self {
             Self::Object => f.write_str("the object is refused"),
             Self::Path => f.write_str("the path is invalid or has no backend"),
-            Self::Annotation(name) => write!(f, "the annotation {name} is invalid or not supported"),
+            Self::Annotation(name) => {
+                write!(f, "the annotation {name} is invalid or not supported")
+            }
             Self::RequiresHttp(name) => write!(f, "{name} requires HTTP"),
             Self::Setting(name) => write!(f, "the setting {name} is invalid or not supported"),
         }

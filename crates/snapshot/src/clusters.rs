@@ -36,22 +36,36 @@ pub struct ClusterKey {
 impl ClusterKey {
     /// The smallest key of `service`, for range queries.
     pub fn first_of(service: &ObjectName) -> Self {
-        Self { service: service.clone(), port: ServicePortRef::Number(0), by_service: false }
+        Self {
+            service: service.clone(),
+            port: ServicePortRef::Number(0),
+            by_service: false,
+        }
     }
 
     /// The backend of a Service that is referred to without a port.
     pub fn default_of(service: &ObjectName) -> Self {
-        Self { service: service.clone(), port: ServicePortRef::First, by_service: false }
+        Self {
+            service: service.clone(),
+            port: ServicePortRef::First,
+            by_service: false,
+        }
     }
 
     /// `NAMESPACE-SERVICE-PORT`, the name of the backend in ingress-nginx.
     pub fn upstream_name(&self) -> String {
-        format!("{}-{}-{}", self.service.namespace, self.service.name, self.port)
+        format!(
+            "{}-{}-{}",
+            self.service.namespace, self.service.name, self.port
+        )
     }
 
     #[must_use]
     pub fn reached(&self, by_service: bool) -> Self {
-        Self { by_service, ..self.clone() }
+        Self {
+            by_service,
+            ..self.clone()
+        }
     }
 }
 
@@ -62,7 +76,11 @@ impl fmt::Display for ClusterKey {
             ServicePortRef::Name(port) => write!(f, "{}:{port}", self.service),
             ServicePortRef::First => self.service.fmt(f),
         }?;
-        f.write_str(if self.by_service { " (service-upstream)" } else { "" })
+        f.write_str(if self.by_service {
+            " (service-upstream)"
+        } else {
+            ""
+        })
     }
 }
 
@@ -77,7 +95,10 @@ impl ClusterMap {
     /// State of the unhealthy endpoints by identity, for the next generation.
     pub fn save_state(&self) -> Vec<(u64, SavedHealth)> {
         let now = Moment::now();
-        let all = self.0.values().flat_map(|cluster| (0..).zip(&cluster.health).map(move |it| (cluster, it)));
+        let all = self
+            .0
+            .values()
+            .flat_map(|cluster| (0..).zip(&cluster.health).map(move |it| (cluster, it)));
         all.filter_map(|(cluster, (at, health)): (_, (usize, _))| {
             let state = health.save_state(now)?;
             Some((*cluster.ids().get(at)?, state))
@@ -139,18 +160,39 @@ impl Cluster {
 
     /// Replaces the endpoints and resets the options. Endpoints that remain keep their health.
     #[must_use]
-    pub fn with_endpoints(&self, endpoints: Vec<Endpoint>, unavailable: Option<&'static str>) -> Self {
-        let keep = |endpoint| match self.endpoints.binary_search_by(|known| (**known).cmp(&endpoint)) {
+    pub fn with_endpoints(
+        &self,
+        endpoints: Vec<Endpoint>,
+        unavailable: Option<&'static str>,
+    ) -> Self {
+        let keep = |endpoint| match self
+            .endpoints
+            .binary_search_by(|known| (**known).cmp(&endpoint))
+        {
             Ok(at) => (self.endpoints[at].clone(), self.health[at].clone()),
-            Err(_) if self.balancing.slow_start.is_some() => {
-                (Arc::new(endpoint), Arc::new(EndpointHealth::starting_slowly()))
-            }
+            Err(_) if self.balancing.slow_start.is_some() => (
+                Arc::new(endpoint),
+                Arc::new(EndpointHealth::starting_slowly()),
+            ),
             Err(_) => (Arc::new(endpoint), Arc::default()),
         };
         let (endpoints, health): (Vec<_>, Vec<_>) = endpoints.into_iter().map(keep).unzip();
-        let new = Self::with_health(self.key.clone(), endpoints.into(), health.into(), unavailable);
-        let new = if new.endpoints == self.endpoints { new.resolved_like(self) } else { new };
-        Self { failures: self.failures.clone(), cross_zone: self.cross_zone.clone(), ..new }
+        let new = Self::with_health(
+            self.key.clone(),
+            endpoints.into(),
+            health.into(),
+            unavailable,
+        );
+        let new = if new.endpoints == self.endpoints {
+            new.resolved_like(self)
+        } else {
+            new
+        };
+        Self {
+            failures: self.failures.clone(),
+            cross_zone: self.cross_zone.clone(),
+            ..new
+        }
     }
 
     fn with_health(
@@ -187,13 +229,20 @@ impl Cluster {
             0 => !health.ejection.is_clear(),
             _ => health.ejection.is_ejected(),
         };
-        self.health.iter_mut().filter(is_affected).skip(limit).for_each(|health| *health = Arc::default());
+        self.health
+            .iter_mut()
+            .filter(is_affected)
+            .skip(limit)
+            .for_each(|health| *health = Arc::default());
         self
     }
 
     #[must_use]
     pub fn with_check(self, check: Option<HealthCheck>) -> Self {
-        Self { check: check.map(Arc::new), ..self }
+        Self {
+            check: check.map(Arc::new),
+            ..self
+        }
     }
 
     /// Identities in the order of the endpoints, equal in all versions and replicas of the gateway.
@@ -211,7 +260,9 @@ impl Cluster {
     /// Identifies the backend in all versions and replicas of the gateway.
     pub fn tag(&self) -> u32 {
         // Any 32 bits of the hash would do, but they must never change.
-        *self.tag.get_or_init(|| (hash(&[&self.key.to_string()]) >> 32) as u32)
+        *self
+            .tag
+            .get_or_init(|| (hash(&[&self.key.to_string()]) >> 32) as u32)
     }
 
     /// Index of the next endpoint (round robin over all workers).
@@ -241,22 +292,26 @@ impl Cluster {
     /// The endpoints whose last clients left without a response.
     pub fn silent(&self) -> impl Iterator<Item = &Endpoint> {
         let all = self.endpoints.iter().zip(&self.health);
-        all.filter(|(_, health)| health.silence.is_suspicious()).map(|(endpoint, _)| &**endpoint)
+        all.filter(|(_, health)| health.silence.is_suspicious())
+            .map(|(endpoint, _)| &**endpoint)
     }
 
     /// Positions of the endpoints in slow start.
     pub fn starting(&self) -> impl Iterator<Item = usize> {
         let (duration, now) = (self.balancing.slow_start, Moment::now());
         let all = self.health.iter().enumerate();
-        all.filter(move |(_, health)| health.start.share(duration, now) < 1.0).map(|(at, _)| at)
+        all.filter(move |(_, health)| health.start.share(duration, now) < 1.0)
+            .map(|(at, _)| at)
     }
 
     /// Whether hints are followed, but each endpoint for the zone is unhealthy or [spared](Self::is_spared).
     pub fn has_lost_zone(&self) -> bool {
         let is_healthy = |at: &usize| self.health(*at).is_some_and(|health| health.is_healthy());
-        self.balancing
-            .local()
-            .is_some_and(|local| local.iter().all(|at| !is_healthy(at) || self.is_spared(*at)))
+        self.balancing.local().is_some_and(|local| {
+            local
+                .iter()
+                .all(|at| !is_healthy(at) || self.is_spared(*at))
+        })
     }
 
     /// Whether any endpoint is healthy or due for a retry.
@@ -277,7 +332,10 @@ pub fn hash(texts: &[&str]) -> u64 {
         context.update(b"\0");
     }
     let digest = context.finish();
-    digest.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+    digest
+        .as_ref()
+        .first_chunk()
+        .map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -329,7 +387,10 @@ impl Endpoint {
     pub fn of_operator(self) -> Self {
         match self {
             Self::Address(_) | Self::Resolved(_) | Self::Unix(_) => self,
-            Self::Name { host, port } => Self::Name { host: host.of_operator(), port },
+            Self::Name { host, port } => Self::Name {
+                host: host.of_operator(),
+                port,
+            },
         }
     }
 }

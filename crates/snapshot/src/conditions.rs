@@ -41,7 +41,11 @@ pub struct Head<'a> {
 
 impl<'a, B> From<&'a Request<B>> for Head<'a> {
     fn from(request: &'a Request<B>) -> Self {
-        Self { method: request.method(), query: request.uri().query(), headers: request.headers() }
+        Self {
+            method: request.method(),
+            query: request.uri().query(),
+            headers: request.headers(),
+        }
     }
 }
 
@@ -49,9 +53,13 @@ impl Head<'_> {
     /// Not for gRPC-Web, which gRPC servers do not understand.
     pub fn is_grpc(&self) -> bool {
         const GRPC: &[u8] = b"application/grpc";
-        let parts = self.headers.get(CONTENT_TYPE).and_then(|it| it.as_bytes().split_at_checked(GRPC.len()));
+        let parts = self
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|it| it.as_bytes().split_at_checked(GRPC.len()));
         parts.is_some_and(|(start, rest)| {
-            start.eq_ignore_ascii_case(GRPC) && rest.first().is_none_or(|byte| b"+; \t".contains(byte))
+            start.eq_ignore_ascii_case(GRPC)
+                && rest.first().is_none_or(|byte| b"+; \t".contains(byte))
         })
     }
 }
@@ -64,18 +72,31 @@ impl Conditions {
     pub fn hold<'a>(&self, request: impl Into<Head<'a>>) -> bool {
         let request = request.into();
         work::spend(STEP_COST)
-            && self.method.as_ref().is_none_or(|method| method == request.method)
-            && self.headers.iter().all(|(name, wanted)| has_field(request.headers, name, wanted))
+            && self
+                .method
+                .as_ref()
+                .is_none_or(|method| method == request.method)
+            && self
+                .headers
+                .iter()
+                .all(|(name, wanted)| has_field(request.headers, name, wanted))
             && (self.query.is_empty() || self.holds_for_query(request.query.unwrap_or_default()))
     }
 
     fn holds_for_query(&self, query: &str) -> bool {
         self.query.iter().all(|(name, wanted)| {
-            let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-            let pairs = pairs.take_while(|(name, value)| work::spend(30 + (name.len() + value.len()) / 4));
+            let pairs = query
+                .split('&')
+                .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+            let pairs =
+                pairs.take_while(|(name, value)| work::spend(30 + (name.len() + value.len()) / 4));
             // The first value of a repeated parameter is used.
-            let mut values = pairs.filter(|(known, _)| decoded(known) == **name).map(|(_, value)| value);
-            values.next().is_some_and(|value| wanted.is_met(decoded(value).as_bytes()))
+            let mut values = pairs
+                .filter(|(known, _)| decoded(known) == **name)
+                .map(|(_, value)| value);
+            values
+                .next()
+                .is_some_and(|value| wanted.is_met(decoded(value).as_bytes()))
         })
     }
 }
@@ -88,7 +109,10 @@ fn has_field(headers: &Fields, name: &HeaderName, wanted: &ValueMatch) -> bool {
         (None, _) => false,
         (Some(value), None) => wanted.is_met(value),
         (Some(_), Some(_)) => {
-            let lines: Vec<_> = headers.get_all(name).map(|value| value.as_bytes()).collect();
+            let lines: Vec<_> = headers
+                .get_all(name)
+                .map(|value| value.as_bytes())
+                .collect();
             let may_join = || work::spend(lines.iter().map(|line| line.len() / 4).sum());
             lines.iter().any(|line| wanted.is_met(line))
                 || may_join() && wanted.is_met(&lines.join(&b","[..]))
@@ -101,13 +125,19 @@ fn decoded(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     work::spend(3 * STEP_COST + 12 * text.len());
-    Cow::Owned(percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned())
+    Cow::Owned(
+        percent_decode_str(&text.replace('+', " "))
+            .decode_utf8_lossy()
+            .into_owned(),
+    )
 }
 
 impl ValueMatch {
     fn is_met(&self, value: &[u8]) -> bool {
         match self {
-            Self::Exact(wanted) => work::spend(STEP_COST + wanted.len() / 8) && wanted.as_bytes() == value,
+            Self::Exact(wanted) => {
+                work::spend(STEP_COST + wanted.len() / 8) && wanted.as_bytes() == value
+            }
             Self::Pattern(pattern) => pattern.is_match(value),
             Self::Any => work::spend(STEP_COST),
         }
@@ -122,7 +152,12 @@ mod tests {
         ValueMatch::Exact(text.into())
     }
 
-    fn holds(conditions: &Conditions, method: Method, target: &str, fields: &[(&str, &str)]) -> bool {
+    fn holds(
+        conditions: &Conditions,
+        method: Method,
+        target: &str,
+        fields: &[(&str, &str)],
+    ) -> bool {
         let mut request = http::Request::builder().method(method).uri(target);
         for (name, value) in fields {
             request = request.header(*name, *value);
@@ -140,21 +175,45 @@ mod tests {
         let (target, fields) = ("/?x=1&a%20b=c%26d&a+b=e", &[("Version", "two")][..]);
         assert!(holds(&conditions, Method::GET, target, fields));
         assert!(!holds(&conditions, Method::HEAD, target, fields));
-        assert!(!holds(&conditions, Method::GET, target, &[("version", "Two")]));
-        assert!(!holds(&conditions, Method::GET, "/?a+b=e&a+b=c%26d", fields));
+        assert!(!holds(
+            &conditions,
+            Method::GET,
+            target,
+            &[("version", "Two")]
+        ));
+        assert!(!holds(
+            &conditions,
+            Method::GET,
+            "/?a+b=e&a+b=c%26d",
+            fields
+        ));
         assert!(!holds(&conditions, Method::GET, "/", fields));
     }
 
     #[test]
     fn thousands_of_conditions_are_affordable_unless_the_request_multiplies_them() {
-        let conditions =
-            Conditions { headers: [(HeaderName::from_static("a"), exact("b"))].into(), ..Default::default() };
-        let by_query = Conditions { query: [("a".into(), exact("b"))].into(), ..Default::default() };
+        let conditions = Conditions {
+            headers: [(HeaderName::from_static("a"), exact("b"))].into(),
+            ..Default::default()
+        };
+        let by_query = Conditions {
+            query: [("a".into(), exact("b"))].into(),
+            ..Default::default()
+        };
         let is_affordable = |conditions: &Conditions, count, query: &str, lines| {
             let headers = (0..lines)
-                .map(|_| (HeaderName::from_static("a"), http::HeaderValue::from_static("c")))
+                .map(|_| {
+                    (
+                        HeaderName::from_static("a"),
+                        http::HeaderValue::from_static("c"),
+                    )
+                })
                 .collect();
-            let head = Head { method: &Method::GET, query: Some(query), headers: &headers };
+            let head = Head {
+                method: &Method::GET,
+                query: Some(query),
+                headers: &headers,
+            };
             work::bounded(|| (0..count).any(|_| conditions.hold(head))).is_some()
         };
         assert!(is_affordable(&conditions, 32_000, "", 1));
@@ -170,8 +229,17 @@ mod tests {
             ..Conditions::default()
         };
         let fields = &[("color", "blue"), ("color", "green")][..];
-        for (text, expected) in [("blue", true), ("green", true), ("blue,green", true), ("red", false)] {
-            assert_eq!(holds(&wants(text), Method::GET, "/", fields), expected, "{text}");
+        for (text, expected) in [
+            ("blue", true),
+            ("green", true),
+            ("blue,green", true),
+            ("red", false),
+        ] {
+            assert_eq!(
+                holds(&wants(text), Method::GET, "/", fields),
+                expected,
+                "{text}"
+            );
         }
     }
 }

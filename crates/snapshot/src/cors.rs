@@ -68,7 +68,12 @@ impl OriginPattern {
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.to_ascii_lowercase();
         if text == "null" {
-            return Some(Self { start: text.into(), is_wildcard: false, is_deep: false, end: "".into() });
+            return Some(Self {
+                start: text.into(),
+                is_wildcard: false,
+                is_deep: false,
+                end: "".into(),
+            });
         }
         let (scheme, rest) = text.split_once("://")?;
         let letter = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
@@ -85,41 +90,75 @@ impl OriginPattern {
             _ => (rest, None),
         };
         let port = match port {
-            Some(port) => Some(port.parse::<u16>().ok().filter(|_| !port.starts_with('+'))?),
+            Some(port) => Some(
+                port.parse::<u16>()
+                    .ok()
+                    .filter(|_| !port.starts_with('+'))?,
+            ),
             None => None,
         };
-        let name = if is_wildcard { host.strip_prefix('.')? } else { host };
+        let name = if is_wildcard {
+            host.strip_prefix('.')?
+        } else {
+            host
+        };
         if !is_host(name) || (is_wildcard && name.starts_with('[')) {
             return None;
         }
         let usual = matches!((scheme, port), ("http", Some(80)) | ("https", Some(443)));
-        let port = port.filter(|_| !usual).map(|port| format!(":{port}")).unwrap_or_default();
-        let (start, end) = (format!("{scheme}://").into(), format!("{host}{port}").into());
-        Some(Self { start, is_wildcard, is_deep: false, end })
+        let port = port
+            .filter(|_| !usual)
+            .map(|port| format!(":{port}"))
+            .unwrap_or_default();
+        let (start, end) = (
+            format!("{scheme}://").into(),
+            format!("{host}{port}").into(),
+        );
+        Some(Self {
+            start,
+            is_wildcard,
+            is_deep: false,
+            end,
+        })
     }
 
     /// Like [`Self::parse`], but a wildcard covers any number of labels, and can be the whole host.
     pub fn of_gateway_api(text: &str) -> Option<Self> {
         const PLACEHOLDER: &str = ".any";
-        let any_host = text.split_once("://*").filter(|(_, port)| port.is_empty() || port.starts_with(':'));
+        let any_host = text
+            .split_once("://*")
+            .filter(|(_, port)| port.is_empty() || port.starts_with(':'));
         let pattern = match any_host {
             Some((scheme, port)) => {
                 let pattern = Self::parse(&format!("{scheme}://*{PLACEHOLDER}{port}"))?;
-                Self { end: pattern.end.strip_prefix(PLACEHOLDER)?.into(), ..pattern }
+                Self {
+                    end: pattern.end.strip_prefix(PLACEHOLDER)?.into(),
+                    ..pattern
+                }
             }
             None => Self::parse(text)?,
         };
-        Some(Self { is_deep: pattern.is_wildcard, ..pattern })
+        Some(Self {
+            is_deep: pattern.is_wildcard,
+            ..pattern
+        })
     }
 
     fn matches(&self, origin: &[u8]) -> bool {
-        let Some((start, rest)) = origin.split_at_checked(self.start.len()) else { return false };
-        let Some(at) = rest.len().checked_sub(self.end.len()) else { return false };
-        let Some((label, end)) = rest.split_at_checked(at) else { return false };
+        let Some((start, rest)) = origin.split_at_checked(self.start.len()) else {
+            return false;
+        };
+        let Some(at) = rest.len().checked_sub(self.end.len()) else {
+            return false;
+        };
+        let Some((label, end)) = rest.split_at_checked(at) else {
+            return false;
+        };
         // Last, because many patterns can share a long origin.
         let fits = || {
             if self.is_wildcard {
-                let is_valid = |b: &u8| b.is_ascii_alphanumeric() || *b == b'-' || self.is_deep && *b == b'.';
+                let is_valid =
+                    |b: &u8| b.is_ascii_alphanumeric() || *b == b'-' || self.is_deep && *b == b'.';
                 (1..=MAX_NAME_LENGTH).contains(&label.len()) && label.iter().all(is_valid)
             } else {
                 label.is_empty()
@@ -134,10 +173,15 @@ impl OriginPattern {
 /// A host name, or an IPv6 address in brackets.
 fn is_host(text: &str) -> bool {
     if let Some(address) = text.strip_prefix('[') {
-        return address.strip_suffix(']').is_some_and(|a| a.parse::<std::net::Ipv6Addr>().is_ok());
+        return address
+            .strip_suffix(']')
+            .is_some_and(|a| a.parse::<std::net::Ipv6Addr>().is_ok());
     }
     let label = |label: &str| {
-        !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
+        !label.is_empty()
+            && label
+                .bytes()
+                .all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
     };
     text.split('.').all(label)
 }
@@ -211,13 +255,18 @@ impl Cors {
             },
             Origins::These(_) => {
                 vary_by_origin(headers);
-                origin.filter(|origin| self.origins.allows(*origin)).map(Value::owned)
+                origin
+                    .filter(|origin| self.origins.allows(*origin))
+                    .map(Value::owned)
             }
         };
         let Some(allowed) = allowed else { return false };
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
         if self.credentials {
-            headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+            headers.insert(
+                ACCESS_CONTROL_ALLOW_CREDENTIALS,
+                HeaderValue::from_static("true"),
+            );
         }
         true
     }
@@ -235,7 +284,10 @@ const RESPONSE_FIELDS: [HeaderName; 6] = [
 
 fn vary_by_origin(headers: &mut Fields) {
     let varies_by_origin = |value: Value<'_>| {
-        let mut names = value.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+        let mut names = value
+            .as_bytes()
+            .split(|byte| *byte == b',')
+            .map(<[u8]>::trim_ascii);
         names.any(|name| name == b"*" || name.eq_ignore_ascii_case(b"origin"))
     };
     if !headers.get_all(VARY).any(varies_by_origin) {
@@ -250,7 +302,9 @@ mod tests {
     use super::*;
 
     fn matches(pattern: &str, origin: &str) -> bool {
-        OriginPattern::parse(pattern).unwrap().matches(origin.as_bytes())
+        OriginPattern::parse(pattern)
+            .unwrap()
+            .matches(origin.as_bytes())
     }
 
     #[test]
@@ -267,8 +321,16 @@ mod tests {
                     "https://xa.test",
                 ][..],
             ),
-            ("https://a.test:443", &["https://a.test"], &["https://a.test:443"]),
-            ("http://a.test:8080", &["http://a.test:8080"], &["http://a.test", "http://a.test:80801"]),
+            (
+                "https://a.test:443",
+                &["https://a.test"],
+                &["https://a.test:443"],
+            ),
+            (
+                "http://a.test:8080",
+                &["http://a.test:8080"],
+                &["http://a.test", "http://a.test:80801"],
+            ),
             (
                 "https://*.a.test",
                 &["https://x.a.test", "https://x-1.a.test"],
@@ -285,8 +347,16 @@ mod tests {
                 &["https://x.a.test:8443"],
                 &["https://x.a.test", "https://x.a.test:84433"],
             ),
-            ("http://[::1]:3000", &["http://[::1]:3000"], &["http://[::2]:3000"]),
-            ("capacitor://localhost", &["capacitor://localhost"], &["https://localhost"]),
+            (
+                "http://[::1]:3000",
+                &["http://[::1]:3000"],
+                &["http://[::2]:3000"],
+            ),
+            (
+                "capacitor://localhost",
+                &["capacitor://localhost"],
+                &["https://localhost"],
+            ),
             ("null", &["null"], &["", "https://null"]),
         ] {
             for origin in yes {
@@ -339,12 +409,20 @@ mod tests {
         };
         let marked = |cors: &Cors, origin: &'static str| {
             let mut headers = Fields::new();
-            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("https://backend.test"));
+            headers.insert(
+                ACCESS_CONTROL_ALLOW_ORIGIN,
+                HeaderValue::from_static("https://backend.test"),
+            );
             headers.append(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
             headers.insert(VARY, HeaderValue::from_static("Accept"));
-            cors.mark(&mut headers, Value::new(origin.as_bytes()).filter(|it| !it.is_empty()));
-            let mut lines: Vec<_> =
-                headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
+            cors.mark(
+                &mut headers,
+                Value::new(origin.as_bytes()).filter(|it| !it.is_empty()),
+            );
+            let mut lines: Vec<_> = headers
+                .iter()
+                .map(|(name, value)| format!("{name}: {}", value.to_str().unwrap()))
+                .collect();
             lines.sort();
             lines
         };
@@ -356,10 +434,19 @@ mod tests {
             "vary: Origin",
         ];
         assert_eq!(marked(&cors, "https://a.test"), allowed);
-        assert_eq!(marked(&cors, "https://b.test"), ["vary: Accept", "vary: Origin"]);
+        assert_eq!(
+            marked(&cors, "https://b.test"),
+            ["vary: Accept", "vary: Origin"]
+        );
         assert_eq!(marked(&cors, ""), ["vary: Accept", "vary: Origin"]);
-        let any = Cors { credentials: false, ..Cors::default() };
-        assert_eq!(marked(&any, ""), ["access-control-allow-origin: *", "vary: Accept"]);
+        let any = Cors {
+            credentials: false,
+            ..Cors::default()
+        };
+        assert_eq!(
+            marked(&any, ""),
+            ["access-control-allow-origin: *", "vary: Accept"]
+        );
         let preflight = |cors: &Cors, origin| {
             let request = [(ORIGIN, origin), (ACCESS_CONTROL_REQUEST_METHOD, "PUT")];
             let request = request.map(|(name, value)| (name, HeaderValue::from_static(value)));
@@ -367,9 +454,16 @@ mod tests {
         };
         assert_eq!(preflight(&cors, "https://b.test").len(), 1);
         assert_eq!(preflight(&cors, "https://a.test").len(), 6);
-        let echoing = Cors { methods: HeaderValue::from_static("*"), echoes: true, ..Cors::default() };
+        let echoing = Cors {
+            methods: HeaderValue::from_static("*"),
+            echoes: true,
+            ..Cors::default()
+        };
         let allowed = preflight(&echoing, "https://b.test");
-        assert_eq!(allowed.get(ACCESS_CONTROL_ALLOW_ORIGIN).unwrap(), "https://b.test");
+        assert_eq!(
+            allowed.get(ACCESS_CONTROL_ALLOW_ORIGIN).unwrap(),
+            "https://b.test"
+        );
         assert_eq!(allowed.get(ACCESS_CONTROL_ALLOW_METHODS).unwrap(), "PUT");
     }
 

@@ -30,8 +30,16 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Clients that must have failed since the last success before requests that are pinned to the suspect take part.
 const MIN_CLIENTS: u32 = 5;
 
-const FAILURES: Score = Score { gain: 4, loss: 14, limit: 48 };
-const SUCCESSES: Score = Score { gain: 2, loss: 3, limit: 24 };
+const FAILURES: Score = Score {
+    gain: 4,
+    loss: 14,
+    limit: 48,
+};
+const SUCCESSES: Score = Score {
+    gain: 2,
+    loss: 3,
+    limit: 24,
+};
 
 /// Failed samples and successful controls that suffice while no comparison of the backend has a contrary result.
 const UNOPPOSED: (i8, i8) = (5, 4);
@@ -112,23 +120,48 @@ pub struct SavedEjection {
 /// `clients` has a bit for each client that failed since the last success. Clients can share a bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
-    InUse { strikes: u8, clients: u32 },
-    Suspect { failures: i8, successes: i8, clients: u32 },
-    Ejected { level: u8, passed: u8, probe_at: Moment },
+    InUse {
+        strikes: u8,
+        clients: u32,
+    },
+    Suspect {
+        failures: i8,
+        successes: i8,
+        clients: u32,
+    },
+    Ejected {
+        level: u8,
+        passed: u8,
+        probe_at: Moment,
+    },
 }
 
 impl Standing {
-    const CLEAR: Self = Self::InUse { strikes: 0, clients: 0 };
+    const CLEAR: Self = Self::InUse {
+        strikes: 0,
+        clients: 0,
+    };
     const MAX_TIME: u64 = (1 << 40) - 1;
 
     /// One byte for the variant, one for each small field, and 40 bits for the last field. [`Self::CLEAR`] is 0.
     fn pack(self) -> u64 {
         let (variant, first, second, last) = match self {
             Self::InUse { strikes, clients } => (0, strikes, 0, clients.into()),
-            Self::Suspect { failures, successes, clients } => {
-                (1, failures.cast_unsigned(), successes.cast_unsigned(), clients.into())
-            }
-            Self::Ejected { level, passed, probe_at } => (2, level, passed, probe_at.0.min(Self::MAX_TIME)),
+            Self::Suspect {
+                failures,
+                successes,
+                clients,
+            } => (
+                1,
+                failures.cast_unsigned(),
+                successes.cast_unsigned(),
+                clients.into(),
+            ),
+            Self::Ejected {
+                level,
+                passed,
+                probe_at,
+            } => (2, level, passed, probe_at.0.min(Self::MAX_TIME)),
         };
         u64::from_be_bytes([variant, first, second, 0, 0, 0, 0, 0]) | last
     }
@@ -137,22 +170,41 @@ impl Standing {
     fn unpack(bits: u64) -> Self {
         let ([variant, first, second, ..], clients) = (bits.to_be_bytes(), bits as u32);
         match variant {
-            0 => Self::InUse { strikes: first, clients },
-            1 => Self::Suspect { failures: first.cast_signed(), successes: second.cast_signed(), clients },
-            _ => Self::Ejected { level: first, passed: second, probe_at: Moment(bits & Self::MAX_TIME) },
+            0 => Self::InUse {
+                strikes: first,
+                clients,
+            },
+            1 => Self::Suspect {
+                failures: first.cast_signed(),
+                successes: second.cast_signed(),
+                clients,
+            },
+            _ => Self::Ejected {
+                level: first,
+                passed: second,
+                probe_at: Moment(bits & Self::MAX_TIME),
+            },
         }
     }
 
     fn scored(failures: i8, successes: i8, clients: u32) -> Self {
         match failures.saturating_add(successes) {
             ..0 => Self::CLEAR,
-            _ => Self::Suspect { failures, successes, clients },
+            _ => Self::Suspect {
+                failures,
+                successes,
+                clients,
+            },
         }
     }
 
     fn paused(level: u8, passed: u8, now: Moment) -> Self {
         let level = level.clamp(1, MAX_LEVEL);
-        Self::Ejected { level, passed, probe_at: now.after(pause(level)) }
+        Self::Ejected {
+            level,
+            passed,
+            probe_at: now.after(pause(level)),
+        }
     }
 }
 
@@ -186,7 +238,9 @@ impl Ejection {
     /// Whether a request for this endpoint takes part in a comparison. One that `is_pinned` may depend on state in the
     /// endpoint, so it is diverted only after several clients have failed there.
     pub fn compares(&self, is_pinned: bool, now: Moment) -> bool {
-        let Standing::Suspect { clients, .. } = self.standing() else { return false };
+        let Standing::Suspect { clients, .. } = self.standing() else {
+            return false;
+        };
         !is_pinned || (clients.count_ones() >= MIN_CLIENTS && self.has_interval_ended(now))
     }
 
@@ -198,9 +252,11 @@ impl Ejection {
     /// Grants one probe after each pause. If it has no outcome, the next one follows after another pause.
     pub fn claim_probe(&self, now: Moment) -> bool {
         let claimed = self.update(|standing| match standing {
-            Standing::Ejected { level, passed, probe_at } if probe_at <= now => {
-                Some(Standing::paused(level, passed, now))
-            }
+            Standing::Ejected {
+                level,
+                passed,
+                probe_at,
+            } if probe_at <= now => Some(Standing::paused(level, passed, now)),
             _ => None,
         });
         claimed.is_some()
@@ -227,19 +283,26 @@ impl Ejection {
     pub(super) fn succeeded(&self, role: Role, now: Moment) -> bool {
         self.oppose(now);
         let change = self.update(|standing| match standing {
-            Standing::InUse { strikes, .. } => {
-                Some(Standing::InUse { strikes: strikes.checked_sub(1)?, clients: 0 })
-            }
-            Standing::Suspect { failures, successes, .. } => {
-                Some(Standing::scored(failures, SUCCESSES.lower(successes), 0))
-            }
+            Standing::InUse { strikes, .. } => Some(Standing::InUse {
+                strikes: strikes.checked_sub(1)?,
+                clients: 0,
+            }),
+            Standing::Suspect {
+                failures,
+                successes,
+                ..
+            } => Some(Standing::scored(failures, SUCCESSES.lower(successes), 0)),
             Standing::Ejected { .. } if !matches!(role, Role::Probe | Role::StandIn) => None,
             Standing::Ejected { passed, .. } if passed + 1 >= PROBES => Some(Standing::CLEAR),
-            Standing::Ejected { level, passed, .. } => {
-                Some(Standing::Ejected { level, passed: passed + 1, probe_at: now })
-            }
+            Standing::Ejected { level, passed, .. } => Some(Standing::Ejected {
+                level,
+                passed: passed + 1,
+                probe_at: now,
+            }),
         });
-        let Some((Standing::Ejected { level, .. }, Standing::InUse { .. })) = change else { return false };
+        let Some((Standing::Ejected { level, .. }, Standing::InUse { .. })) = change else {
+            return false;
+        };
         self.last_level.store(level, Relaxed);
         self.memory_end.store(now.after(MEMORY).0, Relaxed);
         true
@@ -250,23 +313,52 @@ impl Ejection {
         let client = 1 << (client % u64::from(u32::BITS));
         let change = self.update(|standing| match standing {
             Standing::InUse { strikes, clients } => {
-                let (strikes, clients) = ((strikes + STRIKES_PER_FAILURE).min(MAX_STRIKES), clients | client);
-                Some(match strikes == MAX_STRIKES && self.has_interval_ended(now) {
-                    true => Standing::scored(0, 0, clients),
-                    false => Standing::InUse { strikes, clients },
-                })
+                let (strikes, clients) = (
+                    (strikes + STRIKES_PER_FAILURE).min(MAX_STRIKES),
+                    clients | client,
+                );
+                Some(
+                    match strikes == MAX_STRIKES && self.has_interval_ended(now) {
+                        true => Standing::scored(0, 0, clients),
+                        false => Standing::InUse { strikes, clients },
+                    },
+                )
             }
-            Standing::Suspect { failures, successes, clients } => {
-                let failures = if role == Role::Sample { FAILURES.raise(failures) } else { failures };
+            Standing::Suspect {
+                failures,
+                successes,
+                clients,
+            } => {
+                let failures = if role == Role::Sample {
+                    FAILURES.raise(failures)
+                } else {
+                    failures
+                };
                 Some(Standing::scored(failures, successes, clients | client))
             }
-            Standing::Ejected { level, probe_at, .. } => match role {
+            Standing::Ejected {
+                level, probe_at, ..
+            } => match role {
                 Role::Probe => Some(Standing::paused(level + 1, 0, now)),
-                Role::StandIn => Some(Standing::Ejected { level, passed: 0, probe_at }),
+                Role::StandIn => Some(Standing::Ejected {
+                    level,
+                    passed: 0,
+                    probe_at,
+                }),
                 _ => None,
             },
         });
-        let Some((before, Standing::Suspect { failures, successes, .. })) = change else { return false };
+        let Some((
+            before,
+            Standing::Suspect {
+                failures,
+                successes,
+                ..
+            },
+        )) = change
+        else {
+            return false;
+        };
         if matches!(before, Standing::InUse { .. }) {
             self.interval_end.store(now.after(INTERVAL).0, Relaxed);
         }
@@ -279,7 +371,14 @@ impl Ejection {
             self.oppose(now);
         }
         self.update(|standing| {
-            let Standing::Suspect { failures, successes, clients } = standing else { return None };
+            let Standing::Suspect {
+                failures,
+                successes,
+                clients,
+            } = standing
+            else {
+                return None;
+            };
             Some(match outcome {
                 Outcome::Success => Standing::scored(failures, SUCCESSES.raise(successes), clients),
                 Outcome::Failure | Outcome::ServerError => {
@@ -291,9 +390,15 @@ impl Ejection {
 
     /// Returns whether the endpoint was still a suspect. `at` is in seconds since the Unix epoch.
     pub(super) fn eject(&self, now: Moment, at: i64) -> bool {
-        let earlier = if now.0 < self.memory_end.load(Relaxed) { self.last_level.load(Relaxed) } else { 0 };
+        let earlier = if now.0 < self.memory_end.load(Relaxed) {
+            self.last_level.load(Relaxed)
+        } else {
+            0
+        };
         let ejected = Standing::paused(earlier + 1, 0, now);
-        let is_new = self.update(|it| matches!(it, Standing::Suspect { .. }).then_some(ejected)).is_some();
+        let is_new = self
+            .update(|it| matches!(it, Standing::Suspect { .. }).then_some(ejected))
+            .is_some();
         if is_new {
             self.since.store(at, Relaxed);
         }
@@ -301,7 +406,12 @@ impl Ejection {
     }
 
     pub(super) fn save_state(&self, now: Moment) -> Option<SavedEjection> {
-        let Standing::Ejected { level, probe_at, .. } = self.standing() else { return None };
+        let Standing::Ejected {
+            level, probe_at, ..
+        } = self.standing()
+        else {
+            return None;
+        };
         Some(SavedEjection {
             level,
             pause: probe_at.0.saturating_sub(now.0),
@@ -312,9 +422,21 @@ impl Ejection {
     /// Restores the state that the previous generation exported `age` ago.
     pub(super) fn restore_state(&self, known: SavedEjection, age: Duration, now: Moment) {
         let level = known.level.clamp(1, MAX_LEVEL);
-        let probe_at = now.after(Duration::from_millis(known.pause).min(pause(level)).saturating_sub(age));
+        let probe_at = now.after(
+            Duration::from_millis(known.pause)
+                .min(pause(level))
+                .saturating_sub(age),
+        );
         self.since.store(known.since, Relaxed);
-        self.standing.store(Standing::Ejected { level, passed: 0, probe_at }.pack(), Relaxed);
+        self.standing.store(
+            Standing::Ejected {
+                level,
+                passed: 0,
+                probe_at,
+            }
+            .pack(),
+            Relaxed,
+        );
     }
 
     fn has_interval_ended(&self, now: Moment) -> bool {
@@ -327,12 +449,18 @@ impl Ejection {
     }
 
     /// Returns the standings before and after, unless `change` returns `None`.
-    fn update(&self, change: impl Fn(Standing) -> Option<Standing>) -> Option<(Standing, Standing)> {
+    fn update(
+        &self,
+        change: impl Fn(Standing) -> Option<Standing>,
+    ) -> Option<(Standing, Standing)> {
         let mut bits = self.standing.load(Relaxed);
         loop {
             let before = Standing::unpack(bits);
             let after = change(before)?;
-            match self.standing.compare_exchange_weak(bits, after.pack(), Relaxed, Relaxed) {
+            match self
+                .standing
+                .compare_exchange_weak(bits, after.pack(), Relaxed, Relaxed)
+            {
                 Ok(_) => return Some((before, after)),
                 Err(current) => bits = current,
             }
@@ -354,7 +482,9 @@ mod tests {
 
     /// Returns the seconds after `start` at which a probe is due.
     fn next_probe(ejection: &Ejection, start: u64) -> u64 {
-        (0..).find(|pause| ejection.is_usable(seconds(start + pause))).unwrap()
+        (0..)
+            .find(|pause| ejection.is_usable(seconds(start + pause)))
+            .unwrap()
     }
 
     /// If each result is a fair coin, the expectation of `BASE` to the power of the sum of the scores never grows. By
@@ -400,14 +530,21 @@ mod tests {
             assert!(ejection.eject(seconds(now), 7) && !ejection.eject(seconds(now), 8));
         };
         let pass = |now| {
-            let probe =
-                || ejection.claim_probe(seconds(now)) && ejection.succeeded(Role::Probe, seconds(now));
+            let probe = || {
+                ejection.claim_probe(seconds(now)) && ejection.succeeded(Role::Probe, seconds(now))
+            };
             assert_eq!([probe(), probe(), probe()], [false, false, true]);
         };
         eject(now);
-        assert!(!ejection.succeeded(Role::Sample, seconds(now)), "a response from before is no probe");
+        assert!(
+            !ejection.succeeded(Role::Sample, seconds(now)),
+            "a response from before is no probe"
+        );
         for pause in [10, 20, 40, 80, 80] {
-            assert_eq!((next_probe(&ejection, now), ejection.since()), (pause, Some(7)));
+            assert_eq!(
+                (next_probe(&ejection, now), ejection.since()),
+                (pause, Some(7))
+            );
             now += pause;
             assert!(ejection.claim_probe(seconds(now)) && !ejection.claim_probe(seconds(now)));
             ejection.failed(Role::Probe, 0, seconds(now));
@@ -420,7 +557,11 @@ mod tests {
         assert_eq!(next_probe(&ejection, 1609), 20);
 
         let next = Ejection::default();
-        next.restore_state(ejection.save_state(seconds(1611)).unwrap(), Duration::from_secs(3), seconds(0));
+        next.restore_state(
+            ejection.save_state(seconds(1611)).unwrap(),
+            Duration::from_secs(3),
+            seconds(0),
+        );
         assert_eq!((next_probe(&next, 0), next.since()), (15, Some(7)));
     }
 }

@@ -112,7 +112,11 @@ impl State {
     fn unpack(bits: u64) -> Self {
         let failures = ((bits & !Self::CHECK) >> Self::TIME_BITS) as u8;
         let retry_at = Moment(bits & ((1 << Self::TIME_BITS) - 1));
-        Self { check_failed: bits & Self::CHECK != 0, failures, retry_at }
+        Self {
+            check_failed: bits & Self::CHECK != 0,
+            failures,
+            retry_at,
+        }
     }
 
     /// Never returns [`HEALTHY`](Self::HEALTHY) for an unhealthy state.
@@ -136,7 +140,10 @@ fn pause(failures: u8) -> Duration {
 
 impl EndpointHealth {
     pub(super) fn starting_slowly() -> Self {
-        Self { start: SlowStart::pending(), ..Self::default() }
+        Self {
+            start: SlowStart::pending(),
+            ..Self::default()
+        }
     }
 
     pub fn is_healthy(&self) -> bool {
@@ -153,7 +160,8 @@ impl EndpointHealth {
 
     /// Healthy, or due for a retry.
     pub fn is_usable(&self, now: Moment) -> bool {
-        State::unpack(self.state.load(Ordering::Relaxed)).is_due(now) && self.ejection.is_usable(now)
+        State::unpack(self.state.load(Ordering::Relaxed)).is_due(now)
+            && self.ejection.is_usable(now)
     }
 
     /// Permission to connect, of which an unreachable endpoint grants one after each pause. The caller must then use
@@ -165,7 +173,11 @@ impl EndpointHealth {
         }
         let state = State::unpack(bits);
         // Other requests wait for the outcome, or for this long if there is none.
-        let claimed = State { retry_at: now.after(FIRST_PAUSE), ..state }.pack();
+        let claimed = State {
+            retry_at: now.after(FIRST_PAUSE),
+            ..state
+        }
+        .pack();
         (state.is_due(now) && self.replace(bits, claimed)).then_some(Trial(Some(claimed)))
     }
 
@@ -180,10 +192,17 @@ impl EndpointHealth {
     /// Records a failed connection; of several concurrent ones, only the first counts. `at` is in seconds since the
     /// Unix epoch. Returns whether the endpoint was healthy.
     pub fn connect_failed(&self, trial: Trial, now: Moment, at: i64) -> bool {
-        let Trial(Some(before)) = trial else { return false };
+        let Trial(Some(before)) = trial else {
+            return false;
+        };
         let state = State::unpack(before);
         let failures = (state.failures + 1).min(State::MAX_FAILURES);
-        let after = State { failures, retry_at: now.after(pause(failures)), ..state }.pack();
+        let after = State {
+            failures,
+            retry_at: now.after(pause(failures)),
+            ..state
+        }
+        .pack();
         let is_new = self.replace(before, after) && before == State::HEALTHY;
         if is_new {
             self.since.store(at, Ordering::Relaxed);
@@ -203,7 +222,8 @@ impl EndpointHealth {
     /// Also called when health checks are disabled. Returns whether the endpoint was unhealthy.
     pub fn check_passed(&self) -> bool {
         self.recovered(
-            !self.is_healthy() && self.state.swap(State::HEALTHY, Ordering::Relaxed) != State::HEALTHY,
+            !self.is_healthy()
+                && self.state.swap(State::HEALTHY, Ordering::Relaxed) != State::HEALTHY,
         )
     }
 
@@ -216,28 +236,51 @@ impl EndpointHealth {
 
     pub fn failure(&self) -> Option<Failure> {
         let bits = self.state.load(Ordering::Relaxed);
-        let kind = if bits & State::CHECK == 0 { FailureKind::Connect } else { FailureKind::Check };
+        let kind = if bits & State::CHECK == 0 {
+            FailureKind::Connect
+        } else {
+            FailureKind::Check
+        };
         match bits {
-            State::HEALTHY => {
-                self.ejection.since().map(|since| Failure { kind: FailureKind::Ejected, since })
-            }
-            _ => Some(Failure { kind, since: self.since.load(Ordering::Relaxed) }),
+            State::HEALTHY => self.ejection.since().map(|since| Failure {
+                kind: FailureKind::Ejected,
+                since,
+            }),
+            _ => Some(Failure {
+                kind,
+                since: self.since.load(Ordering::Relaxed),
+            }),
         }
     }
 
     /// State for the next generation; `None` while healthy.
     pub fn save_state(&self, now: Moment) -> Option<SavedHealth> {
         let bits = self.state.load(Ordering::Relaxed);
-        let State { check_failed, failures, retry_at } = State::unpack(bits);
-        let (pause, since) = (retry_at.0.saturating_sub(now.0), self.since.load(Ordering::Relaxed));
+        let State {
+            check_failed,
+            failures,
+            retry_at,
+        } = State::unpack(bits);
+        let (pause, since) = (
+            retry_at.0.saturating_sub(now.0),
+            self.since.load(Ordering::Relaxed),
+        );
         let ejection = self.ejection.save_state(now);
-        (!self.is_healthy()).then_some(SavedHealth { check_failed, failures, pause, since, ejection })
+        (!self.is_healthy()).then_some(SavedHealth {
+            check_failed,
+            failures,
+            pause,
+            since,
+            ejection,
+        })
     }
 
     /// Restores the state that the previous generation exported `age` ago, except an ejection. A failed health check
     /// is dropped unless `is_checked`, because no later check could clear it.
     pub fn restore_state(&self, known: SavedHealth, age: Duration, is_checked: bool, now: Moment) {
-        let pause = Duration::from_millis(known.pause).min(MAX_PAUSE).saturating_sub(age);
+        let pause = Duration::from_millis(known.pause)
+            .min(MAX_PAUSE)
+            .saturating_sub(age);
         let state = State {
             check_failed: known.check_failed && is_checked,
             failures: known.failures.min(State::MAX_FAILURES),
@@ -248,7 +291,9 @@ impl EndpointHealth {
     }
 
     fn replace(&self, before: u64, after: u64) -> bool {
-        self.state.compare_exchange(before, after, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+        self.state
+            .compare_exchange(before, after, Ordering::Relaxed, Ordering::Relaxed)
+            .is_ok()
     }
 }
 
@@ -265,7 +310,13 @@ mod tests {
         let health = EndpointHealth::default();
         assert!(health.is_healthy() && health.failure().is_none());
         assert!(health.connect_failed(Trial::HEALTHY, seconds(100), 7));
-        assert_eq!(health.failure(), Some(Failure { kind: FailureKind::Connect, since: 7 }));
+        assert_eq!(
+            health.failure(),
+            Some(Failure {
+                kind: FailureKind::Connect,
+                since: 7
+            })
+        );
         let mut now = 100;
         for pause in [10, 20, 40, 80, 80, 80] {
             assert_eq!(health.claim(seconds(now + pause - 1)), None, "{pause}");
@@ -273,7 +324,10 @@ mod tests {
             assert!(health.is_usable(seconds(now)));
             let trial = health.claim(seconds(now)).unwrap();
             assert_eq!(health.claim(seconds(now)), None, "one request at a time");
-            assert!(!health.connect_failed(trial, seconds(now), 8), "no state change");
+            assert!(
+                !health.connect_failed(trial, seconds(now), 8),
+                "no state change"
+            );
         }
         assert_eq!(health.failure().unwrap().since, 7);
         assert!(health.connected() && health.is_healthy() && !health.connected());
@@ -308,7 +362,13 @@ mod tests {
 
         let after = EndpointHealth::default();
         after.restore_state(known, Duration::from_secs(3), false, seconds(100));
-        assert_eq!(after.failure(), Some(Failure { kind: FailureKind::Connect, since: 7 }));
+        assert_eq!(
+            after.failure(),
+            Some(Failure {
+                kind: FailureKind::Connect,
+                since: 7
+            })
+        );
         assert!(!after.is_usable(seconds(114)) && after.is_usable(seconds(115)));
         let trial = after.claim(seconds(115)).unwrap();
         after.connect_failed(trial, seconds(115), 9);
@@ -329,7 +389,13 @@ mod tests {
         let health = EndpointHealth::default();
         assert!(health.check_failed(5) && !health.check_failed(6));
         assert!(!health.connected() && !health.is_usable(seconds(1_000_000)));
-        assert_eq!(health.failure(), Some(Failure { kind: FailureKind::Check, since: 5 }));
+        assert_eq!(
+            health.failure(),
+            Some(Failure {
+                kind: FailureKind::Check,
+                since: 5
+            })
+        );
         assert!(health.check_passed() && health.is_healthy() && !health.check_passed());
         // A passed health check also clears failed connections.
         health.connect_failed(Trial::HEALTHY, seconds(0), 0);

@@ -17,13 +17,19 @@ impl EndpointHost {
     }
 
     pub fn of_operator(self) -> Self {
-        Self { is_of_tenant: false, ..self }
+        Self {
+            is_of_tenant: false,
+            ..self
+        }
     }
 }
 
 impl<T: Into<Box<str>>> From<T> for EndpointHost {
     fn from(text: T) -> Self {
-        Self { text: text.into(), is_of_tenant: true }
+        Self {
+            text: text.into(),
+            is_of_tenant: true,
+        }
     }
 }
 

@@ -75,10 +75,16 @@ mod tests {
         let (load, start) = (Arc::<EndpointLoad>::default(), Moment::now());
         let later = |seconds| start.after(Duration::from_secs(seconds));
         load.add(Duration::from_millis(100), later(60));
-        assert!((load.average(later(60)) - 100_000.0).abs() < 500.0, "{load:?}");
+        assert!(
+            (load.average(later(60)) - 100_000.0).abs() < 500.0,
+            "{load:?}"
+        );
         assert!(load.average(later(70)) < 40_000.0);
         load.add(Duration::from_millis(10), later(120));
-        assert!((load.average(later(120)) - 10_000.0).abs() < 500.0, "{load:?}");
+        assert!(
+            (load.average(later(120)) - 10_000.0).abs() < 500.0,
+            "{load:?}"
+        );
     }
 
     #[test]

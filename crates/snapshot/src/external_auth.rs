@@ -41,6 +41,9 @@ pub struct AuthCache {
 impl AuthCache {
     /// `None` if responses with this status are not cached.
     pub fn lifetime(&self, status: StatusCode) -> Option<Duration> {
-        self.lifetimes.iter().find(|(known, _)| *known == status).map(|(_, lifetime)| *lifetime)
+        self.lifetimes
+            .iter()
+            .find(|(known, _)| *known == status)
+            .map(|(_, lifetime)| *lifetime)
     }
 }

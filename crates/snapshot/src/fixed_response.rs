@@ -19,19 +19,31 @@ impl FixedResponse {
         if matches!(status, StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT) {
             body.clear();
         }
-        let usual =
-            if body.starts_with('<') { "text/html; charset=utf-8" } else { "text/plain; charset=utf-8" };
-        let content_type = content_type.or((!body.is_empty()).then(|| HeaderValue::from_static(usual)));
-        Self { status, body: body.into(), content_type }
+        let usual = if body.starts_with('<') {
+            "text/html; charset=utf-8"
+        } else {
+            "text/plain; charset=utf-8"
+        };
+        let content_type =
+            content_type.or((!body.is_empty()).then(|| HeaderValue::from_static(usual)));
+        Self {
+            status,
+            body: body.into(),
+            content_type,
+        }
     }
 
     pub fn response(&self) -> Response<Bytes> {
         let mut response = Response::new(self.body.clone());
         *response.status_mut() = self.status;
-        response.headers_mut().extend(self.content_type.clone().map(|value| (CONTENT_TYPE, value)));
+        response
+            .headers_mut()
+            .extend(self.content_type.clone().map(|value| (CONTENT_TYPE, value)));
         // For HEAD.
         let length = (!self.body.is_empty()).then(|| HeaderValue::from(self.body.len()));
-        response.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length)));
+        response
+            .headers_mut()
+            .extend(length.map(|length| (CONTENT_LENGTH, length)));
         response
     }
 }

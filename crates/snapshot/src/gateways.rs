@@ -127,7 +127,8 @@ impl Gateways {
 impl Site {
     /// Replaces or removes the listener for a hostname.
     pub fn set(&mut self, host: &HostPattern, listener: Option<Arc<Listener>>) {
-        let count = |listener: &Listener| usize::from(listener.mode == ListenerMode::TlsPassthrough);
+        let count =
+            |listener: &Listener| usize::from(listener.mode == ListenerMode::TlsPassthrough);
         self.passthroughs -= self.listeners.remove(host).as_deref().map_or(0, count);
         if let Some(listener) = listener {
             self.passthroughs += count(&listener);
@@ -137,9 +138,14 @@ impl Site {
 
     /// The backend of all connections, for a TCPRoute.
     pub fn tcp_backend(&self) -> Option<Option<PassedHost>> {
-        let listener = self.listener(None).filter(|listener| listener.mode == ListenerMode::Tcp)?;
+        let listener = self
+            .listener(None)
+            .filter(|listener| listener.mode == ListenerMode::Tcp)?;
         let passthrough = listener.backends.covering(None).next().cloned();
-        Some(passthrough.map(|passthrough| PassedHost { name: None, passthrough }))
+        Some(passthrough.map(|passthrough| PassedHost {
+            name: None,
+            passthrough,
+        }))
     }
 
     pub fn has_passthrough(&self) -> bool {
@@ -149,15 +155,18 @@ impl Site {
     /// The listener for a canonical host or server name.
     pub fn listener(&self, host: Option<&str>) -> Option<&Arc<Listener>> {
         let cedes = |ceded: &HostTree<()>| ceded.covering(host).next().is_some();
-        self.listeners.covering(host).find(|listener| !listener.ceded.as_ref().is_some_and(cedes))
+        self.listeners
+            .covering(host)
+            .find(|listener| !listener.ceded.as_ref().is_some_and(cedes))
     }
 }
 
 impl Listener {
     /// A wildcard listener also serves names with further labels, which its certificate does not cover.
     pub fn inherits_certificates(&self, sni: Option<&str>) -> bool {
-        let covers =
-            |own: &Arc<Certificate>| sni.is_none_or(|sni| own.pair.names.iter().any(|it| it.matches(sni)));
+        let covers = |own: &Arc<Certificate>| {
+            sni.is_none_or(|sni| own.pair.names.iter().any(|it| it.matches(sni)))
+        };
         self.uses_default_certificate && !self.candidates(sni).next().is_some_and(covers)
     }
 
@@ -165,7 +174,9 @@ impl Listener {
     pub fn serving(&self, name: Option<&str>) -> impl Iterator<Item = &Arc<Host>> {
         let mut owner = None::<&Tenure>;
         self.hosts.covering(name).filter(move |&host| {
-            let Some(tenure) = &host.tenure else { return true };
+            let Some(tenure) = &host.tenure else {
+                return true;
+            };
             let owner = *owner.get_or_insert(tenure);
             !(owner.is_exclusive && owner.outranks(tenure))
         })
@@ -181,10 +192,15 @@ impl Listener {
             if narrower.tenure.as_ref().is_some_and(|it| it.has_all_paths) {
                 break;
             }
-            let is_older =
-                wider.tenure.as_ref().zip(chosen.tenure.as_ref()).is_some_and(|(a, b)| a.outranks(b));
+            let is_older = wider
+                .tenure
+                .as_ref()
+                .zip(chosen.tenure.as_ref())
+                .is_some_and(|(a, b)| a.outranks(b));
             // The request for a client certificate alone rejects no client.
-            if is_older && (chosen.tls.is_some() || wider.tls.is_some() || wider.client_auth.is_some()) {
+            if is_older
+                && (chosen.tls.is_some() || wider.tls.is_some() || wider.client_auth.is_some())
+            {
                 chosen = wider;
             }
             narrower = wider;
@@ -194,19 +210,35 @@ impl Listener {
 
     /// The route for a request; `path` is canonical. If the routes of the most specific hostname do not match, those of
     /// wider ones may.
-    pub fn find<B>(&self, host: Option<&str>, path: &str, request: &Request<B>) -> Option<ListenerMatch<'_>> {
+    pub fn find<B>(
+        &self,
+        host: Option<&str>,
+        path: &str,
+        request: &Request<B>,
+    ) -> Option<ListenerMatch<'_>> {
         let (mut first, mut has_variants) = (None::<ListenerMatch<'_>>, false);
         for host in self.serving(host) {
             let mut yielded = None;
             has_variants |= !host.guard_index.with_variants.is_empty();
-            let found = host.routes.find_map(path, |route| Route::for_request(route, request, &mut yielded));
+            let found = host.routes.find_map(path, |route| {
+                Route::for_request(route, request, &mut yielded)
+            });
             if first.is_none_or(|first| first.route.is_none() && yielded.is_some()) {
-                first = Some(ListenerMatch { host, route: yielded, has_variants });
+                first = Some(ListenerMatch {
+                    host,
+                    route: yielded,
+                    has_variants,
+                });
             }
             if let Some(route) = found {
                 // A GRPCRoute yields only to HTTPRoutes.
-                let earlier = first.filter(|first| first.route.is_some() && route.kind == Kind::GrpcRoute);
-                return earlier.or(Some(ListenerMatch { host, route: Some(route), has_variants }));
+                let earlier =
+                    first.filter(|first| first.route.is_some() && route.kind == Kind::GrpcRoute);
+                return earlier.or(Some(ListenerMatch {
+                    host,
+                    route: Some(route),
+                    has_variants,
+                }));
             }
         }
         first
@@ -215,25 +247,42 @@ impl Listener {
     /// The backend of a TLS connection without HTTP.
     pub fn backend(&self, sni: Option<&str>) -> Option<PassedHost> {
         let passthrough = self.backends.covering(sni).next()?.clone();
-        Some(PassedHost { name: Some(HostName::new(sni?).ok()?), passthrough })
+        Some(PassedHost {
+            name: Some(HostName::new(sni?).ok()?),
+            passthrough,
+        })
     }
 
     /// The certificate for a handshake: the first candidate whose key the client supports. If it supports none, the
     /// first one: rustls then aborts the handshake with the right alert.
-    pub fn certificate_for(&self, sni: Option<&str>, client: ClientKeys) -> Option<&Arc<Certificate>> {
-        map::select(self.candidates(sni), |certificate| &certificate.pair, client)
-            .or_else(|| self.candidates(sni).next())
+    pub fn certificate_for(
+        &self,
+        sni: Option<&str>,
+        client: ClientKeys,
+    ) -> Option<&Arc<Certificate>> {
+        map::select(
+            self.candidates(sni),
+            |certificate| &certificate.pair,
+            client,
+        )
+        .or_else(|| self.candidates(sni).next())
     }
 
     /// The certificates that clients can get for a server name, one for each key algorithm.
     fn certificates_for(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<Certificate>> {
         let mut seen = BTreeSet::new();
-        self.candidates(sni).filter(move |certificate| seen.insert(certificate.pair.algorithm))
+        self.candidates(sni)
+            .filter(move |certificate| seen.insert(certificate.pair.algorithm))
     }
 
     /// The certificates that cover a server name, otherwise the first one and those for its first name.
     fn candidates(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<Certificate>> {
-        let all = || self.certificates.iter().flat_map(|it| it.iter()).map(|binding| &binding.certificate);
+        let all = || {
+            self.certificates
+                .iter()
+                .flat_map(|it| it.iter())
+                .map(|binding| &binding.certificate)
+        };
         let covers = move |certificate: &Certificate| {
             sni.is_some_and(|sni| certificate.pair.names.iter().any(|name| name.matches(sni)))
         };
@@ -265,9 +314,18 @@ impl Snapshot {
         sni: &'a str,
     ) -> impl Iterator<Item = &'a Arc<Certificate>> {
         let inherits = listener.inherits_certificates(Some(sni));
-        let inherited = inherits.then(|| self.common_certificates(sni).unwrap_or(&self.certificates.default));
-        let inherited = inherited.into_iter().flat_map(|it| it.iter()).map(|binding| &binding.certificate);
-        listener.certificates_for(Some(sni)).filter(move |_| !inherits).chain(inherited)
+        let inherited = inherits.then(|| {
+            self.common_certificates(sni)
+                .unwrap_or(&self.certificates.default)
+        });
+        let inherited = inherited
+            .into_iter()
+            .flat_map(|it| it.iter())
+            .map(|binding| &binding.certificate);
+        listener
+            .certificates_for(Some(sni))
+            .filter(move |_| !inherits)
+            .chain(inherited)
     }
 
     /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses, there is none if an
@@ -278,8 +336,16 @@ impl Snapshot {
             return Some(listener);
         }
         let own = match listener.mode {
-            ListenerMode::Http => listener.hosts.covering(host).next().map(|host| &host.pattern),
-            _ => listener.backends.covering(host).next().map(|backend| &backend.route.host),
+            ListenerMode::Http => listener
+                .hosts
+                .covering(host)
+                .next()
+                .map(|host| &host.pattern),
+            _ => listener
+                .backends
+                .covering(host)
+                .next()
+                .map(|backend| &backend.route.host),
         };
         let ingress = host.and_then(|host| self.hosts.find_named(host));
         let wins = match (own, ingress) {

@@ -28,10 +28,19 @@ impl Snapshot {
         if listener.is_none() && matches!(site, SiteKey::Own(_)) {
             return Err(HandshakeError::NoRoute);
         }
-        if let Some(listener) = listener.filter(|listener| listener.mode == ListenerMode::TlsPassthrough) {
-            return listener.backend(sni.as_deref()).map(Some).ok_or(HandshakeError::NoRoute);
+        if let Some(listener) =
+            listener.filter(|listener| listener.mode == ListenerMode::TlsPassthrough)
+        {
+            return listener
+                .backend(sni.as_deref())
+                .map(Some)
+                .ok_or(HandshakeError::NoRoute);
         }
-        Ok(if listener.is_some() { None } else { self.ingress_passthrough(hello) })
+        Ok(if listener.is_some() {
+            None
+        } else {
+            self.ingress_passthrough(hello)
+        })
     }
 
     fn ingress_passthrough(&self, hello: &Hello<'_>) -> Option<PassedHost> {
@@ -40,7 +49,10 @@ impl Snapshot {
         }
         let sni = hello.server_name()?;
         let passthrough = self.hosts.find_named(&sni)?.passthrough.clone()?;
-        Some(PassedHost { name: Some(HostName::new(&sni).ok()?), passthrough })
+        Some(PassedHost {
+            name: Some(HostName::new(&sni).ok()?),
+            passthrough,
+        })
     }
 
     /// Answers a ClientHello at `now`, in seconds since the Unix epoch. `local` is the address that the client
@@ -64,20 +76,38 @@ impl Snapshot {
             }
         }
         let bound = sni.as_deref().and_then(|name| self.certificates.find(name));
-        let known =
-            bound.is_some() || sni.as_deref().is_some_and(|name| self.hosts.find_named(name).is_some());
+        let known = bound.is_some()
+            || sni
+                .as_deref()
+                .is_some_and(|name| self.hosts.find_named(name).is_some());
         if self.settings.ssl_reject_handshake && !known {
             return Err(HandshakeError::UnrecognizedName);
         }
         let certificates = bound.unwrap_or_else(|| self.default_for(port, sni.as_deref(), local));
         let host = self.hosts.for_handshake(sni.as_deref());
-        let policy = self.tls_policy(port, host).ok_or(HandshakeError::NoTrust)?.clone();
+        let policy = self
+            .tls_policy(port, host)
+            .ok_or(HandshakeError::NoTrust)?
+            .clone();
         let (name, keys) = (sni.as_deref(), hello.keys(&policy));
         let certificate = self.certificates.select(certificates, name, keys);
-        let certificate =
-            self.certificates.or_valid(certificate, (name, keys), false, now.cast_signed()).clone();
+        let certificate = self
+            .certificates
+            .or_valid(certificate, (name, keys), false, now.cast_signed())
+            .clone();
         let (default, listener) = (bound.is_none(), None);
-        Ok(self.decision(hello, Choice { certificate, default, known, policy, port, listener }, now))
+        Ok(self.decision(
+            hello,
+            Choice {
+                certificate,
+                default,
+                known,
+                policy,
+                port,
+                listener,
+            },
+            now,
+        ))
     }
 
     /// The handshake with a listener of a Gateway.
@@ -95,11 +125,16 @@ impl Snapshot {
             return Err(HandshakeError::NoRoute);
         }
         let host = listener.for_handshake(hello.server_name().as_deref());
-        let policy = listener.tls.as_ref().or(self.tls_policy(TlsPort::Https, host));
+        let policy = listener
+            .tls
+            .as_ref()
+            .or(self.tls_policy(TlsPort::Https, host));
         let policy = policy.ok_or(HandshakeError::NoTrust)?.clone();
         let (sni, keys) = (hello.server_name(), hello.keys(&policy));
         let (certificate, default) = if listener.inherits_certificates(sni.as_deref()) {
-            let common = sni.as_deref().and_then(|name| self.common_certificates(name));
+            let common = sni
+                .as_deref()
+                .and_then(|name| self.common_certificates(name));
             let certificates =
                 common.unwrap_or_else(|| self.default_for(TlsPort::Https, sni.as_deref(), local));
             (Some(certificates.select(keys)), common.is_none())
@@ -108,8 +143,12 @@ impl Snapshot {
         };
         let mut certificate = certificate.ok_or(HandshakeError::UnrecognizedName)?;
         if listener.uses_default_certificate {
-            certificate =
-                self.certificates.or_valid(certificate, (sni.as_deref(), keys), true, now.cast_signed());
+            certificate = self.certificates.or_valid(
+                certificate,
+                (sni.as_deref(), keys),
+                true,
+                now.cast_signed(),
+            );
         }
         let choice = Choice {
             certificate: certificate.clone(),
@@ -120,19 +159,36 @@ impl Snapshot {
             listener: Some(listener.id.clone()),
         };
         let is_relayed = listener.mode == ListenerMode::TlsTerminate;
-        Ok(HandshakeParameters { is_relayed, ..self.decision(hello, choice, now) })
+        Ok(HandshakeParameters {
+            is_relayed,
+            ..self.decision(hello, choice, now)
+        })
     }
 
     /// Clients send no server name when they connect to an address.
-    fn default_for(&self, port: TlsPort, sni: Option<&str>, local: Option<IpAddr>) -> &Arc<HostCertificates> {
-        let of_address =
-            (sni.is_none() && port == TlsPort::Https).then(|| self.address_certificates.find(local));
+    fn default_for(
+        &self,
+        port: TlsPort,
+        sni: Option<&str>,
+        local: Option<IpAddr>,
+    ) -> &Arc<HostCertificates> {
+        let of_address = (sni.is_none() && port == TlsPort::Https)
+            .then(|| self.address_certificates.find(local));
         of_address.flatten().unwrap_or(&self.certificates.default)
     }
 
     fn decision(&self, hello: &Hello<'_>, choice: Choice, now: u64) -> HandshakeParameters {
-        let Choice { certificate, default, known, policy, port, listener } = choice;
-        let sni = hello.server_name().and_then(|name| HostName::new(&name).ok());
+        let Choice {
+            certificate,
+            default,
+            known,
+            policy,
+            port,
+            listener,
+        } = choice;
+        let sni = hello
+            .server_name()
+            .and_then(|name| HostName::new(&name).ok());
         let with_staple = map::stapled(&self.certificates.staples, &certificate.pair, now);
         HandshakeParameters {
             certified: with_staple.unwrap_or(&certificate.pair.certified).clone(),

@@ -23,9 +23,10 @@ enum Names<T> {
 impl<T: Clone> Names<T> {
     fn get(&self, name: &str) -> Option<&T> {
         match self {
-            Self::Few(only) => {
-                only.as_ref().filter(|(known, _)| known.as_str() == name).map(|(_, value)| value)
-            }
+            Self::Few(only) => only
+                .as_ref()
+                .filter(|(known, _)| known.as_str() == name)
+                .map(|(_, value)| value),
             Self::Many(map) => map.get(name),
         }
     }
@@ -34,7 +35,9 @@ impl<T: Clone> Names<T> {
         match self {
             Self::Few(only @ None) => *only = Some((name, value)),
             Self::Few(only) => {
-                *self = Self::Many(Box::new(only.take().into_iter().chain([(name, value)]).collect()))
+                *self = Self::Many(Box::new(
+                    only.take().into_iter().chain([(name, value)]).collect(),
+                ))
             }
             Self::Many(map) => _ = map.insert(name, value),
         }
@@ -42,7 +45,9 @@ impl<T: Clone> Names<T> {
 
     fn remove(&mut self, name: &HostName) -> Option<T> {
         match self {
-            Self::Few(only) => only.take_if(|(known, _)| known == name).map(|(_, value)| value),
+            Self::Few(only) => only
+                .take_if(|(known, _)| known == name)
+                .map(|(_, value)| value),
             Self::Many(map) => map.remove(name),
         }
     }
@@ -58,7 +63,11 @@ impl<T: Clone> Names<T> {
 
 impl<T> Default for HostTree<T> {
     fn default() -> Self {
-        Self { exact: Names::Few(None), wildcard: Names::Few(None), any: None }
+        Self {
+            exact: Names::Few(None),
+            wildcard: Names::Few(None),
+            any: None,
+        }
     }
 }
 
@@ -89,7 +98,10 @@ impl<T: Clone> HostTree<T> {
     }
 
     /// Values whose pattern covers `host`, the most specific first. Without a host, only the catch-all.
-    pub fn covering<'a, 'h>(&'a self, host: Option<&'h str>) -> impl Iterator<Item = &'a T> + use<'a, 'h, T> {
+    pub fn covering<'a, 'h>(
+        &'a self,
+        host: Option<&'h str>,
+    ) -> impl Iterator<Item = &'a T> + use<'a, 'h, T> {
         let exact = host.and_then(|host| self.exact.get(host));
         let parents = successors(host.and_then(parent_of), |parent| parent_of(parent));
         let wildcards = parents.filter_map(|parent| self.wildcard.get(parent));
@@ -97,7 +109,10 @@ impl<T: Clone> HostTree<T> {
     }
 
     pub fn values(&self) -> impl Iterator<Item = &T> {
-        self.exact.values().chain(self.wildcard.values()).chain(&self.any)
+        self.exact
+            .values()
+            .chain(self.wildcard.values())
+            .chain(&self.any)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -108,7 +123,9 @@ impl<T: Clone> HostTree<T> {
 impl<T: Clone> FromIterator<(HostPattern, T)> for HostTree<T> {
     fn from_iter<I: IntoIterator<Item = (HostPattern, T)>>(entries: I) -> Self {
         let mut tree = Self::default();
-        entries.into_iter().for_each(|(pattern, value)| tree.insert(pattern, value));
+        entries
+            .into_iter()
+            .for_each(|(pattern, value)| tree.insert(pattern, value));
         tree
     }
 }
@@ -120,16 +137,25 @@ mod tests {
     #[test]
     fn the_most_specific_pattern_comes_first() {
         let patterns = ["", "*.com", "*.example.com", "a.b.example.com", "other.com"];
-        let tree: HostTree<&str> =
-            patterns.iter().map(|text| (HostPattern::parse(text).unwrap(), *text)).collect();
+        let tree: HostTree<&str> = patterns
+            .iter()
+            .map(|text| (HostPattern::parse(text).unwrap(), *text))
+            .collect();
         for (host, expected) in [
-            (Some("a.b.example.com"), &["a.b.example.com", "*.example.com", "*.com", ""][..]),
+            (
+                Some("a.b.example.com"),
+                &["a.b.example.com", "*.example.com", "*.com", ""][..],
+            ),
             (Some("b.example.com"), &["*.example.com", "*.com", ""]),
             (Some("example.com"), &["*.com", ""]),
             (Some("com"), &[""]),
             (None, &[""]),
         ] {
-            assert_eq!(tree.covering(host).copied().collect::<Vec<_>>(), expected, "{host:?}");
+            assert_eq!(
+                tree.covering(host).copied().collect::<Vec<_>>(),
+                expected,
+                "{host:?}"
+            );
         }
     }
 }

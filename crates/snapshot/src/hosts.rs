@@ -30,7 +30,9 @@ use super::fixed_response::FixedResponse;
 use super::paths::PathMap;
 use super::redirects::Redirect;
 use super::rewrites::Rewrite;
-pub use super::route_policy::{BackendProtocol, BackendTls, HttpsRedirect, Persistence, RoutePolicy};
+pub use super::route_policy::{
+    BackendProtocol, BackendTls, HttpsRedirect, Persistence, RoutePolicy,
+};
 use super::split::Split;
 
 /// All hosts: exact names, one-label wildcards (held by the name after `*.`) and the rules without a host.
@@ -78,12 +80,17 @@ impl HostMap {
             return own;
         }
         let unmatched = self.unmatched.as_ref()?;
-        unmatched.routes.find("/").map(|route| (host.unwrap_or(unmatched), route))
+        unmatched
+            .routes
+            .find("/")
+            .map(|route| (host.unwrap_or(unmatched), route))
     }
 
     /// As [`find`](Self::find), without the rules that have no host.
     pub fn find_named(&self, host: &str) -> Option<&Arc<Host>> {
-        self.exact.get(host).or_else(|| self.wildcard.get(parent_of(host)?))
+        self.exact
+            .get(host)
+            .or_else(|| self.wildcard.get(parent_of(host)?))
     }
 
     pub fn get(&self, pattern: &HostPattern) -> Option<&Arc<Host>> {
@@ -101,8 +108,10 @@ impl HostMap {
             let counts = |host: Option<&Arc<Host>>| usize::from(host.is_some_and(|host| has(host)));
             all + counts(after) - counts(before)
         };
-        let with_tls_policy =
-            count(|host| host.client_auth.is_some() || host.tls.is_some(), self.with_tls_policy);
+        let with_tls_policy = count(
+            |host| host.client_auth.is_some() || host.tls.is_some(),
+            self.with_tls_policy,
+        );
         let passed_through = count(|host| host.passthrough.is_some(), self.passed_through);
         (self.with_tls_policy, self.passed_through) = (with_tls_policy, passed_through);
         let (map, name) = match pattern {
@@ -123,7 +132,9 @@ impl HostMap {
     pub fn patterns(&self) -> impl Iterator<Item = HostPattern> {
         let exact = self.exact.keys().cloned().map(HostPattern::Exact);
         let wildcard = self.wildcard.keys().cloned().map(HostPattern::Wildcard);
-        exact.chain(wildcard).chain(self.any.as_ref().map(|_| HostPattern::Any))
+        exact
+            .chain(wildcard)
+            .chain(self.any.as_ref().map(|_| HostPattern::Any))
     }
 }
 
@@ -175,7 +186,8 @@ pub struct Tenure {
 impl Tenure {
     /// Whether `other` belongs to another namespace, and is younger.
     pub(super) fn outranks(&self, other: &Self) -> bool {
-        self.namespace != other.namespace && (self.since, &self.namespace) < (other.since, &other.namespace)
+        self.namespace != other.namespace
+            && (self.since, &self.namespace) < (other.since, &other.namespace)
     }
 }
 
@@ -204,28 +216,42 @@ impl Host {
     }
 
     pub fn is_guest(&self, route: &Route) -> bool {
-        self.owner.as_ref().is_some_and(|owner| owner.namespace != route.owner.namespace)
+        self.owner
+            .as_ref()
+            .is_some_and(|owner| owner.namespace != route.owner.namespace)
     }
 
     /// Whether `route` is a guest below restrictions of the owner, which none of its options may lift.
     pub fn binds(&self, route: &Route) -> bool {
-        self.owner.as_ref().is_some_and(|owner| owner.restricts_access)
+        self.owner
+            .as_ref()
+            .is_some_and(|owner| owner.restricts_access)
             && !route.policy.is_challenge
             && self.is_guest(route)
     }
 
     /// Whether it is one of the hosts of a large refused Ingress, which share one route that answers 503.
     pub fn is_refused(&self) -> bool {
-        self.unmatched.as_ref().is_some_and(|route| route.host != self.pattern)
+        self.unmatched
+            .as_ref()
+            .is_some_and(|route| route.host != self.pattern)
     }
 
     /// The route for a request whose path was rewritten.
     pub fn route_for<B>(&self, path: &str, request: &Request<B>) -> Option<&Arc<Route>> {
-        let unconditional = self.routes.find(path).filter(|route| route.conditional.is_none());
+        let unconditional = self
+            .routes
+            .find(path)
+            .filter(|route| route.conditional.is_none());
         unconditional.or_else(|| {
             let mut yielded = None;
-            let found = self.routes.find_map(path, |route| Route::for_request(route, request, &mut yielded));
-            found.filter(|route| route.kind != Kind::GrpcRoute).or(yielded).or(found)
+            let found = self.routes.find_map(path, |route| {
+                Route::for_request(route, request, &mut yielded)
+            });
+            found
+                .filter(|route| route.kind != Kind::GrpcRoute)
+                .or(yielded)
+                .or(found)
         })
     }
 
@@ -235,26 +261,53 @@ impl Host {
             if self.binds(route) {
                 // Only a more specific path counts for a guest.
                 let path = self.routes.stem(&route.path);
-                return CompetingRoute { path, loses_ties: true, ..CompetingRoute::default() };
+                return CompetingRoute {
+                    path,
+                    loses_ties: true,
+                    ..CompetingRoute::default()
+                };
             }
             CompetingRoute {
                 path: &route.path,
                 is_pattern: self.routes.is_pattern(&route.path),
                 loses_ties: false,
                 restricts_access: route.restricts_access(),
-                locations: route.policy.snippet.as_ref().map_or(&[], |snippet| &snippet.locations),
+                locations: route
+                    .policy
+                    .snippet
+                    .as_ref()
+                    .map_or(&[], |snippet| &snippet.locations),
             }
         });
-        locations::find(&self.snippet.as_ref()?.locations, &decoded_path(path), rival)
+        locations::find(
+            &self.snippet.as_ref()?.locations,
+            &decoded_path(path),
+            rival,
+        )
     }
 
     /// Every route that matches a request, in order of precedence.
     pub fn all_routes_for(&self, path: &str, request: Head<'_>) -> Vec<&Arc<Route>> {
-        let holds =
-            |route: &&Arc<Route>| route.conditional.as_ref().is_none_or(|it| it.conditions.hold(request));
-        let routes = self.routes.find_all(path).flat_map(Route::with_alternatives);
-        let mut all: Vec<_> = routes.take_while(|_| work::spend(50)).filter(holds).collect();
-        all.sort_by_key(|route| route.conditional.as_ref().is_some_and(|it| it.yields(request)));
+        let holds = |route: &&Arc<Route>| {
+            route
+                .conditional
+                .as_ref()
+                .is_none_or(|it| it.conditions.hold(request))
+        };
+        let routes = self
+            .routes
+            .find_all(path)
+            .flat_map(Route::with_alternatives);
+        let mut all: Vec<_> = routes
+            .take_while(|_| work::spend(50))
+            .filter(holds)
+            .collect();
+        all.sort_by_key(|route| {
+            route
+                .conditional
+                .as_ref()
+                .is_some_and(|it| it.yields(request))
+        });
         all
     }
 }
@@ -331,14 +384,21 @@ impl Drop for Conditional {
     fn drop(&mut self) {
         let mut next = self.otherwise.take();
         while let Some(route) = next.and_then(Arc::into_inner) {
-            next = route.conditional.and_then(|mut conditional| conditional.otherwise.take());
+            next = route
+                .conditional
+                .and_then(|mut conditional| conditional.otherwise.take());
         }
     }
 }
 
 impl Route {
     /// A route of `object` for the path `/` of any host.
-    pub fn catch_all(kind: Kind, object: ObjectName, action: RouteAction, policy: Arc<RoutePolicy>) -> Self {
+    pub fn catch_all(
+        kind: Kind,
+        object: ObjectName,
+        action: RouteAction,
+        policy: Arc<RoutePolicy>,
+    ) -> Self {
         Self {
             host: HostPattern::Any,
             path: "/".into(),
@@ -373,15 +433,25 @@ impl Route {
     pub fn backends(&self) -> Vec<&ClusterKey> {
         let own = match &self.action {
             RouteAction::Forward(backend) => vec![&**backend],
-            RouteAction::Split(split) => split.routes().flat_map(|route| route.backends()).collect(),
+            RouteAction::Split(split) => {
+                split.routes().flat_map(|route| route.backends()).collect()
+            }
             _ => Vec::new(),
         };
-        own.into_iter().chain(self.canary.iter().flat_map(|canary| canary.route.backends())).collect()
+        own.into_iter()
+            .chain(
+                self.canary
+                    .iter()
+                    .flat_map(|canary| canary.route.backends()),
+            )
+            .collect()
     }
 
     /// `route`, and the following ones for the same path.
     pub fn with_alternatives(route: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
-        successors(Some(route), |route| route.conditional.as_ref()?.otherwise.as_ref())
+        successors(Some(route), |route| {
+            route.conditional.as_ref()?.otherwise.as_ref()
+        })
     }
 
     /// `route`, or the next one for the same path whose conditions hold for the request. `yielded` gets the first
@@ -398,7 +468,10 @@ impl Route {
                 }
                 yielded.get_or_insert(route);
             }
-            route = conditional.otherwise.as_ref().filter(|_| !work::is_exhausted())?;
+            route = conditional
+                .otherwise
+                .as_ref()
+                .filter(|_| !work::is_exhausted())?;
         }
         Some(route)
     }
@@ -447,7 +520,11 @@ impl RouteAction {
     }
 
     pub fn closure(&self) -> Option<&Closure> {
-        if let Self::Refuse(closure) = self { Some(closure) } else { None }
+        if let Self::Refuse(closure) = self {
+            Some(closure)
+        } else {
+            None
+        }
     }
 
     pub fn cause(&self) -> Option<Cause> {

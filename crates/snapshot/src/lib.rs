@@ -129,7 +129,11 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Revision 0: no hosts, only the default certificate.
-    pub fn empty(settings: Arc<Settings>, tls: Arc<TlsPolicy>, default: Arc<HostCertificates>) -> Self {
+    pub fn empty(
+        settings: Arc<Settings>,
+        tls: Arc<TlsPolicy>,
+        default: Arc<HostCertificates>,
+    ) -> Self {
         Self {
             revision: 0,
             settings,
@@ -165,9 +169,17 @@ impl Snapshot {
     /// This snapshot's version of the backend with `key`. Equal keys are not enough: a route, a waypoint and a URL can each
     /// have a backend of their own for one Service port, and only the versions of one backend share the allocation.
     pub fn newest_cluster(&self, key: &Arc<ClusterKey>) -> Option<&Arc<Cluster>> {
-        let ports =
-            self.mesh_services.by_name.get(&key.service).into_iter().flat_map(|service| &service.ports);
-        let mut candidates = self.clusters.get(key).into_iter().chain(ports.map(|port| &port.cluster));
+        let ports = self
+            .mesh_services
+            .by_name
+            .get(&key.service)
+            .into_iter()
+            .flat_map(|service| &service.ports);
+        let mut candidates = self
+            .clusters
+            .get(key)
+            .into_iter()
+            .chain(ports.map(|port| &port.cluster));
         candidates.find(|cluster| Arc::ptr_eq(&cluster.key, key))
     }
 
@@ -181,7 +193,9 @@ impl Snapshot {
         match port {
             TlsPort::Https => {
                 let check = host.and_then(|host| host.client_auth.as_ref()?.check());
-                let own = check.and_then(|check| check.policy.as_ref()).or_else(|| host?.tls.as_ref());
+                let own = check
+                    .and_then(|check| check.policy.as_ref())
+                    .or_else(|| host?.tls.as_ref());
                 Some(own.unwrap_or(&self.tls))
             }
             TlsPort::Mesh => self.mesh.as_ref(),

@@ -100,13 +100,19 @@ impl DownloadRate {
     /// Both arguments are in KiB. `None` if the rate is 0.
     pub fn new(per_second: u32, after: u32) -> Option<Self> {
         let bytes = |number: u32| u64::from(number) * 1024;
-        Some(Self { per_second: NonZeroU64::new(bytes(per_second))?, after: bytes(after) })
+        Some(Self {
+            per_second: NonZeroU64::new(bytes(per_second))?,
+            after: bytes(after),
+        })
     }
 
     /// The bytes that may be sent by `elapsed` after the start. Each second's share is sent at its start, as in nginx.
     pub fn allowed_within(self, elapsed: Duration) -> u64 {
-        let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).saturating_add(1000);
-        self.after.saturating_add(self.per_second.get().saturating_mul(millis) / 1000)
+        let millis = u64::try_from(elapsed.as_millis())
+            .unwrap_or(u64::MAX)
+            .saturating_add(1000);
+        self.after
+            .saturating_add(self.per_second.get().saturating_mul(millis) / 1000)
     }
 }
 
@@ -167,19 +173,37 @@ impl Limits {
 
     #[inline]
     pub fn rates(&self) -> impl Iterator<Item = RateLimit<'_>> {
-        let Self { key, exempt, is_shared, .. } = self;
-        let own = |kind, rate: Option<Rate>| {
-            Some(RateLimit { kind, rate: rate?, key, exempt, is_shared: *is_shared })
-        };
-        let global = self.global.as_ref().map(|GlobalLimit { rate, key, exempt, .. }| RateLimit {
-            kind: LimitKind::Global,
-            rate: *rate,
+        let Self {
             key,
             exempt,
-            is_shared: true,
-        });
-        let all: [_; Self::MAX_RATES] =
-            [own(LimitKind::PerSecond, self.per_second), own(LimitKind::PerMinute, self.per_minute), global];
+            is_shared,
+            ..
+        } = self;
+        let own = |kind, rate: Option<Rate>| {
+            Some(RateLimit {
+                kind,
+                rate: rate?,
+                key,
+                exempt,
+                is_shared: *is_shared,
+            })
+        };
+        let global = self.global.as_ref().map(
+            |GlobalLimit {
+                 rate, key, exempt, ..
+             }| RateLimit {
+                kind: LimitKind::Global,
+                rate: *rate,
+                key,
+                exempt,
+                is_shared: true,
+            },
+        );
+        let all: [_; Self::MAX_RATES] = [
+            own(LimitKind::PerSecond, self.per_second),
+            own(LimitKind::PerMinute, self.per_minute),
+            global,
+        ];
         all.into_iter().flatten()
     }
 
@@ -188,7 +212,8 @@ impl Limits {
     }
 
     pub fn reads_claims(&self) -> bool {
-        self.rates().any(|limit| matches!(limit.key, LimitKey::Credential(Credential::Claim(_))))
+        self.rates()
+            .any(|limit| matches!(limit.key, LimitKey::Credential(Credential::Claim(_))))
     }
 }
 
@@ -197,8 +222,17 @@ impl GlobalLimit {
         let (requests, window) = (NonZeroU32::new(stated.requests?)?, stated.window?);
         let Rate { interval, .. } = Rate::new(requests.get(), window, 0)?;
         // All requests of a window may arrive at once; the first of them is not early.
-        let rate = Rate { interval, burst: interval * u64::from(requests.get() - 1) };
-        Some(Self { requests, window, rate, key: stated.key.clone(), exempt: Networks::new(&stated.exempt) })
+        let rate = Rate {
+            interval,
+            burst: interval * u64::from(requests.get() - 1),
+        };
+        Some(Self {
+            requests,
+            window,
+            rate,
+            key: stated.key.clone(),
+            exempt: Networks::new(&stated.exempt),
+        })
     }
 }
 
@@ -234,7 +268,10 @@ impl Rate {
         let time = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let interval = time.checked_div(number.into())?;
         // The burst is `multiplier` times the number of requests.
-        Some(Self { interval, burst: time.saturating_mul(multiplier.into()) })
+        Some(Self {
+            interval,
+            burst: time.saturating_mul(multiplier.into()),
+        })
     }
 }
 
@@ -246,14 +283,30 @@ mod tests {
     fn without_annotations_there_is_no_limit() {
         assert_eq!(Limits::new(&StatedLimits::default()), None);
         assert_eq!(
-            Limits::new(&StatedLimits { exempt: vec!["::/0".parse().unwrap()], ..StatedLimits::default() }),
+            Limits::new(&StatedLimits {
+                exempt: vec!["::/0".parse().unwrap()],
+                ..StatedLimits::default()
+            }),
             None
         );
-        let limits = Limits::new(&StatedLimits { per_minute: 30, ..StatedLimits::default() }).unwrap();
-        let rate = Rate { interval: 2_000_000_000, burst: 300_000_000_000 };
-        assert_eq!((limits.per_second, limits.per_minute, limits.connections), (None, Some(rate), None));
-        let extreme =
-            StatedLimits { per_second: u32::MAX, burst_multiplier: u32::MAX, ..StatedLimits::default() };
+        let limits = Limits::new(&StatedLimits {
+            per_minute: 30,
+            ..StatedLimits::default()
+        })
+        .unwrap();
+        let rate = Rate {
+            interval: 2_000_000_000,
+            burst: 300_000_000_000,
+        };
+        assert_eq!(
+            (limits.per_second, limits.per_minute, limits.connections),
+            (None, Some(rate), None)
+        );
+        let extreme = StatedLimits {
+            per_second: u32::MAX,
+            burst_multiplier: u32::MAX,
+            ..StatedLimits::default()
+        };
         assert!(Limits::new(&extreme).is_some());
     }
 }

@@ -29,7 +29,9 @@ pub struct WaypointRoutes {
 
 impl fmt::Debug for WaypointRoutes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("WaypointRoutes").field(&self.http1.policy.authentication).finish()
+        f.debug_tuple("WaypointRoutes")
+            .field(&self.http1.policy.authentication)
+            .finish()
     }
 }
 
@@ -60,24 +62,39 @@ pub enum AppProtocol {
 pub enum Waypoint {
     /// This gateway, with the policies for HTTP requests and for other connections. A Service with a
     /// RequestAuthentication has routes of its own.
-    Own { http: Box<WorkloadPolicies>, tcp: Box<WorkloadPolicies>, routes: Option<WaypointRoutes> },
+    Own {
+        http: Box<WorkloadPolicies>,
+        tcp: Box<WorkloadPolicies>,
+        routes: Option<WaypointRoutes>,
+    },
     /// Tunnels are denied, because they would bypass its policies.
     Other,
 }
 
 impl MeshServices {
     pub fn port(&self, service: &ObjectName, number: u16) -> Option<&MeshPort> {
-        self.by_name.get(service)?.ports.iter().find(|port| port.number == number)
+        self.by_name
+            .get(service)?
+            .ports
+            .iter()
+            .find(|port| port.number == number)
     }
 
     pub fn clusters(&self) -> impl Iterator<Item = &Arc<Cluster>> {
-        self.by_name.values().flat_map(|service| &service.ports).map(|port| &port.cluster)
+        self.by_name
+            .values()
+            .flat_map(|service| &service.ports)
+            .map(|port| &port.cluster)
     }
 }
 
 impl Waypoint {
     pub fn routes(&self) -> Option<&WaypointRoutes> {
-        if let Self::Own { routes, .. } = self { routes.as_ref() } else { None }
+        if let Self::Own { routes, .. } = self {
+            routes.as_ref()
+        } else {
+            None
+        }
     }
 
     /// The policies of another waypoint are unknown.
@@ -91,8 +108,16 @@ impl Waypoint {
     /// Whether both make the same decisions.
     pub fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Own { http, tcp, .. }, Self::Own { http: other_http, tcp: other_tcp, .. }) => {
-                let [ours, theirs] = [self, other].map(|it| it.routes().map(|routes| &routes.http1.policy));
+            (
+                Self::Own { http, tcp, .. },
+                Self::Own {
+                    http: other_http,
+                    tcp: other_tcp,
+                    ..
+                },
+            ) => {
+                let [ours, theirs] =
+                    [self, other].map(|it| it.routes().map(|routes| &routes.http1.policy));
                 http.is_same(other_http) && tcp.is_same(other_tcp) && ours == theirs
             }
             (Self::Other, Self::Other) => true,

@@ -17,7 +17,10 @@ pub struct Mirrors<P> {
 
 impl<P> Mirrors<P> {
     pub fn new(target: Option<Arc<Mirror>>) -> Arc<Self> {
-        Arc::new(Self { target, services: Vec::new() })
+        Arc::new(Self {
+            target,
+            services: Vec::new(),
+        })
     }
 }
 

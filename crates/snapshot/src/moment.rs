@@ -20,6 +20,9 @@ impl Moment {
     }
 
     pub fn after(self, pause: Duration) -> Self {
-        Self(self.0.saturating_add(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX)))
+        Self(
+            self.0
+                .saturating_add(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX)),
+        )
     }
 }

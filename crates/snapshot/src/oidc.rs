@@ -130,10 +130,27 @@ impl OidcClient {
             digest.update(part.as_bytes());
         }
         let digest = digest.finish();
-        let id: String = digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
-        let [sessions, flows, hints] = [&b"session"[..], b"flow", b"hint"]
-            .map(|purpose| Seal::new(&credentials.cookie_secrets, &[digest.as_ref(), purpose].concat()));
-        Self { id: id.into(), provider, credentials, options, sessions, flows, hints }
+        let id: String = digest
+            .as_ref()
+            .iter()
+            .take(8)
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        let [sessions, flows, hints] = [&b"session"[..], b"flow", b"hint"].map(|purpose| {
+            Seal::new(
+                &credentials.cookie_secrets,
+                &[digest.as_ref(), purpose].concat(),
+            )
+        });
+        Self {
+            id: id.into(),
+            provider,
+            credentials,
+            options,
+            sessions,
+            flows,
+            hints,
+        }
     }
 }
 
@@ -142,10 +159,18 @@ impl Condition {
         let conditions = rules.0.iter().map(|rule| {
             let (name, mut any_of) = (rule.name.to_string(), rule.any_of.clone());
             if name == EMAIL || name == EMAIL_DOMAIN {
-                any_of.iter_mut().for_each(|value| value.make_ascii_lowercase());
+                any_of
+                    .iter_mut()
+                    .for_each(|value| value.make_ascii_lowercase());
             }
             any_of.sort_unstable();
-            Self { rule: ClaimRule { name: rule.name.clone(), any_of }, name: name.into() }
+            Self {
+                rule: ClaimRule {
+                    name: rule.name.clone(),
+                    any_of,
+                },
+                name: name.into(),
+            }
         });
         conditions.collect()
     }
@@ -159,7 +184,10 @@ impl Condition {
     }
 
     pub fn names(&self, value: &str) -> bool {
-        self.rule.any_of.binary_search_by(|named| (**named).cmp(value)).is_ok()
+        self.rule
+            .any_of
+            .binary_search_by(|named| (**named).cmp(value))
+            .is_ok()
     }
 }
 
@@ -172,6 +200,8 @@ impl fmt::Display for Condition {
 /// Without secret data.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").field("client_id", &self.client_id).finish_non_exhaustive()
+        f.debug_struct("Credentials")
+            .field("client_id", &self.client_id)
+            .finish_non_exhaustive()
     }
 }

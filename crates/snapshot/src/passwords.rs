@@ -72,7 +72,10 @@ impl Users {
                 continue;
             }
             let mut parts = line.splitn(2, |byte| *byte == b':');
-            users.add(parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+            users.add(
+                parts.next().unwrap_or_default(),
+                parts.next().unwrap_or_default(),
+            );
         }
         users
     }
@@ -80,7 +83,11 @@ impl Users {
     /// `entry` is `hash`, `hash:comment` or `realm:digest`. It counts as unusable if its hash is not supported.
     pub fn add(&mut self, name: &[u8], entry: &[u8]) {
         if let Some((realm, secret)) = digest_parts(entry.trim_ascii()) {
-            self.digests.entry(realm.into()).or_default().entry(name.into()).or_insert(secret);
+            self.digests
+                .entry(realm.into())
+                .or_default()
+                .entry(name.into())
+                .or_insert(secret);
             return;
         }
         let hash = entry.split(|byte| *byte == b':').next().unwrap_or_default();
@@ -119,12 +126,18 @@ impl PasswordHash {
     pub fn parse(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(text).ok()?;
         let scheme = scheme_of(text)?;
-        Some(Self { text: text.into(), scheme })
+        Some(Self {
+            text: text.into(),
+            scheme,
+        })
     }
 
     /// Whether verification is too slow for a worker thread.
     pub fn is_slow(&self) -> bool {
-        matches!(self.scheme, Scheme::Bcrypt | Scheme::Md5(_) | Scheme::ShaCrypt)
+        matches!(
+            self.scheme,
+            Scheme::Bcrypt | Scheme::Md5(_) | Scheme::ShaCrypt
+        )
     }
 
     /// Unique for each hash, as a cache key.
@@ -140,17 +153,24 @@ impl PasswordHash {
         match self.scheme {
             Scheme::Bcrypt => bcrypt::verify(password, &self.text).unwrap_or(false),
             Scheme::Md5(magic) => md5_parts(&self.text, magic).is_some_and(|(salt, digest)| {
-                verify_slices_are_equal(&md5_crypt(password, salt.as_bytes(), magic), digest.as_bytes())
-                    .is_ok()
+                verify_slices_are_equal(
+                    &md5_crypt(password, salt.as_bytes(), magic),
+                    digest.as_bytes(),
+                )
+                .is_ok()
             }),
-            Scheme::ShaCrypt => ShaCrypt::default().verify_password(password, &*self.text).is_ok(),
+            Scheme::ShaCrypt => ShaCrypt::default()
+                .verify_password(password, &*self.text)
+                .is_ok(),
             Scheme::Sha1 => self.verify_sha1("{SHA}", password),
             Scheme::SaltedSha1 => self.verify_sha1("{SSHA}", password),
         }
     }
 
     fn verify_sha1(&self, prefix: &str, password: &[u8]) -> bool {
-        let Some((digest, salt)) = sha1_parts(&self.text, prefix) else { return false };
+        let Some((digest, salt)) = sha1_parts(&self.text, prefix) else {
+            return false;
+        };
         let mut context = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
         context.update(password);
         context.update(&salt);
@@ -173,7 +193,8 @@ impl fmt::Debug for DigestSecret {
 fn digest_parts(entry: &[u8]) -> Option<(&str, DigestSecret)> {
     let (realm, digest) = str::from_utf8(entry).ok()?.rsplit_once(':')?;
     let is_md5 = digest.len() == 32 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
-    (is_md5 && scheme_of(realm).is_none()).then(|| (realm, DigestSecret(digest.to_ascii_lowercase().into())))
+    (is_md5 && scheme_of(realm).is_none())
+        .then(|| (realm, DigestSecret(digest.to_ascii_lowercase().into())))
 }
 
 fn is_sha_crypt(text: &str) -> bool {
@@ -182,13 +203,18 @@ fn is_sha_crypt(text: &str) -> bool {
         ["", id, rounds, _salt, digest] => (id, rounds, digest),
         _ => return false,
     };
-    let rounds = rounds.strip_prefix("rounds=").and_then(|rounds| rounds.parse().ok());
-    matches!(rounds, Some(1000..=MAX_SHA_CRYPT_ROUNDS)) && matches!((id, digest.len()), ("5", 43) | ("6", 86))
+    let rounds = rounds
+        .strip_prefix("rounds=")
+        .and_then(|rounds| rounds.parse().ok());
+    matches!(rounds, Some(1000..=MAX_SHA_CRYPT_ROUNDS))
+        && matches!((id, digest.len()), ("5", 43) | ("6", 86))
 }
 
 fn scheme_of(text: &str) -> Option<Scheme> {
     if let Ok(parts) = text.parse::<bcrypt::HashParts>() {
-        return (4..=MAX_BCRYPT_COST).contains(&parts.get_cost()).then_some(Scheme::Bcrypt);
+        return (4..=MAX_BCRYPT_COST)
+            .contains(&parts.get_cost())
+            .then_some(Scheme::Bcrypt);
     }
     for magic in ["$apr1$", "$1$"] {
         if md5_parts(text, magic).is_some() {
@@ -197,7 +223,9 @@ fn scheme_of(text: &str) -> Option<Scheme> {
     }
     match () {
         () if is_sha_crypt(text) => Some(Scheme::ShaCrypt),
-        () if sha1_parts(text, "{SHA}").is_some_and(|(_, salt)| salt.is_empty()) => Some(Scheme::Sha1),
+        () if sha1_parts(text, "{SHA}").is_some_and(|(_, salt)| salt.is_empty()) => {
+            Some(Scheme::Sha1)
+        }
         () if sha1_parts(text, "{SSHA}").is_some_and(|(_, salt)| !salt.is_empty()) => {
             Some(Scheme::SaltedSha1)
         }
@@ -213,7 +241,8 @@ fn sha1_parts(text: &str, prefix: &str) -> Option<(Vec<u8>, Vec<u8>)> {
 
 fn md5_parts<'a>(text: &'a str, magic: &str) -> Option<(&'a str, &'a str)> {
     let (salt, digest) = text.strip_prefix(magic)?.split_once('$')?;
-    let is_digest = digest.len() == MD5_LETTERS && digest.bytes().all(|byte| ALPHABET.contains(&byte));
+    let is_digest =
+        digest.len() == MD5_LETTERS && digest.bytes().all(|byte| ALPHABET.contains(&byte));
     (salt.len() <= 8 && is_digest).then_some((salt, digest))
 }
 
@@ -222,16 +251,27 @@ const MD5_LETTERS: usize = 22;
 
 /// `md5crypt` of FreeBSD, which Apache uses as `apr1`. Returns the encoded digest.
 fn md5_crypt(password: &[u8], salt: &[u8], magic: &str) -> Vec<u8> {
-    let inner: [u8; 16] =
-        Md5::new().chain_update(password).chain_update(salt).chain_update(password).finalize().into();
-    let mut outer = Md5::new().chain_update(password).chain_update(magic).chain_update(salt);
+    let inner: [u8; 16] = Md5::new()
+        .chain_update(password)
+        .chain_update(salt)
+        .chain_update(password)
+        .finalize()
+        .into();
+    let mut outer = Md5::new()
+        .chain_update(password)
+        .chain_update(magic)
+        .chain_update(salt);
     for piece in password.chunks(inner.len()) {
         outer.update(inner.get(..piece.len()).unwrap_or_default());
     }
     let mut rest = password.len();
     while rest > 0 {
         let odd = rest & 1 == 1;
-        outer.update(if odd { b"\0".as_slice() } else { password.get(..1).unwrap_or_default() });
+        outer.update(if odd {
+            b"\0".as_slice()
+        } else {
+            password.get(..1).unwrap_or_default()
+        });
         rest >>= 1;
     }
     let mut digest: [u8; 16] = outer.finalize().into();
@@ -270,7 +310,13 @@ mod tests {
     use super::*;
 
     /// Hashes of `secret`, generated with `openssl passwd` and Python.
-    const HASHES: [&str; 5] = [APR1, MD5, BCRYPT, "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=", SALTED];
+    const HASHES: [&str; 5] = [
+        APR1,
+        MD5,
+        BCRYPT,
+        "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=",
+        SALTED,
+    ];
     const APR1: &str = "$apr1$saltsalt$LrttParrLPdxvgutaSXWJ0";
     const MD5: &str = "$1$abc$iCQ2D3nhptRYi27fDYv2s1";
     const BCRYPT: &str = "$2b$04$cFyqjHIrJAPDXLLGno7jA.s29HiZvMJho5lqNtoI//nIeCtbsjzQy";
@@ -315,7 +361,9 @@ mod tests {
 
     #[test]
     fn limits_the_rounds_of_sha_crypt() {
-        let hash = |rounds: u32| PasswordHash::parse(format!("$6$rounds={rounds}$salt${:086}", 0).as_bytes());
+        let hash = |rounds: u32| {
+            PasswordHash::parse(format!("$6$rounds={rounds}$salt${:086}", 0).as_bytes())
+        };
         // The default of Ansible and passlib, the highest among common tools.
         assert!(hash(656_000).is_some());
         assert!(hash(999_999_999).is_none());
@@ -331,7 +379,10 @@ mod tests {
         let (hash, known) = users.find(b"ann").unwrap();
         assert!(known && hash.identity() == APR1.as_bytes());
         assert!(users.find(b"ben").unwrap().1);
-        assert!(!users.find(b"nobody").unwrap().1, "checked, but never enough");
+        assert!(
+            !users.find(b"nobody").unwrap().1,
+            "checked, but never enough"
+        );
         assert!(Users::of_file(b"x:y").is_empty() && Users::default().find(b"x").is_none());
     }
 

@@ -14,8 +14,14 @@ pub enum PathChange {
 
 impl PathChange {
     pub fn of_prefix(prefix: &str, replacement: &str) -> Self {
-        let segments = prefix.split('/').filter(|segment| !segment.is_empty()).count();
-        Self::Prefix { segments, replacement: replacement.trim_end_matches('/').into() }
+        let segments = prefix
+            .split('/')
+            .filter(|segment| !segment.is_empty())
+            .count();
+        Self::Prefix {
+            segments,
+            replacement: replacement.trim_end_matches('/').into(),
+        }
     }
 
     /// `path` is a [forwarded path](super::paths::forwarded_path), and so is the result. It has no dot segments, so its
@@ -23,16 +29,25 @@ impl PathChange {
     pub fn apply(&self, path: &str) -> String {
         let (start, rest) = match self {
             Self::Full(path) => (path, ""),
-            Self::Prefix { segments, replacement } => {
-                (replacement, (0..*segments).fold(path, |rest, _| after_segment(rest)))
-            }
+            Self::Prefix {
+                segments,
+                replacement,
+            } => (
+                replacement,
+                (0..*segments).fold(path, |rest, _| after_segment(rest)),
+            ),
         };
-        if start.is_empty() { format!("/{}", rest.trim_start_matches('/')) } else { format!("{start}{rest}") }
+        if start.is_empty() {
+            format!("/{}", rest.trim_start_matches('/'))
+        } else {
+            format!("{start}{rest}")
+        }
     }
 }
 
 fn after_segment(path: &str) -> &str {
-    path.trim_start_matches('/').trim_start_matches(|char| char != '/')
+    path.trim_start_matches('/')
+        .trim_start_matches(|char| char != '/')
 }
 
 #[cfg(test)]
@@ -55,7 +70,11 @@ mod tests {
             ("/foo//host/a", "/foo", "/", "/host/a"),
         ] {
             let change = PathChange::of_prefix(prefix, replacement);
-            assert_eq!(change.apply(path), expected, "{path} {prefix} {replacement}");
+            assert_eq!(
+                change.apply(path),
+                expected,
+                "{path} {prefix} {replacement}"
+            );
         }
         assert_eq!(PathChange::Full("/x".into()).apply("/foo"), "/x");
     }

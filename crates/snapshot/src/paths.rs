@@ -130,7 +130,10 @@ impl<T> PathMap<T> {
         routes.sort_by(|a, b| a.display_order().cmp(&b.display_order()));
 
         let paths_of = |kind| {
-            let entries = routes.iter().enumerate().filter(move |(_, entry)| entry.kind == kind);
+            let entries = routes
+                .iter()
+                .enumerate()
+                .filter(move |(_, entry)| entry.kind == kind);
             entries.map(|(index, entry)| (entry.path.clone(), index))
         };
         let mut exact: Vec<_> = paths_of(PathMatch::Exact).collect();
@@ -139,7 +142,11 @@ impl<T> PathMap<T> {
         let mut texts: Vec<_> = paths_of(PathMatch::Pattern).collect();
         texts.sort_by_cached_key(|(text, _)| Reverse((text.len(), text.clone())));
         let patterns = texts.into_iter().filter_map(|(text, route)| {
-            pattern(&text).map(|pattern| Expression { trigrams: pattern.trigrams(), pattern, route })
+            pattern(&text).map(|pattern| Expression {
+                trigrams: pattern.trigrams(),
+                pattern,
+                route,
+            })
         });
         Self {
             exact: exact.into(),
@@ -154,7 +161,11 @@ impl<T> PathMap<T> {
     #[must_use]
     pub fn reserving(mut self, reservations: &Reservations) -> Self {
         if !reservations.is_empty() {
-            self.reserved = self.routes.iter().map(|entry| reservations.get(&*entry.path).cloned()).collect();
+            self.reserved = self
+                .routes
+                .iter()
+                .map(|entry| reservations.get(&*entry.path).cloned())
+                .collect();
         }
         self
     }
@@ -176,27 +187,40 @@ impl<T> PathMap<T> {
     /// `path` must be canonical.
     pub fn find(&self, path: &str) -> Option<&T> {
         let found = self.find_exact(path);
-        found.or_else(|| self.matching_patterns(path).next()).or_else(|| self.find_start(path))
+        found
+            .or_else(|| self.matching_patterns(path).next())
+            .or_else(|| self.find_start(path))
     }
 
     /// The first result of `pick` for the routes that match `path`, in order of precedence. Routes of the kind
     /// [`PathMatch::Text`] are left out: the Gateway API has none.
-    pub fn find_map<'a, R>(&'a self, path: &str, mut pick: impl FnMut(&'a T) -> Option<R>) -> Option<R> {
+    pub fn find_map<'a, R>(
+        &'a self,
+        path: &str,
+        mut pick: impl FnMut(&'a T) -> Option<R>,
+    ) -> Option<R> {
         if let Some(picked) = self.find_exact(path).and_then(&mut pick) {
             return Some(picked);
         }
         if let Some(picked) = self.matching_patterns(path).find_map(&mut pick) {
             return Some(picked);
         }
-        self.covering_prefixes(path).filter_map(|prefix| self.route(prefix.route)).find_map(pick)
+        self.covering_prefixes(path)
+            .filter_map(|prefix| self.route(prefix.route))
+            .find_map(pick)
     }
 
     /// All routes that match `path`, in order of precedence.
     pub fn find_all<'a>(&'a self, path: &str) -> impl Iterator<Item = &'a T> + use<'a, T> {
-        let mut starts: Vec<_> =
-            self.covering_prefixes(path).map(Prefix::rank).chain(self.texts.covering(path)).collect();
+        let mut starts: Vec<_> = self
+            .covering_prefixes(path)
+            .map(Prefix::rank)
+            .chain(self.texts.covering(path))
+            .collect();
         starts.sort_by_key(|(length, _)| Reverse(*length));
-        let starts = starts.into_iter().filter_map(|(_, index)| self.route(index));
+        let starts = starts
+            .into_iter()
+            .filter_map(|(_, index)| self.route(index));
         self.find_exact(path)
             .into_iter()
             .chain(self.matching_patterns(path))
@@ -212,26 +236,41 @@ impl<T> PathMap<T> {
 
     /// Routes with their configured paths, longest path first.
     pub fn entries(&self) -> impl Iterator<Item = (PathMatch, &str, &T)> {
-        self.routes.iter().map(|entry| (entry.kind, &*entry.path, &entry.route))
+        self.routes
+            .iter()
+            .map(|entry| (entry.kind, &*entry.path, &entry.route))
     }
 
     /// All regular expressions with their source text.
     pub fn patterns(&self) -> impl Iterator<Item = (&str, &Arc<PathPattern>)> {
         let text = |index: usize| self.routes.get(index).map(|entry| &*entry.path);
-        self.patterns.iter().filter_map(move |it| Some((text(it.route)?, &it.pattern)))
+        self.patterns
+            .iter()
+            .filter_map(move |it| Some((text(it.route)?, &it.pattern)))
     }
 
     /// Whether the route with this configured path has a regular expression.
     pub fn is_pattern(&self, path: &str) -> bool {
         let order = (Reverse(path.len()), path, PathMatch::Pattern);
-        self.routes.binary_search_by(|entry| entry.display_order().cmp(&order)).is_ok()
+        self.routes
+            .binary_search_by(|entry| entry.display_order().cmp(&order))
+            .is_ok()
     }
 
     /// The literal text with which the matches of this configured path start, without a final slash.
     pub fn stem<'a>(&'a self, path: &'a str) -> &'a str {
-        let has_path = |it: &&Expression| self.routes.get(it.route).is_some_and(|entry| *entry.path == *path);
-        let expression = self.is_pattern(path).then(|| self.patterns.iter().find(has_path));
-        expression.flatten().map_or(path, |it| it.pattern.stem()).trim_end_matches('/')
+        let has_path = |it: &&Expression| {
+            self.routes
+                .get(it.route)
+                .is_some_and(|entry| *entry.path == *path)
+        };
+        let expression = self
+            .is_pattern(path)
+            .then(|| self.patterns.iter().find(has_path));
+        expression
+            .flatten()
+            .map_or(path, |it| it.pattern.stem())
+            .trim_end_matches('/')
     }
 
     pub fn is_empty(&self) -> bool {
@@ -239,7 +278,10 @@ impl<T> PathMap<T> {
     }
 
     fn find_exact(&self, path: &str) -> Option<&T> {
-        let found = self.exact.binary_search_by(|(exact, _)| (**exact).cmp(path)).ok()?;
+        let found = self
+            .exact
+            .binary_search_by(|(exact, _)| (**exact).cmp(path))
+            .ok()?;
         self.route(self.exact.get(found)?.1)
     }
 
@@ -249,18 +291,28 @@ impl<T> PathMap<T> {
             work::spend(SKIP_COST * self.patterns.len() + 2 * path.len());
             trigrams = Trigrams::of([path.as_bytes()]);
         }
-        let candidates = self.patterns.iter().filter(move |it| trigrams.includes(&it.trigrams));
+        let candidates = self
+            .patterns
+            .iter()
+            .filter(move |it| trigrams.includes(&it.trigrams));
         // Reservations first, so that the expressions of a guest cost nothing on the paths of the owner.
         let mut known = Vec::new();
         let candidates = candidates.take_while(|_| !work::is_exhausted());
-        let matching =
-            candidates.filter(move |it| !self.is_reserved(it, path, &mut known) && it.pattern.matches(path));
+        let matching = candidates
+            .filter(move |it| !self.is_reserved(it, path, &mut known) && it.pattern.matches(path));
         matching.filter_map(|it| self.route(it.route))
     }
 
     /// `known` has the earlier results for this path: many expressions share their reservations.
-    fn is_reserved(&self, expression: &Expression, path: &str, known: &mut Vec<(usize, bool)>) -> bool {
-        let Some(Some(reserved)) = self.reserved.get(expression.route) else { return false };
+    fn is_reserved(
+        &self,
+        expression: &Expression,
+        path: &str,
+        known: &mut Vec<(usize, bool)>,
+    ) -> bool {
+        let Some(Some(reserved)) = self.reserved.get(expression.route) else {
+            return false;
+        };
         let address = Arc::as_ptr(reserved).addr();
         work::spend(SKIP_COST + known.len());
         if let Some((_, is_reserved)) = known.iter().find(|(other, _)| *other == address) {
@@ -275,8 +327,12 @@ impl<T> PathMap<T> {
     /// The longest prefix first. The last one that is not greater than `path` is the longest one that covers it, or is
     /// covered by that one; the parents lead to the others.
     fn covering_prefixes(&self, path: &str) -> impl Iterator<Item = &Prefix> {
-        let after = self.prefixes.partition_point(|prefix| compare(&prefix.path, path) != Ordering::Greater);
-        let last = after.checked_sub(1).and_then(|last| self.prefixes.get(last));
+        let after = self
+            .prefixes
+            .partition_point(|prefix| compare(&prefix.path, path) != Ordering::Greater);
+        let last = after
+            .checked_sub(1)
+            .and_then(|last| self.prefixes.get(last));
         let parents = successors(last, |prefix| self.prefixes.get(prefix.parent?));
         parents.skip_while(move |prefix| !covers(&prefix.path, path))
     }
@@ -287,7 +343,11 @@ impl<T> PathMap<T> {
         if self.texts.is_empty() {
             return self.route(prefix?.route);
         }
-        let (_, route) = self.texts.covering(path).next().max(prefix.map(Prefix::rank))?;
+        let (_, route) = self
+            .texts
+            .covering(path)
+            .next()
+            .max(prefix.map(Prefix::rank))?;
         self.route(route)
     }
 
@@ -328,12 +388,19 @@ fn link(mut prefixes: Vec<(Arc<str>, usize)>) -> Vec<Prefix> {
     let mut linked: Vec<Prefix> = Vec::with_capacity(prefixes.len());
     let mut open: Vec<usize> = Vec::new();
     for (path, route) in prefixes {
-        while open.last().is_some_and(|&index| !covers(&linked[index].path, &path)) {
+        while open
+            .last()
+            .is_some_and(|&index| !covers(&linked[index].path, &path))
+        {
             open.pop();
         }
         let parent = open.last().copied();
         open.push(linked.len());
-        linked.push(Prefix { path, parent, route });
+        linked.push(Prefix {
+            path,
+            parent,
+            route,
+        });
     }
     linked
 }

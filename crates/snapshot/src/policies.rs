@@ -17,8 +17,12 @@ use ipnet::{IpNet, Ipv4Net};
 use portcullis_base::names::object::ObjectName;
 
 pub use matching::{ConnectionAttributes, SharedGraphs};
-pub use request::{MatchEffect, PathTemplate, Readings, RequestAttributes, RequestMatch, RequestPath};
-pub use workload::{Decision, PolicyGroup, PolicySet, Reason, WorkloadPolicies, is_peer_authentication};
+pub use request::{
+    MatchEffect, PathTemplate, Readings, RequestAttributes, RequestMatch, RequestPath,
+};
+pub use workload::{
+    Decision, PolicyGroup, PolicySet, Reason, WorkloadPolicies, is_peer_authentication,
+};
 
 /// Name of the policy that all STRICT workloads without exceptions share. The underscores are invalid in Kubernetes
 /// names, so no AuthorizationPolicy can have it.
@@ -42,7 +46,13 @@ pub struct Authorization {
 impl Authorization {
     /// DENY for all connections, in place of an unreadable policy.
     pub fn closed(name: ObjectName, scope: Scope, dry_run: bool) -> Self {
-        Self { name, scope, action: Action::Deny, groups: [Group::default()].into(), dry_run }
+        Self {
+            name,
+            scope,
+            action: Action::Deny,
+            groups: [Group::default()].into(),
+            dry_run,
+        }
     }
 }
 
@@ -153,8 +163,13 @@ pub struct ServiceAccount {
 
 /// Converts an IPv4-mapped network to IPv4. Addresses are canonical when they are compared, so networks must be too.
 pub fn canonical_network(network: IpNet) -> IpNet {
-    let IpNet::V6(v6) = network else { return network };
-    let mapped = v6.addr().to_ipv4_mapped().zip(v6.prefix_len().checked_sub(96));
+    let IpNet::V6(v6) = network else {
+        return network;
+    };
+    let mapped = v6
+        .addr()
+        .to_ipv4_mapped()
+        .zip(v6.prefix_len().checked_sub(96));
     match mapped.map(|(address, length)| Ipv4Net::new(address, length)) {
         Some(Ok(v4)) => IpNet::V4(v4),
         _ => network,

@@ -45,8 +45,14 @@ pub struct RedirectPort {
 
 impl RedirectPort {
     fn fill(self, request: &RequestedUrl<'_>) -> Option<String> {
-        let (port, default) = if request.https { (self.https, 443) } else { (self.http, 80) };
-        port.or(request.port).filter(|port| *port != default).map(|port| format!(":{port}"))
+        let (port, default) = if request.https {
+            (self.https, 443)
+        } else {
+            (self.http, 80)
+        };
+        port.or(request.port)
+            .filter(|port| *port != default)
+            .map(|port| format!(":{port}"))
     }
 }
 
@@ -82,7 +88,10 @@ const VARIABLES: [(&str, &[Variable]); 11] = [
     ("scheme", &[Variable::Scheme]),
     ("http_host", &[Variable::Host, Variable::Port]),
     ("host", &[Variable::Host]),
-    ("request_uri", &[Variable::Path, Variable::QuestionMark, Variable::Query]),
+    (
+        "request_uri",
+        &[Variable::Path, Variable::QuestionMark, Variable::Query],
+    ),
     ("uri", &[Variable::Path]),
     ("is_args", &[Variable::QuestionMark]),
     ("args", &[Variable::Query]),
@@ -138,14 +147,27 @@ impl Location {
             return Err(LocationError::Malformed);
         }
         let location = Self(pieces_of(text, own)?.into());
-        if is_path || location.is_url() { Ok(location) } else { Err(LocationError::Malformed) }
+        if is_path || location.is_url() {
+            Ok(location)
+        } else {
+            Err(LocationError::Malformed)
+        }
     }
 
     /// Same path and query on another host.
     pub fn of_host(host: &str) -> Self {
-        let variables =
-            [Variable::Port, Variable::Path, Variable::QuestionMark, Variable::Query].map(Piece::Variable);
-        let start = [Piece::Variable(Variable::Scheme), Piece::Text("://".into()), Piece::Text(host.into())];
+        let variables = [
+            Variable::Port,
+            Variable::Path,
+            Variable::QuestionMark,
+            Variable::Query,
+        ]
+        .map(Piece::Variable);
+        let start = [
+            Piece::Variable(Variable::Scheme),
+            Piece::Text("://".into()),
+            Piece::Text(host.into()),
+        ];
         Self(start.into_iter().chain(variables).collect())
     }
 
@@ -156,14 +178,35 @@ impl Location {
         port: Option<u16>,
         path: Option<PathChange>,
     ) -> Self {
-        let (scheme, default) = if is_https { ("https", 443) } else { ("http", 80) };
-        let port = port.filter(|port| *port != default).map(|port| format!(":{port}")).unwrap_or_default();
-        Self::of_parts(Piece::Text(scheme.into()), host, Piece::Text(port.into()), path)
+        let (scheme, default) = if is_https {
+            ("https", 443)
+        } else {
+            ("http", 80)
+        };
+        let port = port
+            .filter(|port| *port != default)
+            .map(|port| format!(":{port}"))
+            .unwrap_or_default();
+        Self::of_parts(
+            Piece::Text(scheme.into()),
+            host,
+            Piece::Text(port.into()),
+            path,
+        )
     }
 
     /// Like [`Self::with_scheme`], with the scheme of the request.
-    pub fn keeping_scheme(host: Option<&str>, port: RedirectPort, path: Option<PathChange>) -> Self {
-        Self::of_parts(Piece::Variable(Variable::Scheme), host, Piece::Port(port), path)
+    pub fn keeping_scheme(
+        host: Option<&str>,
+        port: RedirectPort,
+        path: Option<PathChange>,
+    ) -> Self {
+        Self::of_parts(
+            Piece::Variable(Variable::Scheme),
+            host,
+            Piece::Port(port),
+            path,
+        )
     }
 
     fn of_parts(scheme: Piece, host: Option<&str>, port: Piece, path: Option<PathChange>) -> Self {
@@ -171,7 +214,9 @@ impl Location {
             [
                 scheme,
                 Piece::Text("://".into()),
-                host.map_or(Piece::Variable(Variable::Host), |host| Piece::Text(host.into())),
+                host.map_or(Piece::Variable(Variable::Host), |host| {
+                    Piece::Text(host.into())
+                }),
                 port,
                 path.map_or(Piece::Variable(Variable::Path), Piece::Path),
                 Piece::Variable(Variable::QuestionMark),
@@ -201,7 +246,9 @@ impl Location {
                 Piece::Port(port) => filled.extend(port.fill(request)),
                 Piece::Other(text) => {
                     let is_query = filled.contains(['?', '#']);
-                    let value = values.map(|values| text.fill_for_url(values, is_query)).unwrap_or_default();
+                    let value = values
+                        .map(|values| text.fill_for_url(values, is_query))
+                        .unwrap_or_default();
                     if !is_query {
                         let segment = filled.rsplit('/').next().unwrap_or_default();
                         assembled_path(&format!("/{segment}{value}")).ok()?;
@@ -212,10 +259,16 @@ impl Location {
                     filled.push_str(if request.https { "https" } else { "http" })
                 }
                 Piece::Variable(Variable::Host) => filled.push_str(request.host?),
-                Piece::Variable(Variable::Port) => filled.extend(request.port.map(|port| format!(":{port}"))),
+                Piece::Variable(Variable::Port) => {
+                    filled.extend(request.port.map(|port| format!(":{port}")))
+                }
                 Piece::Variable(Variable::Path) => filled.push_str(request.path),
-                Piece::Variable(Variable::QuestionMark) => filled.extend(request.query.map(|_| '?')),
-                Piece::Variable(Variable::Query) => filled.push_str(request.query.unwrap_or_default()),
+                Piece::Variable(Variable::QuestionMark) => {
+                    filled.extend(request.query.map(|_| '?'))
+                }
+                Piece::Variable(Variable::Query) => {
+                    filled.push_str(request.query.unwrap_or_default())
+                }
             }
             if filled.len() > MAX_LENGTH {
                 return None;
@@ -227,7 +280,11 @@ impl Location {
     /// Adds the query of the request if the location has neither a query nor variables, as `proxy_pass` does.
     #[must_use]
     pub fn with_query(self) -> Self {
-        if !self.0.iter().all(|piece| matches!(piece, Piece::Text(text) if !text.contains('?'))) {
+        if !self
+            .0
+            .iter()
+            .all(|piece| matches!(piece, Piece::Text(text) if !text.contains('?')))
+        {
             return self;
         }
         let query = [Variable::QuestionMark, Variable::Query].map(Piece::Variable);
@@ -242,7 +299,10 @@ impl Location {
             return self;
         }
         let scheme = [Piece::Variable(Variable::Scheme), Piece::Text("://".into())];
-        let host = [Piece::Variable(Variable::Host), Piece::Variable(Variable::Port)];
+        let host = [
+            Piece::Variable(Variable::Host),
+            Piece::Variable(Variable::Port),
+        ];
         Self(scheme.into_iter().chain(host).chain(self.0).collect())
     }
 
@@ -276,7 +336,9 @@ impl Location {
             canonical: "/",
             query: Some("a"),
         };
-        let uri = self.fill(&request).and_then(|filled| filled.parse::<Uri>().ok());
+        let uri = self
+            .fill(&request)
+            .and_then(|filled| filled.parse::<Uri>().ok());
         uri.is_some_and(|uri| {
             matches!(uri.scheme_str(), Some("http" | "https"))
                 && uri.host().is_some_and(|host| !host.is_empty())
@@ -291,13 +353,23 @@ fn ends_authority(rest: &[Piece]) -> bool {
 
 fn pieces_of(text: &str, own: &[Box<str>]) -> Result<Vec<Piece>, LocationError> {
     let mut parts = text.split('$');
-    let mut pieces: Vec<_> = parts.next().into_iter().map(|text| Piece::Text(text.into())).collect();
+    let mut pieces: Vec<_> = parts
+        .next()
+        .into_iter()
+        .map(|text| Piece::Text(text.into()))
+        .collect();
     let ends_origin = |piece: &Piece| match piece {
-        Piece::Text(text) => text.split_once("://").map_or(&**text, |(_, rest)| rest).contains(['/', '?']),
+        Piece::Text(text) => text
+            .split_once("://")
+            .map_or(&**text, |(_, rest)| rest)
+            .contains(['/', '?']),
         piece => *piece == Piece::Variable(Variable::Path),
     };
     for (name, rest) in parts.map(split_name) {
-        match VARIABLES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
+        match VARIABLES
+            .iter()
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+        {
             Some((_, variables)) => pieces.extend(variables.iter().copied().map(Piece::Variable)),
             None => {
                 let other = RequestText::parse_with_own(&format!("${{{name}}}"), own).ok();
@@ -328,13 +400,20 @@ mod tests {
 
     fn filled(text: &str, relative: bool) -> String {
         let location = Location::parse(text).unwrap();
-        let location = if relative { location } else { location.absolute() };
+        let location = if relative {
+            location
+        } else {
+            location.absolute()
+        };
         location.fill(&REQUEST).unwrap()
     }
 
     #[test]
     fn repeated_variables_have_a_limit() {
-        let request = RequestedUrl { path: &"/a".repeat(16_000), ..REQUEST };
+        let request = RequestedUrl {
+            path: &"/a".repeat(16_000),
+            ..REQUEST
+        };
         let fill = |count| {
             Location::parse(&format!("https://a.test{}", "$request_uri".repeat(count)))
                 .unwrap()
@@ -347,9 +426,21 @@ mod tests {
     fn urls_and_paths_are_filled_in() {
         for (text, relative, expected) in [
             ("https://new.test", false, "https://new.test"),
-            ("https://new.test$request_uri", false, "https://new.test/a/b?c=d"),
-            ("http://new.test:81/x$uri$is_args$args", true, "http://new.test:81/x/a/b?c=d"),
-            ("$scheme://www.$host$uri?$query_string", false, "https://www.shop.test/a/b?c=d"),
+            (
+                "https://new.test$request_uri",
+                false,
+                "https://new.test/a/b?c=d",
+            ),
+            (
+                "http://new.test:81/x$uri$is_args$args",
+                true,
+                "http://new.test:81/x/a/b?c=d",
+            ),
+            (
+                "$scheme://www.$host$uri?$query_string",
+                false,
+                "https://www.shop.test/a/b?c=d",
+            ),
             ("https://$http_host/", false, "https://shop.test:8443/"),
             ("/new?x=1#y", false, "https://shop.test:8443/new?x=1#y"),
             ("/new", true, "/new"),
@@ -357,12 +448,26 @@ mod tests {
         ] {
             assert_eq!(filled(text, relative), expected, "{text}");
         }
-        let plain = RequestedUrl { https: false, port: None, query: None, ..REQUEST };
+        let plain = RequestedUrl {
+            https: false,
+            port: None,
+            query: None,
+            ..REQUEST
+        };
         let location = Location::of_host("www.shop.test");
-        assert_eq!(location.fill(&REQUEST).unwrap(), "https://www.shop.test:8443/a/b?c=d");
+        assert_eq!(
+            location.fill(&REQUEST).unwrap(),
+            "https://www.shop.test:8443/a/b?c=d"
+        );
         assert_eq!(location.fill(&plain).unwrap(), "http://www.shop.test/a/b");
         let location = Location::parse("/x").unwrap().absolute();
-        assert_eq!(location.fill(&RequestedUrl { host: None, ..REQUEST }), None);
+        assert_eq!(
+            location.fill(&RequestedUrl {
+                host: None,
+                ..REQUEST
+            }),
+            None
+        );
     }
 
     #[test]
@@ -380,8 +485,14 @@ mod tests {
         ] {
             assert_eq!(Location::parse(text).unwrap().scope(), scope, "{text}");
         }
-        assert_eq!(Location::parse("/start").unwrap().absolute().scope(), RedirectScope::Host);
-        assert_eq!(Location::of_host("www.shop.test").scope(), RedirectScope::Scheme);
+        assert_eq!(
+            Location::parse("/start").unwrap().absolute().scope(),
+            RedirectScope::Host
+        );
+        assert_eq!(
+            Location::of_host("www.shop.test").scope(),
+            RedirectScope::Scheme
+        );
     }
 
     #[test]
@@ -401,7 +512,11 @@ mod tests {
             "https://ä.test",
             "$request_uri",
         ] {
-            assert_eq!(Location::parse(text), Err(LocationError::Malformed), "{text:?}");
+            assert_eq!(
+                Location::parse(text),
+                Err(LocationError::Malformed),
+                "{text:?}"
+            );
         }
         for text in [
             "https://$http_x/",
@@ -410,7 +525,11 @@ mod tests {
             "https://a.test/$",
             "/x$1",
         ] {
-            assert_eq!(Location::parse(text), Err(LocationError::UnknownVariable), "{text:?}");
+            assert_eq!(
+                Location::parse(text),
+                Err(LocationError::UnknownVariable),
+                "{text:?}"
+            );
         }
     }
 

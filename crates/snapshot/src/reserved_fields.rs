@@ -31,12 +31,22 @@ pub struct ReservedFields {
 impl Snapshot {
     /// For a canonical host, on any port.
     pub fn reservations<'a>(&'a self, host: Option<&str>) -> Vec<&'a Reservation> {
-        let ReservedFields { of_ingresses, of_routes, .. } = &self.reserved_fields;
+        let ReservedFields {
+            of_ingresses,
+            of_routes,
+            ..
+        } = &self.reserved_fields;
         // Unlike those of routes, requests do not fall through to the wider host of an Ingress.
         let serving = || host.map_or(self.hosts.any.as_ref(), |host| self.hosts.find(host));
-        let of_ingresses =
-            of_ingresses.covering(host).next().and_then(|_| of_ingresses.get(&serving()?.pattern));
-        of_ingresses.into_iter().chain(of_routes.covering(host)).flat_map(|all| &**all).collect()
+        let of_ingresses = of_ingresses
+            .covering(host)
+            .next()
+            .and_then(|_| of_ingresses.get(&serving()?.pattern));
+        of_ingresses
+            .into_iter()
+            .chain(of_routes.covering(host))
+            .flat_map(|all| &**all)
+            .collect()
     }
 }
 
@@ -52,20 +62,35 @@ impl FieldNames {
     #[inline]
     pub fn contains(&self, name: &HeaderName) -> bool {
         self.lengths & bit(name.as_str().len()) != 0
-            && self.sorted.binary_search_by(|known| known.iter().copied().cmp(plain(name))).is_ok()
+            && self
+                .sorted
+                .binary_search_by(|known| known.iter().copied().cmp(plain(name)))
+                .is_ok()
     }
 }
 
 impl<'a> FromIterator<&'a HeaderName> for FieldNames {
     fn from_iter<I: IntoIterator<Item = &'a HeaderName>>(names: I) -> Self {
-        let names: BTreeSet<Box<[u8]>> = names.into_iter().map(|name| plain(name).collect()).collect();
+        let names: BTreeSet<Box<[u8]>> = names
+            .into_iter()
+            .map(|name| plain(name).collect())
+            .collect();
         let lengths = names.iter().fold(0, |all, name| all | bit(name.len()));
-        Self { sorted: names.into_iter().collect(), lengths }
+        Self {
+            sorted: names.into_iter().collect(),
+            lengths,
+        }
     }
 }
 
 fn plain(name: &HeaderName) -> impl Iterator<Item = u8> {
-    name.as_str().bytes().map(|byte| if byte.is_ascii_alphanumeric() { byte } else { b'-' })
+    name.as_str().bytes().map(|byte| {
+        if byte.is_ascii_alphanumeric() {
+            byte
+        } else {
+            b'-'
+        }
+    })
 }
 
 fn bit(length: usize) -> u64 {
@@ -78,7 +103,10 @@ mod tests {
 
     #[test]
     fn a_name_counts_in_every_spelling() {
-        let names: FieldNames = ["x_user", "x-roles"].map(HeaderName::from_static).iter().collect();
+        let names: FieldNames = ["x_user", "x-roles"]
+            .map(HeaderName::from_static)
+            .iter()
+            .collect();
         let found = ["x-user", "x.user", "x_roles", "x-usex", "xxuser", "x-users"]
             .map(|name| names.contains(&HeaderName::from_static(name)));
         assert_eq!(found, [true, true, true, false, false, false]);

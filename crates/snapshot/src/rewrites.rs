@@ -41,7 +41,14 @@ impl Rewrite {
     pub fn is_empty(&self) -> bool {
         matches!(
             self,
-            Self { pattern: _, target: None, redirect: None, path: None, host: None, prefix: None }
+            Self {
+                pattern: _,
+                target: None,
+                redirect: None,
+                path: None,
+                host: None,
+                prefix: None
+            }
         )
     }
 
@@ -50,7 +57,11 @@ impl Rewrite {
         if let Some(change) = &self.path {
             return Some(change.apply(path));
         }
-        let mut target = self.target.as_ref()?.fill(&self.captures(path), None).ok()?;
+        let mut target = self
+            .target
+            .as_ref()?
+            .fill(&self.captures(path), None)
+            .ok()?;
         target.truncate(target.find('?').unwrap_or(target.len()));
         Some(target)
     }
@@ -58,11 +69,16 @@ impl Rewrite {
     /// The new path without the parts from the request. `None` if the rule keeps paths.
     pub fn written(&self) -> Option<String> {
         let of_target = || self.target.as_ref().map(|target| target.written());
-        self.path.as_ref().map(|change| change.apply("")).or_else(of_target)
+        self.path
+            .as_ref()
+            .map(|change| change.apply(""))
+            .or_else(of_target)
     }
 
     pub fn captures<'p>(&self, path: &'p str) -> Captures<'p> {
-        self.pattern.as_ref().map_or_else(Captures::none, |pattern| pattern.captures(path))
+        self.pattern
+            .as_ref()
+            .map_or_else(Captures::none, |pattern| pattern.captures(path))
     }
 }
 
@@ -74,7 +90,8 @@ impl PartialEq for Rewrite {
             (one, other) => one.is_none() && other.is_none(),
         };
         same_pattern
-            && (&self.target, &self.redirect, &self.path) == (&other.target, &other.redirect, &other.path)
+            && (&self.target, &self.redirect, &self.path)
+                == (&other.target, &other.redirect, &other.path)
             && (&self.host, &self.prefix) == (&other.host, &other.prefix)
     }
 }
@@ -113,34 +130,69 @@ impl Template {
             return Err(TemplateError::Malformed);
         }
         let mut parts = text.split('$');
-        let mut pieces: Vec<_> = parts.next().into_iter().map(|text| Piece::Text(text.into())).collect();
+        let mut pieces: Vec<_> = parts
+            .next()
+            .into_iter()
+            .map(|text| Piece::Text(text.into()))
+            .collect();
         for (name, rest) in parts.map(split_name) {
-            let variable =
-                || RequestText::parse_with_own(&format!("${{{name}}}"), own).ok().map(Piece::Variable);
-            let group = name.parse().ok().filter(|group| (1..=MAX_GROUPS).contains(group)).map(Piece::Group);
-            pieces.push(group.or_else(variable).ok_or(TemplateError::UnknownVariable)?);
+            let variable = || {
+                RequestText::parse_with_own(&format!("${{{name}}}"), own)
+                    .ok()
+                    .map(Piece::Variable)
+            };
+            let group = name
+                .parse()
+                .ok()
+                .filter(|group| (1..=MAX_GROUPS).contains(group))
+                .map(Piece::Group);
+            pieces.push(
+                group
+                    .or_else(variable)
+                    .ok_or(TemplateError::UnknownVariable)?,
+            );
             pieces.push(Piece::Text(rest.into()));
         }
         pieces.retain(|piece| !matches!(piece, Piece::Text(text) if text.is_empty()));
-        let group = |piece: &Piece| if let Piece::Group(group) = piece { *group } else { 0 };
-        Ok(Self { groups: pieces.iter().map(group).max().unwrap_or(0), pieces: pieces.into() })
+        let group = |piece: &Piece| {
+            if let Piece::Group(group) = piece {
+                *group
+            } else {
+                0
+            }
+        };
+        Ok(Self {
+            groups: pieces.iter().map(group).max().unwrap_or(0),
+            pieces: pieces.into(),
+        })
     }
 
     /// Replaces the variables.
     pub fn for_request<'a>(&self, values: impl FnOnce() -> RequestValues<'a>) -> Cow<'_, Self> {
-        if self.has_variables() { Cow::Owned(self.resolved(&values(), false)) } else { Cow::Borrowed(self) }
+        if self.has_variables() {
+            Cow::Owned(self.resolved(&values(), false))
+        } else {
+            Cow::Borrowed(self)
+        }
     }
 
     fn has_variables(&self) -> bool {
-        self.pieces.iter().any(|piece| matches!(piece, Piece::Variable(_)))
+        self.pieces
+            .iter()
+            .any(|piece| matches!(piece, Piece::Variable(_)))
     }
 
     fn resolved(&self, values: &RequestValues<'_>, is_query: bool) -> Self {
         let resolve = |piece: &Piece| match piece {
-            Piece::Variable(variable) => Piece::Text(variable.fill_for_url(values, is_query).into()),
+            Piece::Variable(variable) => {
+                Piece::Text(variable.fill_for_url(values, is_query).into())
+            }
             piece => piece.clone(),
         };
-        Self { pieces: self.pieces.iter().map(resolve).collect(), groups: self.groups }
+        Self {
+            pieces: self.pieces.iter().map(resolve).collect(),
+            groups: self.groups,
+        }
     }
 
     /// The highest group number; 0 without groups.
@@ -149,7 +201,11 @@ impl Template {
     }
 
     /// `write` appends a group. `None` if the result is too long for a request target.
-    fn fill_with(&self, captures: &Captures<'_>, write: impl Fn(&mut String, &str)) -> Option<String> {
+    fn fill_with(
+        &self,
+        captures: &Captures<'_>,
+        write: impl Fn(&mut String, &str),
+    ) -> Option<String> {
         let mut out = String::new();
         for piece in &self.pieces {
             match piece {
@@ -176,7 +232,9 @@ impl Template {
             Piece::Text(text) => canonical_path(&format!("/{text}")).is_ok(),
             Piece::Group(_) | Piece::Variable(_) => true,
         };
-        let filled = self.fill_with(&Captures::none(), |out, _| out.push('x')).unwrap_or_default();
+        let filled = self
+            .fill_with(&Captures::none(), |out, _| out.push('x'))
+            .unwrap_or_default();
         self.pieces.iter().all(is_fit) && assembled_path(&format!("/{filled}")).is_ok()
     }
 }
@@ -207,7 +265,11 @@ pub enum Spelling {
 
 impl Spelling {
     pub fn of(is_nginx: bool) -> Self {
-        if is_nginx { Self::Nginx } else { Self::Canonical }
+        if is_nginx {
+            Self::Nginx
+        } else {
+            Self::Canonical
+        }
     }
 
     pub fn apply(self, path: &str) -> Result<Cow<'_, str>, PathError> {
@@ -228,20 +290,30 @@ impl PathTarget {
     pub fn parse_with_own(text: &str, own: &[Box<str>]) -> Result<Self, TemplateError> {
         let (path, query) = match text.split_once('?') {
             // The slash satisfies `Template::parse`, which requires a path.
-            Some((path, query)) => {
-                (path, Some(Template::parse_with_own(&format!("/{query}"), own)?.without_slash()))
-            }
+            Some((path, query)) => (
+                path,
+                Some(Template::parse_with_own(&format!("/{query}"), own)?.without_slash()),
+            ),
             None => (text, None),
         };
         let is_query = |byte: u8| byte.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&byte);
         let path = Template::parse_with_own(path, own)?;
-        let is_fit = |piece: &Piece| !matches!(piece, Piece::Text(text) if !text.bytes().all(is_query));
+        let is_fit =
+            |piece: &Piece| !matches!(piece, Piece::Text(text) if !text.bytes().all(is_query));
         if !path.is_path()
-            || !path.pieces.iter().chain(query.iter().flat_map(|query| &query.pieces)).all(is_fit)
+            || !path
+                .pieces
+                .iter()
+                .chain(query.iter().flat_map(|query| &query.pieces))
+                .all(is_fit)
         {
             return Err(TemplateError::Malformed);
         }
-        Ok(Self { text: text.into(), path, query })
+        Ok(Self {
+            text: text.into(),
+            path,
+            query,
+        })
     }
 
     /// Replaces the variables.
@@ -250,8 +322,15 @@ impl PathTarget {
             return Cow::Borrowed(self);
         }
         let values = values();
-        let query = self.query.as_ref().map(|query| query.resolved(&values, true));
-        Cow::Owned(Self { text: Box::default(), path: self.path.resolved(&values, false), query })
+        let query = self
+            .query
+            .as_ref()
+            .map(|query| query.resolved(&values, true));
+        Cow::Owned(Self {
+            text: Box::default(),
+            path: self.path.resolved(&values, false),
+            query,
+        })
     }
 
     pub fn as_str(&self) -> &str {
@@ -265,11 +344,17 @@ impl PathTarget {
 
     /// The highest group number; 0 without groups.
     pub fn groups(&self) -> usize {
-        self.path.groups().max(self.query.as_ref().map_or(0, Template::groups))
+        self.path
+            .groups()
+            .max(self.query.as_ref().map_or(0, Template::groups))
     }
 
     /// Path and query for the backend. `query` is that of the request.
-    pub fn fill(&self, captures: &Captures<'_>, query: Option<&str>) -> Result<String, RewriteError> {
+    pub fn fill(
+        &self,
+        captures: &Captures<'_>,
+        query: Option<&str>,
+    ) -> Result<String, RewriteError> {
         self.fill_as(Spelling::Canonical, captures, query)
     }
 
@@ -290,18 +375,30 @@ impl PathTarget {
         let mut target = canonical.unwrap_or(path);
         let mut separator = '?';
         if let Some(ours) = &self.query {
-            if ours.pieces.iter().all(|piece| matches!(piece, Piece::Text(text) if text.is_empty())) {
+            if ours
+                .pieces
+                .iter()
+                .all(|piece| matches!(piece, Piece::Text(text) if text.is_empty()))
+            {
                 return Ok(target);
             }
             target.push(separator);
-            target.push_str(&ours.fill_with(captures, write_parameter).ok_or(RewriteError::TooLong)?);
+            target.push_str(
+                &ours
+                    .fill_with(captures, write_parameter)
+                    .ok_or(RewriteError::TooLong)?,
+            );
             separator = '&';
         }
         if let Some(query) = query.filter(|it| spelling == Spelling::Canonical || !it.is_empty()) {
             target.push(separator);
             target.push_str(query);
         }
-        if target.len() > MAX_URI_LENGTH { Err(RewriteError::TooLong) } else { Ok(target) }
+        if target.len() > MAX_URI_LENGTH {
+            Err(RewriteError::TooLong)
+        } else {
+            Ok(target)
+        }
     }
 }
 

@@ -8,7 +8,11 @@ use super::hosts::{Route, RouteAction};
 
 impl Facts<RouteFact> for Route {
     fn write(&self, fact: RouteFact, out: &mut Vec<u8>) {
-        let backend = if let RouteAction::Forward(backend) = &self.action { Some(backend) } else { None };
+        let backend = if let RouteAction::Forward(backend) = &self.action {
+            Some(backend)
+        } else {
+            None
+        };
         _ = match (fact, backend) {
             (RouteFact::Namespace, _) => write!(out, "{}", self.owner.namespace),
             (RouteFact::Ingress, _) => write!(out, "{}", self.owner.name),

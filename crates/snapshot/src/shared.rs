@@ -17,7 +17,10 @@ pub struct Shared {
 
 impl Shared {
     pub fn new(snapshot: Arc<Snapshot>) -> Self {
-        Self { pointer: Arc::new(ArcSwap::new(snapshot)), published: watch::channel(()).0 }
+        Self {
+            pointer: Arc::new(ArcSwap::new(snapshot)),
+            published: watch::channel(()).0,
+        }
     }
 
     /// Applies to all handshakes and requests from now on.

@@ -15,7 +15,9 @@ pub struct Silence(AtomicU32);
 
 impl Silence {
     pub fn abandoned(&self) {
-        _ = self.0.fetch_update(Relaxed, Relaxed, |count| (count < REPORTED).then_some(count + 1));
+        _ = self.0.fetch_update(Relaxed, Relaxed, |count| {
+            (count < REPORTED).then_some(count + 1)
+        });
     }
 
     #[inline]

@@ -34,8 +34,13 @@ impl SlowStart {
         match (self.0.load(Relaxed), duration) {
             (ENDED, _) | (_, None) => 1.0,
             (start, Some(duration)) => {
-                let part = Duration::from_millis(now.0.saturating_sub(start)).div_duration_f32(duration);
-                if part < 1.0 { FIRST_SHARE + (1.0 - FIRST_SHARE) * part } else { 1.0 }
+                let part =
+                    Duration::from_millis(now.0.saturating_sub(start)).div_duration_f32(duration);
+                if part < 1.0 {
+                    FIRST_SHARE + (1.0 - FIRST_SHARE) * part
+                } else {
+                    1.0
+                }
             }
         }
     }
@@ -45,7 +50,9 @@ impl SlowStart {
         if self.has_ended() {
             return 1.0;
         }
-        let _ = self.0.compare_exchange(PENDING, now.0.max(1), Relaxed, Relaxed);
+        let _ = self
+            .0
+            .compare_exchange(PENDING, now.0.max(1), Relaxed, Relaxed);
         let share = self.share(duration, now);
         if share >= 1.0 {
             self.0.store(ENDED, Relaxed);

@@ -35,7 +35,10 @@ impl<T> Split<T> {
     }
 
     fn at(&self, position: u64) -> Option<&Arc<T>> {
-        self.legs.iter().find(|(until, _)| position < *until).map(|(_, route)| route)
+        self.legs
+            .iter()
+            .find(|(until, _)| position < *until)
+            .map(|(_, route)| route)
     }
 
     pub fn routes(&self) -> impl Iterator<Item = &Arc<T>> {
@@ -44,7 +47,9 @@ impl<T> Split<T> {
 
     /// In the order of [`routes`](Self::routes).
     pub fn weights(&self) -> impl Iterator<Item = u64> {
-        self.legs.iter().scan(0, |start, (until, _)| Some(until - std::mem::replace(start, *until)))
+        self.legs.iter().scan(0, |start, (until, _)| {
+            Some(until - std::mem::replace(start, *until))
+        })
     }
 }
 
@@ -72,7 +77,11 @@ impl WeightedShare {
 impl<T> PartialEq for Split<T> {
     fn eq(&self, other: &Self) -> bool {
         self.legs.len() == other.legs.len()
-            && self.legs.iter().zip(&other.legs).all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
+            && self
+                .legs
+                .iter()
+                .zip(&other.legs)
+                .all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
     }
 }
 
@@ -80,6 +89,8 @@ impl<T> Eq for Split<T> {}
 
 impl<T> fmt::Debug for Split<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.legs.iter().map(|(until, _)| until)).finish()
+        f.debug_list()
+            .entries(self.legs.iter().map(|(until, _)| until))
+            .finish()
     }
 }

@@ -121,7 +121,10 @@ impl Snapshot {
     /// `None` if the URL is no matter of this gateway.
     pub fn resolve(&self, question: &Question<'_>) -> Option<Resolution> {
         let url = question.url;
-        let (host, path) = (canonical_host(url.host()?).ok()?, canonical_path(url.path()).ok()?);
+        let (host, path) = (
+            canonical_host(url.host()?).ok()?,
+            canonical_path(url.path()).ok()?,
+        );
         let port = url.port_u16().filter(|_| question.is_named);
         if port.is_some_and(|port| !self.is_public_port(port) && !self.is_local_port(port)) {
             return None;
@@ -134,9 +137,24 @@ impl Snapshot {
             canonical: &path,
             query: url.query(),
         };
-        let search = Search { snapshot: self, question, url, port };
-        let usual = if url.https { SiteKey::Https } else { SiteKey::Http };
-        let sites = [usual].into_iter().chain(self.gateways.0.keys().copied().filter(|site| *site != usual));
+        let search = Search {
+            snapshot: self,
+            question,
+            url,
+            port,
+        };
+        let usual = if url.https {
+            SiteKey::Https
+        } else {
+            SiteKey::Http
+        };
+        let sites = [usual].into_iter().chain(
+            self.gateways
+                .0
+                .keys()
+                .copied()
+                .filter(|site| *site != usual),
+        );
         let offers = sites.filter_map(|site| search.offer(site));
         search.choose(&offers.min_by_key(|offer| search.rank(offer))?)
     }
@@ -144,8 +162,12 @@ impl Snapshot {
 
 impl<'a> Search<'a> {
     fn is_trusted(&self, route: &Route) -> bool {
-        let (namespace, listed) = (&route.owner.namespace, &self.snapshot.settings.subrequest_namespaces);
-        *namespace == self.question.from.owner.namespace || listed.iter().any(|it| **it == **namespace)
+        let (namespace, listed) = (
+            &route.owner.namespace,
+            &self.snapshot.settings.subrequest_namespaces,
+        );
+        *namespace == self.question.from.owner.namespace
+            || listed.iter().any(|it| **it == **namespace)
     }
 
     fn is_needed_by(&self, route: &Route) -> bool {
@@ -155,7 +177,12 @@ impl<'a> Search<'a> {
     /// Whether the URL names the host of the request. The client chooses the host of a wider pattern, and could choose
     /// a name that is meant for DNS.
     fn is_own_host(&self, site: SiteKey) -> bool {
-        let Question { from, host, is_named, .. } = *self.question;
+        let Question {
+            from,
+            host,
+            is_named,
+            ..
+        } = *self.question;
         host == self.url.host
             && is_same_address(site, self.question.site)
             && (!is_named || matches!(from.host, HostPattern::Exact(_)))
@@ -171,43 +198,84 @@ impl<'a> Search<'a> {
             }
             None if !matches!(site, SiteKey::Own(_)) => {
                 let host = snapshot.hosts.find(name)?;
-                (vec![host], host.passthrough.as_ref().filter(|_| self.url.https))
+                (
+                    vec![host],
+                    host.passthrough.as_ref().filter(|_| self.url.https),
+                )
             }
             _ => return None,
         };
         if let Some(Passthrough { route, .. }) = passthrough.map(Arc::as_ref) {
             let routes = vec![Candidate { host: None, route }];
-            return Some(Offer { site, listener, pattern: &route.host, routes, passthrough });
+            return Some(Offer {
+                site,
+                listener,
+                pattern: &route.host,
+                routes,
+                passthrough,
+            });
         }
         let pattern = &hosts.first().copied()?.pattern;
-        let mut routes: Vec<_> = hosts.into_iter().flat_map(|host| self.candidates(host)).collect();
+        let mut routes: Vec<_> = hosts
+            .into_iter()
+            .flat_map(|host| self.candidates(host))
+            .collect();
         // For visitors, the host of an Ingress hides wider ones. Another namespace must not take subrequests that way.
-        let is_foreign = routes.first().is_some_and(|first| !self.is_trusted(first.route));
+        let is_foreign = routes
+            .first()
+            .is_some_and(|first| !self.is_trusted(first.route));
         if listener.is_none() && is_foreign && !self.is_own_host(site) {
             let wildcard = parent_of(name).and_then(|parent| snapshot.hosts.wildcard.get(parent));
-            let wider =
-                wildcard.into_iter().chain(&snapshot.hosts.any).filter(|host| host.pattern != *pattern);
-            routes
-                .extend(wider.flat_map(|host| self.candidates(host)).filter(|it| self.is_trusted(it.route)));
+            let wider = wildcard
+                .into_iter()
+                .chain(&snapshot.hosts.any)
+                .filter(|host| host.pattern != *pattern);
+            routes.extend(
+                wider
+                    .flat_map(|host| self.candidates(host))
+                    .filter(|it| self.is_trusted(it.route)),
+            );
         }
-        Some(Offer { site, listener, pattern, routes, passthrough })
+        Some(Offer {
+            site,
+            listener,
+            pattern,
+            routes,
+            passthrough,
+        })
     }
 
     fn candidates(&self, host: &'a Arc<Host>) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
         let routes = host.all_routes_for(self.url.canonical, self.question.head);
-        routes.into_iter().map(move |route| Candidate { host: Some(host), route })
+        routes.into_iter().map(move |route| Candidate {
+            host: Some(host),
+            route,
+        })
     }
 
     /// Sort key for the sites that have the host. One with the other scheme serves if a load balancer terminates TLS, or
     /// if the first only redirects to HTTPS.
     fn rank(&self, offer: &Offer<'_>) -> [bool; 6] {
-        let Self { snapshot, question, url, port } = self;
-        let is_tls =
-            snapshot.gateways.site(offer.site).map_or(offer.site == SiteKey::Https, |site| site.is_tls);
-        let mapped = snapshot.settings.gateway_ports.iter().find(|it| Some(it.listener) == *port);
+        let Self {
+            snapshot,
+            question,
+            url,
+            port,
+        } = self;
+        let is_tls = snapshot
+            .gateways
+            .site(offer.site)
+            .map_or(offer.site == SiteKey::Https, |site| site.is_tls);
+        let mapped = snapshot
+            .settings
+            .gateway_ports
+            .iter()
+            .find(|it| Some(it.listener) == *port);
         let local_port = mapped.map(|it| it.local).or(*port);
-        let redirects =
-            offer.routes.first().is_some_and(|it| matches!(it.route.action, RouteAction::Redirect(_)));
+        let redirects = offer
+            .routes
+            .first()
+            .is_some_and(|it| matches!(it.route.action, RouteAction::Redirect(_)));
         [
             question.is_named && *offer.pattern == HostPattern::Any,
             !matches!(offer.site, SiteKey::Own(local) if Some(local.port()) == local_port),
@@ -220,14 +288,28 @@ impl<'a> Search<'a> {
 
     /// Among the namespaces with a matching route, only trusted ones and that of the oldest route can receive it.
     fn choose(&self, offer: &Offer<'_>) -> Option<Resolution> {
-        let able = offer.routes.iter().map(|it| it.route).filter(|route| !self.is_needed_by(route));
-        let oldest =
-            able.min_by(|a, b| a.age_order().cmp(&b.age_order())).map(|route| &route.owner.namespace);
-        let may_receive =
-            |route: &Route| self.is_trusted(route) || oldest.is_none_or(|it| *it == route.owner.namespace);
-        let ignored = offer.routes.first().map(|first| first.route).filter(|first| !may_receive(first));
+        let able = offer
+            .routes
+            .iter()
+            .map(|it| it.route)
+            .filter(|route| !self.is_needed_by(route));
+        let oldest = able
+            .min_by(|a, b| a.age_order().cmp(&b.age_order()))
+            .map(|route| &route.owner.namespace);
+        let may_receive = |route: &Route| {
+            self.is_trusted(route) || oldest.is_none_or(|it| *it == route.owner.namespace)
+        };
+        let ignored = offer
+            .routes
+            .first()
+            .map(|first| first.route)
+            .filter(|first| !may_receive(first));
         let is_own = self.is_own_host(offer.site);
-        let Some(Candidate { host, route }) = offer.routes.iter().copied().find(|it| may_receive(it.route))
+        let Some(Candidate { host, route }) = offer
+            .routes
+            .iter()
+            .copied()
+            .find(|it| may_receive(it.route))
         else {
             let target = Err(Fault::NoRoute);
             return is_own.then_some(Resolution {
@@ -254,22 +336,38 @@ impl<'a> Search<'a> {
         };
         let target = if is_loop {
             Err(Fault::Loop)
-        } else if ignored.is_some_and(|ignored| self.may_be_an_application(route, ignored, is_own)) {
+        } else if ignored.is_some_and(|ignored| self.may_be_an_application(route, ignored, is_own))
+        {
             Err(Fault::Displaced)
         } else {
             let (listener, passthrough) = (offer.listener.cloned(), offer.passthrough.cloned());
-            Ok(Target { site: offer.site, listener, host: host.cloned(), route: route.clone(), passthrough })
+            Ok(Target {
+                site: offer.site,
+                listener,
+                host: host.cloned(),
+                route: route.clone(),
+                passthrough,
+            })
         };
-        Some(Resolution { reach, route: Some(route.clone()), target, ignored: ignored.cloned() })
+        Some(Resolution {
+            reach,
+            route: Some(route.clone()),
+            target,
+            ignored: ignored.cloned(),
+        })
     }
 
     /// Whether `route`, which is chosen in place of `ignored`, matches the URL only because it matches everything. An
     /// application answers unknown paths with 200, so it must not take the place of a login service.
     fn may_be_an_application(&self, route: &Route, ignored: &Route, is_own_host: bool) -> bool {
         let protected = self.question.from.backends();
-        let is_protected = route.backends().iter().any(|backend| protected.contains(backend));
+        let is_protected = route
+            .backends()
+            .iter()
+            .any(|backend| protected.contains(backend));
         &*route.path == "/"
-            && (route.host != ignored.host || is_own_host && (is_protected || !self.is_trusted(route)))
+            && (route.host != ignored.host
+                || is_own_host && (is_protected || !self.is_trusted(route)))
     }
 }
 
@@ -279,7 +377,13 @@ impl Purpose<'_> {
         let policy = &route.policy;
         let (own, other) = match self {
             Self::Login(own) => (own, policy.authentication.service().map(|auth| &auth.url)),
-            Self::Mirror(own) => (own, policy.mirror.as_ref().and_then(|it| Some(&it.target.as_ref()?.url))),
+            Self::Mirror(own) => (
+                own,
+                policy
+                    .mirror
+                    .as_ref()
+                    .and_then(|it| Some(&it.target.as_ref()?.url)),
+            ),
         };
         let leads_back = |other: &Location| {
             other
@@ -293,6 +397,9 @@ impl Purpose<'_> {
 
 /// Whether two URLs have the same host and path.
 pub fn is_same_resource(url: &Uri, other: &RequestedUrl<'_>) -> bool {
-    url.host().and_then(|host| canonical_host(host).ok()).as_deref() == other.host
+    url.host()
+        .and_then(|host| canonical_host(host).ok())
+        .as_deref()
+        == other.host
         && canonical_path(url.path()).is_ok_and(|path| path == other.canonical)
 }

@@ -15,7 +15,11 @@ pub fn snapshot() -> Snapshot {
     let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
     let tls = TlsPolicy::new(&settings, &tickets).unwrap();
     let pair = Arc::new(Authority::new("default").pair(&["gateway.example"]));
-    let certificate = Arc::new(Certificate { pair, secret: None, handshakes: Arc::default() });
+    let certificate = Arc::new(Certificate {
+        pair,
+        secret: None,
+        handshakes: Arc::default(),
+    });
     let default = HostCertificates::new(Binding::new(certificate, None), []);
     Snapshot::empty(settings, Arc::new(tls), Arc::new(default))
 }

@@ -87,18 +87,37 @@ impl TokenSource {
 impl TokenUsage {
     pub fn expected<'a>(&'a self, provider: &'a Provider) -> Expected<'a> {
         let issuer = Some(&*provider.issuer).filter(|issuer| !issuer.is_empty());
-        Expected { issuer, audiences: &self.audiences, expiry: Expiry::Lenient }
+        Expected {
+            issuer,
+            audiences: &self.audiences,
+            expiry: Expiry::Lenient,
+        }
     }
 }
 
 impl MeshTokens {
     pub fn new(rules: Box<[(Arc<Provider>, TokenUsage)]>) -> Self {
         let usages = rules.iter().map(|(_, usage)| usage);
-        let sources = usages.clone().filter(|usage| !usage.is_forwarded).flat_map(|usage| &usage.sources);
-        let written = usages.flat_map(|it| it.fields.iter().map(|(name, _)| name).chain(&it.payload_field));
-        let (written, read) = (distinct(written), distinct(sources.filter_map(TokenSource::field)));
-        let consumed: Box<[_]> = read.into_iter().filter(|name| !written.contains(name)).collect();
-        let parameters = BTreeSet::from_iter(rules.iter().flat_map(|(_, usage)| usage.parameters.clone()));
+        let sources = usages
+            .clone()
+            .filter(|usage| !usage.is_forwarded)
+            .flat_map(|usage| &usage.sources);
+        let written = usages.flat_map(|it| {
+            it.fields
+                .iter()
+                .map(|(name, _)| name)
+                .chain(&it.payload_field)
+        });
+        let (written, read) = (
+            distinct(written),
+            distinct(sources.filter_map(TokenSource::field)),
+        );
+        let consumed: Box<[_]> = read
+            .into_iter()
+            .filter(|name| !written.contains(name))
+            .collect();
+        let parameters =
+            BTreeSet::from_iter(rules.iter().flat_map(|(_, usage)| usage.parameters.clone()));
         Self {
             reserved: [&*consumed, &written].concat().into(),
             consumed,
@@ -110,7 +129,8 @@ impl MeshTokens {
     /// Whether a field can have a token, or is an output of some rule.
     pub fn reads_or_writes(&self, name: &HeaderName) -> bool {
         let mut sources = self.rules.iter().flat_map(|(_, usage)| &usage.sources);
-        self.reserved.contains(name) || sources.any(|it| it.field().map_or(name == COOKIE, |it| it == name))
+        self.reserved.contains(name)
+            || sources.any(|it| it.field().map_or(name == COOKIE, |it| it == name))
     }
 }
 

@@ -39,8 +39,13 @@ impl UnknownNames {
     /// Removes names as it is consumed. It starts at a random slot, so that a caller may stop early.
     pub fn take(&self) -> impl Iterator<Item = HostName> {
         let (before, after) = self.slots.split_at(fastrand::usize(..SLOTS));
-        let taken = after.iter().chain(before).filter(|slot| slot.load().is_some());
-        taken.filter_map(|slot| slot.swap(None)).map(Arc::unwrap_or_clone)
+        let taken = after
+            .iter()
+            .chain(before)
+            .filter(|slot| slot.load().is_some());
+        taken
+            .filter_map(|slot| slot.swap(None))
+            .map(Arc::unwrap_or_clone)
     }
 }
 
@@ -50,16 +55,29 @@ mod tests {
 
     #[test]
     fn a_flood_from_one_network_leaves_room_for_others() {
-        let names =
-            UnknownNames { hasher: ahash::RandomState::with_seeds(1, 2, 3, 4), ..UnknownNames::default() };
+        let names = UnknownNames {
+            hasher: ahash::RandomState::with_seeds(1, 2, 3, 4),
+            ..UnknownNames::default()
+        };
         for number in 0..5000 {
-            names.offer(&format!("{number}.flood"), IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, number]));
+            names.offer(
+                &format!("{number}.flood"),
+                IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, number]),
+            );
         }
-        (0..50)
-            .for_each(|number| names.offer(&format!("{number}.customer"), IpAddr::from([192, 0, 2, number])));
-        let (flood, customers): (Vec<_>, Vec<_>) =
-            names.take().partition(|name| name.as_str().ends_with("flood"));
-        assert!(flood.len() <= SLOTS_OF_NETWORK && customers.len() >= 40, "{flood:?} {customers:?}");
+        (0..50).for_each(|number| {
+            names.offer(
+                &format!("{number}.customer"),
+                IpAddr::from([192, 0, 2, number]),
+            )
+        });
+        let (flood, customers): (Vec<_>, Vec<_>) = names
+            .take()
+            .partition(|name| name.as_str().ends_with("flood"));
+        assert!(
+            flood.len() <= SLOTS_OF_NETWORK && customers.len() >= 40,
+            "{flood:?} {customers:?}"
+        );
         assert_eq!(names.take().count(), 0);
     }
 }

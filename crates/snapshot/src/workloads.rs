@@ -64,7 +64,9 @@ impl Workloads {
     /// `namespace` is that of the Service, for addresses without a pod.
     pub fn at(&self, address: IpAddr, namespace: &str) -> &[Workload] {
         let found = self.by_address.get(&address.to_canonical());
-        let found = found.or_else(|| self.by_namespace.get(namespace)).or(self.elsewhere.as_ref());
+        let found = found
+            .or_else(|| self.by_namespace.get(namespace))
+            .or(self.elsewhere.as_ref());
         found.map_or(&[], |found| found)
     }
 
@@ -93,20 +95,32 @@ impl Workloads {
     /// Whether `address` is a ClusterIP whose workloads may have policies: the gateway cannot know which one gets the
     /// connection.
     pub fn is_undecidable(&self, address: IpAddr, root: &str) -> bool {
-        let Some(namespaces) = self.services.get(&address.to_canonical()) else { return false };
+        let Some(namespaces) = self.services.get(&address.to_canonical()) else {
+            return false;
+        };
         self.by_namespace.contains_key(root)
             || self.elsewhere.is_some()
-            || namespaces.iter().any(|namespace| self.by_namespace.contains_key(namespace))
+            || namespaces
+                .iter()
+                .any(|namespace| self.by_namespace.contains_key(namespace))
     }
 
     /// If several workloads share the address, all of them must allow the connection. Ports of node proxies are always
     /// denied.
     pub fn decide(&self, namespace: &str, connection: &ConnectionAttributes<'_>) -> Decision<'_> {
-        let mut last = Decision { allowed: true, policy: None, reason: Reason::NoAllowPolicy };
+        let mut last = Decision {
+            allowed: true,
+            policy: None,
+            reason: Reason::NoAllowPolicy,
+        };
         let proxy = NODE_PROXY_PORTS.contains(&connection.port);
         for workload in self.at(connection.destination, namespace) {
             if proxy && workload.pod.is_some() {
-                return Decision { allowed: false, policy: None, reason: Reason::NodeProxy };
+                return Decision {
+                    allowed: false,
+                    policy: None,
+                    reason: Reason::NodeProxy,
+                };
             }
             last = workload.policies.decide(connection);
             if !last.allowed {
@@ -122,9 +136,16 @@ pub fn principal_in<'a>(workloads: &'a [Workload], namespace: &str) -> Option<&'
     if let [only] = workloads {
         return only.principal.as_ref();
     }
-    let is_inside =
-        |workload: &&Workload| workload.pod.as_ref().is_some_and(|pod| &*pod.namespace == namespace);
-    let mut principals = workloads.iter().filter(is_inside).map(|workload| workload.principal.as_ref());
+    let is_inside = |workload: &&Workload| {
+        workload
+            .pod
+            .as_ref()
+            .is_some_and(|pod| &*pod.namespace == namespace)
+    };
+    let mut principals = workloads
+        .iter()
+        .filter(is_inside)
+        .map(|workload| workload.principal.as_ref());
     let first = principals.next()?;
     first.filter(|_| principals.all(|other| other == first))
 }
@@ -141,7 +162,9 @@ mod tests {
     fn a_shared_address_has_an_identity_only_if_the_pods_of_the_namespace_agree() {
         let workload = |(namespace, account): &(&str, &str)| Workload {
             pod: Some(ObjectName::new(*namespace, *account)),
-            principal: Some(SpiffeId::parse(&format!("spiffe://mesh/ns/{namespace}/sa/{account}")).unwrap()),
+            principal: Some(
+                SpiffeId::parse(&format!("spiffe://mesh/ns/{namespace}/sa/{account}")).unwrap(),
+            ),
             host_network: true,
             hbone: false,
             policies: Arc::default(),
@@ -155,7 +178,11 @@ mod tests {
         ] {
             let workloads: Vec<_> = pods.iter().map(workload).collect();
             let expected = expected.and_then(|pod| workload(&pod).principal);
-            assert_eq!(principal_in(&workloads, "shop"), expected.as_ref(), "{pods:?}");
+            assert_eq!(
+                principal_in(&workloads, "shop"),
+                expected.as_ref(),
+                "{pods:?}"
+            );
         }
     }
 }

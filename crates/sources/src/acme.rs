@@ -51,9 +51,11 @@ pub use subject::{Request, Subject, Wanted};
 pub use task::{AcmeTask, Issued, Revocations};
 
 /// The errors in the files `acme-accounts` and `acme-dns`. A missing one may exist where the gateway runs.
-pub fn check_files(settings: &portcullis_settings::Settings) -> impl Iterator<Item = anyhow::Error> {
-    let [accounts, dns] =
-        [&settings.acme_accounts, &settings.acme_dns].map(|it| it.as_deref().filter(|file| file.exists()));
+pub fn check_files(
+    settings: &portcullis_settings::Settings,
+) -> impl Iterator<Item = anyhow::Error> {
+    let [accounts, dns] = [&settings.acme_accounts, &settings.acme_dns]
+        .map(|it| it.as_deref().filter(|file| file.exists()));
     accounts
         .and_then(|_| accounts::Accounts::load(settings).err())
         .into_iter()

@@ -51,8 +51,16 @@ struct Shared {
 impl ChainCompletion {
     pub fn new(settings: OcspSettings, batches: mpsc::Sender<Batch>) -> Self {
         let slots = FairSlots::new(MAX_CONCURRENT, MAX_PER_NAMESPACE, MAX_WAITING);
-        let shared = Rc::new(Shared { settings: watch::Sender::new(settings.into()), slots, batches });
-        Self { shared, wanted: HashMap::new(), downloads: HashMap::new() }
+        let shared = Rc::new(Shared {
+            settings: watch::Sender::new(settings.into()),
+            slots,
+            batches,
+        });
+        Self {
+            shared,
+            wanted: HashMap::new(),
+            downloads: HashMap::new(),
+        }
     }
 
     pub fn set(&self, settings: OcspSettings) {
@@ -70,18 +78,24 @@ impl ChainCompletion {
                 None => self.wanted.remove(&pair.fingerprint),
             };
         }
-        dropped.iter().for_each(|leaf| drop(self.wanted.remove(leaf)));
+        dropped
+            .iter()
+            .for_each(|leaf| drop(self.wanted.remove(leaf)));
         if self.downloads.len() > 2 * self.wanted.len() {
-            self.downloads.retain(|_, download| download.strong_count() > 0);
+            self.downloads
+                .retain(|_, download| download.strong_count() > 0);
         }
     }
 
     fn download(&mut self, key: Key) -> Rc<Task> {
-        self.downloads.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let download = Rc::new(Task::spawn(self.shared.clone().run(key.clone())));
-            self.downloads.insert(key, Rc::downgrade(&download));
-            download
-        })
+        self.downloads
+            .get(&key)
+            .and_then(Weak::upgrade)
+            .unwrap_or_else(|| {
+                let download = Rc::new(Task::spawn(self.shared.clone().run(key.clone())));
+                self.downloads.insert(key, Rc::downgrade(&download));
+                download
+            })
     }
 }
 
@@ -103,21 +117,42 @@ impl Shared {
         // The control loop only ends with the process.
         let _ = self
             .batches
-            .send(Batch { events: vec![Event::Intermediates(namespace, found)], ..Batch::default() })
+            .send(Batch {
+                events: vec![Event::Intermediates(namespace, found)],
+                ..Batch::default()
+            })
             .await;
     }
 
     async fn attempt(&self, namespace: &Arc<str>, url: &str) -> anyhow::Result<Vec<CaCertificate>> {
         let url = HttpUrl::parse(url)?;
-        let _slot = self.slots.acquire(namespace.clone()).await.context("too many downloads are waiting")?;
+        let _slot = self
+            .slots
+            .acquire(namespace.clone())
+            .await
+            .context("too many downloads are waiting")?;
         let settings = self.settings.borrow().clone();
         let (header, roots, received) = (None, Vec::new(), Arc::default());
-        let response =
-            http::get(Get { url, trusted: false, header, roots, max_body: MAX_BODY, settings, received })
-                .await?;
-        ensure!(response.status().is_success(), "the response has the status {}", response.status().as_u16());
+        let response = http::get(Get {
+            url,
+            trusted: false,
+            header,
+            roots,
+            max_body: MAX_BODY,
+            settings,
+            received,
+        })
+        .await?;
+        ensure!(
+            response.status().is_success(),
+            "the response has the status {}",
+            response.status().as_u16()
+        );
         let found = CaCertificate::all_of(response.body());
-        ensure!(!found.is_empty(), "the response is no CA certificate in DER or PEM");
+        ensure!(
+            !found.is_empty(),
+            "the response is no CA certificate in DER or PEM"
+        );
         Ok(found)
     }
 }

@@ -63,11 +63,22 @@ impl Directory {
         let mut places = Tree::new(roots, "").list();
         places.sort();
         for place in places.iter().filter(|place| place.unit.key.is_none()) {
-            let Ok((content, _)) = read::read_file(&place.unit.path) else { continue };
-            let Ok(text) = str::from_utf8(&content) else { continue };
-            let is_relevant = |_, text: &str| words.iter().any(|word| text.contains(word)).then_some(());
-            for mut document in documents_if(text, is_relevant).filter_map(|document| document.content.ok()) {
-                document.items_at(["items"]).iter().chain([&document]).for_each(&mut *visit);
+            let Ok((content, _)) = read::read_file(&place.unit.path) else {
+                continue;
+            };
+            let Ok(text) = str::from_utf8(&content) else {
+                continue;
+            };
+            let is_relevant =
+                |_, text: &str| words.iter().any(|word| text.contains(word)).then_some(());
+            for mut document in
+                documents_if(text, is_relevant).filter_map(|document| document.content.ok())
+            {
+                document
+                    .items_at(["items"])
+                    .iter()
+                    .chain([&document])
+                    .for_each(&mut *visit);
                 document.wipe();
             }
         }
@@ -75,7 +86,12 @@ impl Directory {
 
     /// Sends all objects, then their changes, until the receiver is dropped. The objects of `outdated` files stay in
     /// use until these files are valid again. `cache` is the folder in which last good manifests outlive the process.
-    pub async fn run(self, outdated: Vec<LastGood>, cache: Option<PathBuf>, batches: Sender<Batch>) {
+    pub async fn run(
+        self,
+        outdated: Vec<LastGood>,
+        cache: Option<PathBuf>,
+        batches: Sender<Batch>,
+    ) {
         // Events carry absolute paths.
         let roots = self.roots.iter().map(|root| absolute(root)).collect();
         let mut tree = Tree::new(roots, &self.pem_namespace);
@@ -127,7 +143,12 @@ impl Directory {
             sleep_until(gather_until.into()).await;
             let mut touched = inbox.take();
             // More than one change in a pause is a burst. Temporary files do not count.
-            pause = match touched.paths.keys().filter(|path| Unit::of(path).is_some()).count() {
+            pause = match touched
+                .paths
+                .keys()
+                .filter(|path| Unit::of(path).is_some())
+                .count()
+            {
                 0 | 1 => PAUSE.0,
                 _ => (pause * 2).min(PAUSE.1),
             };

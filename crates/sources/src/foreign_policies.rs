@@ -23,10 +23,14 @@ const MAX_NAMED: usize = 5;
 /// Policies are recognized by their references (GEP-713), because each implementation has its own kinds.
 pub fn unenforced(api_version: &str, kind: &str, object: &Element<'_>) -> Option<Diagnostic> {
     let listed = ["targetRefs", "targetSelectors"].map(|key| object.items_at(["spec", key]));
-    let references = object.at(["spec", "targetRef"]).into_iter().chain(listed.into_iter().flatten());
+    let references = object
+        .at(["spec", "targetRef"])
+        .into_iter()
+        .chain(listed.into_iter().flatten());
     let describe = |reference: &Element<'_>| {
-        let target =
-            reference.get_str("kind").filter(|target| kind.ends_with("Policy") || has_routes(target))?;
+        let target = reference
+            .get_str("kind")
+            .filter(|target| kind.ends_with("Policy") || has_routes(target))?;
         Some(match reference.get_str("name") {
             Some(name) => quoted(&format!("{target} {name}")),
             None => format!("each {} that it selects", quoted(target)),
@@ -37,7 +41,11 @@ pub fn unenforced(api_version: &str, kind: &str, object: &Element<'_>) -> Option
         return None;
     }
     let [namespace, name] = ["namespace", "name"].map(|key| object.text_at(["metadata", key]));
-    let policy = format!("{kind} {}/{}", namespace.unwrap_or("default"), name.unwrap_or_default());
+    let policy = format!(
+        "{kind} {}/{}",
+        namespace.unwrap_or("default"),
+        name.unwrap_or_default()
+    );
     let message = format!(
         "{} ({}) belongs to another implementation and is not enforced: Portcullis serves {} without it. If it \
          restricts access, set annotations that do the same (docs/gateway-api.md).",
@@ -45,10 +53,17 @@ pub fn unenforced(api_version: &str, kind: &str, object: &Element<'_>) -> Option
         quoted(api_version),
         targets.join(", "),
     );
-    Some(Diagnostic::general(Severity::Warning, "", Reason::UnenforcedPolicy, message))
+    Some(Diagnostic::general(
+        Severity::Warning,
+        "",
+        Reason::UnenforcedPolicy,
+        message,
+    ))
 }
 
 fn has_routes(kind: &str) -> bool {
     kind == "Ingress"
-        || ["Route", "Gateway", "GatewayClass", "ListenerSet"].iter().any(|end| kind.ends_with(end))
+        || ["Route", "Gateway", "GatewayClass", "ListenerSet"]
+            .iter()
+            .any(|end| kind.ends_with(end))
 }

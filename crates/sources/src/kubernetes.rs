@@ -78,7 +78,8 @@ enum Requirement {
     Optional,
 }
 
-static RESOURCES: LazyLock<Vec<Resource>> = LazyLock::new(|| Kind::with_api().map(Resource::new).collect());
+static RESOURCES: LazyLock<Vec<Resource>> =
+    LazyLock::new(|| Kind::with_api().map(Resource::new).collect());
 
 impl Resource {
     fn new(kind: Kind) -> Self {
@@ -90,14 +91,30 @@ impl Resource {
             mesh: false,
             has_status: false,
         };
-        let required = Self { requirement: Requirement::Required, ..optional };
-        let policy = Self { requirement: Requirement::RequiredIfInstalled, mesh: true, ..optional };
+        let required = Self {
+            requirement: Requirement::Required,
+            ..optional
+        };
+        let policy = Self {
+            requirement: Requirement::RequiredIfInstalled,
+            mesh: true,
+            ..optional
+        };
         match kind {
             Kind::Service | Kind::EndpointSlice => required,
-            Kind::Ingress => Self { has_status: true, ..required },
+            Kind::Ingress => Self {
+                has_status: true,
+                ..required
+            },
             // The selector excludes Helm releases, which are Secrets of up to a megabyte each.
-            Kind::Secret => Self { follow: Follow::Selected("type=kubernetes.io/tls"), ..required },
-            Kind::ConfigMap => Self { follow: Follow::Named, ..optional },
+            Kind::Secret => Self {
+                follow: Follow::Selected("type=kubernetes.io/tls"),
+                ..required
+            },
+            Kind::ConfigMap => Self {
+                follow: Follow::Named,
+                ..optional
+            },
             // Terminated pods have no address.
             Kind::Pod => Self {
                 follow: Follow::Selected("status.phase!=Succeeded,status.phase!=Failed"),
@@ -106,12 +123,24 @@ impl Resource {
             },
             Kind::PeerAuthentication => policy,
             // Without them no request has a verified token, so policies that require one deny.
-            Kind::RequestAuthentication => Self { mesh: true, ..optional },
-            Kind::AuthorizationPolicy => Self { has_status: true, ..policy },
+            Kind::RequestAuthentication => Self {
+                mesh: true,
+                ..optional
+            },
+            Kind::AuthorizationPolicy => Self {
+                has_status: true,
+                ..policy
+            },
             Kind::GatewayClass | Kind::Gateway | Kind::ListenerSet | Kind::BackendTlsPolicy => {
-                Self { has_status: true, ..optional }
+                Self {
+                    has_status: true,
+                    ..optional
+                }
             }
-            _ => Self { has_status: kind.is_route(), ..optional },
+            _ => Self {
+                has_status: kind.is_route(),
+                ..optional
+            },
         }
     }
 
@@ -121,7 +150,11 @@ impl Resource {
 
     /// The preferred version.
     pub fn api_version(&self) -> &'static str {
-        self.kind.api_versions().first().copied().unwrap_or_default()
+        self.kind
+            .api_versions()
+            .first()
+            .copied()
+            .unwrap_or_default()
     }
 
     fn collection(&self) -> Collection {
@@ -159,13 +192,26 @@ impl Kubernetes {
         let targets = targets(&self.settings.borrow());
         for target in targets {
             watches.spawn_local(
-                TargetWatch::new(self.api.clone(), target, aggregator.clone(), cache_handle.as_ref()).run(),
+                TargetWatch::new(
+                    self.api.clone(),
+                    target,
+                    aggregator.clone(),
+                    cache_handle.as_ref(),
+                )
+                .run(),
             );
         }
         if self.settings.borrow().accept_service_account_tokens {
-            let cache = cache_handle.as_ref().map(|it| it.of(cluster_issuer::PARTITION.into()));
+            let cache = cache_handle
+                .as_ref()
+                .map(|it| it.of(cluster_issuer::PARTITION.into()));
             let id = aggregator.register();
-            watches.spawn_local(cluster_issuer::follow(self.api.clone(), aggregator.clone(), id, cache));
+            watches.spawn_local(cluster_issuer::follow(
+                self.api.clone(),
+                aggregator.clone(),
+                id,
+                cache,
+            ));
         }
         tokio::select! {
             () = aggregator.closed() => {}
@@ -182,7 +228,9 @@ fn follows_mesh(settings: &Settings) -> bool {
 /// The watches of whole kinds. Policies in the root namespace apply to the whole mesh, so they are watched even if
 /// `watch-namespace` names another namespace.
 fn targets(settings: &Settings) -> Vec<WatchTarget> {
-    let wanted = RESOURCES.iter().filter(|resource| follows_mesh(settings) || !resource.mesh);
+    let wanted = RESOURCES
+        .iter()
+        .filter(|resource| follows_mesh(settings) || !resource.mesh);
     let mut targets = Vec::new();
     for resource in wanted {
         let only = settings.watch_namespace.as_deref();

@@ -77,7 +77,10 @@ pub struct ObjectDiagnostics {
 
 impl ObjectDiagnostics {
     fn cleared(kind: Kind, name: &ObjectName) -> Self {
-        Self { about: ObjectRef::new(kind, name), diagnostics: Vec::new() }
+        Self {
+            about: ObjectRef::new(kind, name),
+            diagnostics: Vec::new(),
+        }
     }
 }
 

@@ -60,8 +60,17 @@ impl ListDownloads {
         batches: mpsc::Sender<Batch>,
     ) -> Self {
         let settings = watch::Sender::new(settings.into());
-        let shared = Shared { settings, roots, budget: Budget::new(), sizes: RefCell::default(), batches };
-        Self { shared: shared.into(), running: BTreeMap::new() }
+        let shared = Shared {
+            settings,
+            roots,
+            budget: Budget::new(),
+            sizes: RefCell::default(),
+            batches,
+        };
+        Self {
+            shared: shared.into(),
+            running: BTreeMap::new(),
+        }
     }
 
     /// With other settings, all lists are requested at once.
@@ -73,8 +82,13 @@ impl ListDownloads {
 
     /// `wanted` are all lists, each with the CAs that may sign it.
     pub fn follow(&mut self, wanted: BTreeMap<ListKey, Arc<ClientAuthorities>>, store: &Store) {
-        self.running.retain(|key, (known, _)| wanted.get(key).is_some_and(|it| it.is_same(known)));
-        self.shared.sizes.borrow_mut().0.retain(|key, _| wanted.contains_key(key));
+        self.running
+            .retain(|key, (known, _)| wanted.get(key).is_some_and(|it| it.is_same(known)));
+        self.shared
+            .sizes
+            .borrow_mut()
+            .0
+            .retain(|key, _| wanted.contains_key(key));
         for (key, authorities) in wanted {
             self.running.entry(key.clone()).or_insert_with(|| {
                 let current = store.download(&key).cloned().unwrap_or_default();
@@ -94,12 +108,21 @@ impl ListDownloads {
     pub fn obsolete(&self, store: &Store) -> Vec<Event> {
         let mut kept = Sizes::default();
         let mut is_kept = |key: &ListKey, download: &Download| {
-            let list = download.list.as_ref().filter(|list| store.still_needs(key, list));
-            list.is_some_and(|list| kept.replace(key, list.der().len().max(MIN_KEPT_SIZE)).is_ok())
+            let list = download
+                .list
+                .as_ref()
+                .filter(|list| store.still_needs(key, list));
+            list.is_some_and(|list| {
+                kept.replace(key, list.der().len().max(MIN_KEPT_SIZE))
+                    .is_ok()
+            })
         };
-        let others =
-            store.downloads().filter(|(key, it)| !self.running.contains_key(key) && !is_kept(key, it));
-        others.map(|(key, _)| Event::Download(key.clone(), None)).collect()
+        let others = store
+            .downloads()
+            .filter(|(key, it)| !self.running.contains_key(key) && !is_kept(key, it));
+        others
+            .map(|(key, _)| Event::Download(key.clone(), None))
+            .collect()
     }
 }
 
@@ -116,34 +139,72 @@ struct Renewal {
 impl Renewal {
     async fn run(mut self) {
         let (mut settings, mut retry) = (self.shared.settings.subscribe(), MIN_PAUSE);
-        let size = self.current.list.as_ref().map_or(0, |list| list.der().len());
-        self.shared.sizes.borrow_mut().0.insert(self.key.clone(), size);
+        let size = self
+            .current
+            .list
+            .as_ref()
+            .map_or(0, |list| list.der().len());
+        self.shared
+            .sizes
+            .borrow_mut()
+            .0
+            .insert(self.key.clone(), size);
         loop {
             let (newer, error) = match self.fetch().await {
                 Ok(newer) => (newer, None),
                 Err(error) => (None, Some(error.to_string().into())),
             };
             if newer.is_some() || error != self.current.error {
-                self.current = Download { list: newer.or(self.current.list), error };
-                let events = vec![Event::Download(self.key.clone(), Some(self.current.clone()))];
+                self.current = Download {
+                    list: newer.or(self.current.list),
+                    error,
+                };
+                let events = vec![Event::Download(
+                    self.key.clone(),
+                    Some(self.current.clone()),
+                )];
                 // The control loop only ends with the process.
-                let _ = self.shared.batches.send(Batch { events, ..Batch::default() }).await;
+                let _ = self
+                    .shared
+                    .batches
+                    .send(Batch {
+                        events,
+                        ..Batch::default()
+                    })
+                    .await;
             }
-            let end = self.current.list.as_ref().map_or(0, |list| list.next_update.unwrap_or(u64::MAX));
-            let pause = pause(end.checked_sub(clock::seconds()), self.current.error.is_some(), &mut retry);
+            let end = self
+                .current
+                .list
+                .as_ref()
+                .map_or(0, |list| list.next_update.unwrap_or(u64::MAX));
+            let pause = pause(
+                end.checked_sub(clock::seconds()),
+                self.current.error.is_some(),
+                &mut retry,
+            );
             let _ = timeout(pause, settings.changed()).await;
         }
     }
 
     /// `None` if the server has no newer list.
     async fn fetch(&mut self) -> anyhow::Result<Option<Arc<RevocationList>>> {
-        let turn = self.shared.budget.turn(self.key.0.1.namespace.clone()).await;
+        let turn = self
+            .shared
+            .budget
+            .turn(self.key.0.1.namespace.clone())
+            .await;
         let meter = self.shared.budget.meter(&turn);
         let request = Get {
             url: HttpUrl::parse(&self.key.1)?,
             trusted: false,
             header: self.tag.clone().map(|tag| (IF_NONE_MATCH, tag)),
-            roots: self.authorities.trust().certificates().chain(self.shared.roots.clone()).collect(),
+            roots: self
+                .authorities
+                .trust()
+                .certificates()
+                .chain(self.shared.roots.clone())
+                .collect(),
             max_body: MAX_OF_NAMESPACE,
             settings: self.shared.settings.borrow().clone(),
             received: meter.received.clone(),
@@ -152,11 +213,19 @@ impl Renewal {
         if head.status == StatusCode::NOT_MODIFIED && self.tag.is_some() {
             return Ok(None);
         }
-        ensure!(head.status.is_success(), "the response has the status {}", head.status.as_u16());
+        ensure!(
+            head.status.is_success(),
+            "the response has the status {}",
+            head.status.as_u16()
+        );
         let (authorities, current) = (self.authorities.clone(), self.current.list.clone());
-        let newer = spawn_blocking(move || judge(&body, &authorities, current.as_deref())).await??;
+        let newer =
+            spawn_blocking(move || judge(&body, &authorities, current.as_deref())).await??;
         if let Some(list) = &newer {
-            self.shared.sizes.borrow_mut().replace(&self.key, list.der().len())?;
+            self.shared
+                .sizes
+                .borrow_mut()
+                .replace(&self.key, list.der().len())?;
         }
         self.tag = head.headers.get(ETAG).cloned();
         Ok(newer.map(Arc::new))
@@ -170,11 +239,18 @@ fn judge(
     current: Option<&RevocationList>,
 ) -> anyhow::Result<Option<RevocationList>> {
     let ders = pem::saved::<CertificateRevocationListDer>(body).unwrap_or_default();
-    let list = <[_; 1]>::try_from(ders).ok().and_then(|[der]| RevocationList::parse(&der));
+    let list = <[_; 1]>::try_from(ders)
+        .ok()
+        .and_then(|[der]| RevocationList::parse(&der));
     let list = list.context("the response is not one revocation list in DER or PEM")?;
     let trust = authorities.trust();
-    trust.check_list(&list).map_err(|why| anyhow!("the list is not used, because {why}"))?;
-    ensure!(list.has_started(clock::seconds()), "the list is not valid yet");
+    trust
+        .check_list(&list)
+        .map_err(|why| anyhow!("the list is not used, because {why}"))?;
+    ensure!(
+        list.has_started(clock::seconds()),
+        "the list is not valid yet"
+    );
     // After a change of the CA, any of its lists is better.
     match current.filter(|current| trust.check_list(current).is_ok()) {
         Some(current) if current.id == list.id => Ok(None),
@@ -188,13 +264,19 @@ fn judge(
 /// `left` are the seconds until the current list expires, if there is a valid one. `retry` doubles while something is
 /// wrong.
 fn pause(left: Option<u64>, has_failed: bool, retry: &mut u64) -> Duration {
-    let usual = left.map_or(MAX_PAUSE, |left| left / 2).clamp(MIN_PAUSE, MAX_PAUSE);
+    let usual = left
+        .map_or(MAX_PAUSE, |left| left / 2)
+        .clamp(MIN_PAUSE, MAX_PAUSE);
     if left.is_some() && !has_failed {
         *retry = MIN_PAUSE;
         return Duration::from_secs(usual);
     }
     // Without a valid list, clients are waiting.
-    let pause = (*retry).min(if left.is_some() { usual } else { MAX_PAUSE / 10 });
+    let pause = (*retry).min(if left.is_some() {
+        usual
+    } else {
+        MAX_PAUSE / 10
+    });
     *retry = pause * 2;
     Duration::from_secs(pause)
 }
@@ -207,14 +289,21 @@ impl Sizes {
     fn replace(&mut self, key: &ListKey, size: usize) -> anyhow::Result<()> {
         let others = || self.0.iter().filter(|(other, _)| *other != key);
         let beside = others().filter(|((object, _), _)| object.1.namespace == key.0.1.namespace);
-        let [own, total] =
-            [beside.map(|it| it.1).sum::<usize>(), others().map(|it| it.1).sum()].map(|sum| sum + size);
+        let [own, total] = [
+            beside.map(|it| it.1).sum::<usize>(),
+            others().map(|it| it.1).sum(),
+        ]
+        .map(|sum| sum + size);
         ensure!(
             own <= MAX_OF_NAMESPACE,
             "the lists of the namespace would exceed {} MiB",
             MAX_OF_NAMESPACE >> 20
         );
-        ensure!(total <= MAX_TOTAL, "the lists of all namespaces would exceed {} MiB", MAX_TOTAL >> 20);
+        ensure!(
+            total <= MAX_TOTAL,
+            "the lists of all namespaces would exceed {} MiB",
+            MAX_TOTAL >> 20
+        );
         self.0.insert(key.clone(), size);
         Ok(())
     }
@@ -241,17 +330,32 @@ mod tests {
     #[test]
     fn memory_is_limited_for_each_namespace_and_in_total() {
         let key = |namespace: usize, url: &str| {
-            ((Kind::Secret, ObjectName::new(namespace.to_string(), "ca")), url.into())
+            (
+                (Kind::Secret, ObjectName::new(namespace.to_string(), "ca")),
+                url.into(),
+            )
         };
         let mut sizes = Sizes::default();
         for namespace in 0..MAX_TOTAL / MAX_OF_NAMESPACE {
             for _renewal in 0..2 {
-                sizes.replace(&key(namespace, "a"), MAX_OF_NAMESPACE).unwrap();
+                sizes
+                    .replace(&key(namespace, "a"), MAX_OF_NAMESPACE)
+                    .unwrap();
             }
             assert!(
-                sizes.replace(&key(namespace, "b"), 1).unwrap_err().to_string().contains("the namespace")
+                sizes
+                    .replace(&key(namespace, "b"), 1)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("the namespace")
             );
         }
-        assert!(sizes.replace(&key(99, "a"), 1).unwrap_err().to_string().contains("all namespaces"));
+        assert!(
+            sizes
+                .replace(&key(99, "a"), 1)
+                .unwrap_err()
+                .to_string()
+                .contains("all namespaces")
+        );
     }
 }

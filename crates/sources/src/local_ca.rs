@@ -15,8 +15,8 @@ use portcullis_base::names::domains::is_private;
 use portcullis_base::{pem, state_files};
 use portcullis_certs::keys::KeyPair;
 use rcgen::{
-    BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    GeneralSubtree, IsCa, Issuer, KeyUsagePurpose, NameConstraints,
+    BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyUsagePurpose, NameConstraints,
 };
 use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
@@ -47,7 +47,9 @@ pub struct LocalCa {
 
 /// Whether the name constraints of the root permit `host`.
 pub fn permits(host: &HostPattern) -> bool {
-    let (HostPattern::Exact(name) | HostPattern::Wildcard(name)) = host else { return false };
+    let (HostPattern::Exact(name) | HostPattern::Wildcard(name)) = host else {
+        return false;
+    };
     is_private(name.as_str())
 }
 
@@ -70,10 +72,14 @@ impl LocalCa {
     pub fn open(state_dir: &Path) -> anyhow::Result<Self> {
         let folder = state_dir.join(FOLDER);
         if !Self::exists(state_dir) {
-            create(&folder).with_context(|| format!("cannot create the local CA in {}", folder.display()))?;
+            create(&folder)
+                .with_context(|| format!("cannot create the local CA in {}", folder.display()))?;
         }
         Self::read(&folder).with_context(|| {
-            format!("cannot use the local CA (delete {} to get a new one)", folder.display())
+            format!(
+                "cannot use the local CA (delete {} to get a new one)",
+                folder.display()
+            )
         })
     }
 
@@ -85,7 +91,10 @@ impl LocalCa {
             now >= pair.not_before,
             "its root certificate is not valid yet: check the clock first"
         );
-        anyhow::ensure!(now < pair.not_after, "its root certificate has expired: check the clock first");
+        anyhow::ensure!(
+            now < pair.not_after,
+            "its root certificate has expired: check the clock first"
+        );
         let key = rcgen::KeyPair::try_from(pem::private_key(&text)?.as_slice())?;
         let (root, root_file) = (pem::encode("CERTIFICATE", pair.leaf()), folder.join(ROOT));
         if fs::read_to_string(&root_file).ok().as_ref() != Some(&root) {
@@ -93,7 +102,12 @@ impl LocalCa {
         }
         let id = std::array::from_fn(|index| pair.fingerprint[index]);
         let name = format!("portcullis-local-ca-{}", HEXLOWER.encode(&id));
-        Ok(Self { issuer: Issuer::from_ca_cert_pem(&root, key)?, root_file, name, id })
+        Ok(Self {
+            issuer: Issuer::from_ca_cert_pem(&root, key)?,
+            root_file,
+            name,
+            id,
+        })
     }
 
     pub fn issue(&self, host: &HostPattern) -> anyhow::Result<KeyPair> {
@@ -118,16 +132,23 @@ fn create(folder: &Path) -> anyhow::Result<()> {
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let all_addresses = [CidrSubnet::V4([0; 4], [0; 4]), CidrSubnet::V6([0; 16], [0; 16])];
+    let all_addresses = [
+        CidrSubnet::V4([0; 4], [0; 4]),
+        CidrSubnet::V6([0; 16], [0; 16]),
+    ];
     params.name_constraints = Some(NameConstraints {
-        permitted_subtrees: DOMAINS.map(|domain| GeneralSubtree::DnsName(domain.into())).into(),
+        permitted_subtrees: DOMAINS
+            .map(|domain| GeneralSubtree::DnsName(domain.into()))
+            .into(),
         excluded_subtrees: all_addresses.map(GeneralSubtree::IpAddress).into(),
     });
     let key = rcgen::KeyPair::generate()?;
     let pair = KeyPair::parse(params.self_signed(&key)?.der(), key.serialized_der())?;
     let staged = state_files::stage(folder, Zeroizing::new(pair.to_pem()).as_bytes())?;
     match staged.persist_noclobber(folder.join(AUTHORITY)) {
-        Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error.into()),
+        Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => {
+            Err(failed.error.into())
+        }
         _ => Ok(()),
     }
 }
@@ -135,7 +156,9 @@ fn create(folder: &Path) -> anyhow::Result<()> {
 fn params(names: Vec<String>, lifetime: Duration) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::OrganizationName, "Portcullis development");
+    params
+        .distinguished_name
+        .push(DnType::OrganizationName, "Portcullis development");
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     params.not_before = OffsetDateTime::now_utc() - BACKDATED;
     params.not_after = params.not_before + lifetime;

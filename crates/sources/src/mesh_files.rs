@@ -17,7 +17,9 @@ use portcullis_base::text;
 use portcullis_settings::Settings;
 use portcullis_settings::places::{KeyPairLocation, TrustLocation, object_of};
 use portcullis_store::Event;
-use portcullis_store::objects::{Authorities, Kind, Metadata, Object, PairFields, Secret, SecretOrigin};
+use portcullis_store::objects::{
+    Authorities, Kind, Metadata, Object, PairFields, Secret, SecretOrigin,
+};
 use tokio::sync::{mpsc, watch};
 use zeroize::Zeroizing;
 
@@ -37,7 +39,10 @@ pub struct MeshPaths(BTreeSet<PathBuf>);
 impl MeshPaths {
     pub fn of(settings: &Settings) -> Self {
         let trust = TrustLocation::path(&settings.mesh_trust_bundle);
-        let own = settings.hbone_certificate.as_ref().and_then(KeyPairLocation::path);
+        let own = settings
+            .hbone_certificate
+            .as_ref()
+            .and_then(KeyPairLocation::path);
         Self(trust.into_iter().chain(own).map(Path::to_owned).collect())
     }
 }
@@ -57,11 +62,21 @@ impl MeshFiles {
     /// Reads all paths and returns the changes.
     pub fn scan(&mut self, paths: &MeshPaths) -> Batch {
         let mut batch = Batch::default();
-        let gone: Vec<_> = self.0.keys().filter(|path| !paths.0.contains(*path)).cloned().collect();
+        let gone: Vec<_> = self
+            .0
+            .keys()
+            .filter(|path| !paths.0.contains(*path))
+            .cloned()
+            .collect();
         for path in gone {
             self.0.remove(&path);
-            batch.events.push(Event::Delete(Kind::Secret, object_of(&path)));
-            batch.diagnostics.push(FileDiagnostics { file: Arc::new(path), diagnostics: Vec::new() });
+            batch
+                .events
+                .push(Event::Delete(Kind::Secret, object_of(&path)));
+            batch.diagnostics.push(FileDiagnostics {
+                file: Arc::new(path),
+                diagnostics: Vec::new(),
+            });
         }
         for path in &paths.0 {
             let (found, secret) = match Content::read(path) {
@@ -82,7 +97,11 @@ impl MeshFiles {
     }
 
     /// Sends changes until the receiver is dropped.
-    pub async fn run(mut self, mut paths: watch::Receiver<MeshPaths>, batches: mpsc::Sender<Batch>) {
+    pub async fn run(
+        mut self,
+        mut paths: watch::Receiver<MeshPaths>,
+        batches: mpsc::Sender<Batch>,
+    ) {
         loop {
             let now = paths.borrow_and_update().clone();
             let batch = self.scan(&now);
@@ -93,7 +112,9 @@ impl MeshFiles {
             let changed = if now.0.is_empty() {
                 paths.changed().await
             } else {
-                tokio::time::timeout(INTERVAL, paths.changed()).await.unwrap_or(Ok(()))
+                tokio::time::timeout(INTERVAL, paths.changed())
+                    .await
+                    .unwrap_or(Ok(()))
             };
             if changed.is_err() {
                 return;
@@ -109,7 +130,10 @@ fn diagnose(path: &Path, found: &PathState) -> FileDiagnostics {
         PathState::Unreadable(why) => {
             let message = format!("the certificates of the mesh cannot be read: {why}");
             let error = Diagnostic::general(Severity::Error, "", Reason::Unreadable, message);
-            vec![Diagnostic { file: Some(file.clone()), ..error }]
+            vec![Diagnostic {
+                file: Some(file.clone()),
+                ..error
+            }]
         }
     };
     FileDiagnostics { file, diagnostics }
@@ -131,13 +155,22 @@ impl Content {
             let file = read(path)?;
             let has_key = |text: &Bytes| String::from_utf8_lossy(text).contains("PRIVATE KEY-----");
             let bundle = file.clone().filter(has_key);
-            return Ok(Self { certificates: bundle.clone(), key: bundle, roots: file, revocations: None });
+            return Ok(Self {
+                certificates: bundle.clone(),
+                key: bundle,
+                roots: file,
+                revocations: None,
+            });
         }
         // Files of two versions of a volume must not be combined, such as new roots with old revocation lists.
         let version = || fs::read_link(path.join(VOLUME_LINK)).ok();
         let before = version();
         let content = Self::read_folder(path);
-        if version() == before { content } else { Self::read_folder(path) }
+        if version() == before {
+            content
+        } else {
+            Self::read_folder(path)
+        }
     }
 
     fn read_folder(path: &Path) -> io::Result<Self> {
@@ -147,7 +180,10 @@ impl Content {
         };
         let (certificates, key) = match read(&path.join(CREDENTIAL_BUNDLE))? {
             Some(bundle) => (Some(bundle.clone()), Some(bundle)),
-            None => (first(["tls.crt", "cert-chain.pem"])?, first(["tls.key", "key.pem"])?),
+            None => (
+                first(["tls.crt", "cert-chain.pem"])?,
+                first(["tls.key", "key.pem"])?,
+            ),
         };
         let content = Self {
             certificates,
@@ -157,14 +193,23 @@ impl Content {
         };
         let empty = content.files().all(Option::is_none);
         if empty {
-            Err(io::Error::new(io::ErrorKind::NotFound, "the folder contains no certificates"))
+            Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "the folder contains no certificates",
+            ))
         } else {
             Ok(content)
         }
     }
 
     fn files(&self) -> impl Iterator<Item = &Option<Bytes>> {
-        [&self.certificates, &self.key, &self.roots, &self.revocations].into_iter()
+        [
+            &self.certificates,
+            &self.key,
+            &self.roots,
+            &self.revocations,
+        ]
+        .into_iter()
     }
 
     fn digest(&self) -> [u8; 32] {
@@ -179,14 +224,23 @@ impl Content {
 
     fn into_secret(self, path: &Path) -> Secret {
         let half = self.certificates.is_some() || self.key.is_some();
-        let (certificates, key) = (self.certificates.unwrap_or_default(), self.key.unwrap_or_default());
+        let (certificates, key) = (
+            self.certificates.unwrap_or_default(),
+            self.key.unwrap_or_default(),
+        );
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into();
         let authorities = self.roots.map(|roots| {
             let revocations = text(&self.revocations.unwrap_or_default());
-            Arc::new(Authorities { roots: text(&roots), revocations })
+            Arc::new(Authorities {
+                roots: text(&roots),
+                revocations,
+            })
         });
         let secret = Secret::from_pem(Metadata::named(object_of(path)), &certificates, &key);
-        let fields = PairFields { certificate: "certificate", key: "key" };
+        let fields = PairFields {
+            certificate: "certificate",
+            key: "key",
+        };
         Secret {
             origin: SecretOrigin::Object,
             pair: secret.pair.filter(|_| half),
@@ -200,9 +254,10 @@ impl Content {
 /// `None` if the file does not exist.
 fn read(path: &Path) -> io::Result<Option<Bytes>> {
     match fs::metadata(path) {
-        Ok(metadata) if metadata.len() > MAX_FILE_SIZE => {
-            Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file is larger than 1 MiB"))
-        }
+        Ok(metadata) if metadata.len() > MAX_FILE_SIZE => Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            "the file is larger than 1 MiB",
+        )),
         Ok(_) => text::read(path).map(|bytes| Some(Zeroizing::new(bytes))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -233,20 +288,33 @@ mod tests {
         let mut files = MeshFiles::default();
         let first = files.scan(&path);
         assert!(matches!(first.events[..], [Event::Delete(Kind::Secret, _)]));
-        assert_eq!(first.diagnostics[0].diagnostics[0].reason.as_str(), "Unreadable");
+        assert_eq!(
+            first.diagnostics[0].diagnostics[0].reason.as_str(),
+            "Unreadable"
+        );
         assert!(files.scan(&path).events.is_empty());
 
         let authority = Authority::new("mesh");
         let pair = authority.leaf(&["gateway.test"]).issue();
-        fs::write(folder.path().join("cert-chain.pem"), pair.certificates_pem()).unwrap();
+        fs::write(
+            folder.path().join("cert-chain.pem"),
+            pair.certificates_pem(),
+        )
+        .unwrap();
         fs::write(folder.path().join("root-cert.pem"), authority.pem()).unwrap();
-        assert!(matches!(secret(&files.scan(&path)).pair, Some(Err(_))), "the key is missing");
+        assert!(
+            matches!(secret(&files.scan(&path)).pair, Some(Err(_))),
+            "the key is missing"
+        );
         fs::write(folder.path().join("key.pem"), &pair.key_pem).unwrap();
         let whole = files.scan(&path);
         assert!(whole.diagnostics[0].diagnostics.is_empty());
         let secret = secret(&whole);
         assert!(matches!(secret.pair, Some(Ok(_))));
-        assert_eq!(&*secret.authorities.as_ref().unwrap().roots, authority.pem());
+        assert_eq!(
+            &*secret.authorities.as_ref().unwrap().roots,
+            authority.pem()
+        );
         assert_eq!(secret.metadata.name, object_of(folder.path()));
         assert!(files.scan(&path).events.is_empty());
 
@@ -261,7 +329,14 @@ mod tests {
         fs::write(&file, Authority::new("mesh").pem()).unwrap();
         let batch = MeshFiles::default().scan(&paths(&file));
         assert!(secret(&batch).pair.is_none());
-        assert!(secret(&batch).authorities.as_ref().unwrap().roots.contains("BEGIN CERTIFICATE"));
+        assert!(
+            secret(&batch)
+                .authorities
+                .as_ref()
+                .unwrap()
+                .roots
+                .contains("BEGIN CERTIFICATE")
+        );
     }
 
     #[test]
@@ -269,7 +344,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let pair = Authority::new("mesh").leaf(&["gateway.test"]).issue();
         let file = folder.path().join(CREDENTIAL_BUNDLE);
-        fs::write(&file, format!("{}{}", pair.key_pem, pair.certificates_pem())).unwrap();
+        fs::write(
+            &file,
+            format!("{}{}", pair.key_pem, pair.certificates_pem()),
+        )
+        .unwrap();
         for path in [folder.path(), &file] {
             let batch = MeshFiles::default().scan(&paths(path));
             assert!(matches!(secret(&batch).pair, Some(Ok(_))), "{path:?}");

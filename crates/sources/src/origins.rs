@@ -35,7 +35,9 @@ impl Origins {
             && let Some(file) = self.0.get(object)
         {
             let is_about_key = diagnostic.field == PairFields::default().of(Part::Key);
-            let key = Unit::of(file).and_then(|unit| unit.key).filter(|_| is_about_key);
+            let key = Unit::of(file)
+                .and_then(|unit| unit.key)
+                .filter(|_| is_about_key);
             diagnostic.file = Some(key.map_or_else(|| file.clone(), Arc::new));
         }
         diagnostic

@@ -54,43 +54,72 @@ pub(crate) fn decode(
                     Reason::OverBudget,
                     message,
                 );
-                Err(Box::new(Refused { refusal: None, diagnostic, stand_in: stand_in(known, element) }))
+                Err(Box::new(Refused {
+                    refusal: None,
+                    diagnostic,
+                    stand_in: stand_in(known, element),
+                }))
             }
         },
         Err(refusal) => {
             // After a certain crash of the stand-in too, the object is left out.
             let admitted = crash_marks::admit(content.reduced());
-            let is_usable = admitted.as_ref().err().is_none_or(|refusal| refusal.retry_at.is_some());
+            let is_usable = admitted
+                .as_ref()
+                .err()
+                .is_none_or(|refusal| refusal.retry_at.is_some());
             let stand_in = is_usable.then(|| stand_in(known, element)).flatten();
-            let diagnostic =
-                Diagnostic { object: Some(ObjectRef::new(known, &name)), ..diagnostic(&refusal) };
-            Err(Box::new(Refused { refusal: Some(refusal), diagnostic, stand_in }))
+            let diagnostic = Diagnostic {
+                object: Some(ObjectRef::new(known, &name)),
+                ..diagnostic(&refusal)
+            };
+            Err(Box::new(Refused {
+                refusal: Some(refusal),
+                diagnostic,
+                stand_in,
+            }))
         }
     }
 }
 
 fn identify(api_version: &str, kind: &str, element: &Element<'_>) -> Option<(Kind, ObjectName)> {
-    let kind = Kind::with_api().find(|it| it.as_str() == kind && it.api_versions().contains(&api_version))?;
+    let kind = Kind::with_api()
+        .find(|it| it.as_str() == kind && it.api_versions().contains(&api_version))?;
     let namespace = match element.text_at(["metadata", "namespace"]) {
         _ if kind.is_cluster_scoped() => "",
         None | Some("") => "default",
         Some(namespace) => namespace,
     };
-    Some((kind, ObjectName::new(namespace, element.text_at(["metadata", "name"])?)))
+    Some((
+        kind,
+        ObjectName::new(namespace, element.text_at(["metadata", "name"])?),
+    ))
 }
 
 /// Leaves out what changes without an edit, and what differs between lists, watches and the on-disk cache.
 fn content_of(kind: Kind, name: &ObjectName, element: &Element<'_>) -> Content {
     let reads_status = matches!(kind, Kind::Pod | Kind::Service);
     Content::of((kind, name), |digest| {
-        (element.at(["metadata", "uid"]), element.at(["metadata", "labels"])).hash(digest);
+        (
+            element.at(["metadata", "uid"]),
+            element.at(["metadata", "labels"]),
+        )
+            .hash(digest);
         if let Some(Element::Map(annotations)) = element.at(["metadata", "annotations"]) {
-            let is_read = |key: &str| kind != Kind::Secret && !key.ends_with("/last-applied-configuration");
-            annotations.iter().filter(|(key, _)| is_read(key)).for_each(|entry| entry.hash(digest));
+            let is_read =
+                |key: &str| kind != Kind::Secret && !key.ends_with("/last-applied-configuration");
+            annotations
+                .iter()
+                .filter(|(key, _)| is_read(key))
+                .for_each(|entry| entry.hash(digest));
         }
-        let Element::Map(entries) = element else { return };
+        let Element::Map(entries) = element else {
+            return;
+        };
         for (key, value) in entries {
-            if !["apiVersion", "kind", "metadata"].contains(&&**key) && (reads_status || key != "status") {
+            if !["apiVersion", "kind", "metadata"].contains(&&**key)
+                && (reads_status || key != "status")
+            {
                 (key, value).hash(digest);
             }
         }
@@ -108,10 +137,14 @@ pub(crate) fn stand_ins_of_text(text: &str) -> Vec<Object> {
         return Vec::new();
     }
     let nodes = lenient::nodes(text);
-    let (outline, graph) = (outline::Outline::new(&nodes), unexpanded::Graph::new(&nodes, text));
+    let (outline, graph) = (
+        outline::Outline::new(&nodes),
+        unexpanded::Graph::new(&nodes, text),
+    );
     let mut documents = outline.policies();
     documents.extend(unexpanded::routes(&graph));
-    let of_document = |kind, document: &Value| stand_in(kind, &Element::deserialize(document).ok()?);
+    let of_document =
+        |kind, document: &Value| stand_in(kind, &Element::deserialize(document).ok()?);
     let ingress = outline.ingress().and_then(|(mut document, hosts)| {
         for (key, value) in unexpanded::annotations(&graph) {
             // The outline's own annotation stays.
@@ -121,9 +154,17 @@ pub(crate) fn stand_ins_of_text(text: &str) -> Vec<Object> {
             }
         }
         let object = of_document(Kind::Ingress, &document)?;
-        if hosts.is_empty() { Some(object) } else { stand_in::with_hosts(object, hosts) }
+        if hosts.is_empty() {
+            Some(object)
+        } else {
+            stand_in::with_hosts(object, hosts)
+        }
     });
-    documents.into_iter().filter_map(|(kind, document)| of_document(kind, &document)).chain(ingress).collect()
+    documents
+        .into_iter()
+        .filter_map(|(kind, document)| of_document(kind, &document))
+        .chain(ingress)
+        .collect()
 }
 
 /// The stand-in for an unreadable object.
@@ -167,14 +208,19 @@ pub(crate) fn salvage_text(text: &str) -> Vec<Salvaged> {
 /// The stand-ins for a document that is parsed, but cannot be used. `implied` is its type if it has none.
 pub(crate) fn salvage(element: &Element<'_>, implied: Option<(&str, &str)>) -> Vec<Salvaged> {
     let api_version = element.get_str("apiVersion").or(implied.map(|it| it.0));
-    let kind = element.get_str("kind").or(implied.map(|it| it.1)).filter(|kind| !kind.is_empty());
+    let kind = element
+        .get_str("kind")
+        .or(implied.map(|it| it.1))
+        .filter(|kind| !kind.is_empty());
     if kind.is_some_and(|kind| salvage::intended(api_version.unwrap_or_default(), kind).is_none()) {
         return Vec::new();
     }
     // It may be a Secret without its kind.
     let text = Zeroizing::new(serde_json::to_string(element).unwrap_or_default());
     match (element.get("kind"), kind, text.strip_prefix('{')) {
-        (None, Some(kind), Some(rest)) => salvage_text(&format!("{{\"kind\":{},{rest}", Value::from(kind))),
+        (None, Some(kind), Some(rest)) => {
+            salvage_text(&format!("{{\"kind\":{},{rest}", Value::from(kind)))
+        }
         _ => salvage_text(&text),
     }
 }
@@ -182,9 +228,17 @@ pub(crate) fn salvage(element: &Element<'_>, implied: Option<(&str, &str)>) -> V
 fn stand_in(kind: Kind, element: &Element<'_>) -> Option<Object> {
     let document = stand_in::document(kind, element)?;
     let reduced = Element::deserialize(&document).ok()?;
-    match Object::decode(kind.api_versions().first()?, kind.as_str(), &reduced, &mut Diagnostics::new()) {
+    match Object::decode(
+        kind.api_versions().first()?,
+        kind.as_str(),
+        &reduced,
+        &mut Diagnostics::new(),
+    ) {
         Decoded::Object(object) if kind == Kind::Ingress && !stand_in::has_few_paths(element) => {
-            let hosts = element.items_at(["spec", "rules"]).iter().map(|rule| rule.get_str("host"));
+            let hosts = element
+                .items_at(["spec", "rules"])
+                .iter()
+                .map(|rule| rule.get_str("host"));
             stand_in::with_hosts(object, hosts.collect())
         }
         Decoded::Object(object) => Some(object),
@@ -195,8 +249,11 @@ fn stand_in(kind: Kind, element: &Element<'_>) -> Option<Object> {
 /// Without an object.
 pub(crate) fn diagnostic(refusal: &Refusal) -> Diagnostic {
     let end = match refusal.retry_at {
-        Some(_) => format!("The cause is uncertain, so it is tried again after about {PROBATION} s"),
-        None => "To end the refusal, change it; if the gateway ran out of memory, make it smaller".into(),
+        Some(_) => {
+            format!("The cause is uncertain, so it is tried again after about {PROBATION} s")
+        }
+        None => "To end the refusal, change it; if the gateway ran out of memory, make it smaller"
+            .into(),
     };
     let message = format!(
         "A generation crashed while it applied this version, which is now refused. The last good version stays in use; \

@@ -76,8 +76,18 @@ pub async fn run(
 /// Each batch causes a compile and a check of all hosts, so the pause grows with the number of certificates: one
 /// second for each thousand.
 async fn report(results: &Results, batches: &mpsc::Sender<Batch>) {
-    while batches.send(Batch { events: results.changes().await, ..Batch::default() }).await.is_ok() {
-        sleep(Duration::from_millis(100 + results.count().min(30_000) as u64)).await;
+    while batches
+        .send(Batch {
+            events: results.changes().await,
+            ..Batch::default()
+        })
+        .await
+        .is_ok()
+    {
+        sleep(Duration::from_millis(
+            100 + results.count().min(30_000) as u64,
+        ))
+        .await;
     }
 }
 
@@ -100,8 +110,16 @@ struct Watched {
 impl Watcher {
     fn new(context: Context) -> Self {
         let context = Rc::new(context);
-        let (lists, directories) = (Lists::new(context.clone()), Directories::new(context.clone()));
-        Self { context, certificates: HashMap::new(), lists, directories }
+        let (lists, directories) = (
+            Lists::new(context.clone()),
+            Directories::new(context.clone()),
+        );
+        Self {
+            context,
+            certificates: HashMap::new(),
+            lists,
+            directories,
+        }
     }
 
     async fn update(&mut self, update: Update) {
@@ -124,10 +142,20 @@ impl Watcher {
 
     fn add(&mut self, certificate: Arc<Certificate>, ocsp_fails: bool) {
         let leaf = certificate.pair.fingerprint;
-        let Some(facts) = RevocationFacts::read(certificate.pair.leaf()) else { return };
+        let Some(facts) = RevocationFacts::read(certificate.pair.leaf()) else {
+            return;
+        };
         let crl = self.join_list(&certificate, &facts, ocsp_fails);
         let _ari = self.directories.watch(&certificate, &facts);
-        self.certificates.insert(leaf, Box::new(Watched { certificate, ocsp_fails, crl, _ari }));
+        self.certificates.insert(
+            leaf,
+            Box::new(Watched {
+                certificate,
+                ocsp_fails,
+                crl,
+                _ari,
+            }),
+        );
     }
 
     /// A certificate that its list has revoked stays with it, because a responder may be slower than the list.
@@ -138,9 +166,12 @@ impl Watcher {
         ocsp_fails: bool,
     ) -> Option<Membership> {
         let (pair, results) = (&certificate.pair, &self.context.results);
-        let is_needed = pair.ocsp_responder.is_none() || ocsp_fails || results.is_revoked(&pair.fingerprint);
+        let is_needed =
+            pair.ocsp_responder.is_none() || ocsp_fails || results.is_revoked(&pair.fingerprint);
         match &facts.crl_url {
-            Some(url) if is_needed && self.context.options.crl => self.lists.join(url, certificate, facts),
+            Some(url) if is_needed && self.context.options.crl => {
+                self.lists.join(url, certificate, facts)
+            }
             _ => {
                 results.edit(pair.fingerprint, |status| status.crl = None);
                 None
@@ -149,7 +180,9 @@ impl Watcher {
     }
 
     fn follow_ocsp(&mut self, leaf: Leaf, fails: bool) {
-        let Some(mut watched) = self.certificates.remove(&leaf) else { return };
+        let Some(mut watched) = self.certificates.remove(&leaf) else {
+            return;
+        };
         if std::mem::replace(&mut watched.ocsp_fails, fails) != fails
             && let Some(facts) = RevocationFacts::read(watched.certificate.pair.leaf())
         {
@@ -160,19 +193,34 @@ impl Watcher {
     }
 
     fn record(&self, leaf: Leaf, info: &RenewalInfo) {
-        let Some(watched) = self.certificates.get(&leaf).filter(|_| self.context.options.ari) else { return };
+        let Some(watched) = self
+            .certificates
+            .get(&leaf)
+            .filter(|_| self.context.options.ari)
+        else {
+            return;
+        };
         let pair = &watched.certificate.pair;
         let answer = info.answer(&(pair.not_before..pair.not_after), self.context.now());
-        self.context.results.edit(leaf, |status| status.ari.get_or_insert_default().answer = Some(answer));
+        self.context.results.edit(leaf, |status| {
+            status.ari.get_or_insert_default().answer = Some(answer)
+        });
     }
 
     /// Restarts all checks. Their results stay until there are new ones, and so do the pauses of CAs.
     async fn reconfigure(&mut self, options: Options) {
-        let (environment, results) = (self.context.environment.clone(), self.context.results.clone());
-        let before = std::mem::replace(self, Self::new(Context::new(environment, options, results)));
+        let (environment, results) = (
+            self.context.environment.clone(),
+            self.context.results.clone(),
+        );
+        let before =
+            std::mem::replace(self, Self::new(Context::new(environment, options, results)));
         self.directories.continue_outages(&before.directories);
-        let all: Vec<_> =
-            before.certificates.into_values().map(|it| (it.certificate, it.ocsp_fails)).collect();
+        let all: Vec<_> = before
+            .certificates
+            .into_values()
+            .map(|it| (it.certificate, it.ocsp_fails))
+            .collect();
         for (certificate, ocsp_fails) in all {
             self.add(certificate, ocsp_fails);
             consume_budget().await;

@@ -121,14 +121,21 @@ enum Known {
 }
 
 static KNOWN: LazyLock<HashMap<&'static str, Known>> = LazyLock::new(|| {
-    let rows = rows().enumerate().map(|(position, row)| (row.name, Known::Row(position, row)));
-    let others =
-        WITHOUT_EFFECT.iter().map(|(name, treatment)| (*name, Known::WithoutEffect(name, *treatment)));
+    let rows = rows()
+        .enumerate()
+        .map(|(position, row)| (row.name, Known::Row(position, row)));
+    let others = WITHOUT_EFFECT
+        .iter()
+        .map(|(name, treatment)| (*name, Known::WithoutEffect(name, *treatment)));
     rows.chain(others).collect()
 });
 
 fn row_named(name: &str) -> Option<&'static Annotation> {
-    if let Known::Row(_, row) = KNOWN.get(name)? { Some(row) } else { None }
+    if let Known::Row(_, row) = KNOWN.get(name)? {
+        Some(row)
+    } else {
+        None
+    }
 }
 
 /// Marks the stand-in for a refused object whose paths are not known. It closes those of its namespace on its hosts.
@@ -154,13 +161,24 @@ pub fn read(
     shared: &[Box<str>],
 ) -> ReadAnnotations {
     let prefix = &*options.prefix;
-    let annotated = Annotated { object, annotations, prefix };
+    let annotated = Annotated {
+        object,
+        annotations,
+        prefix,
+    };
     let misses = annotated.near_misses();
-    let given = annotations.iter().filter(|(key, _)| !misses.contains_key(key.as_str()));
-    let given = given.filter_map(|(key, text)| Given::new(key, text, prefix)).collect();
+    let given = annotations
+        .iter()
+        .filter(|(key, _)| !misses.contains_key(key.as_str()));
+    let given = given
+        .filter_map(|(key, text)| Given::new(key, text, prefix))
+        .collect();
     let mut read = apply(annotated, given, options, shared);
     if let Some(miss) = misses.values().next() {
-        read.stated.route.refusal.get_or_insert(Cause::Annotation(miss.family.pattern));
+        read.stated
+            .route
+            .refusal
+            .get_or_insert(Cause::Annotation(miss.family.pattern));
     }
     let (is_canary, found) = (read.stated.canary.is_enabled, &mut read.diagnostics);
     found.extend(annotated.report(&misses, is_canary));
@@ -168,7 +186,9 @@ pub fn read(
     if !is_canary {
         found.extend(annotated.incomplete());
     }
-    found.extend(misplaced::wrong_prefix(annotated, |key| misses.contains_key(key)));
+    found.extend(misplaced::wrong_prefix(annotated, |key| {
+        misses.contains_key(key)
+    }));
     let foreign = foreign::unread(object, annotations, prefix, found);
     found.extend(foreign);
     read
@@ -180,7 +200,11 @@ pub(crate) fn closes_route(key: &str) -> bool {
 }
 
 fn apply(
-    Annotated { object, annotations, .. }: Annotated<'_>,
+    Annotated {
+        object,
+        annotations,
+        ..
+    }: Annotated<'_>,
     mut given: Vec<Given<'_>>,
     options: &AnnotationOptions,
     shared: &[Box<str>],
@@ -203,7 +227,9 @@ fn apply(
         .take(MAX_SUGGESTIONS)
         .for_each(|it| it.gets_suggestion = true);
     let owner = object.id.clone();
-    let own = given.iter().flat_map(|it| snippets::variables_of(it.name, it.text));
+    let own = given
+        .iter()
+        .flat_map(|it| snippets::variables_of(it.name, it.text));
     let variables: Vec<_> = own.chain(shared.iter().cloned()).collect();
     if let Some(snippet) = given.iter().find(|it| it.name == "server-snippet") {
         read.stated.host.variables = snippets::variables_of(snippet.name, snippet.text).into();
@@ -213,11 +239,22 @@ fn apply(
     for given in &given {
         // An annotation that is overridden is validated too.
         let is_shadowed = previous.replace(given.name) == Some(given.name);
-        let mut value = AnnotationValue { variables: &variables, ..AnnotationValue::new(given.text, &owner) };
+        let mut value = AnnotationValue {
+            variables: &variables,
+            ..AnnotationValue::new(given.text, &owner)
+        };
         value.allows_other_namespaces = options.allows_other_namespaces;
         let mut unused = Stated::default();
-        let stated = if is_shadowed { &mut unused } else { &mut read.stated };
-        problems.extend(given.apply(&mut value, stated).map(|problem| (given, problem)));
+        let stated = if is_shadowed {
+            &mut unused
+        } else {
+            &mut read.stated
+        };
+        problems.extend(
+            given
+                .apply(&mut value, stated)
+                .map(|problem| (given, problem)),
+        );
         if !is_shadowed {
             read.references.append(&mut value.references);
             read.own.extend(given.own_row());
@@ -225,12 +262,24 @@ fn apply(
     }
     // For the other annotations of a canary, those of the main Ingress apply.
     let is_canary = read.stated.canary.is_enabled;
-    let counts =
-        |given: &Given<'_>| !is_canary || given.known.is_none() || canary::is_about_canaries(given.name);
-    let report = |(given, (severity, reason, message)): (&Given<'_>, Problem)| {
-        Diagnostic::new(severity, object.clone(), field_of_key(given.key), reason, message)
+    let counts = |given: &Given<'_>| {
+        !is_canary || given.known.is_none() || canary::is_about_canaries(given.name)
     };
-    read.diagnostics.extend(problems.into_iter().filter(|(given, _)| counts(given)).map(report));
+    let report = |(given, (severity, reason, message)): (&Given<'_>, Problem)| {
+        Diagnostic::new(
+            severity,
+            object.clone(),
+            field_of_key(given.key),
+            reason,
+            message,
+        )
+    };
+    read.diagnostics.extend(
+        problems
+            .into_iter()
+            .filter(|(given, _)| counts(given))
+            .map(report),
+    );
     read
 }
 
@@ -255,13 +304,23 @@ impl<'a> Given<'a> {
         if !is_own && given_prefix != prefix {
             return None;
         }
-        let known = KNOWN.get(name).copied().filter(|_| is_own || name != ISSUE_CERTIFICATE);
+        let known = KNOWN
+            .get(name)
+            .copied()
+            .filter(|_| is_own || name != ISSUE_CERTIFICATE);
         let is_given = match known {
             Some(Known::Row(_, row)) => row.is_set_by(text),
             Some(_) => !text.trim().is_empty(),
             None => !text.is_empty() || !KNOWN.contains_key(name),
         };
-        is_given.then_some(Self { key, name, text: text.trim(), is_own, known, gets_suggestion: false })
+        is_given.then_some(Self {
+            key,
+            name,
+            text: text.trim(),
+            is_own,
+            known,
+            gets_suggestion: false,
+        })
     }
 
     /// Sort key: the order of rows, then [`OWN_PREFIX`] first.
@@ -284,8 +343,11 @@ impl<'a> Given<'a> {
         match self.known {
             Some(Known::Row(_, row)) => match (row.apply)(value, stated) {
                 Ok(()) => {
-                    let gaps = Place::of_annotation(row.name).map(|it| it.gaps(self.text, value.variables));
-                    value.without_effect.extend(gaps.and_then(|gaps| gaps.sentences()));
+                    let gaps = Place::of_annotation(row.name)
+                        .map(|it| it.gaps(self.text, value.variables));
+                    value
+                        .without_effect
+                        .extend(gaps.and_then(|gaps| gaps.sentences()));
                     let message = value.without_effect.join(" ");
                     (!message.is_empty()).then_some((
                         Severity::Warning,
@@ -297,9 +359,10 @@ impl<'a> Given<'a> {
                     row.refuse(&invalid, stated);
                     let reason = match invalid {
                         Invalid::Snippet(_) => Reason::SnippetRefused,
-                        Invalid::Value | Invalid::Unsupported | Invalid::Refused(_) | Invalid::Regex(_) => {
-                            Reason::InvalidAnnotation
-                        }
+                        Invalid::Value
+                        | Invalid::Unsupported
+                        | Invalid::Refused(_)
+                        | Invalid::Regex(_) => Reason::InvalidAnnotation,
                     };
                     Some((Severity::Error, reason, row.complaint(value, &invalid)))
                 }
@@ -311,11 +374,18 @@ impl<'a> Given<'a> {
                 treatment.diagnostic(name, self.text)
             }
             None if crl_urls::is_meant(self.key) => {
-                stated.route.refusal.get_or_insert(Cause::Annotation("crl-urls"));
+                stated
+                    .route
+                    .refusal
+                    .get_or_insert(Cause::Annotation("crl-urls"));
                 Some((
                     Severity::Error,
                     Reason::InvalidAnnotation,
-                    format!("The annotation is not read here: {}. {}.", crl_urls::MISPLACED, row::CLOSES),
+                    format!(
+                        "The annotation is not read here: {}. {}.",
+                        crl_urls::MISPLACED,
+                        row::CLOSES
+                    ),
                 ))
             }
             None => Some((Severity::Warning, Reason::UnknownAnnotation, self.unknown())),
@@ -330,18 +400,27 @@ impl<'a> Given<'a> {
             );
         }
         let of_service = service_rows().find(|row| row.name == self.name);
-        of_service.map_or_else(|| unknown(self.name, self.gets_suggestion), ServiceAnnotation::misplaced)
+        of_service.map_or_else(
+            || unknown(self.name, self.gets_suggestion),
+            ServiceAnnotation::misplaced,
+        )
     }
 }
 
 pub fn requests_certificate(annotations: &BTreeMap<String, String>) -> bool {
     let is_it = |key: &str| key.split_once('/') == Some((OWN_PREFIX, ISSUE_CERTIFICATE));
-    annotations.iter().any(|(key, value)| is_it(key) && readers::boolean(value.trim()) == Ok(true))
+    annotations
+        .iter()
+        .any(|(key, value)| is_it(key) && readers::boolean(value.trim()) == Ok(true))
 }
 
 /// Returns the field name for diagnostics. `own` are the annotations of the object under [`OWN_PREFIX`].
 pub fn field_of(name: &str, own: &[&'static str], prefix: &str) -> String {
-    let prefix = if own.contains(&name) { OWN_PREFIX } else { prefix };
+    let prefix = if own.contains(&name) {
+        OWN_PREFIX
+    } else {
+        prefix
+    };
     field_of_key(&format!("{prefix}/{name}"))
 }
 
@@ -363,7 +442,9 @@ fn unknown(name: &str, gets_suggestion: bool) -> String {
     // Limits the time for very long names.
     let candidates = KNOWN.keys().filter(|_| gets_suggestion && name.len() <= 64);
     let plain = name.to_ascii_lowercase().replace('_', "-");
-    let nearest = candidates.map(|known| (strsim::levenshtein(&plain, known), *known)).min();
+    let nearest = candidates
+        .map(|known| (strsim::levenshtein(&plain, known), *known))
+        .min();
     match nearest.filter(|(distance, known)| *distance <= known.len().div_ceil(4)) {
         Some((_, known)) => format!("unknown annotation {}: did you mean {known}?", quoted(name)),
         None => format!("unknown annotation {}: it has no effect.", quoted(name)),

@@ -39,8 +39,12 @@ pub const UNKNOWN_HOST: &str = "refused.invalid";
 /// Whether a stand-in has only the [`UNKNOWN_HOST`].
 pub fn has_unknown_hosts(stand_in: &Object) -> bool {
     match stand_in {
-        Object::Ingress(it) => matches!(&*it.rules, [only] if only.host.as_deref() == Some(UNKNOWN_HOST)),
-        Object::GatewayRoute(it) => matches!(&*it.route.hosts, [only] if protection::is_unknown(only)),
+        Object::Ingress(it) => {
+            matches!(&*it.rules, [only] if only.host.as_deref() == Some(UNKNOWN_HOST))
+        }
+        Object::GatewayRoute(it) => {
+            matches!(&*it.route.hosts, [only] if protection::is_unknown(only))
+        }
         _ => false,
     }
 }
@@ -98,15 +102,31 @@ impl Store {
 
     /// The diagnostic about an object whose newest version is refused.
     pub fn refusal(&self, key: &ObjectKey) -> Option<Diagnostic> {
-        let Refusal { reason, field, message } = self.ledger.refusal(key)?;
+        let Refusal {
+            reason,
+            field,
+            message,
+        } = self.ledger.refusal(key)?;
         let consequence = match (self.ledger.displaced.get(key), self.version(key)) {
-            (Some((_, guard)), _) => &format!("It adds or changes {guard}, so its requests get 503."),
-            (_, Some(version)) if version.is_closed() => "The object is refused, and its requests get 503.",
+            (Some((_, guard)), _) => {
+                &format!("It adds or changes {guard}, so its requests get 503.")
+            }
+            (_, Some(version)) if version.is_closed() => {
+                "The object is refused, and its requests get 503."
+            }
             (_, Some(_)) => "This version is refused, and the last good one stays in use.",
-            (_, None) => "This version is refused. The last good one stays in use, if there is one.",
+            (_, None) => {
+                "This version is refused. The last good one stays in use, if there is one."
+            }
         };
         let message = format!("{message} {consequence}");
-        Some(Diagnostic::new(Severity::Error, ObjectRef::new(key.0, &key.1), *field, *reason, message))
+        Some(Diagnostic::new(
+            Severity::Error,
+            ObjectRef::new(key.0, &key.1),
+            *field,
+            *reason,
+            message,
+        ))
     }
 
     /// The budget of the file of an object, if that has objects of several namespaces.
@@ -122,7 +142,10 @@ impl Store {
         if self.version(&key).is_some_and(|old| old == new) {
             return self.set_refusal(&key, None);
         }
-        if let Some(previous) = self.last_good(&key).or_else(|| Some(waiting.as_ref()?.0.clone())) {
+        if let Some(previous) = self
+            .last_good(&key)
+            .or_else(|| Some(waiting.as_ref()?.0.clone()))
+        {
             self.compare_guards(&key, &previous.restrictions(), &new.restrictions());
             if previous.has_other_class_than(&new) {
                 self.withdraw_guards(&previous);
@@ -148,7 +171,10 @@ impl Store {
             for (key, cost) in keys {
                 let refusal = self.ledger.check_room(&key, cost).err();
                 if refusal.is_none() {
-                    self.ledger.take_waiting(&key).into_iter().for_each(|(new, cost)| self.admit(new, cost));
+                    self.ledger
+                        .take_waiting(&key)
+                        .into_iter()
+                        .for_each(|(new, cost)| self.admit(new, cost));
                 } else if let Some(new) = self.ledger.newly_refused(&key) {
                     self.close(&new);
                 }
@@ -161,7 +187,10 @@ impl Store {
     pub(crate) fn try_candidate(&mut self, routes: RouteSet) -> Option<Refusal> {
         let mut new = Version::Ingress(routes.into());
         let (key, cost) = (new.key(), new.measure());
-        let refusal = cost.check_object().and_then(|()| self.ledger.check_room(&key, cost)).err();
+        let refusal = cost
+            .check_object()
+            .and_then(|()| self.ledger.check_room(&key, cost))
+            .err();
         match refusal {
             None => self.install(new),
             Some(_) => self.install(new.closed()),
@@ -171,7 +200,9 @@ impl Store {
 
     /// For a deleted object.
     pub(crate) fn forget(&mut self, key: &ObjectKey) {
-        self.last_good(key).into_iter().for_each(|version| self.withdraw_guards(&version));
+        self.last_good(key)
+            .into_iter()
+            .for_each(|version| self.withdraw_guards(&version));
         self.ledger.forget(key);
         self.set_removed_guards(key, Vec::new());
         self.set_refusal(key, None);
@@ -179,7 +210,9 @@ impl Store {
 
     fn withdraw_guards(&mut self, version: &Version) {
         let paths = version.guarded_paths();
-        self.changes.deleted_guards.extend((!paths.is_empty()).then(|| (version.key(), paths)));
+        self.changes
+            .deleted_guards
+            .extend((!paths.is_empty()).then(|| (version.key(), paths)));
     }
 
     pub(crate) fn set_refusal(&mut self, key: &ObjectKey, refusal: Option<Refusal>) {
@@ -209,7 +242,9 @@ impl Store {
     /// Sets the last good version or the closed form of `refused`. The result does not depend on earlier refusals.
     fn close(&mut self, refused: &Version) {
         let key = refused.key();
-        let last_good = self.last_good(&key).filter(|old| !old.has_other_class_than(refused));
+        let last_good = self
+            .last_good(&key)
+            .filter(|old| !old.has_other_class_than(refused));
         let before = self.ledger.displaced.remove(&key).map(|(_, guard)| guard);
         let next = match last_good {
             None if refused.has_unknown_hosts() => return,
@@ -235,7 +270,11 @@ impl Store {
     }
 
     fn last_good(&self, key: &ObjectKey) -> Option<Version> {
-        let displaced = self.ledger.displaced.get(key).map(|(version, _)| version.clone());
+        let displaced = self
+            .ledger
+            .displaced
+            .get(key)
+            .map(|(version, _)| version.clone());
         displaced.or_else(|| self.version(key).filter(|version| !version.is_closed()))
     }
 
@@ -244,7 +283,9 @@ impl Store {
         let key = version.key();
         match version {
             Version::Ingress(set) => self.set_routes(&key.1, Some(set)),
-            Version::Route(route) => self.gateways.set_route(&key, Some(route), &mut self.changes),
+            Version::Route(route) => self
+                .gateways
+                .set_route(&key, Some(route), &mut self.changes),
         }
     }
 

@@ -22,7 +22,8 @@ use crate::routes::effects::Effects;
 use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
 pub use dependencies::named_objects;
 use dependencies::{
-    Dependent, clusters_of, clusters_of_gateway, clusters_of_listeners, grants_beside, references_of,
+    Dependent, clusters_of, clusters_of_gateway, clusters_of_listeners, grants_beside,
+    references_of,
 };
 
 /// Label of the Services that the leader creates for Gateways. Its value is the name in `publish-service`.
@@ -62,7 +63,9 @@ impl GatewayObjects {
             }
             Object::Gateway(gateway) => self.set_gateway(&key, Some(gateway.into()), changes),
             Object::ListenerSet(set) => self.set_listener_set(&key, Some(set.into()), changes),
-            Object::BackendTlsPolicy(policy) => self.set_tls_policy(&key, Some(policy.into()), changes),
+            Object::BackendTlsPolicy(policy) => {
+                self.set_tls_policy(&key, Some(policy.into()), changes)
+            }
             _ => {}
         }
     }
@@ -86,12 +89,20 @@ impl GatewayObjects {
         for (gateway, entry) in self.gateways.replace(&key.1, new) {
             self.index(key, &*gateway, entry);
             self.count(clusters_of_gateway(&gateway), entry, changes);
-            gateway.annotated().into_iter().for_each(|set| self.count_login(&set.effects, entry));
+            gateway
+                .annotated()
+                .into_iter()
+                .for_each(|set| self.count_login(&set.effects, entry));
             changes.gateways = true;
         }
     }
 
-    fn set_listener_set(&mut self, key: &ObjectKey, new: Option<Arc<ListenerSet>>, changes: &mut Changes) {
+    fn set_listener_set(
+        &mut self,
+        key: &ObjectKey,
+        new: Option<Arc<ListenerSet>>,
+        changes: &mut Changes,
+    ) {
         for (set, entry) in self.sets.replace(&key.1, new) {
             self.index(key, &*set, entry);
             self.count(clusters_of_listeners(&set.listeners), entry, changes);
@@ -99,7 +110,12 @@ impl GatewayObjects {
         }
     }
 
-    fn set_tls_policy(&mut self, key: &ObjectKey, new: Option<Arc<BackendTlsPolicy>>, changes: &mut Changes) {
+    fn set_tls_policy(
+        &mut self,
+        key: &ObjectKey,
+        new: Option<Arc<BackendTlsPolicy>>,
+        changes: &mut Changes,
+    ) {
         for (policy, entry) in self.tls_policies.replace(&key.1, new) {
             self.index(key, &*policy, entry);
             self.touch_targets(&policy, changes);
@@ -161,7 +177,10 @@ impl GatewayObjects {
         }
         for key in self.parents_using(&changed) {
             let is_for_routes = self.gateways.get(&key.1).is_some_and(|gateway| {
-                gateway.client_certificate.as_ref().is_some_and(|client| client.name == changed.1)
+                gateway
+                    .client_certificate
+                    .as_ref()
+                    .is_some_and(|client| client.name == changed.1)
                     || references_of(gateway.annotated()).any(|it| it == changed)
             });
             // The certificate of a listener affects no other object.
@@ -176,7 +195,11 @@ impl GatewayObjects {
     }
 
     fn touch_targets(&self, policy: &BackendTlsPolicy, changes: &mut Changes) {
-        for name in policy.services().map(|target| &target.object.name).collect::<BTreeSet<_>>() {
+        for name in policy
+            .services()
+            .map(|target| &target.object.name)
+            .collect::<BTreeSet<_>>()
+        {
             self.touch((Kind::Service, name.clone()), changes);
         }
     }
@@ -184,7 +207,11 @@ impl GatewayObjects {
     fn dependents(&self, of: &ObjectKey, kinds: impl IntoIterator<Item = Kind>) -> Vec<ObjectKey> {
         let mut keys = Vec::new();
         for kind in kinds {
-            keys.extend(self.dependents.get(&(of.clone(), kind)).map(|name| (kind, name.clone())));
+            keys.extend(
+                self.dependents
+                    .get(&(of.clone(), kind))
+                    .map(|name| (kind, name.clone())),
+            );
         }
         keys
     }
@@ -235,7 +262,10 @@ impl GatewayObjects {
     /// The oldest first.
     pub fn sets_of(&self, gateway: &ObjectName) -> Vec<&Arc<ListenerSet>> {
         let keys = self.dependents(&(Kind::Gateway, gateway.clone()), [Kind::ListenerSet]);
-        oldest_first(keys.iter().filter_map(|(_, name)| self.sets.get(name)), |it| it.metadata.age_order())
+        oldest_first(
+            keys.iter().filter_map(|(_, name)| self.sets.get(name)),
+            |it| it.metadata.age_order(),
+        )
     }
 
     pub fn listener_set(&self, name: &ObjectName) -> Option<&Arc<ListenerSet>> {
@@ -249,7 +279,10 @@ impl GatewayObjects {
     /// The oldest first.
     pub fn tls_policies_of(&self, service: &ObjectName) -> Vec<&Arc<BackendTlsPolicy>> {
         let keys = self.dependents(&(Kind::Service, service.clone()), [Kind::BackendTlsPolicy]);
-        oldest_first(keys.iter().filter_map(|(_, name)| self.tls_policy(name)), |it| it.metadata.age_order())
+        oldest_first(
+            keys.iter().filter_map(|(_, name)| self.tls_policy(name)),
+            |it| it.metadata.age_order(),
+        )
     }
 
     pub fn route(&self, (kind, name): &ObjectKey) -> Option<&Arc<GatewayRoute>> {
@@ -263,13 +296,29 @@ impl GatewayObjects {
 
     /// The hostnames of the listeners that name no Secret, and those of the routes of their parents.
     pub fn hosts_without_secret(&self) -> impl Iterator<Item = &HostPattern> {
-        let gateways = self.gateways.values().map(|it| (Kind::Gateway, &it.metadata.name, &it.listeners));
-        let sets = self.sets.values().map(|it| (Kind::ListenerSet, &it.metadata.name, &it.listeners));
+        let gateways = self
+            .gateways
+            .values()
+            .map(|it| (Kind::Gateway, &it.metadata.name, &it.listeners));
+        let sets = self
+            .sets
+            .values()
+            .map(|it| (Kind::ListenerSet, &it.metadata.name, &it.listeners));
         gateways.chain(sets).flat_map(|(kind, name, listeners)| {
-            let own = listeners.iter().filter(|it| it.uses_default_certificate()).map(|it| &it.host);
-            let routes = own.clone().next().map(|_| self.routes_using(&(kind, name.clone())));
+            let own = listeners
+                .iter()
+                .filter(|it| it.uses_default_certificate())
+                .map(|it| &it.host);
+            let routes = own
+                .clone()
+                .next()
+                .map(|_| self.routes_using(&(kind, name.clone())));
             own.chain(
-                routes.into_iter().flatten().filter_map(|key| self.route(&key)).flat_map(|it| it.hostnames()),
+                routes
+                    .into_iter()
+                    .flatten()
+                    .filter_map(|key| self.route(&key))
+                    .flat_map(|it| it.hostnames()),
             )
         })
     }
@@ -284,8 +333,11 @@ impl GatewayObjects {
         if from.namespace == to.name.namespace {
             return true;
         }
-        let from =
-            Referrer { group: GROUP.into(), kind: kind.as_str().into(), namespace: from.namespace.clone() };
+        let from = Referrer {
+            group: GROUP.into(),
+            kind: kind.as_str().into(),
+            namespace: from.namespace.clone(),
+        };
         let grants = self.grants.range(grants_beside(&to.name).1..);
         let mut grants = grants.take_while(|(name, _)| name.namespace == to.name.namespace);
         grants.any(|(_, grant)| grant.permits(&from, to))
@@ -304,8 +356,14 @@ impl GatewayObjects {
         self.clusters.contains_key(cluster)
     }
 
-    pub(super) fn clusters_of<'a>(&'a self, service: &'a ObjectName) -> impl Iterator<Item = &'a ClusterKey> {
-        let from = self.clusters.range(ClusterKey::first_of(service)..).map(|(key, _)| key);
+    pub(super) fn clusters_of<'a>(
+        &'a self,
+        service: &'a ObjectName,
+    ) -> impl Iterator<Item = &'a ClusterKey> {
+        let from = self
+            .clusters
+            .range(ClusterKey::first_of(service)..)
+            .map(|(key, _)| key);
         from.take_while(move |key| key.service == *service)
     }
 }

@@ -88,12 +88,27 @@ mod tests {
     fn names_can_be_added_and_removed() {
         let name = |name: &str| ObjectName::new("a", name);
         let mut index = Index::default();
-        let names = |index: &Index<u8>| index.get(&1).map(|name| name.name.to_string()).collect::<Vec<_>>();
-        for (added, all) in [("b", &["b"][..]), ("b", &["b"]), ("a", &["a", "b"]), ("c", &["a", "b", "c"])] {
+        let names = |index: &Index<u8>| {
+            index
+                .get(&1)
+                .map(|name| name.name.to_string())
+                .collect::<Vec<_>>()
+        };
+        for (added, all) in [
+            ("b", &["b"][..]),
+            ("b", &["b"]),
+            ("a", &["a", "b"]),
+            ("c", &["a", "b", "c"]),
+        ] {
             index.insert(1, name(added));
             assert_eq!(names(&index), all);
         }
-        for (removed, left) in [("b", &["a", "c"][..]), ("x", &["a", "c"]), ("a", &["c"]), ("c", &[])] {
+        for (removed, left) in [
+            ("b", &["a", "c"][..]),
+            ("x", &["a", "c"]),
+            ("a", &["c"]),
+            ("c", &[]),
+        ] {
             index.remove(&1, &name(removed));
             assert_eq!(names(&index), left);
         }

@@ -51,15 +51,23 @@ impl Intermediates {
 
     /// Takes the certificates of a chain, and notes those that it lacks.
     pub fn learn(&mut self, secret: &Secret) {
-        let Some(pair) = secret.key_pair() else { return };
+        let Some(pair) = secret.key_pair() else {
+            return;
+        };
         let namespace = &secret.metadata.name.namespace;
         for der in pair.certified.cert.iter().skip(1) {
             if !self.known(namespace).iter().any(|it| it.der == *der) {
-                CaCertificate::new(der.clone()).into_iter().for_each(|it| self.add(namespace, it));
+                CaCertificate::new(der.clone())
+                    .into_iter()
+                    .for_each(|it| self.add(namespace, it));
             }
         }
         for name in pair.lineage.absent_issuers() {
-            let wanted = &mut self.by_namespace.entry(namespace.clone()).or_default().wanted;
+            let wanted = &mut self
+                .by_namespace
+                .entry(namespace.clone())
+                .or_default()
+                .wanted;
             if wanted.len() < MAX_WANTED && !wanted.contains(&name) {
                 wanted.push(name);
             }
@@ -68,8 +76,13 @@ impl Intermediates {
 
     /// `None` if nothing can be added.
     pub fn completed(&self, secret: &Secret) -> Option<Secret> {
-        let pair = secret.key_pair()?.completed(self.known(&secret.metadata.name.namespace))?;
-        Some(Secret { pair: Some(Ok(pair.into())), ..secret.clone() })
+        let pair = secret
+            .key_pair()?
+            .completed(self.known(&secret.metadata.name.namespace))?;
+        Some(Secret {
+            pair: Some(Ok(pair.into())),
+            ..secret.clone()
+        })
     }
 
     /// Like [`completed`](Self::completed), for a Secret that is stored.
@@ -79,7 +92,8 @@ impl Intermediates {
             pair.is_some_and(|pair| pair.certified.cert.contains(&it.der))
         };
         let known = self.by_namespace.get(namespace)?.known.iter();
-        for added in known.filter(|it| has(completed.key_pair(), it) && !has(secret.key_pair(), it)) {
+        for added in known.filter(|it| has(completed.key_pair(), it) && !has(secret.key_pair(), it))
+        {
             let entry = (namespace.clone(), added.clone());
             if self.used.len() < MAX_USED && !self.used.contains(&entry) {
                 self.used.push(entry);
@@ -89,7 +103,9 @@ impl Intermediates {
     }
 
     fn known(&self, namespace: &str) -> &[CaCertificate] {
-        self.by_namespace.get(namespace).map_or(&[], |pool| &pool.known)
+        self.by_namespace
+            .get(namespace)
+            .map_or(&[], |pool| &pool.known)
     }
 }
 
@@ -105,16 +121,27 @@ impl Store {
         const MAX_SPARE: usize = 1024;
         let grown = std::mem::take(&mut self.intermediates.grown);
         if !grown.is_empty() {
-            let affected = self.secrets.values().filter(|it| grown.contains(&it.metadata.name.namespace));
-            let completed: Vec<_> = affected.filter_map(|it| self.intermediates.complete(it)).collect();
+            let affected = self
+                .secrets
+                .values()
+                .filter(|it| grown.contains(&it.metadata.name.namespace));
+            let completed: Vec<_> = affected
+                .filter_map(|it| self.intermediates.complete(it))
+                .collect();
             for secret in completed {
                 self.intermediates.learn(&secret);
                 self.set_secret(&secret.metadata.name.clone(), Some(secret.into()));
             }
         }
         if self.intermediates.by_namespace.len() > self.secrets.len() + MAX_SPARE {
-            let in_use: HashSet<_> = self.secrets.values().map(|it| &it.metadata.name.namespace).collect();
-            self.intermediates.by_namespace.retain(|namespace, _| in_use.contains(namespace));
+            let in_use: HashSet<_> = self
+                .secrets
+                .values()
+                .map(|it| &it.metadata.name.namespace)
+                .collect();
+            self.intermediates
+                .by_namespace
+                .retain(|namespace, _| in_use.contains(namespace));
         }
     }
 }

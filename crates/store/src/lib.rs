@@ -48,9 +48,9 @@ use gateways::GatewayObjects;
 use index::Index;
 use objects::gateway::AllowedNamespaces;
 use objects::{
-    AuthorizationPolicy, ConfigMap, EndpointSlice, IngressClass, Kind, Namespace, Object, ObjectName,
-    PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, RequestAuthentication,
-    Secret, Service,
+    AuthorizationPolicy, ConfigMap, EndpointSlice, IngressClass, Kind, Namespace, Object,
+    ObjectName, PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy,
+    RequestAuthentication, Secret, Service,
 };
 pub use policies::PolicyTable;
 use shared_variables::SharedVariables;
@@ -182,7 +182,10 @@ impl Store {
     }
 
     pub fn with_annotation_options(annotation_options: AnnotationOptions) -> Self {
-        Self { annotation_options, ..Self::default() }
+        Self {
+            annotation_options,
+            ..Self::default()
+        }
     }
 
     /// Tracks changes of these backends even if no route refers to them.
@@ -233,7 +236,8 @@ impl Store {
                 self.ledger.set_file(file);
             }
             Event::Intermediates(namespace, all) => {
-                all.into_iter().for_each(|certificate| self.intermediates.add(&namespace, certificate));
+                all.into_iter()
+                    .for_each(|certificate| self.intermediates.add(&namespace, certificate));
             }
             Event::Download(key, download) => self.set_download(key, download),
             Event::Staple(status) => self.put_staple(status),
@@ -261,7 +265,11 @@ impl Store {
 
     /// Calls `inspect` with a store that contains `routes`, and with the resulting changes. Restores the previous state
     /// afterwards.
-    pub fn with_candidate<R>(&mut self, routes: RouteSet, inspect: impl FnOnce(&Self, &Changes) -> R) -> R {
+    pub fn with_candidate<R>(
+        &mut self,
+        routes: RouteSet,
+        inspect: impl FnOnce(&Self, &Changes) -> R,
+    ) -> R {
         let name = routes.name().clone();
         self.settle();
         let pending = std::mem::take(&mut self.changes);
@@ -277,10 +285,25 @@ impl Store {
     }
 
     /// Like [`with_candidate`](Self::with_candidate), for a Secret.
-    pub fn with_secret<R>(&mut self, secret: Secret, inspect: impl FnOnce(&Self, &Changes) -> R) -> R {
+    pub fn with_secret<R>(
+        &mut self,
+        secret: Secret,
+        inspect: impl FnOnce(&Self, &Changes) -> R,
+    ) -> R {
         let name = secret.metadata.name.clone();
-        let (pending, before) = (std::mem::take(&mut self.changes), self.secrets.get(&name).cloned());
-        self.set_secret(&name, Some(self.intermediates.completed(&secret).unwrap_or(secret).into()));
+        let (pending, before) = (
+            std::mem::take(&mut self.changes),
+            self.secrets.get(&name).cloned(),
+        );
+        self.set_secret(
+            &name,
+            Some(
+                self.intermediates
+                    .completed(&secret)
+                    .unwrap_or(secret)
+                    .into(),
+            ),
+        );
         let changes = std::mem::take(&mut self.changes);
         let result = inspect(self, &changes);
         self.set_secret(&name, before);
@@ -293,15 +316,22 @@ impl Store {
     }
 
     pub fn set_unreadable(&mut self, new: Unreadable) {
-        let changed: Vec<_> = self.unreadable.secrets.symmetric_difference(&new.secrets).cloned().collect();
+        let changed: Vec<_> = self
+            .unreadable
+            .secrets
+            .symmetric_difference(&new.secrets)
+            .cloned()
+            .collect();
         self.unreadable = new;
         changed.iter().for_each(|secret| self.touch_secret(secret));
     }
 
     /// Whether OCSP or a CRL reports the leaf with this fingerprint as revoked.
     pub fn is_revoked(&self, leaf: &[u8; 32]) -> bool {
-        Verdict::of(self.staple(leaf).map(Arc::as_ref), self.revocation(leaf).map(Arc::as_ref))
-            == Verdict::Revoked
+        Verdict::of(
+            self.staple(leaf).map(Arc::as_ref),
+            self.revocation(leaf).map(Arc::as_ref),
+        ) == Verdict::Revoked
     }
 
     /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their namespace, or that
@@ -331,12 +361,16 @@ impl Store {
 
     /// Pods that refer to policies, sorted by name.
     pub fn listing_pods(&self) -> impl Iterator<Item = &Arc<Pod>> {
-        self.listing_pods.iter().filter_map(|name| self.pods.get(name))
+        self.listing_pods
+            .iter()
+            .filter_map(|name| self.pods.get(name))
     }
 
     /// Sorted by name. Several pods if they use the address of their node.
     pub fn pods_at(&self, address: &IpAddr) -> impl Iterator<Item = &Arc<Pod>> {
-        self.pods_by_address.get(address).filter_map(|name| self.pods.get(name))
+        self.pods_by_address
+            .get(address)
+            .filter_map(|name| self.pods.get(name))
     }
 
     pub fn pod_addresses(&self) -> impl Iterator<Item = IpAddr> {
@@ -392,18 +426,26 @@ impl Store {
     }
 
     /// Whether `allowed`, which an object in the namespace `own` states, includes `namespace`.
-    pub fn allows_namespace(&self, allowed: &AllowedNamespaces, own: &str, namespace: &str) -> bool {
+    pub fn allows_namespace(
+        &self,
+        allowed: &AllowedNamespaces,
+        own: &str,
+        namespace: &str,
+    ) -> bool {
         match allowed {
             AllowedNamespaces::All => true,
             AllowedNamespaces::Same => own == namespace,
-            AllowedNamespaces::Selected(selector) => {
-                self.namespace(namespace).is_some_and(|it| selector.selects(&it.labels()))
-            }
+            AllowedNamespaces::Selected(selector) => self
+                .namespace(namespace)
+                .is_some_and(|it| selector.selects(&it.labels())),
             AllowedNamespaces::None => false,
         }
     }
 
-    pub fn cluster_trust_bundle(&self, name: &ObjectName) -> Option<&Arc<objects::ClusterTrustBundle>> {
+    pub fn cluster_trust_bundle(
+        &self,
+        name: &ObjectName,
+    ) -> Option<&Arc<objects::ClusterTrustBundle>> {
         self.plain().cluster_trust_bundle.get(name)
     }
 
@@ -413,7 +455,9 @@ impl Store {
 
     /// Field of a Secret with the certificate, for diagnostics. The default one if the Secret is missing.
     pub fn certificate_field(&self, secret: &ObjectName) -> &'static str {
-        self.secret(secret).map_or_else(PairFields::default, |secret| secret.fields).certificate
+        self.secret(secret)
+            .map_or_else(PairFields::default, |secret| secret.fields)
+            .certificate
     }
 
     pub fn service(&self, name: &ObjectName) -> Option<&Arc<Service>> {
@@ -454,7 +498,10 @@ impl Store {
         self.oldest_first(self.aliasing_by_host.get(host))
     }
 
-    fn oldest_first<'a>(&'a self, names: impl Iterator<Item = &'a ObjectName>) -> Vec<&'a Arc<RouteSet>> {
+    fn oldest_first<'a>(
+        &'a self,
+        names: impl Iterator<Item = &'a ObjectName>,
+    ) -> Vec<&'a Arc<RouteSet>> {
         let mut found: Vec<_> = names.filter_map(|name| self.routes.get(name)).collect();
         found.sort_by(|a, b| a.owner.age_order().cmp(&b.owner.age_order()));
         found
@@ -462,7 +509,9 @@ impl Store {
 
     /// Route sets with a rule for this backend.
     pub fn routes_to(&self, cluster: &ClusterKey) -> impl Iterator<Item = &Arc<RouteSet>> {
-        self.routes_by_cluster.get(cluster).filter_map(|name| self.routes.get(name))
+        self.routes_by_cluster
+            .get(cluster)
+            .filter_map(|name| self.routes.get(name))
     }
 
     /// The TCP or UDP services, if there is a ConfigMap with them.
@@ -474,24 +523,40 @@ impl Store {
     }
 
     /// Sorted by name.
-    pub fn endpoint_slices_of(&self, service: &ObjectName) -> impl Iterator<Item = &Arc<EndpointSlice>> {
-        self.slices_by_service.get(service).filter_map(|name| self.endpoint_slices.get(name))
+    pub fn endpoint_slices_of(
+        &self,
+        service: &ObjectName,
+    ) -> impl Iterator<Item = &Arc<EndpointSlice>> {
+        self.slices_by_service
+            .get(service)
+            .filter_map(|name| self.endpoint_slices.get(name))
     }
 
     /// PEM files with this pattern among their DNS names, sorted by name.
     pub fn pem_pairs_of(&self, host: &HostPattern) -> impl Iterator<Item = &Arc<Secret>> {
-        self.pem_pairs_by_name.get(host).filter_map(|name| self.secrets.get(name))
+        self.pem_pairs_by_name
+            .get(host)
+            .filter_map(|name| self.secrets.get(name))
     }
 
     /// All hosts of route sets and PEM files.
     pub fn hosts(&self) -> BTreeSet<HostPattern> {
-        let of_routes = self.routes_by_host.keys().chain(self.routes_by_redirected_host.keys());
+        let of_routes = self
+            .routes_by_host
+            .keys()
+            .chain(self.routes_by_redirected_host.keys());
         let of_routes = of_routes.chain(self.routes_by_alias.keys());
-        of_routes.chain(self.pem_pairs_by_name.keys()).cloned().collect()
+        of_routes
+            .chain(self.pem_pairs_by_name.keys())
+            .cloned()
+            .collect()
     }
 
     /// All backends of rules and of TCP and UDP services.
     pub fn clusters(&self) -> impl Iterator<Item = &ClusterKey> {
-        self.routes_by_cluster.keys().chain(self.streams.by_cluster.keys()).chain(self.gateways.clusters())
+        self.routes_by_cluster
+            .keys()
+            .chain(self.streams.by_cluster.keys())
+            .chain(self.gateways.clusters())
     }
 }

@@ -37,7 +37,9 @@ impl Store {
             Kind::ConfigMap => self.config_map(name).map(|it| &it.metadata),
             _ => self.cluster_trust_bundle(name).map(|it| &it.metadata),
         };
-        metadata.map_or(Ok(Vec::new()), urls).map_err(AuthoritiesError::Annotation)
+        metadata
+            .map_or(Ok(Vec::new()), urls)
+            .map_err(AuthoritiesError::Annotation)
     }
 
     pub fn download(&self, key: &ListKey) -> Option<&Download> {
@@ -59,17 +61,24 @@ impl Store {
             let urls = self.list_urls(&object)?;
             if !urls.is_empty() {
                 has_urls = true;
-                awaits_list |= urls.into_iter().any(|url| self.list_at(&object, url).is_none());
+                awaits_list |= urls
+                    .into_iter()
+                    .any(|url| self.list_at(&object, url).is_none());
                 lists.extend(self.downloads_of(&object).filter_map(|it| it.list.clone()));
             }
         }
-        Ok(if has_urls { own.with_lists(lists, awaits_list).into() } else { own.clone() })
+        Ok(if has_urls {
+            own.with_lists(lists, awaits_list).into()
+        } else {
+            own.clone()
+        })
     }
 
     /// Also those of earlier URLs.
     fn downloads_of<'a>(&'a self, object: &'a ObjectKey) -> impl Iterator<Item = &'a Download> {
         let from = self.downloads.range((object.clone(), Arc::from(""))..);
-        from.take_while(move |(key, _)| key.0 == *object).map(|(_, download)| download)
+        from.take_while(move |(key, _)| key.0 == *object)
+            .map(|(_, download)| download)
     }
 
     fn list_at(&self, object: &ObjectKey, url: Arc<str>) -> Option<&Arc<RevocationList>> {
@@ -79,9 +88,13 @@ impl Store {
     /// Whether a list that is no longer renewed may still hold the latest revocations: its object has a mistake, or the new
     /// URLs have not caught up with it.
     pub fn still_needs(&self, (object, url): &ListKey, list: &RevocationList) -> bool {
-        let is_behind =
-            |other: &Arc<str>| self.list_at(object, other.clone()).is_none_or(|it| list.replaces(it));
-        self.list_urls(object).map_or(true, |urls| urls.contains(url) || urls.iter().any(is_behind))
+        let is_behind = |other: &Arc<str>| {
+            self.list_at(object, other.clone())
+                .is_none_or(|it| list.replaces(it))
+        };
+        self.list_urls(object).map_or(true, |urls| {
+            urls.contains(url) || urls.iter().any(is_behind)
+        })
     }
 
     /// For clients and backends. `None` without a `ca.crt`.
@@ -89,8 +102,14 @@ impl Store {
         &self,
         secret: &Secret,
     ) -> Option<Result<Arc<ClientAuthorities>, AuthoritiesError>> {
-        let own = secret.client_ca.as_ref()?.authorities().map_err(Clone::clone);
-        Some(own.and_then(|own| self.with_downloads(own, [(Kind::Secret, secret.metadata.name.clone())])))
+        let own = secret
+            .client_ca
+            .as_ref()?
+            .authorities()
+            .map_err(Clone::clone);
+        Some(own.and_then(|own| {
+            self.with_downloads(own, [(Kind::Secret, secret.metadata.name.clone())])
+        }))
     }
 
     pub(crate) fn set_download(&mut self, key: ListKey, download: Option<Download>) {
@@ -103,14 +122,28 @@ impl Store {
 }
 
 fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
-    if let Some(key) = metadata.annotations.keys().find(|key| *key != ANNOTATION && is_meant(key)) {
-        return Err(format!("unknown annotation {}: did you mean {ANNOTATION}?", quoted(key)));
+    if let Some(key) = metadata
+        .annotations
+        .keys()
+        .find(|key| *key != ANNOTATION && is_meant(key))
+    {
+        return Err(format!(
+            "unknown annotation {}: did you mean {ANNOTATION}?",
+            quoted(key)
+        ));
     }
-    let Some(text) = metadata.annotations.get(ANNOTATION) else { return Ok(Vec::new()) };
-    let urls: Vec<_> =
-        text.split([',', ' ', '\t', '\r', '\n']).filter(|url| !url.is_empty()).take(MAX_URLS + 1).collect();
+    let Some(text) = metadata.annotations.get(ANNOTATION) else {
+        return Ok(Vec::new());
+    };
+    let urls: Vec<_> = text
+        .split([',', ' ', '\t', '\r', '\n'])
+        .filter(|url| !url.is_empty())
+        .take(MAX_URLS + 1)
+        .collect();
     if !(1..=MAX_URLS).contains(&urls.len()) {
-        return Err(format!("{ANNOTATION} must be a text with 1 to {MAX_URLS} URLs, separated by commas"));
+        return Err(format!(
+            "{ANNOTATION} must be a text with 1 to {MAX_URLS} URLs, separated by commas"
+        ));
     }
     let check = |(at, url): (usize, &str)| match HttpUrl::parse(url) {
         Ok(_) => Ok(url.into()),
@@ -129,16 +162,23 @@ mod tests {
 
     fn read(key: &str, text: &str) -> Result<usize, String> {
         let annotations = [(key.to_owned(), text.to_owned())].into();
-        urls(&Metadata { annotations, ..Metadata::named(ObjectName::new("a", "ca")) }).map(|urls| urls.len())
+        urls(&Metadata {
+            annotations,
+            ..Metadata::named(ObjectName::new("a", "ca"))
+        })
+        .map(|urls| urls.len())
     }
 
     #[test]
     fn mistakes_are_errors_and_other_annotations_are_not() {
         let urls = |count| "http://pki.example/1.crl,\n".repeat(count);
         assert_eq!(read(ANNOTATION, &urls(MAX_URLS)), Ok(MAX_URLS));
-        for text in
-            [urls(0), urls(MAX_URLS + 1), "ldap://pki.example/cn=CA".into(), "pki.example/1.crl".into()]
-        {
+        for text in [
+            urls(0),
+            urls(MAX_URLS + 1),
+            "ldap://pki.example/cn=CA".into(),
+            "pki.example/1.crl".into(),
+        ] {
             assert!(read(ANNOTATION, &text).is_err(), "{text}");
         }
         for key in [
@@ -149,7 +189,10 @@ mod tests {
             "portculis.dev/crl-urls",
             "nginx.ingress.kubernetes.io/crl-urls",
         ] {
-            assert!(read(key, &urls(1)).unwrap_err().contains("did you mean"), "{key}");
+            assert!(
+                read(key, &urls(1)).unwrap_err().contains("did you mean"),
+                "{key}"
+            );
         }
         for key in [
             "cert-manager.io/uri-sans",

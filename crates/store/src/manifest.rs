@@ -33,7 +33,11 @@ pub struct ManifestError {
 }
 
 pub fn has_manifest_extension(file: &Path) -> bool {
-    file.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|it| end.eq_ignore_ascii_case(it)))
+    file.extension().is_some_and(|end| {
+        ["yaml", "yml", "json"]
+            .iter()
+            .any(|it| end.eq_ignore_ascii_case(it))
+    })
 }
 
 /// Documents of a YAML or JSON text, without empty ones. Each is parsed when it is requested.
@@ -48,10 +52,15 @@ pub fn documents_if<'a, G>(
 ) -> impl Iterator<Item = Document<'a>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let expansion = Expansion::default();
-    chunks(text).into_iter().map(without_byte_order_mark).filter(|(_, chunk)| !is_blank(chunk)).flat_map(
-        move |(line, chunk)| {
+    chunks(text)
+        .into_iter()
+        .map(without_byte_order_mark)
+        .filter(|(_, chunk)| !is_blank(chunk))
+        .flat_map(move |(line, chunk)| {
             let mut documents = Vec::new();
-            let Some(_guard) = guard(line, chunk) else { return documents };
+            let Some(_guard) = guard(line, chunk) else {
+                return documents;
+            };
             if !(starts_like_json(chunk) && parse_json(line, chunk, &mut documents)) {
                 match plain::parse(chunk).map_or_else(|| parse_yaml(line, chunk, &expansion), Ok) {
                     Ok(Element::Null) => {}
@@ -59,8 +68,7 @@ pub fn documents_if<'a, G>(
                 }
             }
             documents
-        },
-    )
+        })
 }
 
 /// Splits at lines with `---` or `...`, which YAML does not allow inside a document, not even in a quoted or block
@@ -87,23 +95,32 @@ fn chunks(text: &str) -> Vec<(u64, &str)> {
 
 /// Files from Windows that were joined with `---` each start with one.
 fn without_byte_order_mark((line, chunk): (u64, &str)) -> (u64, &str) {
-    let rest =
-        chunk.strip_prefix("---").and_then(|rest| rest.strip_prefix("\r\n").or(rest.strip_prefix('\n')));
-    rest.and_then(|rest| rest.strip_prefix('\u{feff}')).map_or((line, chunk), |rest| (line + 1, rest))
+    let rest = chunk
+        .strip_prefix("---")
+        .and_then(|rest| rest.strip_prefix("\r\n").or(rest.strip_prefix('\n')));
+    rest.and_then(|rest| rest.strip_prefix('\u{feff}'))
+        .map_or((line, chunk), |rest| (line + 1, rest))
 }
 
 fn is_marker(line: &str, marker: &str) -> bool {
-    line.strip_prefix(marker).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
+    line.strip_prefix(marker)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
 }
 
 /// Whether there are only comments, directives and white space.
 fn is_blank(chunk: &str) -> bool {
     let body = chunk.strip_prefix("---").unwrap_or(chunk);
-    body.split(['\n', '\r']).map(str::trim_start).all(|line| line.is_empty() || line.starts_with(['#', '%']))
+    body.split(['\n', '\r'])
+        .map(str::trim_start)
+        .all(|line| line.is_empty() || line.starts_with(['#', '%']))
 }
 
 fn starts_like_json(chunk: &str) -> bool {
-    chunk.strip_prefix("---").unwrap_or(chunk).trim_start().starts_with('{')
+    chunk
+        .strip_prefix("---")
+        .unwrap_or(chunk)
+        .trim_start()
+        .starts_with('{')
 }
 
 /// Parses one or more JSON values; `false` if the text is not JSON, but possibly YAML.
@@ -113,18 +130,33 @@ fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) 
     let mut values = serde_json::Deserializer::from_str(body).into_iter::<Element>();
     let (mut at, mut counted) = (line, 0);
     loop {
-        at += body.get(counted..values.byte_offset()).unwrap_or_default().matches('\n').count() as u64;
+        at += body
+            .get(counted..values.byte_offset())
+            .unwrap_or_default()
+            .matches('\n')
+            .count() as u64;
         counted = values.byte_offset();
         match values.next() {
-            Some(Ok(element)) => elements.push(Document { line: at, content: Ok(element) }),
+            Some(Ok(element)) => elements.push(Document {
+                line: at,
+                content: Ok(element),
+            }),
             None => break,
             Some(Err(error)) if elements.is_empty() && !error.is_eof() => return false,
             Some(Err(error)) => {
                 let line = line + (error.line() as u64).saturating_sub(1);
-                let problem = if error.is_eof() { "unexpected end of the JSON text" } else { "invalid JSON" };
+                let problem = if error.is_eof() {
+                    "unexpected end of the JSON text"
+                } else {
+                    "invalid JSON"
+                };
                 elements.push(Document {
                     line,
-                    content: Err(ManifestError { line, reason: Reason::InvalidJson, problem }),
+                    content: Err(ManifestError {
+                        line,
+                        reason: Reason::InvalidJson,
+                        problem,
+                    }),
                 });
                 break;
             }
@@ -134,7 +166,11 @@ fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) 
     true
 }
 
-fn parse_yaml<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Result<Element<'a>, ManifestError> {
+fn parse_yaml<'a>(
+    line: u64,
+    chunk: &'a str,
+    expansion: &Expansion,
+) -> Result<Element<'a>, ManifestError> {
     let mut error = match parse_element(chunk, expansion) {
         Ok(element) => return Ok(element),
         Err(error) => error,
@@ -142,7 +178,8 @@ fn parse_yaml<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Result<El
     // Unlike YAML, kubectl accepts a comment directly after a quote or a bracket.
     let mut text = Zeroizing::new(String::new());
     for _ in 0..MAX_REPARSED / chunk.len().max(MAX_REPARSED / MAX_JOINED_COMMENTS) {
-        let Some(spaced) = with_spaced_comment(if text.is_empty() { chunk } else { &text }, &error) else {
+        let Some(spaced) = with_spaced_comment(if text.is_empty() { chunk } else { &text }, &error)
+        else {
             break;
         };
         text = spaced.into();
@@ -175,7 +212,8 @@ fn with_spaced_comment(text: &str, error: &Error) -> Option<String> {
     let start: usize = text.split_inclusive('\n').take(line?).map(str::len).sum();
     let (offset, _) = text.get(start..)?.char_indices().nth(column?)?;
     let (before, after) = text.split_at_checked(start + offset)?;
-    (before.ends_with(['"', '\'', ']', '}']) && after.starts_with('#')).then(|| [before, " ", after].concat())
+    (before.ends_with(['"', '\'', ']', '}']) && after.starts_with('#'))
+        .then(|| [before, " ", after].concat())
 }
 
 /// Panics if the fast parser accepts a document for which the complete one has another result.
@@ -183,13 +221,19 @@ fn with_spaced_comment(text: &str, error: &Error) -> Option<String> {
 pub(crate) fn compare_parsers(text: &str) {
     for (line, chunk) in chunks(text) {
         if let Some(fast) = plain::parse(chunk) {
-            assert!(parse_yaml(line, chunk, &Expansion::default()) == Ok(fast), "{chunk:?}");
+            assert!(
+                parse_yaml(line, chunk, &Expansion::default()) == Ok(fast),
+                "{chunk:?}"
+            );
         }
     }
 }
 
 fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
-    let within = error.location().map_or(1, |location| location.line()).max(1);
+    let within = error
+        .location()
+        .map_or(1, |location| location.line())
+        .max(1);
     let mut inner = error;
     while let Error::AliasError { error, .. } = inner {
         inner = error;
@@ -198,7 +242,11 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
         Error::Eof { .. } => (Reason::InvalidYaml, "unexpected end of the YAML text"),
         Error::DuplicateMappingKey { .. } => match missing_separator(chunk) {
             Some((line, problem)) => {
-                return ManifestError { line: first + line - 1, reason: Reason::DuplicateKey, problem };
+                return ManifestError {
+                    line: first + line - 1,
+                    reason: Reason::DuplicateKey,
+                    problem,
+                };
             }
             None => (
                 Reason::DuplicateKey,
@@ -209,23 +257,38 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
             Reason::InvalidYaml,
             "an alias refers to an unknown anchor: put a value that starts with * in quotes",
         ),
-        Error::Budget { breach: BudgetBreach::Depth { .. }, .. }
-        | Error::AliasReplayStackDepthExceeded { .. } => (Reason::TooComplex, expansion::TOO_DEEP),
-        Error::Budget { breach: BudgetBreach::RecordedAnchorEvents { .. }, .. } => {
-            (Reason::TooComplex, expansion::LARGE_ANCHORS)
+        Error::Budget {
+            breach: BudgetBreach::Depth { .. },
+            ..
         }
+        | Error::AliasReplayStackDepthExceeded { .. } => (Reason::TooComplex, expansion::TOO_DEEP),
+        Error::Budget {
+            breach: BudgetBreach::RecordedAnchorEvents { .. },
+            ..
+        } => (Reason::TooComplex, expansion::LARGE_ANCHORS),
         Error::Budget { .. }
         | Error::AliasReplayLimitExceeded { .. }
         | Error::AliasExpansionLimitExceeded { .. }
         | Error::AliasReplayCounterOverflow { .. } => (Reason::TooComplex, expansion::TOO_LARGE),
         _ => match mistake_near(chunk, within) {
             Some((line, problem)) => {
-                return ManifestError { line: first + line - 1, reason: Reason::InvalidYaml, problem };
+                return ManifestError {
+                    line: first + line - 1,
+                    reason: Reason::InvalidYaml,
+                    problem,
+                };
             }
-            None => (Reason::InvalidYaml, "invalid YAML: check indentation, quotes and tabs"),
+            None => (
+                Reason::InvalidYaml,
+                "invalid YAML: check indentation, quotes and tabs",
+            ),
         },
     };
-    ManifestError { line: first + within - 1, reason, problem }
+    ManifestError {
+        line: first + within - 1,
+        reason,
+        problem,
+    }
 }
 
 #[cfg(test)]
@@ -246,13 +309,24 @@ mod tests {
     fn what_kubectl_reads_is_read() {
         let read = |text: &str| -> Vec<_> {
             documents(text)
-                .map(|it| it.content.ok().and_then(|it| it.get_str("a").map(str::to_owned)))
+                .map(|it| {
+                    it.content
+                        .ok()
+                        .and_then(|it| it.get_str("a").map(str::to_owned))
+                })
                 .collect()
         };
-        let joined = |count| (0..count).map(|at| format!("k{at}: [é]# note\n")).collect::<String>();
-        for text in
-            ["a: 'x'# note\n", "---\r\n\u{feff}a: x\r\n", "a: x\ncommit: 12e4567\n", &(joined(32) + "a: x")]
-        {
+        let joined = |count| {
+            (0..count)
+                .map(|at| format!("k{at}: [é]# note\n"))
+                .collect::<String>()
+        };
+        for text in [
+            "a: 'x'# note\n",
+            "---\r\n\u{feff}a: x\r\n",
+            "a: x\ncommit: 12e4567\n",
+            &(joined(32) + "a: x"),
+        ] {
             assert_eq!(read(text), [Some("x".into())], "{text}");
         }
         assert_eq!(read(&(joined(33) + "a: x")), [None]);
@@ -263,9 +337,15 @@ mod tests {
         for (text, start) in [
             ("a:\n\tb: 1\n", "line 2: the line is indented with a tab"),
             ("a:\u{a0}1\nb: 2\n", "line 1: the line has a no-break space"),
-            ("```yaml\na: 1\n```\n", "line 1: the line is a Markdown code fence"),
+            (
+                "```yaml\na: 1\n```\n",
+                "line 1: the line is a Markdown code fence",
+            ),
         ] {
-            let error = documents(text).find_map(|document| document.content.err()).unwrap().to_string();
+            let error = documents(text)
+                .find_map(|document| document.content.err())
+                .unwrap()
+                .to_string();
             assert!(error.starts_with(start), "{error}");
         }
     }

@@ -52,7 +52,9 @@ pub use endpoint_slice::{EndpointPort, EndpointSlice, SliceEndpoint};
 pub use field::{Diagnostics, Field};
 pub use gateway::{Gateway, GatewayClass, ListenerSet};
 pub use gateway_route::RouteObject;
-pub use ingress::{Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, TlsHost, TlsSecretName};
+pub use ingress::{
+    Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, TlsHost, TlsSecretName,
+};
 pub use ingress_class::IngressClass;
 pub use kinds::{Decoded, Unknown};
 pub use namespace::Namespace;
@@ -60,7 +62,9 @@ pub use peer_authentication::{MtlsMode, PeerAuthentication};
 pub use pod::Pod;
 pub use portcullis_base::document::Element;
 pub use portcullis_base::names::kind::Kind;
-pub use portcullis_base::names::object::{ObjectName, PortProtocol, ServicePortRef, is_label, is_subdomain};
+pub use portcullis_base::names::object::{
+    ObjectName, PortProtocol, ServicePortRef, is_label, is_subdomain,
+};
 pub use ready_policy::ReadyPolicy;
 pub use reference_grant::ReferenceGrant;
 pub use request_authentication::RequestAuthentication;
@@ -83,7 +87,11 @@ pub struct Metadata {
 impl Metadata {
     /// Sort key for conflicts: the oldest object first, then by namespace and name.
     pub fn age_order(&self) -> (i64, &str, &str) {
-        (self.created.unwrap_or(i64::MAX), &self.name.namespace, &self.name.name)
+        (
+            self.created.unwrap_or(i64::MAX),
+            &self.name.namespace,
+            &self.name.name,
+        )
     }
 }
 
@@ -109,7 +117,11 @@ with_kinds!(objects {
 /// An object of one kind, decoded from the root of its document.
 trait Decode: Sized {
     /// `None` if the object is unusable.
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self>;
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self>;
 }
 
 impl Object {

@@ -25,7 +25,11 @@ pub struct PolicyTable<T> {
 
 impl<T> Default for PolicyTable<T> {
     fn default() -> Self {
-        Self { active: BTreeMap::new(), outdated: BTreeSet::new(), unreadable: BTreeSet::new() }
+        Self {
+            active: BTreeMap::new(),
+            outdated: BTreeSet::new(),
+            unreadable: BTreeSet::new(),
+        }
     }
 }
 
@@ -122,7 +126,12 @@ mod tests {
         let object = json!({"metadata": {"name": "p", "namespace": "app"}, "spec": {"mtls": {"mode": mode}}});
         let element = Element::deserialize(&object).unwrap();
         let kind = Kind::PeerAuthentication;
-        match Object::decode(kind.api_versions()[0], kind.as_str(), &element, &mut Diagnostics::new()) {
+        match Object::decode(
+            kind.api_versions()[0],
+            kind.as_str(),
+            &element,
+            &mut Diagnostics::new(),
+        ) {
             Decoded::Object(Object::PeerAuthentication(policy)) => policy,
             _ => panic!("{object}"),
         }
@@ -137,7 +146,10 @@ mod tests {
         assert!(policies.put(policy("STRIKT")));
         assert!(policies.active().eq([&good]));
         assert_eq!(policies.outdated().count(), 1);
-        assert!(!policies.put_unreadable(good.name().clone()), "still outdated");
+        assert!(
+            !policies.put_unreadable(good.name().clone()),
+            "still outdated"
+        );
         assert!(policies.active().eq([&good]));
         assert!(policies.put(good.clone()), "the diagnostic goes");
         assert_eq!(policies.outdated().count(), 0);

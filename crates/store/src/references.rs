@@ -12,16 +12,30 @@ use crate::routes::RouteSet;
 pub(super) fn clusters_of(set: &RouteSet) -> BTreeSet<ClusterKey> {
     // All rules have the options of the set. The locations of its snippets forward requests without any rule.
     let has_requests = set.rules().next().is_some() || !set.effects.passed.is_empty();
-    let others = set.effects.other_services().filter(|_| has_requests).map(|(_, backend)| backend);
-    let backends = set.backends().chain(others).map(|backend| backend.cluster(false));
-    let fallbacks = set.rules().filter_map(|rule| rule.effects.backend.fallback.as_ref());
-    backends.chain(fallbacks.map(ClusterKey::default_of)).collect()
+    let others = set
+        .effects
+        .other_services()
+        .filter(|_| has_requests)
+        .map(|(_, backend)| backend);
+    let backends = set
+        .backends()
+        .chain(others)
+        .map(|backend| backend.cluster(false));
+    let fallbacks = set
+        .rules()
+        .filter_map(|rule| rule.effects.backend.fallback.as_ref());
+    backends
+        .chain(fallbacks.map(ClusterKey::default_of))
+        .collect()
 }
 
 /// The Service of the endpoints.
 pub(super) fn service_of(slice: &EndpointSlice) -> Option<ObjectName> {
     let service = slice.service.as_deref()?;
-    Some(ObjectName::new(slice.metadata.name.namespace.clone(), service))
+    Some(ObjectName::new(
+        slice.metadata.name.namespace.clone(),
+        service,
+    ))
 }
 
 /// Fingerprint of the leaf certificate if it names an OCSP responder.

@@ -160,17 +160,27 @@ impl RouteSet {
 
     /// Whether a rule has exactly this host pattern, with or without paths.
     pub fn has_host(&self, host: &HostPattern) -> bool {
-        self.hosts.binary_search_by(|rules| rules.host.cmp(host)).is_ok()
+        self.hosts
+            .binary_search_by(|rules| rules.host.cmp(host))
+            .is_ok()
     }
 
     /// Whether a `tls` entry without `secretName` has `host`, or else the host to which `from-to-www-redirect` sends it.
     pub fn requests_certificate(&self, host: &HostPattern) -> bool {
-        let requests = |name| self.tls.naming(name).any(|entry| entry.secret == TlsSecret::Default);
+        let requests = |name| {
+            self.tls
+                .naming(name)
+                .any(|entry| entry.secret == TlsSecret::Default)
+        };
         match host {
             HostPattern::Exact(name)
-                if self.tls.naming(host).next().is_none() && self.host_effects.redirected.contains(host) =>
+                if self.tls.naming(host).next().is_none()
+                    && self.host_effects.redirected.contains(host) =>
             {
-                name.with_or_without_www().map(HostPattern::Exact).as_ref().is_some_and(requests)
+                name.with_or_without_www()
+                    .map(HostPattern::Exact)
+                    .as_ref()
+                    .is_some_and(requests)
             }
             _ => requests(host),
         }
@@ -178,33 +188,53 @@ impl RouteSet {
 
     /// The rules for exactly this host pattern.
     pub fn rules_of(&self, host: &HostPattern) -> &[Rule] {
-        let found = self.hosts.binary_search_by(|rules| rules.host.cmp(host)).ok();
-        found.and_then(|at| self.hosts.get(at)).map_or(&[], |rules| &rules.rules)
+        let found = self
+            .hosts
+            .binary_search_by(|rules| rules.host.cmp(host))
+            .ok();
+        found
+            .and_then(|at| self.hosts.get(at))
+            .map_or(&[], |rules| &rules.rules)
     }
 
     pub fn rules(&self) -> impl Iterator<Item = &Rule> {
-        self.hosts.iter().flat_map(|host| &host.rules).chain(self.default.as_deref())
+        self.hosts
+            .iter()
+            .flat_map(|host| &host.rules)
+            .chain(self.default.as_deref())
     }
 
     /// The paths that need an automaton if they are regular expressions.
     pub(crate) fn automaton_paths(&self) -> BTreeSet<&str> {
-        self.rules().map(|rule| &*rule.path).filter(|path| PathPattern::needs_automaton(path)).collect()
+        self.rules()
+            .map(|rule| &*rule.path)
+            .filter(|path| PathPattern::needs_automaton(path))
+            .collect()
     }
 
     /// Hosts except the catch-all, in the order of `spec.rules`.
     pub fn named_hosts(&self) -> impl Iterator<Item = &HostPattern> {
-        self.index.as_written(&self.hosts).map(|rules| &rules.host).filter(|host| **host != HostPattern::Any)
+        self.index
+            .as_written(&self.hosts)
+            .map(|rules| &rules.host)
+            .filter(|host| **host != HostPattern::Any)
     }
 
     /// The first rule that forwards to `backend`.
     pub fn first_rule_to(&self, backend: &ServiceBackend) -> Option<&Rule> {
         let is_it = |rule: &&Rule| matches!(&rule.answer, RuleAction::Forward(to) if to == backend);
-        self.index.first_to(&self.hosts, backend).or(self.default.as_deref().filter(is_it))
+        self.index
+            .first_to(&self.hosts, backend)
+            .or(self.default.as_deref().filter(is_it))
     }
 
     /// Whether an entry of `spec.tls` names `secret`.
     pub fn has_certificate_in(&self, secret: &ObjectName) -> bool {
-        let reference = Reference { kind: Kind::Secret, name: secret.clone(), used_for: Use::Certificates };
+        let reference = Reference {
+            kind: Kind::Secret,
+            name: secret.clone(),
+            used_for: Use::Certificates,
+        };
         self.references.binary_search(&reference).is_ok()
     }
 
@@ -229,7 +259,10 @@ impl RouteSet {
 impl Owner {
     /// A route of this object for the path `/` of any host.
     pub fn catch_all(&self, action: RouteAction, policy: Arc<RoutePolicy>) -> Route {
-        Route { created: self.created, ..Route::catch_all(self.kind, self.name.clone(), action, policy) }
+        Route {
+            created: self.created,
+            ..Route::catch_all(self.kind, self.name.clone(), action, policy)
+        }
     }
 
     pub fn object(&self) -> ObjectRef {
@@ -250,7 +283,11 @@ impl Owner {
 
 impl ServiceBackend {
     pub fn cluster(&self, by_service: bool) -> ClusterKey {
-        ClusterKey { service: self.service.clone(), port: self.port.clone(), by_service }
+        ClusterKey {
+            service: self.service.clone(),
+            port: self.port.clone(),
+            by_service,
+        }
     }
 }
 

@@ -57,7 +57,9 @@ struct Reader {
 
 impl SharedVariables {
     pub fn forget(&mut self, name: &ObjectName) {
-        let Some(readers) = self.readers.get_mut(&name.namespace) else { return };
+        let Some(readers) = self.readers.get_mut(&name.namespace) else {
+            return;
+        };
         readers.remove(&name.name);
         if readers.is_empty() {
             self.readers.remove(&name.namespace);
@@ -75,7 +77,11 @@ impl SharedVariables {
     fn take_due(&mut self) -> BTreeSet<ObjectName> {
         let mut due = take(&mut self.new);
         for namespace in take(&mut self.stale) {
-            let names = self.readers.get(&namespace).into_iter().flat_map(BTreeMap::keys);
+            let names = self
+                .readers
+                .get(&namespace)
+                .into_iter()
+                .flat_map(BTreeMap::keys);
             due.extend(names.map(|name| ObjectName::new(namespace.clone(), name.clone())));
         }
         due
@@ -93,12 +99,25 @@ type Cache = HashMap<(Arc<str>, HostPattern, Option<Box<str>>), Rc<Names>>;
 impl Store {
     /// Takes the variables that the snippets of the settings assign, and whether those of annotations run.
     pub fn set_snippet_settings(&mut self, settings: &Settings) {
-        let new = (lower_case(&settings.snippet_variables()).collect(), !settings.allow_snippet_annotations);
+        let new = (
+            lower_case(&settings.snippet_variables()).collect(),
+            !settings.allow_snippet_annotations,
+        );
         let shared = &mut self.shared_variables;
-        let dependent =
-            settings.dependent_variables().map(|(name, needs)| (name.into(), needs.into())).collect();
-        if (&shared.of_settings, shared.forbids_snippets, &shared.dependent) != (&new.0, new.1, &dependent) {
-            ((shared.of_settings, shared.forbids_snippets), shared.dependent) = (new, dependent);
+        let dependent = settings
+            .dependent_variables()
+            .map(|(name, needs)| (name.into(), needs.into()))
+            .collect();
+        if (
+            &shared.of_settings,
+            shared.forbids_snippets,
+            &shared.dependent,
+        ) != (&new.0, new.1, &dependent)
+        {
+            (
+                (shared.of_settings, shared.forbids_snippets),
+                shared.dependent,
+            ) = (new, dependent);
             shared.stale.extend(shared.readers.keys().cloned());
         }
     }
@@ -106,20 +125,32 @@ impl Store {
     pub fn translate(&self, ingress: &Ingress) -> RouteSet {
         let foreign = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES);
         let except = Some(&ingress.metadata.name);
-        let shared =
-            foreign.map(|foreign| self.variables_for(ingress, &foreign, except, &mut Cache::default()));
-        translate_with(ingress, &self.annotation_options, &shared.unwrap_or_default())
+        let shared = foreign
+            .map(|foreign| self.variables_for(ingress, &foreign, except, &mut Cache::default()));
+        translate_with(
+            ingress,
+            &self.annotation_options,
+            &shared.unwrap_or_default(),
+        )
     }
 
     pub(crate) fn put_ingress(&mut self, ingress: Ingress) {
         let (name, shared) = (ingress.metadata.name.clone(), &mut self.shared_variables);
         let Some(foreign) = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES) else {
             shared.forget(&name);
-            return self
-                .offer(Version::Ingress(translate_with(&ingress, &self.annotation_options, &[]).into()));
+            return self.offer(Version::Ingress(
+                translate_with(&ingress, &self.annotation_options, &[]).into(),
+            ));
         };
         let readers = shared.readers.entry(name.namespace.clone()).or_default();
-        readers.insert(name.name.clone(), Reader { ingress, foreign, known: None });
+        readers.insert(
+            name.name.clone(),
+            Reader {
+                ingress,
+                foreign,
+                known: None,
+            },
+        );
         shared.new.insert(name);
     }
 
@@ -142,13 +173,21 @@ impl Store {
 
     /// `None` if its last translation still holds.
     fn translate_reader(&mut self, name: &ObjectName, cache: &mut Cache) -> Option<RouteSet> {
-        let reader = self.shared_variables.readers.get(&name.namespace)?.get(&name.name)?;
+        let reader = self
+            .shared_variables
+            .readers
+            .get(&name.namespace)?
+            .get(&name.name)?;
         let variables = self.variables_for(&reader.ingress, &reader.foreign, None, cache);
         if reader.known.as_ref() == Some(&variables) {
             return None;
         }
         let set = translate_with(&reader.ingress, &self.annotation_options, &variables);
-        self.shared_variables.readers.get_mut(&name.namespace)?.get_mut(&name.name)?.known = Some(variables);
+        self.shared_variables
+            .readers
+            .get_mut(&name.namespace)?
+            .get_mut(&name.name)?
+            .known = Some(variables);
         Some(set)
     }
 
@@ -166,16 +205,28 @@ impl Store {
             set.name().namespace == *namespace
                 && Some(set.name()) != except
                 && !set.is_canary()
-                && name_of(&set.class).zip(class).is_none_or(|(one, other)| one == other)
+                && name_of(&set.class)
+                    .zip(class)
+                    .is_none_or(|(one, other)| one == other)
         };
-        let written = ingress.rules.iter().map(|rule| rule.host.as_deref().unwrap_or_default());
+        let written = ingress
+            .rules
+            .iter()
+            .map(|rule| rule.host.as_deref().unwrap_or_default());
         let hosts = written.chain(ingress.rules.is_empty().then_some(""));
         let hosts = hosts.filter(|_| !self.shared_variables.forbids_snippets);
         let mut of_hosts = Vec::new();
-        for host in hosts.filter_map(|host| HostPattern::parse(host).ok()).collect::<BTreeSet<_>>() {
-            let names =
-                cache.entry((namespace.clone(), host, class.map(Box::from))).or_insert_with_key(|key| {
-                    let sets = self.routes_by_host.get(&key.1).filter_map(|name| self.routes.get(name));
+        for host in hosts
+            .filter_map(|host| HostPattern::parse(host).ok())
+            .collect::<BTreeSet<_>>()
+        {
+            let names = cache
+                .entry((namespace.clone(), host, class.map(Box::from)))
+                .or_insert_with_key(|key| {
+                    let sets = self
+                        .routes_by_host
+                        .get(&key.1)
+                        .filter_map(|name| self.routes.get(name));
                     Rc::new(
                         sets.filter(is_assigning)
                             .flat_map(|set| lower_case(&set.host_effects.variables))
@@ -184,23 +235,35 @@ impl Store {
                 });
             of_hosts.extend((!names.is_empty()).then(|| names.clone()));
         }
-        let assigned =
-            [&self.shared_variables.of_settings].into_iter().chain(of_hosts.iter().map(|it| &**it));
-        let is_assigned =
-            |name: &str| foreign.own.contains(name) || assigned.clone().any(|names| names.contains(name));
+        let assigned = [&self.shared_variables.of_settings]
+            .into_iter()
+            .chain(of_hosts.iter().map(|it| &**it));
+        let is_assigned = |name: &str| {
+            foreign.own.contains(name) || assigned.clone().any(|names| names.contains(name))
+        };
         let is_defined = |name: &str| {
             self.shared_variables
                 .dependent
                 .get(name)
                 .is_some_and(|needs| needs.iter().all(|it| is_assigned(it)))
         };
-        let named = foreign.names.iter().filter(|name| is_assigned(name) || is_defined(name));
+        let named = foreign
+            .names
+            .iter()
+            .filter(|name| is_assigned(name) || is_defined(name));
         // The other annotations keep the variables of the gateway that a snippet overrides.
         let is_own = |name: &str| {
             name.len() <= MAX_NAME && unknown_variables(&format!("${name}"), &[]).next().is_some()
         };
-        let further = assigned.clone().flatten().take(if foreign.has_field_map { MAX_VARIABLES } else { 0 });
-        named.chain(further.filter(|name| is_own(name))).cloned().collect()
+        let further = assigned.clone().flatten().take(if foreign.has_field_map {
+            MAX_VARIABLES
+        } else {
+            0
+        });
+        named
+            .chain(further.filter(|name| is_own(name)))
+            .cloned()
+            .collect()
     }
 }
 

@@ -2,8 +2,8 @@ use ahash::HashSet;
 
 use super::*;
 use crate::objects::{
-    Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, Metadata, PathType, SecretOrigin,
-    ServicePortRef, TlsHost, TlsSecretName,
+    Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, Metadata, PathType,
+    SecretOrigin, ServicePortRef, TlsHost, TlsSecretName,
 };
 
 fn metadata(namespace: &str, name: &str) -> Metadata {
@@ -16,20 +16,31 @@ fn metadata(namespace: &str, name: &str) -> Metadata {
 }
 
 fn ingress(name: &str, host: &str, secret: &str, service: &str) -> Object {
-    let backend = IngressBackend::Service { name: service.into(), port: ServicePortRef::Number(80) };
+    let backend = IngressBackend::Service {
+        name: service.into(),
+        port: ServicePortRef::Number(80),
+    };
     Object::Ingress(Ingress {
         metadata: metadata("a", name),
         class: None,
         default_backend: None,
         tls: vec![IngressTls {
             index: 0,
-            hosts: vec![TlsHost { index: 0, host: host.into() }],
+            hosts: vec![TlsHost {
+                index: 0,
+                host: host.into(),
+            }],
             secret: TlsSecretName::Named(secret.into()),
         }],
         rules: vec![IngressRule {
             index: 0,
             host: Some(host.into()),
-            paths: vec![IngressPath { index: 0, path: "/".into(), kind: PathType::Prefix, backend }],
+            paths: vec![IngressPath {
+                index: 0,
+                path: "/".into(),
+                kind: PathType::Prefix,
+                backend,
+            }],
         }],
     })
 }
@@ -54,7 +65,11 @@ fn host(pattern: &str) -> HostPattern {
 }
 
 fn cluster(service: &str) -> ClusterKey {
-    ClusterKey { service: ObjectName::new("a", service), port: ServicePortRef::Number(80), by_service: false }
+    ClusterKey {
+        service: ObjectName::new("a", service),
+        port: ServicePortRef::Number(80),
+        by_service: false,
+    }
 }
 
 #[test]
@@ -70,7 +85,10 @@ fn a_changed_secret_affects_hosts_that_refer_to_it() {
     assert_eq!(changes.certificates, HashSet::from_iter([host("one.test")]));
     assert!(changes.hosts.is_empty(), "the routes stay as they are");
     store.apply(Event::Apply(secret("other")));
-    assert_eq!(store.take_changes().certificates, HashSet::from_iter([host("two.test")]));
+    assert_eq!(
+        store.take_changes().certificates,
+        HashSet::from_iter([host("two.test")])
+    );
     assert!(store.take_changes().is_empty());
 }
 
@@ -82,8 +100,14 @@ fn a_changed_ingress_affects_old_and_new_hosts_and_backends() {
 
     store.apply(Event::Apply(ingress("one", "new.test", "tls", "after")));
     let changes = store.take_changes();
-    assert_eq!(changes.hosts, HashSet::from_iter([host("old.test"), host("new.test")]));
-    assert_eq!(changes.clusters, HashSet::from_iter([cluster("before"), cluster("after")]));
+    assert_eq!(
+        changes.hosts,
+        HashSet::from_iter([host("old.test"), host("new.test")])
+    );
+    assert_eq!(
+        changes.clusters,
+        HashSet::from_iter([cluster("before"), cluster("after")])
+    );
     assert!(store.routes_for(&host("old.test")).is_empty());
     assert_eq!(store.clusters().collect::<Vec<_>>(), [&cluster("after")]);
 }
@@ -96,7 +120,10 @@ fn a_changed_service_affects_only_its_backends() {
     store.take_changes();
 
     store.apply(Event::Delete(Kind::Service, ObjectName::new("a", "web")));
-    assert!(store.take_changes().is_empty(), "nothing was there to delete");
+    assert!(
+        store.take_changes().is_empty(),
+        "nothing was there to delete"
+    );
     store.apply(Event::Apply(Object::Service(Service {
         external: Vec::new(),
         metadata: metadata("a", "web"),
@@ -104,7 +131,10 @@ fn a_changed_service_affects_only_its_backends() {
         addresses: Vec::new(),
         ports: Vec::new(),
     })));
-    assert_eq!(store.take_changes().clusters, HashSet::from_iter([cluster("web")]));
+    assert_eq!(
+        store.take_changes().clusters,
+        HashSet::from_iter([cluster("web")])
+    );
 }
 
 #[test]
@@ -119,7 +149,10 @@ fn deleted_objects_affect_the_same_parts_and_leave_the_indexes() {
     assert_eq!(went.ingresses, came.ingresses);
     assert!(store.hosts().is_empty() && store.clusters().next().is_none());
     store.apply(Event::Apply(secret("tls")));
-    assert!(store.take_changes().certificates.is_empty(), "no reference is left");
+    assert!(
+        store.take_changes().certificates.is_empty(),
+        "no reference is left"
+    );
 
     let slice = |service: &str| {
         Object::EndpointSlice(EndpointSlice {
@@ -129,12 +162,18 @@ fn deleted_objects_affect_the_same_parts_and_leave_the_indexes() {
             endpoints: Vec::new(),
         })
     };
-    let slices =
-        |store: &Store, service: &str| store.endpoint_slices_of(&ObjectName::new("a", service)).count();
+    let slices = |store: &Store, service: &str| {
+        store
+            .endpoint_slices_of(&ObjectName::new("a", service))
+            .count()
+    };
     store.apply(Event::Apply(slice("web")));
     store.apply(Event::Apply(slice("mail")));
     assert_eq!((slices(&store, "web"), slices(&store, "mail")), (0, 1));
-    store.apply(Event::Delete(Kind::EndpointSlice, ObjectName::new("a", "slice")));
+    store.apply(Event::Delete(
+        Kind::EndpointSlice,
+        ObjectName::new("a", "slice"),
+    ));
     assert_eq!(slices(&store, "mail"), 0);
 }
 

@@ -12,7 +12,8 @@ use portcullis_snapshot::clusters::ClusterKey;
 use super::budget::Version;
 use super::index::Index;
 use super::objects::{
-    ConfigMap, EndpointSlice, IngressClass, Kind, Object, ObjectName, Pod, PortProtocol, Secret, Service,
+    ConfigMap, EndpointSlice, IngressClass, Kind, Object, ObjectName, Pod, PortProtocol, Secret,
+    Service,
 };
 use super::references::{clusters_of, pem_hosts, service_of, staplable_leaf};
 use super::table::{IndexUpdate, Table};
@@ -36,8 +37,12 @@ impl Store {
         }
         self.set_misplaced((kind, name.clone()), misplaced_on(&object));
         match object {
-            Object::AuthorizationPolicy(new) => self.changes.policies |= self.authorization_policies.put(new),
-            Object::PeerAuthentication(new) => self.changes.policies |= self.peer_authentications.put(new),
+            Object::AuthorizationPolicy(new) => {
+                self.changes.policies |= self.authorization_policies.put(new)
+            }
+            Object::PeerAuthentication(new) => {
+                self.changes.policies |= self.peer_authentications.put(new)
+            }
             Object::RequestAuthentication(new) => {
                 self.changes.policies |= self.request_authentications.put(new)
             }
@@ -86,9 +91,15 @@ impl Store {
         self.set_misplaced((kind, name.clone()), Vec::new());
         match kind {
             Kind::Authorization => self.changes.policies |= self.ready_policies.remove(name),
-            Kind::AuthorizationPolicy => self.changes.policies |= self.authorization_policies.remove(name),
-            Kind::PeerAuthentication => self.changes.policies |= self.peer_authentications.remove(name),
-            Kind::RequestAuthentication => self.changes.policies |= self.request_authentications.remove(name),
+            Kind::AuthorizationPolicy => {
+                self.changes.policies |= self.authorization_policies.remove(name)
+            }
+            Kind::PeerAuthentication => {
+                self.changes.policies |= self.peer_authentications.remove(name)
+            }
+            Kind::RequestAuthentication => {
+                self.changes.policies |= self.request_authentications.remove(name)
+            }
             Kind::BackendTlsPolicy
             | Kind::Gateway
             | Kind::GatewayClass
@@ -158,7 +169,9 @@ impl Store {
         let services = streams::translate(&config_map.metadata.name, &config_map.data, protocol);
         for cluster in services.services.iter().map(StreamService::cluster) {
             self.changes.clusters.insert(cluster.clone());
-            self.streams.by_cluster.file(cluster, &services.config_map, entry);
+            self.streams
+                .by_cluster
+                .file(cluster, &services.config_map, entry);
         }
         self.changes.streams = true;
         (entry == IndexUpdate::In).then(|| services.into())
@@ -174,7 +187,11 @@ impl Store {
     }
 
     fn set_ingress_class(&mut self, name: &ObjectName, new: Option<Arc<IngressClass>>) {
-        let versions: Vec<_> = self.ingress_classes.replace(name, new).map(|(class, _)| class).collect();
+        let versions: Vec<_> = self
+            .ingress_classes
+            .replace(name, new)
+            .map(|(class, _)| class)
+            .collect();
         if let [old, new] = &versions[..]
             && (&old.controller, old.default) == (&new.controller, new.default)
         {
@@ -185,7 +202,13 @@ impl Store {
             Class::Annotated(_) => false,
             Class::None => versions.iter().any(|class| class.default),
         };
-        for set in self.routes.values().filter(is_affected).cloned().collect::<Vec<_>>() {
+        for set in self
+            .routes
+            .values()
+            .filter(is_affected)
+            .cloned()
+            .collect::<Vec<_>>()
+        {
             self.set_routes(set.name(), Some(set.clone()));
         }
     }
@@ -197,20 +220,31 @@ impl Store {
                 self.changes.services.insert(*address);
             }
             self.touch_service(name);
-            self.gateways.touch((Kind::Service, name.clone()), &mut self.changes);
-            self.changes.gateways |= service.metadata.labels.contains_key(gateways::SERVICE_LABEL);
+            self.gateways
+                .touch((Kind::Service, name.clone()), &mut self.changes);
+            self.changes.gateways |= service
+                .metadata
+                .labels
+                .contains_key(gateways::SERVICE_LABEL);
         }
     }
 
     fn set_endpoint_slice(&mut self, name: &ObjectName, new: Option<Arc<EndpointSlice>>) {
         let after = new.as_deref().and_then(service_of);
-        let old = self.endpoint_slices.replace(name, new).find(|(_, entry)| *entry == IndexUpdate::Out);
+        let old = self
+            .endpoint_slices
+            .replace(name, new)
+            .find(|(_, entry)| *entry == IndexUpdate::Out);
         let before = old.and_then(|(old, _)| service_of(&old));
         let has_moved = before != after;
-        for (service, entry) in [(before.filter(|_| has_moved), IndexUpdate::Out), (after, IndexUpdate::In)] {
+        for (service, entry) in [
+            (before.filter(|_| has_moved), IndexUpdate::Out),
+            (after, IndexUpdate::In),
+        ] {
             let Some(service) = service else { continue };
             self.touch_service(&service);
-            self.gateways.touch((Kind::EndpointSlice, service.clone()), &mut self.changes);
+            self.gateways
+                .touch((Kind::EndpointSlice, service.clone()), &mut self.changes);
             if has_moved {
                 self.slices_by_service.file(service, name, entry);
             }
@@ -219,7 +253,10 @@ impl Store {
 
     fn put_secret(&mut self, name: &ObjectName, new: Secret) {
         // The pool may have dropped the previous chain.
-        self.secrets.get(name).into_iter().for_each(|old| self.intermediates.learn(old));
+        self.secrets
+            .get(name)
+            .into_iter()
+            .for_each(|old| self.intermediates.learn(old));
         let new = self.intermediates.complete(&new).unwrap_or(new);
         self.intermediates.learn(&new);
         self.set_secret(name, Some(new.into()));
@@ -240,7 +277,10 @@ impl Store {
 
     pub(super) fn set_routes(&mut self, name: &ObjectName, new: Option<Arc<RouteSet>>) {
         for (set, entry) in self.routes.replace(name, new) {
-            if set.rules().any(|rule| rule.effects.backend.by_service == Some(true)) {
+            if set
+                .rules()
+                .any(|rule| rule.effects.backend.by_service == Some(true))
+            {
                 entry.count(&mut self.routes_by_service);
             }
             if set.effects.oidc.is_some() {
@@ -248,7 +288,9 @@ impl Store {
             }
             self.shared_variables.touch(&set);
             let effects = &set.host_effects;
-            self.changes.hosts.extend(aliases_of(&self.aliasing_by_host, &self.routes, &set));
+            self.changes
+                .hosts
+                .extend(aliases_of(&self.aliasing_by_host, &self.routes, &set));
             for host in set.hosts.iter().map(|rules| &rules.host) {
                 if !effects.aliases.is_empty() {
                     self.aliasing_by_host.file(host.clone(), name, entry);
@@ -262,10 +304,12 @@ impl Store {
             }
             for host in &effects.redirected {
                 self.changes.hosts.insert(host.clone());
-                self.routes_by_redirected_host.file(host.clone(), name, entry);
+                self.routes_by_redirected_host
+                    .file(host.clone(), name, entry);
             }
             for reference in &set.references {
-                self.routes_by_reference.file(reference.clone(), name, entry);
+                self.routes_by_reference
+                    .file(reference.clone(), name, entry);
             }
             for cluster in clusters_of(&set) {
                 self.changes.clusters.insert(cluster.clone());
@@ -292,22 +336,33 @@ impl Store {
 
     fn touch_service(&mut self, service: &ObjectName) {
         self.changes.mesh_services.insert(service.clone());
-        self.changes.clusters.extend(self.gateways.clusters_of(service).cloned());
-        for index in [&self.routes_by_cluster, &self.streams.by_cluster] {
-            let clusters = index.range(ClusterKey::first_of(service));
-            self.changes.clusters.extend(clusters.take_while(|key| key.service == *service).cloned());
-        }
         self.changes
             .clusters
-            .extend(self.backends_of_settings.iter().filter(|key| key.service == *service).cloned());
+            .extend(self.gateways.clusters_of(service).cloned());
+        for index in [&self.routes_by_cluster, &self.streams.by_cluster] {
+            let clusters = index.range(ClusterKey::first_of(service));
+            self.changes
+                .clusters
+                .extend(clusters.take_while(|key| key.service == *service).cloned());
+        }
+        self.changes.clusters.extend(
+            self.backends_of_settings
+                .iter()
+                .filter(|key| key.service == *service)
+                .cloned(),
+        );
     }
 
     pub(super) fn touch_secret(&mut self, secret: &ObjectName) {
         self.touch_references(Kind::Secret, secret);
-        self.changes.policies |=
-            self.request_authentications.active().any(|it| it.ca_secret().as_ref() == Some(secret));
+        self.changes.policies |= self
+            .request_authentications
+            .active()
+            .any(|it| it.ca_secret().as_ref() == Some(secret));
         let pem_hosts = self.secrets.get(secret).map(|secret| pem_hosts(secret));
-        self.changes.certificates.extend(pem_hosts.into_iter().flatten());
+        self.changes
+            .certificates
+            .extend(pem_hosts.into_iter().flatten());
         self.changes.secrets.insert(secret.clone());
     }
 
@@ -315,14 +370,24 @@ impl Store {
     pub(super) fn touch_references(&mut self, kind: Kind, name: &ObjectName) {
         self.gateways.touch((kind, name.clone()), &mut self.changes);
         for used_for in [Use::Certificates, Use::Routes] {
-            let reference = Reference { kind, name: name.clone(), used_for };
-            for set in self.routes_by_reference.get(&reference).filter_map(|name| self.routes.get(name)) {
+            let reference = Reference {
+                kind,
+                name: name.clone(),
+                used_for,
+            };
+            for set in self
+                .routes_by_reference
+                .get(&reference)
+                .filter_map(|name| self.routes.get(name))
+            {
                 let hosts = set.hosts.iter().map(|rules| rules.host.clone());
                 let hosts = hosts.chain(aliases_of(&self.aliasing_by_host, &self.routes, set));
                 match used_for {
                     Use::Certificates => {
                         self.changes.certificates.extend(hosts);
-                        self.changes.certificates.extend(set.host_effects.redirected.iter().cloned());
+                        self.changes
+                            .certificates
+                            .extend(set.host_effects.redirected.iter().cloned());
                     }
                     Use::Routes => {
                         self.changes.hosts.extend(hosts);
@@ -337,14 +402,20 @@ impl Store {
 /// Access annotations on an object above routes, where other implementations read them.
 fn misplaced_on(object: &Object) -> Vec<Diagnostic> {
     use Kind::{Gateway, GatewayClass, IngressClass, ListenerSet, Namespace};
-    if !matches!(object.kind(), Gateway | GatewayClass | IngressClass | ListenerSet | Namespace) {
+    if !matches!(
+        object.kind(),
+        Gateway | GatewayClass | IngressClass | ListenerSet | Namespace
+    ) {
         return Vec::new();
     }
     let metadata = object.metadata();
     let about = ObjectRef::new(object.kind(), &metadata.name);
     let mut found = misplaced::wrong_object(&about, &metadata.annotations, &metadata.labels);
     if let Object::Gateway(gateway) = object {
-        found.extend(misplaced::in_infrastructure(&about, &gateway.service_annotations));
+        found.extend(misplaced::in_infrastructure(
+            &about,
+            &gateway.service_annotations,
+        ));
     }
     found
 }
@@ -355,12 +426,18 @@ fn aliases_of(
     routes: &Table<RouteSet>,
     set: &RouteSet,
 ) -> impl Iterator<Item = HostPattern> {
-    let names: BTreeSet<_> = set.hosts.iter().flat_map(|rules| aliasing.get(&rules.host)).collect();
+    let names: BTreeSet<_> = set
+        .hosts
+        .iter()
+        .flat_map(|rules| aliasing.get(&rules.host))
+        .collect();
     let sets = names.into_iter().filter_map(|name| routes.get(name));
     sets.flat_map(|set| set.host_effects.aliases.iter().cloned())
 }
 
 /// Whether it may contain root certificates or revocation lists of the mesh.
 fn is_about_trust(map: &ConfigMap) -> bool {
-    [ROOT_CERTIFICATES, REVOCATION_LISTS].iter().any(|key| map.data.contains_key(*key))
+    [ROOT_CERTIFICATES, REVOCATION_LISTS]
+        .iter()
+        .any(|key| map.data.contains_key(*key))
 }

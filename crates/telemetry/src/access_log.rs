@@ -137,7 +137,9 @@ pub enum Lines {
 impl Lines {
     pub fn new(settings: &Settings) -> Self {
         match (settings.log_line(), settings.log_format) {
-            (Some(form), _) if settings.log_format_escape_none => Self::Custom(form, Escape::Controls),
+            (Some(form), _) if settings.log_format_escape_none => {
+                Self::Custom(form, Escape::Controls)
+            }
             (Some(form), _) if settings.log_format_escape_json => Self::Custom(form, Escape::Json),
             (Some(form), _) => Self::Custom(form, Escape::Default),
             (None, LogFormat::Text) => Self::Text,
@@ -187,7 +189,14 @@ impl AccessLogs {
         let out = File::from(stdout().as_fd().try_clone_to_owned()?);
         // A regular file takes any write as a whole.
         let is_file = out.metadata().is_ok_and(|metadata| metadata.is_file());
-        Self::with_writes_of(if is_file { usize::MAX } else { writer::PIPE_BUF }, out)
+        Self::with_writes_of(
+            if is_file {
+                usize::MAX
+            } else {
+                writer::PIPE_BUF
+            },
+            out,
+        )
     }
 
     fn with_writes_of(size: usize, out: impl Write + Send + 'static) -> std::io::Result<Self> {
@@ -201,7 +210,11 @@ impl AccessLogs {
     }
 
     pub fn for_worker(&self) -> AccessLog {
-        AccessLog { sender: self.sender.clone(), pending: RefCell::default(), counts: self.counts.clone() }
+        AccessLog {
+            sender: self.sender.clone(),
+            pending: RefCell::default(),
+            counts: self.counts.clone(),
+        }
     }
 
     /// Blocks for the buffered lines, because the writer thread ends with the process. Warns if some remain.
@@ -227,7 +240,11 @@ impl AccessLogs {
 impl AccessLog {
     pub fn write(&self, entry: &AccessLogEntry<'_>, lines: &Lines) {
         let mut pending = self.pending.borrow_mut();
-        let Pending { buffer, time, lines: count } = &mut *pending;
+        let Pending {
+            buffer,
+            time,
+            lines: count,
+        } = &mut *pending;
         time.set(clock::since_epoch());
         if *count == 0 {
             buffer.reserve_exact(BUFFER + LAST_LINE);
@@ -343,11 +360,17 @@ mod tests {
     #[test]
     fn dropped_lines_are_counted() {
         let (sender, _stuck) = sync_channel(0);
-        let logs = AccessLogs { sender, counts: Arc::default() };
+        let logs = AccessLogs {
+            sender,
+            counts: Arc::default(),
+        };
         let log = logs.for_worker();
         log.write(&entry(), &Lines::Json);
         log.write(&entry(), &Lines::Json);
         log.flush();
-        assert_eq!((logs.dropped(), logs.counts.waiting.load(Ordering::Relaxed)), (2, 0));
+        assert_eq!(
+            (logs.dropped(), logs.counts.waiting.load(Ordering::Relaxed)),
+            (2, 0)
+        );
     }
 }

@@ -10,15 +10,25 @@ use crate::traces::reply::{MAX_DELAY, Reply};
 
 /// The first two bytes select the statuses of gRPC and HTTP. The rest is the body, and the value of each other field.
 pub fn otlp_reply(bytes: &[u8]) {
-    let [code, status, rest @ ..] = bytes else { return };
+    let [code, status, rest @ ..] = bytes else {
+        return;
+    };
     let mut fields = HeaderMap::new();
-    let mut add =
-        |name: &'static str, value: &[u8]| HeaderValue::from_bytes(value).map(|it| fields.insert(name, it));
+    let mut add = |name: &'static str, value: &[u8]| {
+        HeaderValue::from_bytes(value).map(|it| fields.insert(name, it))
+    };
     if *code < 128 {
         _ = add("grpc-status", (code % 18).to_string().as_bytes());
     }
     let encoded = BASE64_NOPAD.encode(rest);
-    _ = add("grpc-status-details-bin", if status.is_multiple_of(2) { encoded.as_bytes() } else { rest });
+    _ = add(
+        "grpc-status-details-bin",
+        if status.is_multiple_of(2) {
+            encoded.as_bytes()
+        } else {
+            rest
+        },
+    );
     _ = add("grpc-message", rest);
     _ = add("retry-after", rest);
     let status = StatusCode::from_u16(400 + u16::from(*status)).unwrap_or_default();
@@ -30,10 +40,18 @@ pub fn otlp_reply(bytes: &[u8]) {
         }
         Reply::Refused { error } => error,
     };
-    assert!(text.len() < 4096 && !text.contains(char::is_control), "{text:?}");
+    assert!(
+        text.len() < 4096 && !text.contains(char::is_control),
+        "{text:?}"
+    );
 }
 
 pub fn traceparent(bytes: &[u8]) {
-    let Some(context) = TraceContext::parse(bytes) else { return };
-    assert_eq!(TraceContext::parse(context.to_string().as_bytes()), Some(context));
+    let Some(context) = TraceContext::parse(bytes) else {
+        return;
+    };
+    assert_eq!(
+        TraceContext::parse(context.to_string().as_bytes()),
+        Some(context)
+    );
 }

@@ -63,11 +63,17 @@ impl HandshakeFailures {
             total.add_one();
         }
         let key = (FailedHost::of(host), cause);
-        *bounded_entry(&mut self.unread.lock().unwrap_or_else(PoisonError::into_inner), key) += 1;
+        *bounded_entry(
+            &mut self.unread.lock().unwrap_or_else(PoisonError::into_inner),
+            key,
+        ) += 1;
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (HandshakeCause, u64)> {
-        HandshakeCause::ALL.iter().copied().zip(self.totals.iter().map(Counter::get))
+        HandshakeCause::ALL
+            .iter()
+            .copied()
+            .zip(self.totals.iter().map(Counter::get))
     }
 
     pub fn take_unread(&self) -> HashMap<FailureKey, u64> {
@@ -83,10 +89,18 @@ mod tests {
     fn a_worker_that_is_never_scraped_keeps_a_bounded_number_of_hosts() {
         let failures = HandshakeFailures::default();
         for host in 0..MAX_SERIES + 50 {
-            failures
-                .count(HandshakeCause::Alpn, Some(&HostPattern::parse(&format!("{host}.example")).unwrap()));
+            failures.count(
+                HandshakeCause::Alpn,
+                Some(&HostPattern::parse(&format!("{host}.example")).unwrap()),
+            );
         }
         let unread = failures.take_unread();
-        assert_eq!((unread.len(), unread[&(FailedHost::Other, HandshakeCause::Alpn)]), (MAX_SERIES + 1, 50));
+        assert_eq!(
+            (
+                unread.len(),
+                unread[&(FailedHost::Other, HandshakeCause::Alpn)]
+            ),
+            (MAX_SERIES + 1, 50)
+        );
     }
 }

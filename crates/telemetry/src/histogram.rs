@@ -3,11 +3,14 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Upper bounds of request and response durations, in microseconds: the default buckets of Prometheus.
-pub const DURATION_BOUNDS: [u64; 11] =
-    [5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000];
+pub const DURATION_BOUNDS: [u64; 11] = [
+    5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
+    10_000_000,
+];
 /// Upper bounds of the time to apply a configuration change, in microseconds.
-pub const APPLY_BOUNDS: [u64; 11] =
-    [100, 250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 100_000, 500_000, 1_000_000];
+pub const APPLY_BOUNDS: [u64; 11] = [
+    100, 250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 100_000, 500_000, 1_000_000,
+];
 /// Upper bounds of request and response sizes, in bytes.
 pub const SIZE_BOUNDS: [u64; 11] = [
     100,
@@ -33,11 +36,19 @@ pub struct Histogram {
 
 impl Histogram {
     pub const fn new(bounds: &'static [u64; 11]) -> Self {
-        Self { bounds, counts: [const { AtomicU64::new(0) }; 12], sum: AtomicU64::new(0) }
+        Self {
+            bounds,
+            counts: [const { AtomicU64::new(0) }; 12],
+            sum: AtomicU64::new(0),
+        }
     }
 
     pub fn observe(&self, value: u64) {
-        let bucket = self.bounds.iter().position(|bound| value <= *bound).unwrap_or(self.bounds.len());
+        let bucket = self
+            .bounds
+            .iter()
+            .position(|bound| value <= *bound)
+            .unwrap_or(self.bounds.len());
         if let Some(count) = self.counts.get(bucket) {
             count.fetch_add(1, Ordering::Relaxed);
         }
@@ -66,7 +77,9 @@ mod tests {
     #[test]
     fn values_are_counted_up_to_their_bound() {
         let histogram = Histogram::new(&DURATION_BOUNDS);
-        [5_000, 5_001, 99_000_000].into_iter().for_each(|value| histogram.observe(value));
+        [5_000, 5_001, 99_000_000]
+            .into_iter()
+            .for_each(|value| histogram.observe(value));
         let counts: Vec<_> = histogram.cumulative().collect();
         assert_eq!(counts[0], (Some(5_000), 1));
         assert_eq!(counts[1], (Some(10_000), 2));

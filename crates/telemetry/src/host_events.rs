@@ -33,7 +33,13 @@ pub struct HostError {
 
 impl HostError {
     pub fn new(cause: Cause, status: Option<StatusCode>) -> Self {
-        Self { cause, status, endpoint: None, policy: None, network: None }
+        Self {
+            cause,
+            status,
+            endpoint: None,
+            policy: None,
+            network: None,
+        }
     }
 
     /// Keeps the /24 or /48 of a denied client. The admin port has no authentication, so it shows no full addresses.
@@ -41,13 +47,20 @@ impl HostError {
     pub fn with_client(self, client: IpAddr) -> Self {
         let client = client.to_canonical();
         let network = IpNet::new(client, if client.is_ipv4() { 24 } else { 48 }).ok();
-        Self { network: network.filter(|_| self.is_denial()).map(|network| network.trunc()), ..self }
+        Self {
+            network: network
+                .filter(|_| self.is_denial())
+                .map(|network| network.trunc()),
+            ..self
+        }
     }
 
     /// Whether access control or a limit rejected the client.
     pub fn is_denial(&self) -> bool {
-        matches!(self.status, Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
-            || matches!(self.cause, Cause::Refusal(reason) if reason.is_denial())
+        matches!(
+            self.status,
+            Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+        ) || matches!(self.cause, Cause::Refusal(reason) if reason.is_denial())
     }
 }
 
@@ -58,7 +71,9 @@ pub struct HandshakeCounts {
 }
 
 /// Identifies a certificate with its chain.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct CertificateId(u64);
 
 impl CertificateId {
@@ -101,12 +116,22 @@ impl HostEvents {
         failure: Option<HandshakeCause>,
     ) {
         if let Some(cause) = failure {
-            self.add_errors(host.clone(), HostError::new(Cause::Handshake(cause), None), 1);
+            self.add_errors(
+                host.clone(),
+                HostError::new(Cause::Handshake(cause), None),
+                1,
+            );
         }
-        let judged = certificate.filter(|_| failure.is_none_or(HandshakeCause::is_certificate_alert));
-        let handshake =
-            HandshakeCounts { completed: failure.is_none().into(), failed: failure.is_some().into() };
-        self.handshakes.entry((host, judged)).or_default().add(handshake);
+        let judged =
+            certificate.filter(|_| failure.is_none_or(HandshakeCause::is_certificate_alert));
+        let handshake = HandshakeCounts {
+            completed: failure.is_none().into(),
+            failed: failure.is_some().into(),
+        };
+        self.handshakes
+            .entry((host, judged))
+            .or_default()
+            .add(handshake);
     }
 }
 
@@ -142,7 +167,11 @@ mod tests {
     use crate::reasons::Reason;
 
     fn denied(client: IpAddr) -> HostError {
-        HostError::new(Cause::Refusal(Reason::SourceDenied), Some(StatusCode::FORBIDDEN)).with_client(client)
+        HostError::new(
+            Cause::Refusal(Reason::SourceDenied),
+            Some(StatusCode::FORBIDDEN),
+        )
+        .with_client(client)
     }
 
     #[test]
@@ -150,7 +179,10 @@ mod tests {
         let network = |client: &str| denied(client.parse().unwrap()).network.unwrap().to_string();
         assert_eq!(network("::ffff:203.0.113.7"), "203.0.113.0/24");
         assert_eq!(network("2001:db8:1:2::3"), "2001:db8:1::/48");
-        let failed = HostError::new(Cause::Exchange("upstream_closed"), Some(StatusCode::BAD_GATEWAY));
+        let failed = HostError::new(
+            Cause::Exchange("upstream_closed"),
+            Some(StatusCode::BAD_GATEWAY),
+        );
         assert_eq!(failed.with_client(Ipv4Addr::LOCALHOST.into()).network, None);
     }
 
@@ -158,7 +190,11 @@ mod tests {
     fn clients_from_many_networks_leave_room_for_other_hosts() {
         let mut events = HostEvents::default();
         for network in 0..10_000 {
-            events.add_errors(HostPattern::Any, denied(Ipv4Addr::from_bits(network << 8).into()), 1);
+            events.add_errors(
+                HostPattern::Any,
+                denied(Ipv4Addr::from_bits(network << 8).into()),
+                1,
+            );
         }
         assert_eq!(events.errors.values().sum::<u64>(), 10_000);
         assert_eq!(events.errors.len(), MAX_ERRORS / 2 + 1);

@@ -82,20 +82,33 @@ impl Logging {
         destination: Destination,
     ) -> Result<(impl Subscriber + Send + Sync + 'static, Self), LoggingError> {
         let out = Out::start(out, destination)?;
-        let (lines, format): (Lines, _) = reload::Layer::new(format_layer(settings.log_format, &out));
+        let (lines, format): (Lines, _) =
+            reload::Layer::new(format_layer(settings.log_format, &out));
         let (level, handle) = reload::Layer::new(targets(settings.log_level));
-        let subscriber = Registry::default().with(lines).with(level).with(Repeats::default());
+        let subscriber = Registry::default()
+            .with(lines)
+            .with(level)
+            .with(Repeats::default());
         let level = move |targets| {
             // Fails only if the subscriber has been dropped.
             let _ = handle.reload(targets);
         };
-        Ok((subscriber, Self { level: Box::new(level), format, out }))
+        Ok((
+            subscriber,
+            Self {
+                level: Box::new(level),
+                format,
+                out,
+            },
+        ))
     }
 
     /// Applies the level and format of `settings`.
     pub fn set(&self, settings: &Settings) {
         (self.level)(targets(settings.log_level));
-        let _ = self.format.reload(format_layer(settings.log_format, &self.out));
+        let _ = self
+            .format
+            .reload(format_layer(settings.log_format, &self.out));
     }
 
     /// Waits until the lines so far are written, for a second at most.
@@ -129,7 +142,10 @@ fn targets(level: LogLevel) -> Targets {
 }
 
 fn format_layer(format: LogFormat, out: &Out) -> FormatLayer {
-    let layer = fmt::layer().with_ansi(false).with_target(false).with_writer(out.clone());
+    let layer = fmt::layer()
+        .with_ansi(false)
+        .with_target(false)
+        .with_writer(out.clone());
     match (format, out.destination) {
         (LogFormat::Text, Destination::Stream) => layer.boxed(),
         (LogFormat::Text, Destination::Journal) => layer.without_time().boxed(),
@@ -160,8 +176,13 @@ enum Message {
 impl Out {
     fn start(out: impl Write + Send + 'static, destination: Destination) -> io::Result<Self> {
         let (sender, receiver) = sync_channel(WAITING);
-        std::thread::Builder::new().name("log".into()).spawn(move || write_all(&receiver, out))?;
-        Ok(Self { queue: sender, destination })
+        std::thread::Builder::new()
+            .name("log".into())
+            .spawn(move || write_all(&receiver, out))?;
+        Ok(Self {
+            queue: sender,
+            destination,
+        })
     }
 
     fn flush(&self) {
@@ -189,11 +210,17 @@ impl<'a> MakeWriter<'a> for Out {
     type Writer = LineWriter<'a>;
 
     fn make_writer(&'a self) -> LineWriter<'a> {
-        LineWriter { queue: &self.queue, prefix: "" }
+        LineWriter {
+            queue: &self.queue,
+            prefix: "",
+        }
     }
 
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> LineWriter<'a> {
-        LineWriter { queue: &self.queue, prefix: self.destination.prefix(*metadata.level()) }
+        LineWriter {
+            queue: &self.queue,
+            prefix: self.destination.prefix(*metadata.level()),
+        }
     }
 }
 
@@ -227,7 +254,12 @@ struct Window {
 
 impl Window {
     fn new(started: Instant) -> Self {
-        Self { started, written: 0, reserves: HashMap::new(), held_back: 0 }
+        Self {
+            started,
+            written: 0,
+            reserves: HashMap::new(),
+            held_back: 0,
+        }
     }
 
     fn take_reserve(&mut self, namespace: String) -> bool {
@@ -253,10 +285,14 @@ impl Repeats {
         let window = windows.entry(line).or_insert_with(|| Window::new(now));
         if now.saturating_duration_since(window.started) >= WINDOW {
             let held_back = window.held_back;
-            *window = Window { written: 1, ..Window::new(now) };
+            *window = Window {
+                written: 1,
+                ..Window::new(now)
+            };
             return (true, held_back);
         }
-        let admitted = window.written < burst || namespace().is_some_and(|it| window.take_reserve(it));
+        let admitted =
+            window.written < burst || namespace().is_some_and(|it| window.take_reserve(it));
         window.written += u32::from(admitted);
         window.held_back += u64::from(!admitted);
         (admitted, 0)
@@ -271,7 +307,9 @@ fn namespace_of(event: &Event<'_>) -> Option<String> {
             if self.0.is_none() && OBJECT_FIELDS.contains(&field.name()) {
                 let object = format!("{value:?}");
                 let before_name = object.rsplit_once('/').map(|(before, _)| before);
-                self.0 = before_name.and_then(|it| it.rsplit([' ', '/']).next()).map(str::to_owned);
+                self.0 = before_name
+                    .and_then(|it| it.rsplit([' ', '/']).next())
+                    .map(str::to_owned);
             }
         }
     }
@@ -283,11 +321,23 @@ fn namespace_of(event: &Event<'_>) -> Option<String> {
 impl<S: Subscriber> Layer<S> for Repeats {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        let burst = if metadata.target() == IN_BULK { BULK_BURST } else { BURST };
-        let (admitted, held_back) =
-            self.admit(metadata.callsite(), burst, || namespace_of(event), Instant::now());
+        let burst = if metadata.target() == IN_BULK {
+            BULK_BURST
+        } else {
+            BURST
+        };
+        let (admitted, held_back) = self.admit(
+            metadata.callsite(),
+            burst,
+            || namespace_of(event),
+            Instant::now(),
+        );
         if held_back > 0 {
-            let place = format_args!("{}:{}", metadata.file().unwrap_or("?"), metadata.line().unwrap_or(0));
+            let place = format_args!(
+                "{}:{}",
+                metadata.file().unwrap_or("?"),
+                metadata.line().unwrap_or(0)
+            );
             tracing::warn!(held_back, %place, "suppressed repeated log lines like the next one");
         }
         admitted
@@ -319,7 +369,11 @@ mod tests {
         written_to(Destination::Stream, settings, log)
     }
 
-    fn written_to(destination: Destination, settings: &Settings, log: impl FnOnce(&Logging)) -> String {
+    fn written_to(
+        destination: Destination,
+        settings: &Settings,
+        log: impl FnOnce(&Logging),
+    ) -> String {
         let sink = Sink::default();
         let (subscriber, logging) = Logging::new(settings, sink.clone(), destination).unwrap();
         tracing::subscriber::with_default(subscriber, || log(&logging));
@@ -332,14 +386,20 @@ mod tests {
         let text = written(&Settings::default(), |logging| {
             tracing::debug!("too detailed");
             tracing::info!(port = 80, "first");
-            let json =
-                Settings { log_level: LogLevel::Debug, log_format: LogFormat::Json, ..Settings::default() };
+            let json = Settings {
+                log_level: LogLevel::Debug,
+                log_format: LogFormat::Json,
+                ..Settings::default()
+            };
             logging.set(&json);
             tracing::debug!(port = 443, "second");
         });
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(lines.len(), 2, "{text}");
-        assert!(lines[0].contains(" INFO ") && lines[0].ends_with("first port=80"), "{text}");
+        assert!(
+            lines[0].contains(" INFO ") && lines[0].ends_with("first port=80"),
+            "{text}"
+        );
         let json: serde_json::Value = serde_json::from_str(lines[1]).unwrap();
         assert_eq!(
             (&json["level"], &json["message"], &json["port"]),
@@ -349,7 +409,10 @@ mod tests {
 
     #[test]
     fn the_journal_gets_priorities_and_no_second_timestamp() {
-        let settings = Settings { log_level: LogLevel::Debug, ..Settings::default() };
+        let settings = Settings {
+            log_level: LogLevel::Debug,
+            ..Settings::default()
+        };
         let text = written_to(Destination::Journal, &settings, |_| {
             tracing::error!("a");
             tracing::warn!("b");
@@ -361,21 +424,30 @@ mod tests {
 
     #[test]
     fn json_keeps_its_fields_in_the_journal() {
-        let settings = Settings { log_format: LogFormat::Json, ..Settings::default() };
+        let settings = Settings {
+            log_format: LogFormat::Json,
+            ..Settings::default()
+        };
         let text = written_to(Destination::Journal, &settings, |_| tracing::error!("a"));
         assert!(text.starts_with(r#"<3>{"timestamp":"#), "{text}");
     }
 
     #[test]
     fn debug_output_of_libraries_is_not_logged() {
-        let settings = Settings { log_level: LogLevel::Trace, ..Settings::default() };
+        let settings = Settings {
+            log_level: LogLevel::Trace,
+            ..Settings::default()
+        };
         let text = written(&settings, |_| {
             tracing::trace!(target: "h2::codec", "authorization: Bearer abc");
             tracing::warn!(target: "h2::codec", "worth a line");
             tracing::trace!("own");
         });
         assert!(!text.contains("Bearer"), "{text}");
-        assert!(text.contains("worth a line") && text.contains("own"), "{text}");
+        assert!(
+            text.contains("worth a line") && text.contains("own"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -392,26 +464,48 @@ mod tests {
 
     #[test]
     fn suppressed_lines_are_reported_with_the_next_line() {
-        let metadata = tracing::callsite!(name: "x", kind: tracing::metadata::Kind::EVENT, fields: );
+        let metadata =
+            tracing::callsite!(name: "x", kind: tracing::metadata::Kind::EVENT, fields: );
         let line = tracing::callsite::Callsite::metadata(metadata).callsite();
         let (repeats, start) = (Repeats::default(), Instant::now());
         for count in 0..30 {
-            assert_eq!(repeats.admit(line.clone(), BURST, || None, start), (count < BURST, 0));
+            assert_eq!(
+                repeats.admit(line.clone(), BURST, || None, start),
+                (count < BURST, 0)
+            );
         }
-        assert_eq!(repeats.admit(line.clone(), BURST, || None, start + WINDOW), (true, 10));
-        assert_eq!(repeats.admit(line, BURST, || None, start + WINDOW), (true, 0));
+        assert_eq!(
+            repeats.admit(line.clone(), BURST, || None, start + WINDOW),
+            (true, 10)
+        );
+        assert_eq!(
+            repeats.admit(line, BURST, || None, start + WINDOW),
+            (true, 0)
+        );
     }
 
     #[test]
     fn no_client_can_forge_a_line() {
         for log_format in [LogFormat::Text, LogFormat::Json] {
-            let settings = Settings { log_format, ..Settings::default() };
+            let settings = Settings {
+                log_format,
+                ..Settings::default()
+            };
             let path = "/a\nERROR forged\x1b[2J\x7f\u{9b}\u{202e}";
-            let text = written(&settings, |_| tracing::info!(path, shown = %path, "refused {path}"));
+            let text = written(
+                &settings,
+                |_| tracing::info!(path, shown = %path, "refused {path}"),
+            );
             let line = text.strip_suffix('\n').unwrap();
-            assert!(!line.contains(portcullis_base::text::is_unprintable), "{text:?}");
+            assert!(
+                !line.contains(portcullis_base::text::is_unprintable),
+                "{text:?}"
+            );
             if log_format == LogFormat::Json {
-                assert_eq!(serde_json::from_str::<serde_json::Value>(line).unwrap()["shown"], path);
+                assert_eq!(
+                    serde_json::from_str::<serde_json::Value>(line).unwrap()["shown"],
+                    path
+                );
             }
         }
     }
@@ -424,7 +518,10 @@ mod tests {
             log("quiet");
             (0..1000).for_each(|number| log(&format!("n{number}")));
         });
-        assert_eq!(text.matches("busy/").count(), (BURST + RESERVE_PER_NAMESPACE) as usize);
+        assert_eq!(
+            text.matches("busy/").count(),
+            (BURST + RESERVE_PER_NAMESPACE) as usize
+        );
         assert_eq!(text.matches("quiet/").count(), 1);
         assert_eq!(text.matches("Ingress n").count(), MAX_RESERVES - 2);
     }

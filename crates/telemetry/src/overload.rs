@@ -94,7 +94,10 @@ impl OverloadStats {
     }
 
     pub fn backend(&self) -> Option<String> {
-        self.backend.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.backend
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 

@@ -30,8 +30,11 @@ impl PolicyStats {
         let mut counts = self.decided.lock().unwrap_or_else(PoisonError::into_inner);
         for (policy, reason, count) in decided {
             let key = (policy, reason);
-            let key =
-                if counts.len() < MAX_SERIES || counts.contains_key(&key) { key } else { (None, key.1) };
+            let key = if counts.len() < MAX_SERIES || counts.contains_key(&key) {
+                key
+            } else {
+                (None, key.1)
+            };
             *counts.entry(key).or_default() += count;
         }
     }
@@ -39,12 +42,18 @@ impl PolicyStats {
     /// Policy, reason and count, sorted.
     pub fn read(&self) -> Vec<(Option<ObjectName>, &'static str, u64)> {
         let counts = self.decided.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.iter().map(|((policy, reason), count)| (policy.clone(), *reason, *count)).collect()
+        counts
+            .iter()
+            .map(|((policy, reason), count)| (policy.clone(), *reason, *count))
+            .collect()
     }
 
     /// Policies beyond the limit are ignored, because a dry-run count without the policy name is useless.
     pub fn add_dry_run(&self, dry_run_results: impl Iterator<Item = (DryRunResult, u64)>) {
-        let mut counts = self.dry_run_results.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self
+            .dry_run_results
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         for (tried, count) in dry_run_results {
             if counts.len() < MAX_SERIES || counts.contains_key(&tried) {
                 *counts.entry(tried).or_default() += count;
@@ -53,6 +62,9 @@ impl PolicyStats {
     }
 
     pub fn read_dry_run(&self) -> BTreeMap<DryRunResult, u64> {
-        self.dry_run_results.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.dry_run_results
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }

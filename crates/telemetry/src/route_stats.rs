@@ -16,8 +16,15 @@ use super::histogram::{DURATION_BOUNDS, Histogram, SIZE_BOUNDS};
 /// Combinations of method and status with a counter of their own. Further ones are counted by status class, with the
 /// method `OTHER`.
 const SLOTS: usize = 24;
-const METHODS: &[Method] =
-    &[Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE, Method::OPTIONS];
+const METHODS: &[Method] = &[
+    Method::GET,
+    Method::HEAD,
+    Method::POST,
+    Method::PUT,
+    Method::PATCH,
+    Method::DELETE,
+    Method::OPTIONS,
+];
 
 /// Requests with one method and status after which a route counts as busy.
 const BUSY: u64 = 1 << 16;
@@ -47,7 +54,10 @@ struct Shards {
 
 impl Shards {
     fn of_this_worker(&self) -> &Counters {
-        let own = WORKER.get().checked_sub(1).and_then(|index| self.others.get()?.get(index));
+        let own = WORKER
+            .get()
+            .checked_sub(1)
+            .and_then(|index| self.others.get()?.get(index));
         own.map_or(&self.first, |own| own.get_or_init(Box::default))
     }
 }
@@ -93,7 +103,9 @@ impl RouteStats {
         let shards = self.0.get_or_init(Box::default);
         let counters = shards.of_this_worker();
         if counters.count(request.method, request.status) == BUSY {
-            shards.others.get_or_init(|| (1..SHARDS).map(|_| OnceLock::new()).collect());
+            shards
+                .others
+                .get_or_init(|| (1..SHARDS).map(|_| OnceLock::new()).collect());
         }
         counters.request_duration.observe(micros(request.duration));
         if let Some(upstream) = request.upstream {
@@ -112,20 +124,34 @@ impl RouteStats {
         measured: &Measured,
     ) {
         let counters = self.0.get_or_init(Box::default).of_this_worker();
-        if let Some(series) = counters.series.get_or_init(Box::default).get(counters.position(method, status))
+        if let Some(series) = counters
+            .series
+            .get_or_init(Box::default)
+            .get(counters.position(method, status))
         {
-            series.get_or_init(|| Box::new(Series::new(buckets))).observe(measured);
+            series
+                .get_or_init(|| Box::new(Series::new(buckets)))
+                .observe(measured);
         }
     }
 
     pub fn observe_connect(&self, duration: Duration) {
-        self.0.get_or_init(Box::default).of_this_worker().connect_duration.observe(micros(duration));
+        self.0
+            .get_or_init(Box::default)
+            .of_this_worker()
+            .connect_duration
+            .observe(micros(duration));
     }
 
     /// The sets of counters to add up; none before the first request.
     pub fn counters(&self) -> impl Iterator<Item = &Counters> {
         self.0.get().into_iter().flat_map(|shards| {
-            let others = shards.others.get().into_iter().flatten().filter_map(OnceLock::get);
+            let others = shards
+                .others
+                .get()
+                .into_iter()
+                .flatten()
+                .filter_map(OnceLock::get);
             others.map(|counters| &**counters).chain([&shards.first])
         })
     }
@@ -151,15 +177,28 @@ impl Counters {
     /// Count by method (`OTHER` for unusual ones) and status; the status is a class such as `2xx` for combinations
     /// without a counter of their own.
     pub fn requests(&self) -> impl Iterator<Item = (&'static str, String, u64)> {
-        let counts = self.requests.iter().map(|slot| &slot.count).chain(&self.other).enumerate();
-        let counts =
-            counts.map(|(at, count)| (at, count.load(Ordering::Relaxed))).filter(|(_, count)| *count > 0);
-        counts.filter_map(|(at, count)| self.labels(at).map(|(method, status)| (method, status, count)))
+        let counts = self
+            .requests
+            .iter()
+            .map(|slot| &slot.count)
+            .chain(&self.other)
+            .enumerate();
+        let counts = counts
+            .map(|(at, count)| (at, count.load(Ordering::Relaxed)))
+            .filter(|(_, count)| *count > 0);
+        counts.filter_map(|(at, count)| {
+            self.labels(at)
+                .map(|(method, status)| (method, status, count))
+        })
     }
 
     /// The histograms of `nginx-metrics`, with the labels of [`Self::requests`].
     pub fn series(&self) -> impl Iterator<Item = (&'static str, String, &Series)> {
-        let all = self.series.get().into_iter().flat_map(|all| all.iter().enumerate());
+        let all = self
+            .series
+            .get()
+            .into_iter()
+            .flat_map(|all| all.iter().enumerate());
         let used = all.filter_map(|(at, series)| Some((series.get()?, self.labels(at)?)));
         used.map(|(series, (method, status))| (method, status, &**series))
     }
@@ -170,23 +209,32 @@ impl Counters {
             return Some(("OTHER", format!("{}xx", at - SLOTS + 1)));
         };
         let key = slot.key.load(Ordering::Relaxed).checked_sub(1)?;
-        let method = usize::try_from(key >> 16).ok().and_then(|index| METHODS.get(index)).map(Method::as_str);
+        let method = usize::try_from(key >> 16)
+            .ok()
+            .and_then(|index| METHODS.get(index))
+            .map(Method::as_str);
         Some((method.unwrap_or("OTHER"), (key & 0xffff).to_string()))
     }
 
     /// Forwarded requests that opened no connection. A connection is counted before its request, so the difference
     /// can shrink for a moment; a counter must not.
     pub fn reused_connections(&self) -> u64 {
-        let total = |histogram: &Histogram| histogram.cumulative().last().map_or(0, |(_, count)| count);
+        let total =
+            |histogram: &Histogram| histogram.cumulative().last().map_or(0, |(_, count)| count);
         let reused = total(&self.response_duration).saturating_sub(total(&self.connect_duration));
         self.reused.fetch_max(reused, Ordering::Relaxed).max(reused)
     }
 
     /// Count by status class, from 1xx to 5xx.
     pub fn by_class(&self) -> [u64; 5] {
-        let mut classes = self.other.each_ref().map(|count| count.load(Ordering::Relaxed));
+        let mut classes = self
+            .other
+            .each_ref()
+            .map(|count| count.load(Ordering::Relaxed));
         for slot in &self.requests {
-            let Some(key) = slot.key.load(Ordering::Relaxed).checked_sub(1) else { break };
+            let Some(key) = slot.key.load(Ordering::Relaxed).checked_sub(1) else {
+                break;
+            };
             if let Some(class) = classes.get_mut(usize::from(key as u16 / 100).saturating_sub(1)) {
                 *class += slot.count.load(Ordering::Relaxed);
             }
@@ -197,18 +245,28 @@ impl Counters {
     /// Returns the previous count.
     fn count(&self, method: &Method, status: StatusCode) -> u64 {
         let at = self.position(method, status);
-        let count = self.requests.get(at).map(|slot| &slot.count).or_else(|| self.other.get(at - SLOTS));
+        let count = self
+            .requests
+            .get(at)
+            .map(|slot| &slot.count)
+            .or_else(|| self.other.get(at - SLOTS));
         count.map_or(0, |count| count.fetch_add(1, Ordering::Relaxed))
     }
 
     /// The slot for a method and status, or after the slots that of the status class.
     #[inline]
     fn position(&self, method: &Method, status: StatusCode) -> usize {
-        let method = METHODS.iter().position(|known| known == method).unwrap_or(METHODS.len());
+        let method = METHODS
+            .iter()
+            .position(|known| known == method)
+            .unwrap_or(METHODS.len());
         let key = ((method as u64) << 16 | u64::from(status.as_u16())) + 1;
         for (at, slot) in self.requests.iter().enumerate() {
             let seen = match slot.key.load(Ordering::Relaxed) {
-                0 => match slot.key.compare_exchange(0, key, Ordering::Relaxed, Ordering::Relaxed) {
+                0 => match slot
+                    .key
+                    .compare_exchange(0, key, Ordering::Relaxed, Ordering::Relaxed)
+                {
                     Ok(_) => key,
                     Err(taken) => taken,
                 },
@@ -233,7 +291,14 @@ mod tests {
     fn observe(stats: &RouteStats, method: &Method, status: u16) {
         let status = StatusCode::from_u16(status).unwrap();
         let duration = Duration::from_millis(7);
-        stats.observe(&Observation { method, status, duration, upstream: None, received: 0, sent: 1024 });
+        stats.observe(&Observation {
+            method,
+            status,
+            duration,
+            upstream: None,
+            received: 0,
+            sent: 1024,
+        });
     }
 
     #[test]
@@ -244,7 +309,10 @@ mod tests {
         observe(&stats, &Method::GET, 200);
         observe(&stats, &Method::from_bytes(b"PROPFIND").unwrap(), 207);
         let requests: Vec<_> = stats.counters().flat_map(Counters::requests).collect();
-        assert_eq!(requests, [("GET", "200".into(), 2), ("OTHER", "207".into(), 1)]);
+        assert_eq!(
+            requests,
+            [("GET", "200".into(), 2), ("OTHER", "207".into(), 1)]
+        );
     }
 
     #[test]
@@ -255,7 +323,10 @@ mod tests {
                 set_worker(worker);
                 (0..requests).for_each(|_| observe(&stats, &Method::GET, 200));
             }
-            stats.counters().map(|counters| counters.by_class()[1]).collect::<Vec<_>>()
+            stats
+                .counters()
+                .map(|counters| counters.by_class()[1])
+                .collect::<Vec<_>>()
         };
         assert_eq!(counts_after(10), [30]);
         assert_eq!(counts_after(BUSY), [BUSY, BUSY, BUSY + 30]);
@@ -268,6 +339,9 @@ mod tests {
         let requests: Vec<_> = stats.counters().flat_map(Counters::requests).collect();
         assert_eq!(requests.len(), SLOTS + 1);
         assert_eq!(requests.iter().map(|(_, _, count)| count).sum::<u64>(), 100);
-        assert_eq!(requests.last().unwrap(), &("OTHER", "2xx".into(), 100 - SLOTS as u64));
+        assert_eq!(
+            requests.last().unwrap(),
+            &("OTHER", "2xx".into(), 100 - SLOTS as u64)
+        );
     }
 }

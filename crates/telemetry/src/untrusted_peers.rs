@@ -17,10 +17,14 @@ impl UntrustedPeers {
     /// Called when a request is redirected to HTTPS although the peer reports it as HTTPS.
     pub fn note(&self, peer: IpAddr) {
         let length = if peer.is_ipv4() { 24 } else { 64 };
-        let Ok(network) = IpNet::new(peer, length).map(|network| network.trunc()) else { return };
-        let is_new = |known: &BTreeSet<IpNet>| known.len() < MAX_NETWORKS && !known.contains(&network);
+        let Ok(network) = IpNet::new(peer, length).map(|network| network.trunc()) else {
+            return;
+        };
+        let is_new =
+            |known: &BTreeSet<IpNet>| known.len() < MAX_NETWORKS && !known.contains(&network);
         if is_new(&self.0.borrow()) {
-            self.0.send_if_modified(|known| is_new(known) && known.insert(network));
+            self.0
+                .send_if_modified(|known| is_new(known) && known.insert(network));
         }
     }
 
@@ -40,7 +44,10 @@ mod tests {
         for last in [1, 2] {
             peers.note([198, 51, 100, last].into());
         }
-        assert_eq!(*networks.borrow_and_update(), ["198.51.100.0/24".parse().unwrap()].into());
+        assert_eq!(
+            *networks.borrow_and_update(),
+            ["198.51.100.0/24".parse().unwrap()].into()
+        );
         peers.note([198, 51, 100, 3].into());
         assert!(!networks.has_changed().unwrap());
         (0..100).for_each(|third| peers.note([10, 0, third, 1].into()));

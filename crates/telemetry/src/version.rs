@@ -25,5 +25,8 @@ pub fn full() -> &'static str {
 
 /// Such as `0.2.0 (1a2b3c4d)`.
 pub fn describe(number: &str, commit: Option<&str>) -> String {
-    commit.map_or_else(|| number.to_owned(), |commit| format!("{number} ({commit})"))
+    commit.map_or_else(
+        || number.to_owned(),
+        |commit| format!("{number} ({commit})"),
+    )
 }

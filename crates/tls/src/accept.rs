@@ -96,7 +96,9 @@ impl Hello<'_> {
     /// The requested server name in canonical form; `None` without SNI or if it is an IP address.
     pub fn server_name(&self) -> Option<Cow<'_, str>> {
         // rustls returns no name for an address.
-        self.0.server_name().and_then(|name| canonical_host(name).ok())
+        self.0
+            .server_name()
+            .and_then(|name| canonical_host(name).ok())
     }
 
     pub(super) fn host_name(&self) -> Option<HostName> {
@@ -105,7 +107,9 @@ impl Hello<'_> {
 
     /// Whether the only offered protocol is that of TLS-ALPN-01 (RFC 8737, section 3).
     pub fn is_acme_validation(&self) -> bool {
-        self.0.alpn().is_some_and(|offered| offered.eq([acme::PROTOCOL]))
+        self.0
+            .alpn()
+            .is_some_and(|offered| offered.eq([acme::PROTOCOL]))
     }
 
     /// The key types of certificates that the client accepts under `policy`.
@@ -179,7 +183,10 @@ impl HandshakeError {
 
     /// `error` is one of rustls or of the socket.
     pub(super) fn failed(error: io::Error) -> Self {
-        Self::Failed(causes::tls_error(&error).map_or(HandshakeCause::Aborted, causes::of_error), error)
+        Self::Failed(
+            causes::tls_error(&error).map_or(HandshakeCause::Aborted, causes::of_error),
+            error,
+        )
     }
 }
 
@@ -191,22 +198,35 @@ pub async fn accept<P>(
     let start = {
         let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), incoming);
         let hello = (&mut acceptor).await;
-        hello.map_err(|error| match acceptor.take_io().and_then(Incoming::into_unsupported) {
-            Some(Unsupported::Plaintext(plaintext)) => HandshakeError::Plaintext(Box::new(plaintext)),
-            Some(Unsupported::ObsoleteTls(name)) if causes::tls_error(&error).is_some() => {
-                HandshakeError::ObsoleteVersion(name)
-            }
-            _ => hello_error(error),
-        })?
+        hello.map_err(
+            |error| match acceptor.take_io().and_then(Incoming::into_unsupported) {
+                Some(Unsupported::Plaintext(plaintext)) => {
+                    HandshakeError::Plaintext(Box::new(plaintext))
+                }
+                Some(Unsupported::ObsoleteTls(name)) if causes::tls_error(&error).is_some() => {
+                    HandshakeError::ObsoleteVersion(name)
+                }
+                _ => hello_error(error),
+            },
+        )?
     };
     let Incoming { stream, read, .. } = start.io;
     let mut start = StartHandshake::from_parts(start.accepted, stream);
     let answer = decide(&Hello(start.client_hello()));
-    let HandshakeParameters { mut identity, mut certified, stapled, is_relayed } = match answer {
+    let HandshakeParameters {
+        mut identity,
+        mut certified,
+        stapled,
+        is_relayed,
+    } = match answer {
         Ok(HelloAction::Handshake(decision)) => decision,
         Ok(HelloAction::Passthrough(to)) => {
             let sent = read.unwrap_or_default();
-            return Ok(AcceptOutcome::Passthrough(PassthroughConnection { stream: start.io, sent, to }));
+            return Ok(AcceptOutcome::Passthrough(PassthroughConnection {
+                stream: start.io,
+                sent,
+                to,
+            }));
         }
         Ok(HelloAction::Challenge(challenge)) => {
             Box::pin(challenge.answer(start)).await;
@@ -231,7 +251,10 @@ pub async fn accept<P>(
     }
     let mut config = identity.policy.for_certificate(certified);
     if is_relayed {
-        accept_any_protocol(&mut Arc::make_mut(&mut config).alpn_protocols, &start.client_hello());
+        accept_any_protocol(
+            &mut Arc::make_mut(&mut config).alpn_protocols,
+            &start.client_hello(),
+        );
     }
     let mut stream = match start.accepted.into_connection(config) {
         Ok(session) => TlsStream::new(start.io, session),
@@ -242,10 +265,15 @@ pub async fn accept<P>(
             let _ = start.io.write_all(&record).await;
             let cause = match causes::of_error(&error) {
                 // rustls checks groups first, and a client without ECDHE suites has no reason to offer any.
-                HandshakeCause::KeyExchangeGroup if !shares_cipher_suite => HandshakeCause::CipherSuite,
+                HandshakeCause::KeyExchangeGroup if !shares_cipher_suite => {
+                    HandshakeCause::CipherSuite
+                }
                 cause => cause,
             };
-            return Err(HandshakeError::Failed(cause, io::Error::new(io::ErrorKind::InvalidData, error)));
+            return Err(HandshakeError::Failed(
+                cause,
+                io::Error::new(io::ErrorKind::InvalidData, error),
+            ));
         }
     };
     let (completed, verification) = match identity.policy.authorities() {
@@ -260,11 +288,15 @@ pub async fn accept<P>(
         Some(ProtocolVersion::TLSv1_3) => "TLSv1.3",
         _ => "",
     };
-    identity.cipher =
-        session.negotiated_cipher_suite().map_or("", |it| super::policy::openssl_name(it.suite()));
+    identity.cipher = session
+        .negotiated_cipher_suite()
+        .map_or("", |it| super::policy::openssl_name(it.suite()));
     let resumed = session.handshake_kind() == Some(HandshakeKind::Resumed);
     if !resumed {
-        identity.client = identity.policy.client(session.peer_certificates()).map(Rc::new);
+        identity.client = identity
+            .policy
+            .client(session.peer_certificates())
+            .map(Rc::new);
     }
     if let Some(authorities) = identity.policy.authorities() {
         // A resumed session contains the certificates of the first handshake; they are verified again.
@@ -274,14 +306,34 @@ pub async fn accept<P>(
             .and_then(|chain| ClientCertificate::new(chain, verified))
             .map(Rc::new);
     }
-    Ok(AcceptOutcome::Accepted(Accepted { stream, identity, http2, resumed, stapled }))
+    Ok(AcceptOutcome::Accepted(Accepted {
+        stream,
+        identity,
+        http2,
+        resumed,
+        stapled,
+    }))
 }
 
 /// The protocol of the backend is unknown. A client gets its only one, or else the one that more servers speak.
 fn accept_any_protocol(accepted: &mut Vec<Vec<u8>>, hello: &ClientHello<'_>) {
-    let offered: Vec<&[u8]> = hello.alpn().into_iter().flatten().filter(|it| *it != acme::PROTOCOL).collect();
-    let common = [b"http/1.1".as_slice(), b"h2"].into_iter().find(|it| offered.contains(it));
-    *accepted = Vec::from_iter(if let [only] = offered[..] { Some(only) } else { common }.map(Vec::from));
+    let offered: Vec<&[u8]> = hello
+        .alpn()
+        .into_iter()
+        .flatten()
+        .filter(|it| *it != acme::PROTOCOL)
+        .collect();
+    let common = [b"http/1.1".as_slice(), b"h2"]
+        .into_iter()
+        .find(|it| offered.contains(it));
+    *accepted = Vec::from_iter(
+        if let [only] = offered[..] {
+            Some(only)
+        } else {
+            common
+        }
+        .map(Vec::from),
+    );
 }
 
 /// Sends a fatal alert such as `unrecognized_name` (RFC 6066, section 3). Before the ServerHello alerts are
@@ -296,7 +348,9 @@ async fn send_alert(stream: &mut TcpStream, alert: AlertDescription) {
 /// Classifies an error that occurred before the end of the ClientHello.
 pub(super) fn hello_error(error: io::Error) -> HandshakeError {
     match causes::tls_error(&error) {
-        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => HandshakeError::NotTls,
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
+            HandshakeError::NotTls
+        }
         Some(_) => HandshakeError::failed(error),
         None => HandshakeError::Closed(error),
     }

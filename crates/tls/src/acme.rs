@@ -18,10 +18,18 @@ pub(super) const PROTOCOL: &[u8] = b"acme-tls/1";
 /// The server name with which a CA validates `host`, if that is an address (RFC 8738, section 6).
 pub fn reverse_name(host: &HostName) -> Option<HostName> {
     let (labels, zone): (Vec<_>, _) = match host.address()? {
-        IpAddr::V4(address) => (address.octets().iter().rev().map(u8::to_string).collect(), "in-addr"),
-        IpAddr::V6(address) => {
-            (format!("{:032x}", address.to_bits()).chars().rev().map(String::from).collect(), "ip6")
-        }
+        IpAddr::V4(address) => (
+            address.octets().iter().rev().map(u8::to_string).collect(),
+            "in-addr",
+        ),
+        IpAddr::V6(address) => (
+            format!("{:032x}", address.to_bits())
+                .chars()
+                .rev()
+                .map(String::from)
+                .collect(),
+            "ip6",
+        ),
     };
     HostName::new(&format!("{}.{zone}.arpa", labels.join("."))).ok()
 }
@@ -32,10 +40,14 @@ pub struct ChallengeTls(Arc<ServerConfig>);
 
 impl ChallengeTls {
     pub fn new(host: &HostName, key_authorization: &str) -> anyhow::Result<Self> {
-        let name = host.address().map_or_else(|| host.to_string(), |address| address.to_string());
+        let name = host
+            .address()
+            .map_or_else(|| host.to_string(), |address| address.to_string());
         let mut params = rcgen::CertificateParams::new([name])?;
         let proof = digest(&SHA256, key_authorization.as_bytes());
-        params.custom_extensions.push(rcgen::CustomExtension::new_acme_identifier(proof.as_ref()));
+        params
+            .custom_extensions
+            .push(rcgen::CustomExtension::new_acme_identifier(proof.as_ref()));
         let key = rcgen::KeyPair::generate()?;
         let pair = KeyPair::parse(params.self_signed(&key)?.der(), key.serialized_der())?;
         // `with_single_cert` would reject the critical extension.
@@ -62,7 +74,8 @@ mod tests {
 
     #[test]
     fn addresses_are_validated_by_their_reverse_names() {
-        let reversed = |host| reverse_name(&HostName::new(host).unwrap()).map(|name| name.to_string());
+        let reversed =
+            |host| reverse_name(&HostName::new(host).unwrap()).map(|name| name.to_string());
         assert_eq!(reversed("192.0.2.1").unwrap(), "1.2.0.192.in-addr.arpa");
         assert_eq!(
             reversed("[2001:db8::a1]").unwrap(),

@@ -14,7 +14,9 @@ pub fn of_error(error: &Error) -> HandshakeCause {
         Error::AlertReceived(alert) => of_alert(*alert),
         Error::PeerIncompatible(incompatible) => of_incompatible(incompatible),
         // rustls has no variant for this in TLS 1.2.
-        Error::General(text) if text == "incompatible signing key" => HandshakeCause::SignatureScheme,
+        Error::General(text) if text == "incompatible signing key" => {
+            HandshakeCause::SignatureScheme
+        }
         Error::NoApplicationProtocol => HandshakeCause::Alpn,
         Error::NoCertificatesPresented => HandshakeCause::ClientCertificateMissing,
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {

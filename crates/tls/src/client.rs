@@ -157,20 +157,36 @@ impl ClientTls {
         shown: Option<Arc<dyn ResolvesClientCert>>,
         verifies_names: bool,
     ) -> Self {
-        let (provider, versions, is_shown) =
-            (portcullis_certs::crypto::provider(), rustls::ALL_VERSIONS, shown.is_some());
-        let configs = Handshakes { provider, versions, verifier, own: shown }.configs();
+        let (provider, versions, is_shown) = (
+            portcullis_certs::crypto::provider(),
+            rustls::ALL_VERSIONS,
+            shown.is_some(),
+        );
+        let configs = Handshakes {
+            provider,
+            versions,
+            verifier,
+            own: shown,
+        }
+        .configs();
         let mut configs =
             configs.unwrap_or_else(|_| unreachable!("the provider has suites for TLS 1.2 and 1.3"));
         if is_shown {
             // A resumed session would skip the verification against changed certificates and roots.
-            configs.iter_mut().for_each(|config| config.resumption = Resumption::disabled());
+            configs
+                .iter_mut()
+                .for_each(|config| config.resumption = Resumption::disabled());
         }
         Self::of(configs, verifies_names, None)
     }
 
     fn of([http1, http2]: [ClientConfig; 2], verifies_names: bool, id: Option<[u8; 32]>) -> Self {
-        Self(Arc::new(Settings { http1: http1.into(), http2: http2.into(), verifies_names, id }))
+        Self(Arc::new(Settings {
+            http1: http1.into(),
+            http2: http2.into(),
+            verifies_names,
+            id,
+        }))
     }
 
     /// Performs the handshake. `name` is sent as SNI unless it is an IP address. Cancel-safe.
@@ -199,16 +215,20 @@ impl ClientTls {
         let stream = handshake(config.clone(), server, tcp).await?;
         // Backends without ALPN support HTTP/1.1; HTTP/2 must be negotiated (RFC 9113, section 3.2).
         match (alpn, stream.get_ref().1.alpn_protocol()) {
-            (Alpn::Http1, None | Some(b"http/1.1")) | (Alpn::Http2, Some(b"h2")) | (Alpn::None, _) => {
-                Ok(stream)
-            }
+            (Alpn::Http1, None | Some(b"http/1.1"))
+            | (Alpn::Http2, Some(b"h2"))
+            | (Alpn::None, _) => Ok(stream),
             _ => Err(ClientTlsError::Protocol),
         }
     }
 }
 
 impl Verifier for ClientTls {
-    fn secure<'a>(&'a self, stream: Stream, host: &'a str) -> BoxFuture<'a, Result<Stream, TlsError>> {
+    fn secure<'a>(
+        &'a self,
+        stream: Stream,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<Stream, TlsError>> {
         Box::pin(async move {
             let server = ServerName::try_from(host.to_owned())?;
             Ok(Box::new(handshake(self.0.http1.clone(), server, stream).await?) as Stream)
@@ -229,17 +249,24 @@ pub struct MeshTls {
 impl MeshTls {
     pub fn new(identity: &OwnIdentity) -> Self {
         let identity = identity.clone();
-        Self { any: tls_to(&identity, None), identity, by_workload: Arc::default() }
+        Self {
+            any: tls_to(&identity, None),
+            identity,
+            by_workload: Arc::default(),
+        }
     }
 
     /// Accepts only `workload`, or any if the owner of the address is unknown.
     pub fn to(&self, workload: Option<&SpiffeId>) -> ClientTls {
-        let Some(workload) = workload else { return self.any.clone() };
+        let Some(workload) = workload else {
+            return self.any.clone();
+        };
         if let Some(tls) = self.by_workload.load().get(workload) {
             return tls.clone();
         }
         let tls = tls_to(&self.identity, Some(workload.clone()));
-        self.by_workload.rcu(|known| known.update(workload.clone(), tls.clone()));
+        self.by_workload
+            .rcu(|known| known.update(workload.clone(), tls.clone()));
         tls
     }
 }
@@ -268,7 +295,9 @@ impl Hash for ClientTls {
 
 impl fmt::Debug for ClientTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClientTls").field("verifies_names", &self.0.verifies_names).finish()
+        f.debug_struct("ClientTls")
+            .field("verifies_names", &self.0.verifies_names)
+            .finish()
     }
 }
 
@@ -281,7 +310,9 @@ fn verifier(roots: Roots<'_>) -> Result<Arc<dyn ServerCertVerifier>, RootsError>
             Err(TrustError::Certificate { index }) => Err(RootsError::Malformed { index }),
             Err(TrustError::List(_)) => Err(RootsError::Empty),
         },
-        Roots::Pem(text) => verifier(Roots::Bundle(&pem::saved(text).map_err(|_| RootsError::Empty)?)),
+        Roots::Pem(text) => verifier(Roots::Bundle(
+            &pem::saved(text).map_err(|_| RootsError::Empty)?,
+        )),
     }
 }
 
@@ -290,7 +321,8 @@ pub(super) async fn handshake<S: Transport>(
     server: ServerName<'static>,
     tcp: S,
 ) -> Result<tokio_rustls::client::TlsStream<S>, ClientTlsError> {
-    let (result, has_certificate) = progress::observe(TlsConnector::from(config).connect(server, tcp)).await;
+    let (result, has_certificate) =
+        progress::observe(TlsConnector::from(config).connect(server, tcp)).await;
     result.map_err(|error| match crate::causes::tls_error(&error) {
         Some(rustls::Error::InvalidCertificate(reason)) => explain_certificate(reason),
         Some(
@@ -313,7 +345,10 @@ fn explain_certificate(reason: &CertificateError) -> ClientTlsError {
         | CertificateError::NotValidYetContext { .. } => ClientTlsError::Expired,
         // webpki reports this for self-signed certificates that are marked as a CA.
         CertificateError::Other(other)
-            if matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) =>
+            if matches!(
+                other.0.downcast_ref(),
+                Some(webpki::Error::CaUsedAsEndEntity)
+            ) =>
         {
             ClientTlsError::UnknownCa
         }

@@ -21,7 +21,9 @@ use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 pub use authorities::{AuthoritiesError, ClientAuthorities, ClientCa};
-pub(super) use handshake::{AnyClient, BoundTickets, ValidClient, continue_verification, with_verification};
+pub(super) use handshake::{
+    AnyClient, BoundTickets, ValidClient, continue_verification, with_verification,
+};
 
 pub use super::path::ChainError;
 use super::path::Refusal;
@@ -103,7 +105,10 @@ impl ClientCertificate {
 
     /// Logs a refusal that the verification of the chain has not caused.
     pub fn log_refusal(&self, error: ChainError) {
-        self.chain.iter().take(1).for_each(|leaf| authorities::log(&Refusal::about(error, leaf), leaf));
+        self.chain
+            .iter()
+            .take(1)
+            .for_each(|leaf| authorities::log(&Refusal::about(error, leaf), leaf));
     }
 
     /// Whether `pattern` matches the subject. Caches the result for the last pattern.
@@ -112,7 +117,9 @@ impl ClientCertificate {
         match &*matched {
             Some((known, matches)) if Arc::ptr_eq(known, pattern) => *matches,
             _ => {
-                let matches = self.subject().is_some_and(|subject| pattern.is_match(subject.as_bytes()));
+                let matches = self
+                    .subject()
+                    .is_some_and(|subject| pattern.is_match(subject.as_bytes()));
                 *matched = (!work::is_exhausted()).then(|| (pattern.clone(), matches));
                 matches
             }
@@ -130,7 +137,8 @@ impl ClientCertificate {
 
     /// The certificate as percent-encoded PEM.
     pub fn escaped(&self) -> Option<&HeaderValue> {
-        let escaped = || HeaderValue::try_from(client_element::escaped_pem(self.chain.first()?)).ok();
+        let escaped =
+            || HeaderValue::try_from(client_element::escaped_pem(self.chain.first()?)).ok();
         self.escaped.get_or_init(escaped).as_ref()
     }
 }
@@ -140,8 +148,13 @@ impl Names {
         let (_, certificate) = X509Certificate::from_der(leaf).ok()?;
         let value = |name| {
             let text = distinguished_name::text(name);
-            HeaderValue::try_from(text).ok().filter(|value| value.len() <= MAX_NAME_LENGTH)
+            HeaderValue::try_from(text)
+                .ok()
+                .filter(|value| value.len() <= MAX_NAME_LENGTH)
         };
-        Some(Self { subject: value(certificate.subject())?, issuer: value(certificate.issuer())? })
+        Some(Self {
+            subject: value(certificate.subject())?,
+            issuer: value(certificate.issuer())?,
+        })
     }
 }

@@ -21,8 +21,16 @@ pub(super) fn element(der: &CertificateDer<'_>, by: Option<&SpiffeId>) -> Option
     text.push_str(&HEXLOWER.encode(digest(&SHA256, der).as_ref()));
     let certificate_pem = pem::encode("CERTIFICATE", der);
     // Writing to a String does not fail.
-    let _ = write!(text, ";Cert=\"{}\"", utf8_percent_encode(&certificate_pem, NON_ALPHANUMERIC));
-    let _ = write!(text, ";Subject={}", in_quotes(&certificate.subject().to_string()));
+    let _ = write!(
+        text,
+        ";Cert=\"{}\"",
+        utf8_percent_encode(&certificate_pem, NON_ALPHANUMERIC)
+    );
+    let _ = write!(
+        text,
+        ";Subject={}",
+        in_quotes(&certificate.subject().to_string())
+    );
     let names = certificate.subject_alternative_name().ok().flatten();
     for name in names.iter().flat_map(|names| &names.value.general_names) {
         let _ = match name {
@@ -37,14 +45,22 @@ pub(super) fn element(der: &CertificateDer<'_>, by: Option<&SpiffeId>) -> Option
 /// Percent-encoded PEM like `$ssl_client_escaped_cert` of nginx: only unreserved characters (RFC 3986, section 2.3)
 /// are not encoded.
 pub(super) fn escaped_pem(der: &[u8]) -> String {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~');
     utf8_percent_encode(&pem::encode("CERTIFICATE", der), ESCAPED).to_string()
 }
 
 /// Quotes the value if it contains separators or characters that are not allowed in a header.
 fn plain(value: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_graphic() && !b",;=\"\\".contains(&byte);
-    if value.bytes().all(plain) { value.to_owned() } else { in_quotes(value) }
+    if value.bytes().all(plain) {
+        value.to_owned()
+    } else {
+        in_quotes(value)
+    }
 }
 
 /// Escapes quotes and backslashes, and replaces characters that are not allowed in a header by `?`.
@@ -70,24 +86,42 @@ mod tests {
     #[test]
     fn special_characters_of_a_subject_are_escaped() {
         let mut params = CertificateParams::new(vec!["a.test".into()]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, r#"Web, "Shop"; A=B \"#);
-        params.subject_alt_names.push(SanType::URI("spiffe://td/ns/a/sa/b".try_into().unwrap()));
+        params
+            .distinguished_name
+            .push(DnType::CommonName, r#"Web, "Shop"; A=B \"#);
+        params
+            .subject_alt_names
+            .push(SanType::URI("spiffe://td/ns/a/sa/b".try_into().unwrap()));
         let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
         let value = element(certificate.der(), None).unwrap();
         let text = value.to_str().unwrap();
         assert!(text.starts_with("Hash="), "{text}");
         assert!(text.contains(r#"Web, \"Shop\"; A=B \\""#), "{text}");
-        assert!(text.ends_with(";DNS=a.test;URI=spiffe://td/ns/a/sa/b"), "{text}");
+        assert!(
+            text.ends_with(";DNS=a.test;URI=spiffe://td/ns/a/sa/b"),
+            "{text}"
+        );
         let hash = text.split(';').next().unwrap();
         assert_eq!(hash.len(), "Hash=".len() + 64);
 
-        params.subject_alt_names.push(SanType::DnsName("a\r\n=b".try_into().unwrap()));
+        params
+            .subject_alt_names
+            .push(SanType::DnsName("a\r\n=b".try_into().unwrap()));
         let odd = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
         let value = element(odd.der(), None).unwrap();
-        assert!(value.to_str().unwrap().ends_with(r#";URI=spiffe://td/ns/a/sa/b;DNS="a??=b""#), "{value:?}");
+        assert!(
+            value
+                .to_str()
+                .unwrap()
+                .ends_with(r#";URI=spiffe://td/ns/a/sa/b;DNS="a??=b""#),
+            "{value:?}"
+        );
 
         let gateway = SpiffeId::new("td", "ingress", "portcullis").unwrap();
         let by = element(certificate.der(), Some(&gateway)).unwrap();
-        assert_eq!(by.to_str().unwrap(), format!("By=spiffe://td/ns/ingress/sa/portcullis;{text}"));
+        assert_eq!(
+            by.to_str().unwrap(),
+            format!("By=spiffe://td/ns/ingress/sa/portcullis;{text}")
+        );
     }
 }

@@ -33,19 +33,28 @@ static RESULTS: LazyLock<ArcSwap<Results>> = LazyLock::new(ArcSwap::default);
 static QUEUE: LazyLock<SyncSender<Vec<u8>>> = LazyLock::new(|| {
     let (queue, messages) = sync_channel::<Vec<u8>>(MAX_QUEUED);
     let work = move || {
-        for message in messages.iter().filter(|message| RESULTS.load().get(message).is_none()) {
-            RESULTS.store(Arc::new(RESULTS.load().with(&message, compressed(&message))));
+        for message in messages
+            .iter()
+            .filter(|message| RESULTS.load().get(message).is_none())
+        {
+            RESULTS.store(Arc::new(
+                RESULTS.load().with(&message, compressed(&message)),
+            ));
             thread::sleep(PAUSE);
         }
     };
-    if let Err(error) = thread::Builder::new().name("compression".into()).spawn(work) {
+    if let Err(error) = thread::Builder::new()
+        .name("compression".into())
+        .spawn(work)
+    {
         tracing::warn!(%error, "cannot start a thread, so certificates are not compressed");
     }
     queue
 });
 
 pub(crate) fn enable(config: &mut ServerConfig) {
-    static NO_CACHE: LazyLock<Arc<CompressionCache>> = LazyLock::new(|| Arc::new(CompressionCache::Disabled));
+    static NO_CACHE: LazyLock<Arc<CompressionCache>> =
+        LazyLock::new(|| Arc::new(CompressionCache::Disabled));
     config.cert_compressors = vec![&Brotli];
     // That of rustls has a lock and a linear search.
     config.cert_compression_cache = NO_CACHE.clone();
@@ -55,7 +64,11 @@ pub(crate) fn enable(config: &mut ServerConfig) {
 struct Brotli;
 
 impl CertCompressor for Brotli {
-    fn compress(&self, message: Vec<u8>, _: CompressionLevel) -> Result<Vec<u8>, CompressionFailed> {
+    fn compress(
+        &self,
+        message: Vec<u8>,
+        _: CompressionLevel,
+    ) -> Result<Vec<u8>, CompressionFailed> {
         if message.len() > MAX_MESSAGE {
             return Err(CompressionFailed);
         }
@@ -78,7 +91,9 @@ type Compressed = Option<Arc<[u8]>>;
 fn compressed(message: &[u8]) -> Compressed {
     let mut writer = brotli::CompressorWriter::new(Vec::new(), 4096, QUALITY, WINDOW_BITS);
     writer.write_all(message).ok()?;
-    Some(writer.into_inner()).filter(|result| result.len() < message.len()).map(Arc::from)
+    Some(writer.into_inner())
+        .filter(|result| result.len() < message.len())
+        .map(Arc::from)
 }
 
 /// By the digest of the message, which has the chain and the OCSP response. So no result can be outdated.
@@ -95,7 +110,11 @@ impl Results {
 
     fn with(&self, message: &[u8], result: Compressed) -> Self {
         let added = ENTRY_BYTES + result.as_deref().map_or(0, <[u8]>::len);
-        let mut next = if self.bytes + added <= MAX_BYTES { self.clone() } else { Self::default() };
+        let mut next = if self.bytes + added <= MAX_BYTES {
+            self.clone()
+        } else {
+            Self::default()
+        };
         next.by_digest.insert(key(message), result);
         next.bytes += added;
         next

@@ -63,7 +63,10 @@ pub(super) fn text(name: &X509Name<'_>) -> String {
 
 fn write_attribute(text: &mut String, attribute: &AttributeTypeAndValue<'_>) {
     let number = attribute.attr_type().to_id_string();
-    let short = SHORT_NAMES.iter().find(|(known, _)| *known == number).map(|(_, short)| *short);
+    let short = SHORT_NAMES
+        .iter()
+        .find(|(known, _)| *known == number)
+        .map(|(_, short)| *short);
     text.push_str(short.unwrap_or(&number));
     text.push('=');
     match characters(attribute.attr_value()).filter(|_| short.is_some()) {
@@ -80,7 +83,12 @@ fn write_attribute(text: &mut String, attribute: &AttributeTypeAndValue<'_>) {
 
 /// Decodes a string value. `None` for other types and invalid strings.
 fn characters<'a>(value: &'a Any<'_>) -> Option<Cow<'a, str>> {
-    let latin = |bytes: &[u8]| bytes.iter().map(|byte| char::from(*byte)).collect::<String>();
+    let latin = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .map(|byte| char::from(*byte))
+            .collect::<String>()
+    };
     Some(match value.tag() {
         Tag::Utf8String => std::str::from_utf8(value.data).ok()?.into(),
         Tag::PrintableString
@@ -90,14 +98,25 @@ fn characters<'a>(value: &'a Any<'_>) -> Option<Cow<'a, str>> {
         | Tag::VisibleString
         | Tag::GeneralString => latin(value.data).into(),
         Tag::BmpString => {
-            let (pairs, []) = value.data.as_chunks::<2>() else { return None };
-            String::from_utf16(&pairs.iter().map(|pair| u16::from_be_bytes(*pair)).collect::<Vec<_>>())
-                .ok()?
-                .into()
+            let (pairs, []) = value.data.as_chunks::<2>() else {
+                return None;
+            };
+            String::from_utf16(
+                &pairs
+                    .iter()
+                    .map(|pair| u16::from_be_bytes(*pair))
+                    .collect::<Vec<_>>(),
+            )
+            .ok()?
+            .into()
         }
         Tag::UniversalString => {
-            let (fours, []) = value.data.as_chunks::<4>() else { return None };
-            let characters = fours.iter().map(|four| char::from_u32(u32::from_be_bytes(*four)));
+            let (fours, []) = value.data.as_chunks::<4>() else {
+                return None;
+            };
+            let characters = fours
+                .iter()
+                .map(|four| char::from_u32(u32::from_be_bytes(*four)));
             characters.collect::<Option<String>>()?.into()
         }
         _ => return None,
@@ -109,7 +128,9 @@ fn write_escaped(text: &mut String, value: &str) {
     for (at, byte) in value.bytes().enumerate() {
         let is_edge = (at == 0 && matches!(byte, b' ' | b'#')) || (at == last && byte == b' ');
         match byte {
-            b',' | b'+' | b'"' | b'\\' | b'<' | b'>' | b';' => text.extend(['\\', char::from(byte)]),
+            b',' | b'+' | b'"' | b'\\' | b'<' | b'>' | b';' => {
+                text.extend(['\\', char::from(byte)])
+            }
             _ if is_edge => text.extend(['\\', char::from(byte)]),
             b' '..=b'~' => text.push(char::from(byte)),
             _ => {
@@ -159,8 +180,14 @@ mod tests {
             ),
             (vec![(email, utf8("a@b.test"))], "emailAddress=a@b.test"),
             (vec![(unknown, utf8("ab"))], "1.2.3.4=#0C026162"),
-            (vec![(DnType::CommonName, utf8("Jürgen"))], r"CN=J\C3\BCrgen"),
-            (vec![(DnType::CommonName, utf8(r#" a"b\c<d>;e+f "#))], r#"CN=\ a\"b\\c\<d\>\;e\+f\ "#),
+            (
+                vec![(DnType::CommonName, utf8("Jürgen"))],
+                r"CN=J\C3\BCrgen",
+            ),
+            (
+                vec![(DnType::CommonName, utf8(r#" a"b\c<d>;e+f "#))],
+                r#"CN=\ a\"b\\c\<d\>\;e\+f\ "#,
+            ),
             (vec![(DnType::CommonName, utf8("#a#"))], r"CN=\#a#"),
             (
                 vec![(DnType::CommonName, utf8("a\r\nssl-client-verify: b\0"))],

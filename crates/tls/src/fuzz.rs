@@ -29,17 +29,27 @@ pub fn certificate_path(bytes: &[u8]) {
     const NOW: u64 = 1_800_000_000;
     let chain = [bytes.into()];
     let trust_in = |bundle| Trust::new(Profile::Edge, bundle, &[[]; 0]);
-    assert!(trust_in(&[]).is_ok_and(|it| it.validate(&chain[0], &chain, Purpose::Client, NOW).is_err()));
+    assert!(trust_in(&[]).is_ok_and(|it| {
+        it.validate(&chain[0], &chain, Purpose::Client, NOW)
+            .is_err()
+    }));
     let _ = RevocationList::parse(bytes);
     if let Ok(trust) = trust_in(&chain) {
-        let _ = (trust.validate(&chain[0], &[], Purpose::Server, NOW), trust.findings(Purpose::Client, NOW));
+        let _ = (
+            trust.validate(&chain[0], &[], Purpose::Server, NOW),
+            trust.findings(Purpose::Client, NOW),
+        );
     }
 }
 
 /// A valid SPIFFE ID must have exactly one spelling.
 pub fn spiffe_id(bytes: &[u8]) {
-    let Ok(text) = std::str::from_utf8(bytes) else { return };
-    let Ok(id) = SpiffeId::parse(text) else { return };
+    let Ok(text) = std::str::from_utf8(bytes) else {
+        return;
+    };
+    let Ok(id) = SpiffeId::parse(text) else {
+        return;
+    };
     assert_eq!(id.as_uri(), text);
     let again = SpiffeId::new(id.trust_domain(), id.namespace(), id.service_account());
     assert_eq!(again.expect("its own parts"), id);

@@ -27,9 +27,17 @@ pub struct HboneTls {
 
 impl HboneTls {
     /// Presents `own` to clients and verifies them against `trust`.
-    pub fn new(settings: &Settings, trust: Arc<MeshTrust>, own: &KeyPair) -> Result<Self, TlsPolicyError> {
+    pub fn new(
+        settings: &Settings,
+        trust: Arc<MeshTrust>,
+        own: &KeyPair,
+    ) -> Result<Self, TlsPolicyError> {
         let config = TlsPolicy::hbone(settings, trust.clone(), own.certified.clone())?;
-        Ok(Self { config: Arc::new(config), trust, identity: identity_of(own) })
+        Ok(Self {
+            config: Arc::new(config),
+            trust,
+            identity: identity_of(own),
+        })
     }
 
     /// Performs the handshake. Clients without a certificate are rejected if the settings require one.
@@ -41,7 +49,9 @@ impl HboneTls {
         let mut stream = TlsStream::new(stream, session.map_err(HandshakeError::failed)?);
         stream.handshake().await.map_err(hello_error)?;
         let chain = stream.session.peer_certificates();
-        let client = chain.and_then(|chain| client_of(&self.trust, chain)).map(Rc::new);
+        let client = chain
+            .and_then(|chain| client_of(&self.trust, chain))
+            .map(Rc::new);
         Ok((stream, client))
     }
 }
@@ -53,6 +63,8 @@ pub fn identity_of(pair: &KeyPair) -> Option<SpiffeId> {
 
 impl fmt::Debug for HboneTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HboneTls").field("identity", &self.identity).finish_non_exhaustive()
+        f.debug_struct("HboneTls")
+            .field("identity", &self.identity)
+            .finish_non_exhaustive()
     }
 }

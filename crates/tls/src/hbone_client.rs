@@ -37,7 +37,11 @@ pub struct Via {
 impl HboneClient {
     /// Presents `own` to workloads and verifies them against `trust`.
     pub fn new(trust: Arc<MeshTrust>, own: Arc<KeyPair>) -> Self {
-        Self { trust, own, configs: ArcSwap::default() }
+        Self {
+            trust,
+            own,
+            configs: ArcSwap::default(),
+        }
     }
 
     /// The certificate of the gateway, and the roots for its peers.
@@ -50,18 +54,24 @@ impl HboneClient {
             return config.clone();
         }
         let config = Arc::new(self.new_config(peer));
-        self.configs.rcu(|configs| configs.update(peer.clone(), config.clone()));
+        self.configs
+            .rcu(|configs| configs.update(peer.clone(), config.clone()));
         config
     }
 
     fn new_config(&self, peer: &SpiffeId) -> ClientConfig {
-        let expected = Workload { trust: self.trust.clone(), id: peer.clone() };
+        let expected = Workload {
+            trust: self.trust.clone(),
+            id: peer.clone(),
+        };
         let mut config = ClientConfig::builder_with_provider(portcullis_certs::crypto::provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap_or_else(|_| unreachable!("the provider has suites for TLS 1.3"))
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(PeerVerifier::new(expected)))
-            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(self.own.certified.clone())));
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(
+                self.own.certified.clone(),
+            )));
         config.alpn_protocols = vec![b"h2".to_vec()];
         // On a resumed session the workload would not present its certificate again.
         config.resumption = rustls::client::Resumption::disabled();
@@ -77,7 +87,11 @@ impl HboneClient {
 
 impl Via {
     /// Performs the handshake. Cancel-safe.
-    pub async fn connect(&self, tcp: TcpStream, address: IpAddr) -> Result<BackendTlsStream, ClientTlsError> {
+    pub async fn connect(
+        &self,
+        tcp: TcpStream,
+        address: IpAddr,
+    ) -> Result<BackendTlsStream, ClientTlsError> {
         let name = ServerName::IpAddress(address.into());
         let stream = handshake(self.client.config(&self.peer), name, tcp).await?;
         match stream.get_ref().1.alpn_protocol() {

@@ -44,14 +44,21 @@ pub(super) enum Unsupported {
 impl Incoming {
     /// `is_kept`: record the bytes, so that a backend can do the handshake.
     pub fn new(stream: TcpStream, is_kept: bool) -> Self {
-        Self { stream, read: is_kept.then(Vec::new), content: Content::Unknown }
+        Self {
+            stream,
+            read: is_kept.then(Vec::new),
+            content: Content::Unknown,
+        }
     }
 
     /// `None` for the clients that rustls has a precise error for.
     pub(super) fn into_unsupported(self) -> Option<Unsupported> {
         let received = self.read?;
         match self.content {
-            Content::Plaintext => Some(Unsupported::Plaintext(Plaintext { stream: self.stream, received })),
+            Content::Plaintext => Some(Unsupported::Plaintext(Plaintext {
+                stream: self.stream,
+                received,
+            })),
             Content::ObsoleteTls => Some(Unsupported::ObsoleteTls(server_name(&received))),
             Content::Unknown | Content::Tls => None,
         }
@@ -77,7 +84,10 @@ pub(super) fn find_extension(hello: &[u8], wanted: [u8; 2]) -> Option<&[u8]> {
 
 /// Takes a vector whose length has `width` bytes.
 fn take_vector<'a>(rest: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
-    let length = rest.split_off(..width)?.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
+    let length = rest
+        .split_off(..width)?
+        .iter()
+        .fold(0, |length, byte| length << 8 | usize::from(*byte));
     rest.split_off(..length)
 }
 
@@ -112,7 +122,11 @@ impl AsyncRead for Incoming {
 
 /// Used for alerts about a malformed ClientHello.
 impl AsyncWrite for Incoming {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, data)
     }
 

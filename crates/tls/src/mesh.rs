@@ -76,7 +76,9 @@ impl MeshTrust {
     /// There is no valid root, or the bundle contains something invalid. A revocation list with a wrong signature
     /// would make every handshake fail, so it is an error here.
     pub fn new(bundle: TrustBundle, now: i64) -> Result<Self, MeshTrustError> {
-        let roots = pem::saved::<CertificateDer>(bundle.roots.as_bytes()).ok().filter(|all| !all.is_empty());
+        let roots = pem::saved::<CertificateDer>(bundle.roots.as_bytes())
+            .ok()
+            .filter(|all| !all.is_empty());
         let roots = roots.ok_or(MeshTrustError::NoCertificate)?;
         let mut lists = Vec::<CertificateRevocationListDer>::new();
         for text in [&bundle.roots, &bundle.revocations] {
@@ -90,10 +92,21 @@ impl MeshTrust {
             TrustError::List(_) => MeshTrustError::Revocations(error.to_string()),
         })?;
         let ends = || trust.periods().map(|(_, last)| last.cast_signed());
-        let not_after = ends().filter(|end| now <= *end).min().ok_or(MeshTrustError::Expired)?;
-        let (expired, hints) =
-            (ends().filter(|end| *end < now).count(), trust.subjects(now.max(0).cast_unsigned()));
-        Ok(Self { trust, hints, bundle, expired, not_after })
+        let not_after = ends()
+            .filter(|end| now <= *end)
+            .min()
+            .ok_or(MeshTrustError::Expired)?;
+        let (expired, hints) = (
+            ends().filter(|end| *end < now).count(),
+            trust.subjects(now.max(0).cast_unsigned()),
+        );
+        Ok(Self {
+            trust,
+            hints,
+            bundle,
+            expired,
+            not_after,
+        })
     }
 
     pub fn bundle(&self) -> &TrustBundle {
@@ -131,25 +144,38 @@ impl MeshTrust {
         before: Option<&Self>,
         not_after: u64,
     ) -> ChainStatus {
-        let Some((leaf, above)) = chain.split_first() else { return ChainStatus::Untrusted };
+        let Some((leaf, above)) = chain.split_first() else {
+            return ChainStatus::Untrusted;
+        };
         if before.is_none_or(|before| {
             self.expired != before.expired || self.trust.may_reject(chain, &before.trust)
         }) {
             let now = UnixTime::now().as_secs();
-            let validated = self.trust.validate_at(leaf, above, Purpose::Client, (now.min(not_after), now));
+            let validated =
+                self.trust
+                    .validate_at(leaf, above, Purpose::Client, (now.min(not_after), now));
             match validated.map_err(|refusal| refusal.error) {
                 Ok(_) => {}
                 Err(ChainError::Revoked) => return ChainStatus::Revoked,
                 Err(_) => return ChainStatus::Untrusted,
             }
         }
-        if self.identity(leaf).is_ok() { ChainStatus::Valid } else { ChainStatus::Untrusted }
+        if self.identity(leaf).is_ok() {
+            ChainStatus::Valid
+        } else {
+            ChainStatus::Untrusted
+        }
     }
 
     /// Reads the SPIFFE ID of a certificate that was verified before.
     pub fn identity(&self, certificate: &CertificateDer<'_>) -> Result<SpiffeId, IdentityError> {
         let id = spiffe_id(certificate)?;
-        if self.bundle.trust_domains.iter().any(|ours| *ours == *id.trust_domain()) {
+        if self
+            .bundle
+            .trust_domains
+            .iter()
+            .any(|ours| *ours == *id.trust_domain())
+        {
             Ok(id)
         } else {
             Err(IdentityError::TrustDomain(id.trust_domain().to_owned()))
@@ -165,8 +191,11 @@ fn end_of_validity(certificate: &CertificateDer<'_>) -> Option<i64> {
 
 /// Reads the SPIFFE ID of a certificate, of any trust domain.
 pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Result<SpiffeId, IdentityError> {
-    let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| IdentityError::Malformed)?;
-    let names = certificate.subject_alternative_name().map_err(|_| IdentityError::Malformed)?;
+    let (_, certificate) =
+        X509Certificate::from_der(certificate).map_err(|_| IdentityError::Malformed)?;
+    let names = certificate
+        .subject_alternative_name()
+        .map_err(|_| IdentityError::Malformed)?;
     let mut uris = Vec::new();
     for name in names.iter().flat_map(|names| &names.value.general_names) {
         match name {
@@ -184,7 +213,9 @@ pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Result<SpiffeId, Id
 
 impl fmt::Debug for MeshTrust {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MeshTrust").field("trust_domains", &self.bundle.trust_domains).finish_non_exhaustive()
+        f.debug_struct("MeshTrust")
+            .field("trust_domains", &self.bundle.trust_domains)
+            .finish_non_exhaustive()
     }
 }
 
@@ -199,7 +230,8 @@ pub(super) struct ClientOfMesh {
 impl ExpectedPeer for ClientOfMesh {
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
         self.trust.trust.admits(chain, Purpose::Client)?;
-        let refused = |error| Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(error))));
+        let refused =
+            |error| Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(error))));
         self.trust.identity(chain.leaf).map(drop).map_err(refused)
     }
 }
@@ -239,12 +271,21 @@ pub enum ChainStatus {
 impl MeshClient {
     pub fn new(id: SpiffeId, chain: &[CertificateDer<'static>]) -> Self {
         let (not_after, checked) = (end_of(chain, UnixTime::now().as_secs()), RefCell::new(None));
-        Self { id, chain: chain.into(), not_after, element: OnceCell::new(), checked }
+        Self {
+            id,
+            chain: chain.into(),
+            not_after,
+            element: OnceCell::new(),
+            checked,
+        }
     }
 
     /// Records that `trust` verified the chain in the handshake.
     pub fn verified_by(self, trust: Arc<MeshTrust>) -> Self {
-        Self { checked: RefCell::new(Some((trust, ChainStatus::Valid))), ..self }
+        Self {
+            checked: RefCell::new(Some((trust, ChainStatus::Valid))),
+            ..self
+        }
     }
 
     /// Last second in which the whole chain is valid, in Unix time.

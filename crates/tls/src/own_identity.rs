@@ -64,7 +64,9 @@ enum PeerError {
     NoIdentity,
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    #[error("the peer presented the identity {0}, but another workload is expected at this address")]
+    #[error(
+        "the peer presented the identity {0}, but another workload is expected at this address"
+    )]
     OtherWorkload(SpiffeId),
 }
 
@@ -78,7 +80,8 @@ impl OwnIdentity {
         bundle: TrustBundle,
         now: i64,
     ) -> Result<(), MaterialError> {
-        self.current.store(Some(Arc::new(Material::new(chain, key, bundle, now)?)));
+        self.current
+            .store(Some(Arc::new(Material::new(chain, key, bundle, now)?)));
         Ok(())
     }
 
@@ -96,7 +99,12 @@ impl OwnIdentity {
         let material = self.current.load_full()?;
         let bundle = material.trust.bundle();
         Some(SavedIdentity {
-            chain: material.certified.cert.iter().map(|certificate| BASE64.encode(certificate)).collect(),
+            chain: material
+                .certified
+                .cert
+                .iter()
+                .map(|certificate| BASE64.encode(certificate))
+                .collect(),
             key: BASE64.encode(material.key.as_deref()?).into(),
             roots: bundle.roots.clone(),
             revocations: bundle.revocations.clone(),
@@ -114,12 +122,18 @@ impl OwnIdentity {
     /// Accepts peers with a valid certificate in the trust domain, according to the roots and revocation lists at the
     /// time of the handshake. If `workload` is given, namespace and service account must match.
     pub fn verifier(&self, workload: Option<SpiffeId>) -> Arc<dyn ServerCertVerifier> {
-        Arc::new(PeerVerifier::new(Expected { own: self.clone(), workload }))
+        Arc::new(PeerVerifier::new(Expected {
+            own: self.clone(),
+            workload,
+        }))
     }
 
     /// The current certificate chain, leaf first.
     pub fn certificate(&self) -> Option<Vec<CertificateDer<'static>>> {
-        self.current.load().as_ref().map(|material| material.certified.cert.clone())
+        self.current
+            .load()
+            .as_ref()
+            .map(|material| material.certified.cert.clone())
     }
 }
 
@@ -131,8 +145,16 @@ impl Material {
         now: i64,
     ) -> Result<Self, MaterialError> {
         let der = Zeroizing::new(key.secret_der().to_vec());
-        let certified = Arc::new(CertifiedKey::from_der(chain, key, &portcullis_certs::crypto::provider())?);
-        Ok(Self { certified, key: Some(der), trust: MeshTrust::new(bundle, now)?.into() })
+        let certified = Arc::new(CertifiedKey::from_der(
+            chain,
+            key,
+            &portcullis_certs::crypto::provider(),
+        )?);
+        Ok(Self {
+            certified,
+            key: Some(der),
+            trust: MeshTrust::new(bundle, now)?.into(),
+        })
     }
 
     /// `None` if any part is invalid.
@@ -157,7 +179,9 @@ impl Material {
 
 impl fmt::Debug for OwnIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OwnIdentity").field("is_set", &self.current.load().is_some()).finish()
+        f.debug_struct("OwnIdentity")
+            .field("is_set", &self.current.load().is_some())
+            .finish()
     }
 }
 
@@ -185,9 +209,14 @@ impl ExpectedPeer for Expected {
         let refused = |error: PeerError| {
             Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(error))))
         };
-        let Some(material) = self.own.current.load_full() else { return Err(refused(PeerError::NoIdentity)) };
+        let Some(material) = self.own.current.load_full() else {
+            return Err(refused(PeerError::NoIdentity));
+        };
         material.trust.verify_server(chain)?;
-        let id = material.trust.identity(chain.leaf).map_err(|error| refused(error.into()))?;
+        let id = material
+            .trust
+            .identity(chain.leaf)
+            .map_err(|error| refused(error.into()))?;
         let is_same = |wanted: &SpiffeId| {
             (id.namespace(), id.service_account()) == (wanted.namespace(), wanted.service_account())
         };

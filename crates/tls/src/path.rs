@@ -82,9 +82,20 @@ impl Trust {
         lists: &[impl AsRef<[u8]>],
     ) -> Result<Self, TrustError> {
         let bundle = Arc::new(Bundle::new(certificates)?);
-        let parse = |der| RevocationList::parse(der).map(Arc::new).ok_or(TrustError::List("malformed"));
-        let lists = lists.iter().map(AsRef::as_ref).map(parse).collect::<Result<Vec<_>, _>>()?;
-        let faults: Vec<_> = lists.iter().filter_map(|list| list.fault_in(&bundle)).collect();
+        let parse = |der| {
+            RevocationList::parse(der)
+                .map(Arc::new)
+                .ok_or(TrustError::List("malformed"))
+        };
+        let lists = lists
+            .iter()
+            .map(AsRef::as_ref)
+            .map(parse)
+            .collect::<Result<Vec<_>, _>>()?;
+        let faults: Vec<_> = lists
+            .iter()
+            .filter_map(|list| list.fault_in(&bundle))
+            .collect();
         match faults.first() {
             Some(fault) if profile == Profile::Mesh || faults.len() == lists.len() => {
                 Err(TrustError::List(fault))
@@ -107,7 +118,12 @@ impl Trust {
         awaits_list: bool,
     ) -> Self {
         let lists = self.lists.iter().cloned().chain(lists).collect();
-        Self { lists, needs_lists: true, awaits_list, ..self.clone() }
+        Self {
+            lists,
+            needs_lists: true,
+            awaits_list,
+            ..self.clone()
+        }
     }
 
     /// Finds a valid path from `leaf` to an anchor. `above` may have any certificates, in any order. `now` is in Unix
@@ -138,9 +154,16 @@ impl Trust {
             return Err(refuse(ChainError::LeafIsCa));
         }
         if self.bundle.pins(&leaf) {
-            let path = ValidPath { intermediates: 0, until: leaf.not_after };
+            let path = ValidPath {
+                intermediates: 0,
+                until: leaf.not_after,
+            };
             // Nothing could revoke it.
-            return if self.needs_lists { Err(refuse(ChainError::NoList)) } else { Ok(path) };
+            return if self.needs_lists {
+                Err(refuse(ChainError::NoList))
+            } else {
+                Ok(path)
+            };
         }
         if !leaf.has_extended_usage(purpose) {
             return Err(refuse(ChainError::Purpose));
@@ -153,7 +176,8 @@ impl Trust {
     /// Whether `chain` can have become invalid by a change from `before`, apart from its dates. It verifies no signature.
     pub fn may_reject(&self, chain: &[CertificateDer<'_>], before: &Self) -> bool {
         let is_listed = |it: &Certificate| self.lists.iter().any(|list| list.names(it));
-        let is_revocable = |der: &CertificateDer<'_>| Certificate::parse(der).is_none_or(|it| is_listed(&it));
+        let is_revocable =
+            |der: &CertificateDer<'_>| Certificate::parse(der).is_none_or(|it| is_listed(&it));
         !self.bundle.extends(&before.bundle)
             || !self.lists.is_empty()
                 && (self.bundle.certificates().any(is_listed) || chain.iter().any(is_revocable))
@@ -163,30 +187,46 @@ impl Trust {
     pub fn check_list(&self, list: &RevocationList) -> Result<(), &'static str> {
         match list.fault_in(&self.bundle) {
             Some(fault) => Err(fault),
-            None if self.bundle.named(&list.issuer).any(|it| list.is_known_of(&it.certificate)) => Ok(()),
+            None if self
+                .bundle
+                .named(&list.issuer)
+                .any(|it| list.is_known_of(&it.certificate)) =>
+            {
+                Ok(())
+            }
             None => Err("its issuer is not in ca.crt"),
         }
     }
 
     pub fn certificates(&self) -> impl Iterator<Item = CertificateDer<'static>> {
-        self.bundle.certificates().map(|it| it.signed.der().to_vec().into())
+        self.bundle
+            .certificates()
+            .map(|it| it.signed.der().to_vec().into())
     }
 
     /// The first and the last second of each certificate, in Unix time.
     pub fn periods(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.bundle.certificates().map(|it| (it.not_before, it.not_after))
+        self.bundle
+            .certificates()
+            .map(|it| (it.not_before, it.not_after))
     }
 
     /// The subjects of the certificates that have not expired at `now`, in DER.
     pub fn subjects(&self, now: u64) -> Vec<rustls::DistinguishedName> {
         let current = self.bundle.certificates().filter(|it| now <= it.not_after);
-        current.filter_map(|it| Some(it.raw_subject()?.into())).collect()
+        current
+            .filter_map(|it| Some(it.raw_subject()?.into()))
+            .collect()
     }
 
     /// The complete lists that no newer one replaces.
     pub fn current_lists(&self) -> impl Iterator<Item = &RevocationList> {
-        let is_replaced = |list: &RevocationList| self.lists.iter().any(|other| other.replaces(list));
-        self.lists.iter().map(|list| &**list).filter(move |list| !list.is_delta && !is_replaced(list))
+        let is_replaced =
+            |list: &RevocationList| self.lists.iter().any(|other| other.replaces(list));
+        self.lists
+            .iter()
+            .map(|list| &**list)
+            .filter(move |list| !list.is_delta && !is_replaced(list))
     }
 
     /// The `nextUpdate` of each of them, in Unix seconds.
@@ -197,6 +237,8 @@ impl Trust {
 
 impl std::fmt::Debug for Trust {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Trust").field("profile", &self.profile).finish_non_exhaustive()
+        f.debug_struct("Trust")
+            .field("profile", &self.profile)
+            .finish_non_exhaustive()
     }
 }

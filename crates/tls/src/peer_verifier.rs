@@ -60,7 +60,10 @@ pub struct PeerVerifier<E> {
 
 impl<E: ExpectedPeer> PeerVerifier<E> {
     pub fn new(expected: E) -> Self {
-        Self { expected, algorithms: portcullis_certs::crypto::provider().signature_verification_algorithms }
+        Self {
+            expected,
+            algorithms: portcullis_certs::crypto::provider().signature_verification_algorithms,
+        }
     }
 }
 
@@ -96,11 +99,16 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
         }
         let key = key_of(certificate)?;
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| bad_encoding())?;
-        let all = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signature.scheme);
+        let all = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signature.scheme);
         let mut algorithms = all.flat_map(|(_, algorithms)| algorithms.iter());
-        if algorithms
-            .any(|algorithm| key.verify_signature(*algorithm, message, signature.signature()).is_ok())
-        {
+        if algorithms.any(|algorithm| {
+            key.verify_signature(*algorithm, message, signature.signature())
+                .is_ok()
+        }) {
             Ok(HandshakeSignatureValid::assertion())
         } else {
             Err(CertificateError::BadSignature.into())
@@ -122,7 +130,12 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
         if EndEntityCert::try_from(certificate).is_ok() {
             return verify_tls13_signature(message, certificate, signature, &self.algorithms);
         }
-        verify_tls13_signature_with_raw_key(message, &key_of(certificate)?, signature, &self.algorithms)
+        verify_tls13_signature_with_raw_key(
+            message,
+            &key_of(certificate)?,
+            signature,
+            &self.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -181,16 +194,26 @@ fn verify_with_pss_key(
     certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
 ) -> Option<Result<HandshakeSignatureValid, Error>> {
-    let (_, hash) = PSS_SCHEMES.into_iter().find(|(scheme, _)| *scheme == signature.scheme)?;
-    let is_valid = Certificate::parse(certificate)
-        .is_some_and(|it| it.key.has_signed_handshake(hash, message, signature.signature()));
-    Some(is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into()))
+    let (_, hash) = PSS_SCHEMES
+        .into_iter()
+        .find(|(scheme, _)| *scheme == signature.scheme)?;
+    let is_valid = Certificate::parse(certificate).is_some_and(|it| {
+        it.key
+            .has_signed_handshake(hash, message, signature.signature())
+    });
+    Some(
+        is_valid
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or(CertificateError::BadSignature.into()),
+    )
 }
 
 /// The public key of a certificate that webpki cannot parse.
 fn key_of(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
     let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| bad_encoding())?;
-    Ok(SubjectPublicKeyInfoDer::from(certificate.public_key().raw.to_vec()))
+    Ok(SubjectPublicKeyInfoDer::from(
+        certificate.public_key().raw.to_vec(),
+    ))
 }
 
 fn bad_encoding() -> Error {

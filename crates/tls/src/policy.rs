@@ -31,7 +31,10 @@ pub struct TlsPolicy {
 
 #[derive(PartialEq, Eq, Hash)]
 enum Variant {
-    ClientAuth { authorities: [u8; 32], is_required: bool },
+    ClientAuth {
+        authorities: [u8; 32],
+        is_required: bool,
+    },
     Ciphers(CipherPreference),
 }
 
@@ -89,7 +92,13 @@ impl TlsPolicy {
             Some(tickets) => base.ticketer = tickets.clone(),
             None => base.send_tls13_tickets = 0,
         }
-        Ok(Self { base, clients: ClientPolicy::None, versions, tickets, variants: Mutex::default() })
+        Ok(Self {
+            base,
+            clients: ClientPolicy::None,
+            versions,
+            tickets,
+            variants: Mutex::default(),
+        })
     }
 
     /// This policy with client authentication by `authorities`. Hosts with equal authorities share the result.
@@ -106,20 +115,29 @@ impl TlsPolicy {
         authorities: &Arc<ClientAuthorities>,
         is_required: bool,
     ) -> Result<Arc<Self>, TlsPolicyError> {
-        self.variant(Variant::ClientAuth { authorities: *authorities.id(), is_required }, || {
-            let any = AnyClient(authorities.clone());
-            let verifier: Arc<dyn ClientCertVerifier> = if is_required {
-                Arc::new(PeerVerifier::new(ValidClient(any)))
-            } else {
-                Arc::new(PeerVerifier::new(any))
-            };
-            let mut policy = self.rebuild(self.base.crypto_provider().clone(), verifier)?;
-            policy.clients = ClientPolicy::Edge(authorities.clone());
-            if let Some(tickets) = self.tickets.clone() {
-                policy.base.ticketer = Arc::new(BoundTickets { tickets, authorities: authorities.clone() });
-            }
-            Ok(policy)
-        })
+        self.variant(
+            Variant::ClientAuth {
+                authorities: *authorities.id(),
+                is_required,
+            },
+            || {
+                let any = AnyClient(authorities.clone());
+                let verifier: Arc<dyn ClientCertVerifier> = if is_required {
+                    Arc::new(PeerVerifier::new(ValidClient(any)))
+                } else {
+                    Arc::new(PeerVerifier::new(any))
+                };
+                let mut policy = self.rebuild(self.base.crypto_provider().clone(), verifier)?;
+                policy.clients = ClientPolicy::Edge(authorities.clone());
+                if let Some(tickets) = self.tickets.clone() {
+                    policy.base.ticketer = Arc::new(BoundTickets {
+                        tickets,
+                        authorities: authorities.clone(),
+                    });
+                }
+                Ok(policy)
+            },
+        )
     }
 
     /// This policy with other cipher suites. Hosts with equal preferences share the result.
@@ -128,7 +146,9 @@ impl TlsPolicy {
             let mut provider = CryptoProvider::clone(self.base.crypto_provider());
             if !preference.suites.is_empty() {
                 provider.cipher_suites = cipher_suites(&preference.suites)?;
-                provider.cipher_suites.retain(|suite| self.versions.contains(&suite.version()));
+                provider
+                    .cipher_suites
+                    .retain(|suite| self.versions.contains(&suite.version()));
             }
             let mut policy = self.rebuild(Arc::new(provider), Arc::new(NoClientAuth))?;
             policy.base.ignore_client_order = !preference.follows_client;
@@ -164,17 +184,32 @@ impl TlsPolicy {
         base.send_tls13_tickets = self.base.send_tls13_tickets;
         base.ticketer = self.base.ticketer.clone();
         let (versions, tickets) = (self.versions.clone(), self.tickets.clone());
-        Ok(Self { base, clients: ClientPolicy::None, versions, tickets, variants: Mutex::default() })
+        Ok(Self {
+            base,
+            clients: ClientPolicy::None,
+            versions,
+            tickets,
+            variants: Mutex::default(),
+        })
     }
 
     /// The policy of the mesh port. It uses no session tickets, so that each connection verifies the client's identity.
     pub fn mesh(settings: &Settings, trust: Arc<MeshTrust>) -> Result<Self, TlsPolicyError> {
-        let verifier = PeerVerifier::new(ClientOfMesh { trust: trust.clone(), required: false });
+        let verifier = PeerVerifier::new(ClientOfMesh {
+            trust: trust.clone(),
+            required: false,
+        });
         let versions = versions(&settings.ssl_protocols);
         let mut base = base(settings, &versions, Arc::new(verifier))?;
         base.send_tls13_tickets = 0;
         let clients = ClientPolicy::Mesh(trust);
-        Ok(Self { base, clients, versions, tickets: None, variants: Mutex::default() })
+        Ok(Self {
+            base,
+            clients,
+            versions,
+            tickets: None,
+            variants: Mutex::default(),
+        })
     }
 
     /// The configuration of the HBONE port: HTTP/2 over TLS 1.3, with the gateway's own certificate and, like
@@ -184,7 +219,10 @@ impl TlsPolicy {
         trust: Arc<MeshTrust>,
         own: Arc<CertifiedKey>,
     ) -> Result<ServerConfig, TlsPolicyError> {
-        let expected = ClientOfMesh { trust, required: settings.hbone_client_certificate };
+        let expected = ClientOfMesh {
+            trust,
+            required: settings.hbone_client_certificate,
+        };
         let verifier = PeerVerifier::new(expected);
         let mut config = base(settings, &[&rustls::version::TLS13], Arc::new(verifier))?;
         config.send_tls13_tickets = 0;
@@ -194,8 +232,13 @@ impl TlsPolicy {
     }
 
     /// The mesh identity of a client that presented `certificates` in a handshake of this policy, if any.
-    pub(super) fn client(&self, certificates: Option<&[CertificateDer<'static>]>) -> Option<MeshClient> {
-        let ClientPolicy::Mesh(trust) = &self.clients else { return None };
+    pub(super) fn client(
+        &self,
+        certificates: Option<&[CertificateDer<'static>]>,
+    ) -> Option<MeshClient> {
+        let ClientPolicy::Mesh(trust) = &self.clients else {
+            return None;
+        };
         client_of(trust, certificates?)
     }
 
@@ -215,7 +258,8 @@ impl TlsPolicy {
 
     /// Whether handshakes with both policies request the same client certificates and offer the same cipher suites.
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        let [own, others] = [self, other].map(|policy| &policy.base.crypto_provider().cipher_suites);
+        let [own, others] =
+            [self, other].map(|policy| &policy.base.crypto_provider().cipher_suites);
         self.admits(other)
             && other.admits(self)
             && own.len() == others.len()
@@ -243,16 +287,22 @@ impl TlsPolicy {
 
     /// Whether it has suites for TLS 1.2, but none for a certificate with this key.
     pub fn lacks_suite_for(&self, key: Algorithm) -> bool {
-        let mut keys = self.base.crypto_provider().cipher_suites.iter().filter_map(|suite| match suite {
-            SupportedCipherSuite::Tls12(suite) => Some(ClientKeys::of_schemes(suite.sign)),
-            SupportedCipherSuite::Tls13(_) => None,
-        });
+        let mut keys = self
+            .base
+            .crypto_provider()
+            .cipher_suites
+            .iter()
+            .filter_map(|suite| match suite {
+                SupportedCipherSuite::Tls12(suite) => Some(ClientKeys::of_schemes(suite.sign)),
+                SupportedCipherSuite::Tls13(_) => None,
+            });
         keys.clone().next().is_some() && !keys.any(|keys| keys.accepts(key))
     }
 
     pub(super) fn shares_cipher_suite(&self, hello: &ClientHello<'_>) -> bool {
         let own = &self.base.crypto_provider().cipher_suites;
-        own.iter().any(|suite| hello.cipher_suites().contains(&suite.suite()))
+        own.iter()
+            .any(|suite| hello.cipher_suites().contains(&suite.suite()))
     }
 
     /// The configuration for a handshake with this certificate.
@@ -264,7 +314,10 @@ impl TlsPolicy {
 }
 
 /// The mesh client that presented `chain`.
-pub(super) fn client_of(trust: &Arc<MeshTrust>, chain: &[CertificateDer<'static>]) -> Option<MeshClient> {
+pub(super) fn client_of(
+    trust: &Arc<MeshTrust>,
+    chain: &[CertificateDer<'static>],
+) -> Option<MeshClient> {
     // The handshake has verified that there is an identity.
     let id = trust.identity(chain.first()?).ok()?;
     Some(MeshClient::new(id, chain).verified_by(trust.clone()))
@@ -286,10 +339,16 @@ fn base(
         return Err(TlsPolicyError::NoVersion);
     }
     let mut base = config(Arc::new(provider), versions, clients)?;
-    let protocols = settings.use_http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
+    let protocols = settings
+        .use_http2
+        .then_some("h2")
+        .into_iter()
+        .chain(["http/1.1", "http/1.0"]);
     base.alpn_protocols = protocols.map(Vec::from).collect();
     // rustls counts the five bytes of the header too.
-    base.max_fragment_size = settings.ssl_buffer_size.map(|size| size.clamp(512, 16 << 10) as usize + 5);
+    base.max_fragment_size = settings
+        .ssl_buffer_size
+        .map(|size| size.clamp(512, 16 << 10) as usize + 5);
     Ok(base)
 }
 
@@ -327,31 +386,46 @@ pub(super) fn for_backends(
     let versions = versions(if wanted.is_empty() { &all } else { wanted });
     let mut cipher_suites = cipher_suites(ciphers)?;
     cipher_suites.retain(|suite| versions.contains(&suite.version()));
-    let provider =
-        CryptoProvider { cipher_suites, ..CryptoProvider::clone(&portcullis_certs::crypto::provider()) };
+    let provider = CryptoProvider {
+        cipher_suites,
+        ..CryptoProvider::clone(&portcullis_certs::crypto::provider())
+    };
     Ok((Arc::new(provider), versions))
 }
 
 fn versions(wanted: &[TlsVersion]) -> Vec<&'static SupportedProtocolVersion> {
-    let all = [(TlsVersion::Tls13, &rustls::version::TLS13), (TlsVersion::Tls12, &rustls::version::TLS12)];
-    all.into_iter().filter(|(version, _)| wanted.contains(version)).map(|(_, version)| version).collect()
+    let all = [
+        (TlsVersion::Tls13, &rustls::version::TLS13),
+        (TlsVersion::Tls12, &rustls::version::TLS12),
+    ];
+    all.into_iter()
+        .filter(|(version, _)| wanted.contains(version))
+        .map(|(_, version)| version)
+        .collect()
 }
 
 /// The requested TLS 1.2 cipher suites in their order, and all of TLS 1.3, which OpenSSL-style lists do not cover.
 /// AES-128-GCM comes first, because it is the fastest.
 fn cipher_suites(wanted: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsPolicyError> {
     let all = aws_lc_rs::ALL_CIPHER_SUITES;
-    let first = |suite: &&SupportedCipherSuite| suite.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256;
+    let first =
+        |suite: &&SupportedCipherSuite| suite.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256;
     let tls13 = all.iter().filter(|suite| suite.tls13().is_some());
-    let mut suites: Vec<_> =
-        tls13.clone().filter(first).chain(tls13.filter(|s| !first(s))).copied().collect();
+    let mut suites: Vec<_> = tls13
+        .clone()
+        .filter(first)
+        .chain(tls13.filter(|s| !first(s)))
+        .copied()
+        .collect();
     if wanted.is_empty() {
         suites.extend(all.iter().filter(|suite| suite.tls13().is_none()));
         suites.sort_by_key(|suite| !format!("{:?}", suite.suite()).contains("AES_128_GCM"));
         return Ok(suites);
     }
     for name in wanted {
-        let found = all.iter().find(|suite| openssl_name(suite.suite()) == *name);
+        let found = all
+            .iter()
+            .find(|suite| openssl_name(suite.suite()) == *name);
         match found {
             Some(suite) if !suites.contains(suite) => suites.push(*suite),
             Some(_) => {}
@@ -369,7 +443,9 @@ pub(super) fn openssl_name(suite: CipherSuite) -> &'static str {
         CipherSuite::TLS13_CHACHA20_POLY1305_SHA256 => "TLS_CHACHA20_POLY1305_SHA256",
         CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 => "ECDHE-ECDSA-AES128-GCM-SHA256",
         CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384 => "ECDHE-ECDSA-AES256-GCM-SHA384",
-        CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256 => "ECDHE-ECDSA-CHACHA20-POLY1305",
+        CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256 => {
+            "ECDHE-ECDSA-CHACHA20-POLY1305"
+        }
         CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 => "ECDHE-RSA-AES128-GCM-SHA256",
         CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 => "ECDHE-RSA-AES256-GCM-SHA384",
         CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256 => "ECDHE-RSA-CHACHA20-POLY1305",
@@ -401,14 +477,23 @@ fn groups(wanted: &[String]) -> Result<Vec<&'static dyn SupportedKxGroup>, TlsPo
         return Ok(GROUPS.iter().take(4).map(|(_, group)| *group).collect());
     }
     let find = |name: &String| {
-        let group = GROUPS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-        group.map(|(_, group)| *group).ok_or_else(|| TlsPolicyError::Group(name.clone()))
+        let group = GROUPS
+            .iter()
+            .find(|(known, _)| known.eq_ignore_ascii_case(name));
+        group
+            .map(|(_, group)| *group)
+            .ok_or_else(|| TlsPolicyError::Group(name.clone()))
     };
     wanted.iter().map(find).collect()
 }
 
 fn group_names() -> String {
-    GROUPS.iter().take(4).map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
+    GROUPS
+        .iter()
+        .take(4)
+        .map(|(name, _)| *name)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[cfg(test)]
@@ -429,8 +514,14 @@ mod tests {
     fn defaults_prefer_the_post_quantum_group_and_aes_128() {
         let policy = policy(|_| {}).unwrap();
         let provider = policy.base.crypto_provider();
-        assert_eq!(provider.kx_groups[0].name(), rustls::NamedGroup::X25519MLKEM768);
-        assert_eq!(provider.cipher_suites[0].suite(), CipherSuite::TLS13_AES_128_GCM_SHA256);
+        assert_eq!(
+            provider.kx_groups[0].name(),
+            rustls::NamedGroup::X25519MLKEM768
+        );
+        assert_eq!(
+            provider.cipher_suites[0].suite(),
+            CipherSuite::TLS13_AES_128_GCM_SHA256
+        );
         assert!(policy.base.ticketer.enabled());
         assert_eq!(policy.base.max_early_data_size, 0);
     }
@@ -441,27 +532,59 @@ mod tests {
         for name in SUITES {
             let policy = policy(|s| s.ssl_ciphers = vec![name.into()]).unwrap();
             let suites = &policy.base.crypto_provider().cipher_suites;
-            assert_eq!(suites.iter().filter(|suite| suite.tls13().is_none()).count(), 1, "{name}");
+            assert_eq!(
+                suites
+                    .iter()
+                    .filter(|suite| suite.tls13().is_none())
+                    .count(),
+                1,
+                "{name}"
+            );
         }
-        let known = aws_lc_rs::ALL_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_none()).count();
+        let known = aws_lc_rs::ALL_CIPHER_SUITES
+            .iter()
+            .filter(|suite| suite.tls13().is_none())
+            .count();
         assert_eq!(SUITES.len(), known);
         assert_eq!(GROUPS.map(|(name, _)| name), openssl::GROUPS);
     }
 
     #[test]
     fn unsupported_values_are_named() {
-        let cipher = policy(|s| s.ssl_ciphers = vec!["AES128-SHA".into()]).err().unwrap();
-        assert!(cipher.to_string().contains("AES128-SHA is not supported"), "{cipher}");
-        assert!(cipher.to_string().contains("ECDHE-RSA-CHACHA20-POLY1305"), "{cipher}");
-        let group = policy(|s| s.ssl_ecdh_curve = vec!["sect571r1".into()]).err().unwrap();
+        let cipher = policy(|s| s.ssl_ciphers = vec!["AES128-SHA".into()])
+            .err()
+            .unwrap();
+        assert!(
+            cipher.to_string().contains("AES128-SHA is not supported"),
+            "{cipher}"
+        );
+        assert!(
+            cipher.to_string().contains("ECDHE-RSA-CHACHA20-POLY1305"),
+            "{cipher}"
+        );
+        let group = policy(|s| s.ssl_ecdh_curve = vec!["sect571r1".into()])
+            .err()
+            .unwrap();
         assert_eq!(group, TlsPolicyError::Group("sect571r1".into()));
-        assert_eq!(policy(|s| s.ssl_protocols.clear()).err(), Some(TlsPolicyError::NoVersion));
+        assert_eq!(
+            policy(|s| s.ssl_protocols.clear()).err(),
+            Some(TlsPolicyError::NoVersion)
+        );
     }
 
     #[test]
     fn groups_keep_the_configured_order() {
         let policy = policy(|s| s.ssl_ecdh_curve = vec!["P-384".into(), "x25519".into()]).unwrap();
-        let names: Vec<_> = policy.base.crypto_provider().kx_groups.iter().map(|g| g.name()).collect();
-        assert_eq!(names, [rustls::NamedGroup::secp384r1, rustls::NamedGroup::X25519]);
+        let names: Vec<_> = policy
+            .base
+            .crypto_provider()
+            .kx_groups
+            .iter()
+            .map(|g| g.name())
+            .collect();
+        assert_eq!(
+            names,
+            [rustls::NamedGroup::secp384r1, rustls::NamedGroup::X25519]
+        );
     }
 }

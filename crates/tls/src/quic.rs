@@ -89,15 +89,24 @@ impl QuicHandshake {
     }
 
     pub async fn finish(&mut self) -> Result<(QuicConnection, Box<Established>), HandshakeError> {
-        let data = self.connection.as_mut().ok_or(HandshakeError::NotTls)?.handshake().await;
-        let data =
-            data.map_err(|error| handshake_error(&error, self.incomplete().and_then(|it| it.cause)))?;
-        self.connection.take().zip(data.and_then(|data| data.downcast().ok())).ok_or(HandshakeError::NotTls)
+        let data = self
+            .connection
+            .as_mut()
+            .ok_or(HandshakeError::NotTls)?
+            .handshake()
+            .await;
+        let data = data
+            .map_err(|error| handshake_error(&error, self.incomplete().and_then(|it| it.cause)))?;
+        self.connection
+            .take()
+            .zip(data.and_then(|data| data.downcast().ok()))
+            .ok_or(HandshakeError::NotTls)
     }
 
     /// The requested server name of a handshake that did not complete.
     pub fn into_server_name(self) -> Option<HostName> {
-        self.incomplete().map_or(self.sni, |incomplete| incomplete.sni)
+        self.incomplete()
+            .map_or(self.sni, |incomplete| incomplete.sni)
     }
 
     fn incomplete(&self) -> Option<Box<Incomplete>> {
@@ -108,20 +117,24 @@ impl QuicHandshake {
 /// `own` is the cause that the session found.
 fn handshake_error(error: &ConnectionError, own: Option<HandshakeCause>) -> HandshakeError {
     let cause = own.unwrap_or_else(|| match error {
-        ConnectionError::ConnectionClosed(close) => match u64::from(close.error_code).to_be_bytes() {
+        ConnectionError::ConnectionClosed(close) => match u64::from(close.error_code).to_be_bytes()
+        {
             // An alert is sent as 0x100 plus its number (RFC 9001, section 4.8).
             [0, 0, 0, 0, 0, 0, 1, alert] => causes::of_alert(alert.into()),
             _ => HandshakeCause::Aborted,
         },
-        ConnectionError::ApplicationClosed(_) | ConnectionError::Reset | ConnectionError::TimedOut => {
-            HandshakeCause::Aborted
-        }
+        ConnectionError::ApplicationClosed(_)
+        | ConnectionError::Reset
+        | ConnectionError::TimedOut => HandshakeCause::Aborted,
         _ => HandshakeCause::Other,
     });
     match cause {
         HandshakeCause::UnrecognizedName => HandshakeError::UnrecognizedName,
         // The reason may be text from the client.
-        _ => HandshakeError::Failed(cause, io::Error::other(error.to_string().escape_debug().to_string())),
+        _ => HandshakeError::Failed(
+            cause,
+            io::Error::other(error.to_string().escape_debug().to_string()),
+        ),
     }
 }
 
@@ -133,8 +146,14 @@ impl QuicTls {
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
         let public = QuicServerConfig::try_from(config).map_err(io::Error::other)?;
-        let initial = TLS13_AES_128_GCM_SHA256.tls13().and_then(|suite| suite.quic_suite());
-        Ok(Self { decide, public, initial: initial.ok_or(io::ErrorKind::Unsupported)? })
+        let initial = TLS13_AES_128_GCM_SHA256
+            .tls13()
+            .and_then(|suite| suite.quic_suite());
+        Ok(Self {
+            decide,
+            public,
+            initial: initial.ok_or(io::ErrorKind::Unsupported)?,
+        })
     }
 }
 
@@ -147,10 +166,17 @@ impl crypto::ServerConfig for QuicTls {
         self.public.retry_tag(version, id, packet)
     }
 
-    fn start_session(self: Arc<Self>, _: u32, ours: &TransportParameters) -> Box<dyn crypto::Session> {
+    fn start_session(
+        self: Arc<Self>,
+        _: u32,
+        ours: &TransportParameters,
+    ) -> Box<dyn crypto::Session> {
         let mut parameters = Vec::new();
         ours.write(&mut parameters);
-        let phase = Phase::Hello { received: Vec::new(), parameters };
+        let phase = Phase::Hello {
+            received: Vec::new(),
+            parameters,
+        };
         Box::new(Session {
             tls: self,
             phase,
@@ -201,27 +227,54 @@ struct Selected {
 impl Session {
     fn start(&mut self, hello: &Accepted, parameters: Vec<u8>) -> Result<(), TransportError> {
         let hello = Hello(hello.client_hello());
-        let HandshakeParameters { identity, certified, stapled, .. } =
-            (self.tls.decide)(&hello).map_err(|_| {
-                self.fail(HandshakeCause::UnrecognizedName, hello.host_name());
-                alert(AlertDescription::UnrecognisedName, "no HTTP/3 for this server name")
-            })?;
+        let HandshakeParameters {
+            identity,
+            certified,
+            stapled,
+            ..
+        } = (self.tls.decide)(&hello).map_err(|_| {
+            self.fail(HandshakeCause::UnrecognizedName, hello.host_name());
+            alert(
+                AlertDescription::UnrecognisedName,
+                "no HTTP/3 for this server name",
+            )
+        })?;
         let mut config = identity.policy.for_certificate(certified);
         let own = Arc::make_mut(&mut config);
         own.alpn_protocols = vec![b"h3".to_vec()];
         compression::enable(own);
-        let connection = ServerConnection::new(config, Version::V1, parameters).map_err(|error| {
-            self.fail(HandshakeCause::ProtocolVersion, hello.host_name());
-            alert(AlertDescription::ProtocolVersion, error)
-        })?;
-        let ServedIdentity { sni, certificate, default, known, policy, listener, .. } = identity;
-        self.selected = Some(Selected { sni, certificate, default, known, policy, listener, stapled });
+        let connection =
+            ServerConnection::new(config, Version::V1, parameters).map_err(|error| {
+                self.fail(HandshakeCause::ProtocolVersion, hello.host_name());
+                alert(AlertDescription::ProtocolVersion, error)
+            })?;
+        let ServedIdentity {
+            sni,
+            certificate,
+            default,
+            known,
+            policy,
+            listener,
+            ..
+        } = identity;
+        self.selected = Some(Selected {
+            sni,
+            certificate,
+            default,
+            known,
+            policy,
+            listener,
+            stapled,
+        });
         self.phase = Phase::Handshake(Box::new(connection));
         Ok(())
     }
 
     fn fail(&mut self, cause: HandshakeCause, sni: Option<HostName>) {
-        self.failure = Some(Incomplete { sni, cause: Some(cause) });
+        self.failure = Some(Incomplete {
+            sni,
+            cause: Some(cause),
+        });
         LAST_FAILED.set(self.failure.clone());
     }
 
@@ -232,24 +285,35 @@ impl Session {
 
 /// Returns `None` while the ClientHello is incomplete.
 pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, TransportError> {
-    let Some(&[kind, a, b, c]) = received.first_chunk() else { return Ok(None) };
+    let Some(&[kind, a, b, c]) = received.first_chunk() else {
+        return Ok(None);
+    };
     let length = 4 + u32::from_be_bytes([0, a, b, c]) as usize;
     if kind != 1 {
-        return Err(alert(AlertDescription::UnexpectedMessage, "expected a ClientHello"));
+        return Err(alert(
+            AlertDescription::UnexpectedMessage,
+            "expected a ClientHello",
+        ));
     }
     if length > MAX_HELLO {
-        return Err(alert(AlertDescription::IllegalParameter, "the ClientHello is too long"));
+        return Err(alert(
+            AlertDescription::IllegalParameter,
+            "the ClientHello is too long",
+        ));
     }
-    let Some(message) = received.get(..length) else { return Ok(None) };
+    let Some(message) = received.get(..length) else {
+        return Ok(None);
+    };
     // The acceptor only reads TLS records, which QUIC does not have.
     let record = [&[22, 3, 1][..], &(length as u16).to_be_bytes(), message].concat();
     let (mut acceptor, mut rest) = (Acceptor::default(), &record[..]);
     while !rest.is_empty() && matches!(acceptor.read_tls(&mut rest), Ok(1..)) {}
     match acceptor.accept() {
         // rustls also accepts the extension from drafts of QUIC, which RFC 9001, section 8.2, does not allow.
-        Ok(Some(_)) if find_extension(message, TRANSPORT_PARAMETERS).is_none() => {
-            Err(alert(AlertDescription::MissingExtension, "no transport parameters"))
-        }
+        Ok(Some(_)) if find_extension(message, TRANSPORT_PARAMETERS).is_none() => Err(alert(
+            AlertDescription::MissingExtension,
+            "no transport parameters",
+        )),
         Ok(Some(hello)) => Ok(Some(hello)),
         Ok(None) | Err(_) => Err(alert(AlertDescription::DecodeError, "invalid ClientHello")),
     }
@@ -257,22 +321,37 @@ pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, Transport
 
 fn alert(description: AlertDescription, reason: impl ToString) -> TransportError {
     let code = TransportErrorCode::crypto(description.into());
-    TransportError { code, frame: None, reason: reason.to_string() }
+    TransportError {
+        code,
+        frame: None,
+        reason: reason.to_string(),
+    }
 }
 
 fn keys(rustls::quic::Keys { local, remote }: rustls::quic::Keys) -> Keys {
     Keys {
-        header: KeyPair { local: Box::new(local.header), remote: Box::new(remote.header) },
-        packet: KeyPair { local: Box::new(local.packet), remote: Box::new(remote.packet) },
+        header: KeyPair {
+            local: Box::new(local.header),
+            remote: Box::new(remote.header),
+        },
+        packet: KeyPair {
+            local: Box::new(local.packet),
+            remote: Box::new(remote.packet),
+        },
     }
 }
 
 impl crypto::Session for Session {
     fn read_handshake(&mut self, bytes: &[u8]) -> Result<bool, TransportError> {
         match &mut self.phase {
-            Phase::Hello { received, parameters } => {
+            Phase::Hello {
+                received,
+                parameters,
+            } => {
                 received.extend_from_slice(bytes);
-                let Some(hello) = parse_hello(received)? else { return Ok(false) };
+                let Some(hello) = parse_hello(received)? else {
+                    return Ok(false);
+                };
                 let (received, parameters) = (mem::take(received), mem::take(parameters));
                 self.start(&hello, parameters)?;
                 self.read_handshake(&received)
@@ -287,14 +366,17 @@ impl crypto::Session for Session {
                     }
                 }
             }
-            Phase::Done { .. } => {
-                Err(alert(AlertDescription::UnexpectedMessage, "the handshake is complete"))
-            }
+            Phase::Done { .. } => Err(alert(
+                AlertDescription::UnexpectedMessage,
+                "the handshake is complete",
+            )),
         }
     }
 
     fn write_handshake(&mut self, output: &mut Vec<u8>) -> Option<Keys> {
-        let Phase::Handshake(tls) = &mut self.phase else { return None };
+        let Phase::Handshake(tls) = &mut self.phase else {
+            return None;
+        };
         match tls.write_hs(output) {
             Some(KeyChange::Handshake { keys: new }) => Some(keys(new)),
             Some(KeyChange::OneRtt { keys: new, next }) => {
@@ -304,8 +386,9 @@ impl crypto::Session for Session {
             None if tls.is_handshaking() => None,
             None => {
                 let resumed = tls.handshake_kind() == Some(HandshakeKind::Resumed);
-                let cipher =
-                    tls.negotiated_cipher_suite().map_or("", |it| crate::policy::openssl_name(it.suite()));
+                let cipher = tls
+                    .negotiated_cipher_suite()
+                    .map_or("", |it| crate::policy::openssl_name(it.suite()));
                 self.phase = Phase::Done {
                     resumed,
                     cipher,
@@ -321,16 +404,35 @@ impl crypto::Session for Session {
     }
 
     fn handshake_data(&self) -> Option<Box<dyn Any>> {
-        let Phase::Done { resumed, cipher, chain } = &self.phase else {
-            let pending = || Incomplete { sni: self.selected_name(), cause: None };
+        let Phase::Done {
+            resumed,
+            cipher,
+            chain,
+        } = &self.phase
+        else {
+            let pending = || Incomplete {
+                sni: self.selected_name(),
+                cause: None,
+            };
             return Some(Box::new(self.failure.clone().unwrap_or_else(pending)));
         };
-        let Selected { sni, certificate, default, known, policy, listener, stapled } =
-            self.selected.clone()?;
+        let Selected {
+            sni,
+            certificate,
+            default,
+            known,
+            policy,
+            listener,
+            stapled,
+        } = self.selected.clone()?;
         // A resumed session has no verification result; its first request verifies the certificates again.
         let client_certificate = policy.authorities().and_then(|authorities| {
-            ClientCertificate::new(chain, self.verification.map(|result| (authorities.clone(), result)))
-                .map(Into::into)
+            ClientCertificate::new(
+                chain,
+                self.verification
+                    .map(|result| (authorities.clone(), result)),
+            )
+            .map(Into::into)
         });
         let identity = ServedIdentity {
             sni,
@@ -345,12 +447,20 @@ impl crypto::Session for Session {
             client: None,
             client_certificate,
         };
-        Some(Box::new(Established { identity, resumed: *resumed, stapled }))
+        Some(Box::new(Established {
+            identity,
+            resumed: *resumed,
+            stapled,
+        }))
     }
 
     fn transport_parameters(&self) -> Result<Option<TransportParameters>, TransportError> {
-        let Phase::Handshake(tls) = &self.phase else { return Ok(None) };
-        let Some(mut encoded) = tls.quic_transport_parameters() else { return Ok(None) };
+        let Phase::Handshake(tls) = &self.phase else {
+            return Ok(None);
+        };
+        let Some(mut encoded) = tls.quic_transport_parameters() else {
+            return Ok(None);
+        };
         Ok(Some(TransportParameters::read(Side::Server, &mut encoded)?))
     }
 
@@ -360,7 +470,10 @@ impl crypto::Session for Session {
 
     fn next_1rtt_keys(&mut self) -> Option<KeyPair<Box<dyn PacketKey>>> {
         let next = self.secrets.as_mut()?.next_packet_keys();
-        Some(KeyPair { local: Box::new(next.local), remote: Box::new(next.remote) })
+        Some(KeyPair {
+            local: Box::new(next.local),
+            remote: Box::new(next.remote),
+        })
     }
 
     /// No 0-RTT: its requests can be replayed.

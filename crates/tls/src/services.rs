@@ -84,7 +84,10 @@ impl ServiceTls {
         if hints.is_empty() {
             return Err(ServiceTlsError::NoRoot);
         }
-        let verifier = PeerVerifier::new(AnyWorkload { trust: trust.clone(), hints });
+        let verifier = PeerVerifier::new(AnyWorkload {
+            trust: trust.clone(),
+            hints,
+        });
         let mut config = ServerConfig::builder_with_provider(portcullis_certs::crypto::provider())
             .with_safe_default_protocol_versions()
             .map_err(ServiceTlsError::Certificate)?
@@ -163,7 +166,11 @@ impl ServiceClient {
     ///
     /// # Errors
     /// The server closed the connection, or the handshake failed.
-    pub async fn connect(&self, name: ServerName<'static>, stream: TcpStream) -> io::Result<Connected> {
+    pub async fn connect(
+        &self,
+        name: ServerName<'static>,
+        stream: TcpStream,
+    ) -> io::Result<Connected> {
         self.0.connect(name, stream).await
     }
 }

@@ -41,7 +41,11 @@ impl SpiffeId {
         }
     }
 
-    pub fn new(trust_domain: &str, namespace: &str, service_account: &str) -> Result<Self, SpiffeError> {
+    pub fn new(
+        trust_domain: &str,
+        namespace: &str,
+        service_account: &str,
+    ) -> Result<Self, SpiffeError> {
         check_trust_domain(trust_domain)?;
         check_segment(namespace)?;
         check_segment(service_account)?;
@@ -50,7 +54,11 @@ impl SpiffeId {
             return Err(SpiffeError::TooLong);
         }
         let length = |part: &str| u16::try_from(part.len()).map_err(|_| SpiffeError::TooLong);
-        Ok(Self { trust_domain: length(trust_domain)?, namespace: length(namespace)?, uri: uri.into() })
+        Ok(Self {
+            trust_domain: length(trust_domain)?,
+            namespace: length(namespace)?,
+            uri: uri.into(),
+        })
     }
 
     pub fn as_uri(&self) -> &str {
@@ -67,7 +75,10 @@ impl SpiffeId {
     }
 
     pub fn namespace(&self) -> &str {
-        self.part(usize::from(self.trust_domain) + "/ns/".len(), self.namespace.into())
+        self.part(
+            usize::from(self.trust_domain) + "/ns/".len(),
+            self.namespace.into(),
+        )
     }
 
     pub fn service_account(&self) -> &str {
@@ -114,7 +125,9 @@ impl Serialize for SpiffeId {
 pub enum SpiffeError {
     #[error("the identity does not start with 'spiffe://'")]
     Scheme,
-    #[error("the identity does not have the form spiffe://TRUST-DOMAIN/ns/NAMESPACE/sa/SERVICE-ACCOUNT")]
+    #[error(
+        "the identity does not have the form spiffe://TRUST-DOMAIN/ns/NAMESPACE/sa/SERVICE-ACCOUNT"
+    )]
     Shape,
     #[error(
         "the trust domain is empty, longer than 255 characters, or has a character other than a-z, 0-9, '-', '_' and '.'"

@@ -44,7 +44,13 @@ pub struct TlsStream<S = TcpStream> {
 impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
     pub(super) fn new(socket: S, mut session: ServerConnection) -> Box<Self> {
         session.set_buffer_limit(Some(MAX_UNSENT));
-        Box::new(Self { socket, session, is_new: true, buffered: 0, first_bytes: FIRST_BYTES })
+        Box::new(Self {
+            socket,
+            session,
+            is_new: true,
+            buffered: 0,
+            first_bytes: FIRST_BYTES,
+        })
     }
 
     pub fn socket(&self) -> &S {
@@ -102,7 +108,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
     }
 
     fn process(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        let Err(error) = self.session.process_new_packets() else { return Ok(()) };
+        let Err(error) = self.session.process_new_packets() else {
+            return Ok(());
+        };
         // One attempt to send the alert.
         let _ = self.poll_send(cx);
         Err(io::Error::new(ErrorKind::InvalidData, error))
@@ -111,7 +119,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
     fn take_plaintext(&mut self, plaintext: &mut ReadBuf<'_>) -> io::Result<()> {
         while plaintext.remaining() > 0 && !self.session.wants_read() {
             let mut reader = self.session.reader();
-            let chunk @ [_, ..] = reader.fill_buf()? else { break };
+            let chunk @ [_, ..] = reader.fill_buf()? else {
+                break;
+            };
             let length = chunk.len().min(plaintext.remaining());
             plaintext.put_slice(&chunk[..length]);
             reader.consume(length);
@@ -130,7 +140,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
                 first.extend_from_slice(&slice[..slice.len().min(self.first_bytes - first.len())]);
             }
             while taken < first.len() {
-                match self.session.writer().write(&first[taken..first.len().min(taken + SHORT_RECORD)])? {
+                match self
+                    .session
+                    .writer()
+                    .write(&first[taken..first.len().min(taken + SHORT_RECORD)])?
+                {
                     0 => break,
                     length => taken += length,
                 }
@@ -142,14 +156,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
 
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
-            let failed = match self.session.write_tls(&mut SocketWriter { socket: &mut self.socket, cx }) {
+            let failed = match self.session.write_tls(&mut SocketWriter {
+                socket: &mut self.socket,
+                cx,
+            }) {
                 Ok(0) => Poll::Ready(Err(ErrorKind::WriteZero.into())),
                 Ok(_) => continue,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
                 Err(error) => Poll::Ready(Err(error)),
             };
             // rustls reports the length only here. All received records are already processed.
-            self.buffered = self.session.process_new_packets().map_or(0, |state| state.tls_bytes_to_write());
+            self.buffered = self
+                .session
+                .process_new_packets()
+                .map_or(0, |state| state.tls_bytes_to_write());
             return failed;
         }
         self.buffered = 0;
@@ -168,7 +188,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<S> {
         while room > 0 && plaintext.remaining() == room && self.session.wants_read() {
             // Only the part of a record that arrived earlier can exceed the room. A large buffer leaves space for it,
             // because the rest would be read and forwarded on its own.
-            let limit = if room > 2 * MAX_UNREAD { room - MAX_UNREAD } else { room };
+            let limit = if room > 2 * MAX_UNREAD {
+                room - MAX_UNREAD
+            } else {
+                room
+            };
             if self.poll_receive(cx, plaintext, limit)?.is_pending() {
                 if self.is_new {
                     ready!(self.poll_send(cx))?;
@@ -182,7 +206,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<S> {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(data)])
     }
 
@@ -191,7 +219,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.session.set_buffer_limit(Some(2 * buffers::read_size(MAX_UNSENT / 2)));
+        self.session
+            .set_buffer_limit(Some(2 * buffers::read_size(MAX_UNSENT / 2)));
         loop {
             let taken = match self.first_bytes {
                 0 => self.session.writer().write_vectored(slices)?,

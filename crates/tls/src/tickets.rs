@@ -46,7 +46,10 @@ impl Tickets {
     /// Generates a first key. `lifetime` is announced to clients.
     pub fn new(lifetime: Duration) -> Result<Arc<Self>, NoRandom> {
         let keys = ArcSwap::from_pointee(vec![Arc::new(TicketKey::random()?)]);
-        let tickets = Self { keys, lifetime: AtomicU32::new(0) };
+        let tickets = Self {
+            keys,
+            lifetime: AtomicU32::new(0),
+        };
         tickets.set_lifetime(lifetime);
         Ok(Arc::new(tickets))
     }
@@ -55,14 +58,19 @@ impl Tickets {
     pub fn set_lifetime(&self, lifetime: Duration) {
         let seconds = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX);
         // RFC 8446, section 4.6.1, limits it to seven days.
-        self.lifetime.store(seconds.min(7 * 24 * 3600), Ordering::Relaxed);
+        self.lifetime
+            .store(seconds.min(7 * 24 * 3600), Ordering::Relaxed);
     }
 
     /// Generates a new key for encryption. Tickets of the two keys before it are still accepted.
     pub fn rotate(&self) -> Result<(), NoRandom> {
         let fresh = Arc::new(TicketKey::random()?);
         let old = self.keys.load();
-        self.keys.store(Arc::new(std::iter::once(fresh).chain(old.iter().take(KEPT - 1).cloned()).collect()));
+        self.keys.store(Arc::new(
+            std::iter::once(fresh)
+                .chain(old.iter().take(KEPT - 1).cloned())
+                .collect(),
+        ));
         Ok(())
     }
 
@@ -70,7 +78,12 @@ impl Tickets {
     /// changed.
     pub fn use_shared_keys(&self, keys: &SharedKeys) -> bool {
         let old = self.keys.load();
-        if keys.is_empty() || old.iter().map(|key| &key.name).eq(keys.iter().map(|key| &key.name)) {
+        if keys.is_empty()
+            || old
+                .iter()
+                .map(|key| &key.name)
+                .eq(keys.iter().map(|key| &key.name))
+        {
             return false;
         }
         self.keys.store(Arc::new(keys.to_vec()));
@@ -90,7 +103,11 @@ impl Tickets {
 
     fn seal_at(&self, plain: &[u8], context: &[u8], now: Duration) -> Option<Vec<u8>> {
         let plain = Zeroizing::new([&milliseconds(now).to_be_bytes(), plain].concat());
-        let ticket = self.keys.load().first()?.seal(&plain, &[FORMAT, context].concat())?;
+        let ticket = self
+            .keys
+            .load()
+            .first()?
+            .seal(&plain, &[FORMAT, context].concat())?;
         (ticket.len() <= MAX_TICKET).then_some(ticket)
     }
 
@@ -131,7 +148,10 @@ impl Tickets {
     /// keys are ignored; their tickets lead to full handshakes.
     pub fn import_keys(&self, keys: &str) {
         let bytes = Zeroizing::new(BASE64.decode(keys).unwrap_or_default());
-        let keys = bytes.chunks_exact(NAME_LEN + KEY_LEN).take(KEPT).filter_map(TicketKey::read);
+        let keys = bytes
+            .chunks_exact(NAME_LEN + KEY_LEN)
+            .take(KEPT)
+            .filter_map(TicketKey::read);
         let keys: Vec<_> = keys.map(Arc::new).collect();
         if !keys.is_empty() {
             self.keys.store(Arc::new(keys));

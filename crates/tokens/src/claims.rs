@@ -22,7 +22,8 @@ impl Claims {
     /// Entra ID refers to its API in place of a claim with too many values.
     pub fn is_left_out(&self, name: &str) -> bool {
         let all = self.as_map();
-        all.get("_claim_names").is_some_and(|it| it.get(name).is_some())
+        all.get("_claim_names")
+            .is_some_and(|it| it.get(name).is_some())
             || name == "groups" && all.contains_key("hasgroups")
     }
 
@@ -42,7 +43,9 @@ impl Claims {
     /// A NumericDate (RFC 7519, section 2), without its fraction.
     pub(crate) fn time(&self, name: &str) -> Option<i64> {
         let seconds = self.0.get(name)?.as_f64()?;
-        (0.0..END_OF_TIME).contains(&seconds).then_some(seconds as i64)
+        (0.0..END_OF_TIME)
+            .contains(&seconds)
+            .then_some(seconds as i64)
     }
 
     pub fn get(&self, name: &ClaimName) -> Option<&Value> {
@@ -51,8 +54,9 @@ impl Claims {
             if let Some(value) = object.get(rest) {
                 return Some(value);
             }
-            let mut splits =
-                rest.match_indices('.').filter_map(|(at, _)| rest.get(..at).zip(rest.get(at + 1..)));
+            let mut splits = rest
+                .match_indices('.')
+                .filter_map(|(at, _)| rest.get(..at).zip(rest.get(at + 1..)));
             (object, rest) =
                 splits.find_map(|(outer, inner)| Some((object.get(outer)?.as_object()?, inner)))?;
         }
@@ -78,8 +82,11 @@ impl Claims {
 
     /// The string at `path`, or the strings of the list there.
     pub fn strings_at(&self, path: &[Box<str>]) -> impl Iterator<Item = &str> {
-        let outer = path.split_first().and_then(|(first, rest)| Some((self.0.get(&**first)?, rest)));
-        let value = outer.and_then(|(outer, rest)| rest.iter().try_fold(outer, |it, name| it.get(&**name)));
+        let outer = path
+            .split_first()
+            .and_then(|(first, rest)| Some((self.0.get(&**first)?, rest)));
+        let value =
+            outer.and_then(|(outer, rest)| rest.iter().try_fold(outer, |it, name| it.get(&**name)));
         value.into_iter().flat_map(items).filter_map(Value::as_str)
     }
 
@@ -96,16 +103,22 @@ impl Claims {
     /// A claim for a header field. The items of a list are separated by commas, so their own are escaped. A value is
     /// left out if a recipient would read another one: with control characters or outer whitespace.
     pub fn field_value(&self, name: &ClaimName) -> Option<HeaderValue> {
-        let is_exact =
-            |text: &Cow<'_, str>| !text.is_empty() && text.trim() == text && !text.contains(char::is_control);
+        let is_exact = |text: &Cow<'_, str>| {
+            !text.is_empty() && text.trim() == text && !text.contains(char::is_control)
+        };
         let text = match self.get(name)? {
             Value::Array(items) => {
                 let items = items.iter().filter_map(scalar).filter(is_exact);
-                items.map(|item| list_item(&item)).collect::<Vec<_>>().join(",")
+                items
+                    .map(|item| list_item(&item))
+                    .collect::<Vec<_>>()
+                    .join(",")
             }
             value => scalar(value).filter(is_exact)?.into_owned(),
         };
-        HeaderValue::try_from(text).ok().filter(|value| !value.is_empty())
+        HeaderValue::try_from(text)
+            .ok()
+            .filter(|value| !value.is_empty())
     }
 }
 
@@ -120,7 +133,9 @@ fn split_at(object: &mut Map<String, Value>, name: &str) {
     {
         *value = text.split_ascii_whitespace().collect();
     }
-    for (outer, inner) in name.match_indices('.').filter_map(|(at, _)| name.get(..at).zip(name.get(at + 1..)))
+    for (outer, inner) in name
+        .match_indices('.')
+        .filter_map(|(at, _)| name.get(..at).zip(name.get(at + 1..)))
     {
         if let Some(Value::Object(object)) = object.get_mut(outer) {
             split_at(object, inner);
@@ -130,12 +145,17 @@ fn split_at(object: &mut Map<String, Value>, name: &str) {
 
 /// The items of a list, or else the value itself.
 pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn size_of_object(members: &Map<String, Value>) -> usize {
     // Even one member takes a whole node of a B-tree.
-    640 + members.iter().map(|(name, value)| 48 + name.len() + size_of_value(value)).sum::<usize>()
+    640 + members
+        .iter()
+        .map(|(name, value)| 48 + name.len() + size_of_value(value))
+        .sum::<usize>()
 }
 
 fn size_of_value(value: &Value) -> usize {
@@ -178,8 +198,8 @@ impl ClaimName {
     }
 
     pub fn parse(text: &str) -> Option<Self> {
-        let is_valid =
-            (1..=MAX_NAME).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_valid = (1..=MAX_NAME).contains(&text.len())
+            && text.bytes().all(|byte| byte.is_ascii_graphic());
         is_valid.then(|| Self(text.into()))
     }
 }
@@ -204,8 +224,7 @@ mod tests {
 
     #[test]
     fn dots_lead_into_objects_unless_a_name_has_them() {
-        let claims =
-            json!({"a": {"b": {"c": 1}}, "https://x.test/r": 2, "kubernetes.io": {"pod": {"name": 3}}});
+        let claims = json!({"a": {"b": {"c": 1}}, "https://x.test/r": 2, "kubernetes.io": {"pod": {"name": 3}}});
         for (name, expected) in [
             ("a.b.c", Some("1")),
             ("https://x.test/r", Some("2")),
@@ -220,9 +239,13 @@ mod tests {
 
     #[test]
     fn words_are_split_in_every_claim_that_a_name_can_mean() {
-        let mut claims = Claims::from_json(br#"{"a.b": "x y", "a": {"b": "y z", "c": "x y"}}"#).unwrap();
+        let mut claims =
+            Claims::from_json(br#"{"a.b": "x y", "a": {"b": "y z", "c": "x y"}}"#).unwrap();
         claims.split_into_words("a.b");
-        assert_eq!(json!(claims.as_map()), json!({"a.b": ["x", "y"], "a": {"b": ["y", "z"], "c": "x y"}}));
+        assert_eq!(
+            json!(claims.as_map()),
+            json!({"a.b": ["x", "y"], "a": {"b": ["y", "z"], "c": "x y"}})
+        );
     }
 
     #[test]
@@ -230,14 +253,21 @@ mod tests {
         for (value, expected) in [
             (json!("Zo\u{eb}, Jr."), Some("Zo\u{eb}, Jr.")),
             (json!(true), Some("true")),
-            (json!(["a", 2, "x,admin,y", " admin", {"b": 1}]), Some("a,2,x%2Cadmin%2Cy")),
+            (
+                json!(["a", 2, "x,admin,y", " admin", {"b": 1}]),
+                Some("a,2,x%2Cadmin%2Cy"),
+            ),
             (json!(["a,b", "a%2Cb"]), Some("a%2Cb,a%252Cb")),
             (json!("admin "), None),
             (json!("a\r\nX-Role: admin"), None),
             (json!([]), None),
             (json!(null), None),
         ] {
-            assert_eq!(field(json!({"c": value}), "c").as_deref(), expected, "{value}");
+            assert_eq!(
+                field(json!({"c": value}), "c").as_deref(),
+                expected,
+                "{value}"
+            );
         }
     }
 }

@@ -8,7 +8,10 @@ const MAX_URL: usize = 1024;
 
 /// The URL of the document of `issuer`.
 pub fn url_of(issuer: &str) -> String {
-    format!("{}/.well-known/openid-configuration", vendors::location(issuer).trim_end_matches('/'))
+    format!(
+        "{}/.well-known/openid-configuration",
+        vendors::location(issuer).trim_end_matches('/')
+    )
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +34,9 @@ pub struct Metadata {
 }
 
 /// Go writes an empty list as null.
-fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
@@ -51,13 +56,14 @@ pub enum MetadataError {
 impl Metadata {
     /// Leaves out an optional endpoint that is unusable: issuers without logins publish placeholders.
     pub fn from_json(document: &[u8], issuer: &str) -> Result<Self, MetadataError> {
-        let mut metadata: Self = serde_json::from_slice(document).map_err(|_| MetadataError::Malformed)?;
+        let mut metadata: Self =
+            serde_json::from_slice(document).map_err(|_| MetadataError::Malformed)?;
         if !vendors::may_publish(issuer, &metadata.issuer) {
             return Err(MetadataError::Issuer);
         }
         let is_valid = |url: &String| {
-            let has_scheme =
-                url.starts_with("https://") || (url.starts_with("http://") && issuer.starts_with("http://"));
+            let has_scheme = url.starts_with("https://")
+                || (url.starts_with("http://") && issuer.starts_with("http://"));
             has_scheme && url.len() <= MAX_URL && url.bytes().all(|byte| byte.is_ascii_graphic())
         };
         for endpoint in [
@@ -69,7 +75,11 @@ impl Metadata {
         ] {
             endpoint.take_if(|url| !is_valid(url));
         }
-        if is_valid(&metadata.jwks_uri) { Ok(metadata) } else { Err(MetadataError::Endpoint) }
+        if is_valid(&metadata.jwks_uri) {
+            Ok(metadata)
+        } else {
+            Err(MetadataError::Endpoint)
+        }
     }
 
     /// The members that this type has.
@@ -87,11 +97,15 @@ mod tests {
     #[test]
     fn a_document_is_of_the_issuer_and_keeps_its_tls() {
         let read = |issuer: &str, keys: &str, tokens: &str| {
-            let document = json!({"issuer": issuer, "jwks_uri": keys, "token_endpoint": tokens, "other": 1});
+            let document =
+                json!({"issuer": issuer, "jwks_uri": keys, "token_endpoint": tokens, "other": 1});
             Metadata::from_json(document.to_string().as_bytes(), "https://a.test")
         };
         let good = read("https://a.test", "https://b.test/k", "https://a.test/t").unwrap();
-        assert_eq!(Metadata::from_json(good.to_json().as_bytes(), "https://a.test"), Ok(good));
+        assert_eq!(
+            Metadata::from_json(good.to_json().as_bytes(), "https://a.test"),
+            Ok(good)
+        );
         assert_eq!(
             read("https://a.test/", "https://a.test/k", "https://a.test/t"),
             Err(MetadataError::Issuer)
@@ -104,6 +118,9 @@ mod tests {
             read("https://a.test", "https://a.test/k", "javascript:a").map(|it| it.token_endpoint),
             Ok(None)
         );
-        assert_eq!(url_of("https://a.test/x/"), "https://a.test/x/.well-known/openid-configuration");
+        assert_eq!(
+            url_of("https://a.test/x/"),
+            "https://a.test/x/.well-known/openid-configuration"
+        );
     }
 }

@@ -22,7 +22,10 @@ pub fn token(bytes: &[u8]) {
     let (signer, keys) = &*SIGNER;
     let audiences = Audiences::OneOf(["a".into()].into());
     if let Ok(foreign) = KeySet::from_json(bytes) {
-        assert_eq!(KeySet::from_json(foreign.to_json().as_bytes()).as_ref(), Ok(&foreign));
+        assert_eq!(
+            KeySet::from_json(foreign.to_json().as_bytes()).as_ref(),
+            Ok(&foreign)
+        );
         let text = signer.sign(&json!({"iss": "i", "aud": "a", "exp": 2}));
         assert!(
             Token::parse(&text)
@@ -34,18 +37,33 @@ pub fn token(bytes: &[u8]) {
     if let Ok(metadata) = Metadata::from_json(bytes, "https://i") {
         assert!(metadata.jwks_uri.starts_with("https://"));
     }
-    if let Some(forged) = str::from_utf8(bytes).ok().and_then(|text| Token::parse(text).ok()) {
+    if let Some(forged) = str::from_utf8(bytes)
+        .ok()
+        .and_then(|text| Token::parse(text).ok())
+    {
         assert!(
-            forged.verify(keys, Expected::strict("i", &Audiences::Any), 1).is_err(),
+            forged
+                .verify(keys, Expected::strict("i", &Audiences::Any), 1)
+                .is_err(),
             "the signing key is unknown"
         );
     }
-    let Ok(payload) = serde_json::from_slice::<Value>(bytes) else { return };
+    let Ok(payload) = serde_json::from_slice::<Value>(bytes) else {
+        return;
+    };
     let text = signer.sign(&payload);
-    let Ok(token) = Token::parse(&text) else { return };
-    let Ok(claims) = token.verify(keys, Expected::strict("i", &audiences), 1) else { return };
+    let Ok(token) = Token::parse(&text) else {
+        return;
+    };
+    let Ok(claims) = token.verify(keys, Expected::strict("i", &audiences), 1) else {
+        return;
+    };
     assert!(claims.text("iss") == Some("i") && claims.expires() > Some(1));
-    for name in claims.as_map().keys().filter_map(|name| ClaimName::parse(name)) {
+    for name in claims
+        .as_map()
+        .keys()
+        .filter_map(|name| ClaimName::parse(name))
+    {
         let value = claims.field_value(&name);
         assert!(value.is_none_or(|it| it.as_bytes().trim_ascii() == it.as_bytes()));
     }
@@ -53,7 +71,9 @@ pub fn token(bytes: &[u8]) {
 
 /// Rules must be read as they are printed.
 pub fn claim_rules(bytes: &[u8]) {
-    let Some(rules) = str::from_utf8(bytes).ok().and_then(ClaimRules::parse) else { return };
+    let Some(rules) = str::from_utf8(bytes).ok().and_then(ClaimRules::parse) else {
+        return;
+    };
     let printed: Vec<_> = rules.0.iter().map(ToString::to_string).collect();
     assert_eq!(ClaimRules::parse(&printed.join(", ")), Some(rules));
 }

@@ -61,7 +61,9 @@ impl Algorithm {
 pub enum KeySetError {
     #[error("not a JSON Web Key Set")]
     Malformed,
-    #[error("no usable signature key: expected RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519")]
+    #[error(
+        "no usable signature key: expected RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+    )]
     NoUsableKey,
     #[error("more than {MAX_KEYS} keys")]
     TooManyKeys,
@@ -73,8 +75,12 @@ pub struct KeySet(Box<[Key]>);
 impl KeySet {
     /// Ignores unsupported keys and those for encryption; at least one key must remain.
     pub fn from_json(document: &[u8]) -> Result<Self, KeySetError> {
-        let document: Value = serde_json::from_slice(document).map_err(|_| KeySetError::Malformed)?;
-        let listed = document.get("keys").and_then(Value::as_array).ok_or(KeySetError::Malformed)?;
+        let document: Value =
+            serde_json::from_slice(document).map_err(|_| KeySetError::Malformed)?;
+        let listed = document
+            .get("keys")
+            .and_then(Value::as_array)
+            .ok_or(KeySetError::Malformed)?;
         let keys: Box<[Key]> = listed.iter().filter_map(Key::from_json).collect();
         match keys.len() {
             0 => Err(KeySetError::NoUsableKey),
@@ -93,9 +99,19 @@ impl KeySet {
     }
 
     /// The keys that can have made a signature.
-    pub(crate) fn matching(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &Key> {
-        let has_id = move |key: &&Key| id.zip(key.id.as_deref()).is_none_or(|(wanted, id)| wanted == id);
-        self.0.iter().filter(has_id).filter(move |key| key.signs_with(algorithm))
+    pub(crate) fn matching(
+        &self,
+        id: Option<&str>,
+        algorithm: Algorithm,
+    ) -> impl Iterator<Item = &Key> {
+        let has_id = move |key: &&Key| {
+            id.zip(key.id.as_deref())
+                .is_none_or(|(wanted, id)| wanted == id)
+        };
+        self.0
+            .iter()
+            .filter(has_id)
+            .filter(move |key| key.signs_with(algorithm))
     }
 }
 
@@ -125,10 +141,30 @@ struct Curve {
 }
 
 static CURVES: [Curve; 4] = [
-    Curve { key_type: "EC", name: "P-256", algorithm: Algorithm::Es256, size: 32 },
-    Curve { key_type: "EC", name: "P-384", algorithm: Algorithm::Es384, size: 48 },
-    Curve { key_type: "EC", name: "P-521", algorithm: Algorithm::Es512, size: 66 },
-    Curve { key_type: "OKP", name: "Ed25519", algorithm: Algorithm::EdDsa, size: 32 },
+    Curve {
+        key_type: "EC",
+        name: "P-256",
+        algorithm: Algorithm::Es256,
+        size: 32,
+    },
+    Curve {
+        key_type: "EC",
+        name: "P-384",
+        algorithm: Algorithm::Es384,
+        size: 48,
+    },
+    Curve {
+        key_type: "EC",
+        name: "P-521",
+        algorithm: Algorithm::Es512,
+        size: 66,
+    },
+    Curve {
+        key_type: "OKP",
+        name: "Ed25519",
+        algorithm: Algorithm::EdDsa,
+        size: 32,
+    },
 ];
 
 /// First byte of a point with both coordinates (SEC 1, section 2.3.3).
@@ -137,9 +173,16 @@ const UNCOMPRESSED: u8 = 4;
 impl Key {
     fn from_json(key: &Value) -> Option<Self> {
         let text = |name: &str| key.get(name)?.as_str();
-        let bytes = |name: &str| URL_SAFE_NO_PAD.decode(text(name)?.trim_end_matches('=')).ok();
-        let may_verify =
-            |operations: &Value| operations.as_array().is_some_and(|it| it.contains(&"verify".into()));
+        let bytes = |name: &str| {
+            URL_SAFE_NO_PAD
+                .decode(text(name)?.trim_end_matches('='))
+                .ok()
+        };
+        let may_verify = |operations: &Value| {
+            operations
+                .as_array()
+                .is_some_and(|it| it.contains(&"verify".into()))
+        };
         // The second is that of SPIFFE bundles.
         let signs = |usage: &Value| usage == "sig" || usage == "jwt-svid";
         if !key.get("use").is_none_or(signs) || !key.get("key_ops").is_none_or(may_verify) {
@@ -147,13 +190,23 @@ impl Key {
         }
         let public = if text("kty")? == "RSA" {
             // Some issuers write the sign byte of a big integer.
-            let number =
-                |name| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
+            let number = |name| {
+                Some(
+                    bytes(name)?
+                        .into_iter()
+                        .skip_while(|byte| *byte == 0)
+                        .collect::<Vec<_>>(),
+                )
+            };
             let modulus = number("n").filter(|it| MODULUS_SIZES.contains(&it.len()))?;
-            PublicKey::Rsa { modulus, exponent: number("e").filter(|it| (1..=8).contains(&it.len()))? }
+            PublicKey::Rsa {
+                modulus,
+                exponent: number("e").filter(|it| (1..=8).contains(&it.len()))?,
+            }
         } else {
-            let curve =
-                CURVES.iter().find(|it| (Some(it.key_type), Some(it.name)) == (text("kty"), text("crv")))?;
+            let curve = CURVES
+                .iter()
+                .find(|it| (Some(it.key_type), Some(it.name)) == (text("kty"), text("crv")))?;
             let coordinate = |name| bytes(name).filter(|it| it.len() == curve.size);
             let point = match curve.algorithm {
                 Algorithm::EdDsa => coordinate("x")?,
@@ -171,7 +224,9 @@ impl Key {
             issuer: text("issuer").map(Into::into),
             public,
         };
-        algorithm.is_none_or(|algorithm| key.signs_with(algorithm)).then_some(key)
+        algorithm
+            .is_none_or(|algorithm| key.signs_with(algorithm))
+            .then_some(key)
     }
 
     fn to_json(&self) -> Value {
@@ -181,13 +236,23 @@ impl Key {
             PublicKey::Rsa { modulus, exponent } => {
                 json!({"kid": id, "alg": algorithm, "kty": "RSA", "n": text(modulus), "e": text(exponent)})
             }
-            PublicKey::Point(Curve { key_type, name, size, .. }, point) => {
+            PublicKey::Point(
+                Curve {
+                    key_type,
+                    name,
+                    size,
+                    ..
+                },
+                point,
+            ) => {
                 let mut coordinates = point.rchunks_exact(*size).rev().map(text);
                 let (x, y) = (coordinates.next(), coordinates.next());
                 json!({"kid": id, "alg": algorithm, "kty": key_type, "crv": name, "x": x, "y": y})
             }
         };
-        self.issuer.iter().for_each(|issuer| key["issuer"] = json!(issuer));
+        self.issuer
+            .iter()
+            .for_each(|issuer| key["issuer"] = json!(issuer));
         key
     }
 
@@ -202,12 +267,17 @@ impl Key {
     pub fn has_signed(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         match (&self.public, algorithm.scheme()) {
             (PublicKey::Rsa { modulus, exponent }, Scheme::Rsa(parameters)) => {
-                RsaPublicKeyComponents { n: modulus, e: exponent }
-                    .verify(parameters, message, signature)
-                    .is_ok()
+                RsaPublicKeyComponents {
+                    n: modulus,
+                    e: exponent,
+                }
+                .verify(parameters, message, signature)
+                .is_ok()
             }
             (PublicKey::Point(_, point), Scheme::Curve(scheme)) => {
-                UnparsedPublicKey::new(scheme, point).verify(message, signature).is_ok()
+                UnparsedPublicKey::new(scheme, point)
+                    .verify(message, signature)
+                    .is_ok()
             }
             _ => false,
         }
@@ -255,6 +325,9 @@ mod tests {
     fn the_number_of_keys_is_limited() {
         let key = Signer::new("a").jwk();
         assert!(parse(vec![key.clone(); MAX_KEYS].into()).is_ok());
-        assert_eq!(parse(vec![key; MAX_KEYS + 1].into()), Err(KeySetError::TooManyKeys));
+        assert_eq!(
+            parse(vec![key; MAX_KEYS + 1].into()),
+            Err(KeySetError::TooManyKeys)
+        );
     }
 }

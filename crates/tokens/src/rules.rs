@@ -48,7 +48,9 @@ impl fmt::Display for ClaimRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.name)?;
         let mut values = self.any_of.iter().enumerate();
-        values.try_for_each(|(at, value)| write!(f, " {} \"{value}\"", if at == 0 { "=" } else { "or" }))
+        values.try_for_each(|(at, value)| {
+            write!(f, " {} \"{value}\"", if at == 0 { "=" } else { "or" })
+        })
     }
 }
 
@@ -60,9 +62,16 @@ impl ClaimRules {
     /// Rules are separated by commas or line ends. `None` if `text` is invalid or has no rule.
     pub fn parse(text: &str) -> Option<Self> {
         let symbols = symbols(text)?;
-        let words = symbols.iter().filter(|it| matches!(it, Symbol::Word(_) | Symbol::Quoted(_))).count();
-        let listed = symbols.split(|symbol| *symbol == Symbol::End).filter(|rule| !rule.is_empty());
-        let rules = listed.map(|it| rule(it.iter().copied().peekable())).collect::<Option<_>>()?;
+        let words = symbols
+            .iter()
+            .filter(|it| matches!(it, Symbol::Word(_) | Symbol::Quoted(_)))
+            .count();
+        let listed = symbols
+            .split(|symbol| *symbol == Symbol::End)
+            .filter(|rule| !rule.is_empty());
+        let rules = listed
+            .map(|it| rule(it.iter().copied().peekable()))
+            .collect::<Option<_>>()?;
         (1..=MAX_WORDS).contains(&words).then_some(Self(rules))
     }
 
@@ -93,13 +102,23 @@ fn symbols(mut text: &str) -> Option<Vec<Symbol<'_>>> {
             None => return Some(symbols),
             Some(',' | '\n') => (Symbol::End, rest.as_str()),
             Some('=') => (Symbol::Equals, rest.as_str()),
-            Some('"') => {
-                rest.as_str().split_once('"').map(|(quoted, rest)| (Symbol::Quoted(quoted), rest))?
-            }
+            Some('"') => rest
+                .as_str()
+                .split_once('"')
+                .map(|(quoted, rest)| (Symbol::Quoted(quoted), rest))?,
             Some(_) => {
-                let end = text.find([' ', '\t', '\r', '\n', ',', '=', '"']).unwrap_or(text.len());
+                let end = text
+                    .find([' ', '\t', '\r', '\n', ',', '=', '"'])
+                    .unwrap_or(text.len());
                 let (word, rest) = text.split_at(end);
-                (if word == "or" { Symbol::Or } else { Symbol::Word(word) }, rest)
+                (
+                    if word == "or" {
+                        Symbol::Or
+                    } else {
+                        Symbol::Word(word)
+                    },
+                    rest,
+                )
             }
         };
         symbols.push(symbol);
@@ -109,10 +128,19 @@ fn symbols(mut text: &str) -> Option<Vec<Symbol<'_>>> {
 
 fn rule<'a>(mut symbols: Peekable<impl Iterator<Item = Symbol<'a>>>) -> Option<ClaimRule> {
     // `a != b` must not be read as a rule about the claim `a!`.
-    let Symbol::Word(name) = symbols.next()? else { return None };
+    let Symbol::Word(name) = symbols.next()? else {
+        return None;
+    };
     let name = ClaimName::parse(name).filter(|_| !name.ends_with(['!', '<', '>', '~']))?;
     let mut any_of = Vec::new();
-    while symbols.next_if_eq(if any_of.is_empty() { &Symbol::Equals } else { &Symbol::Or }).is_some() {
+    while symbols
+        .next_if_eq(if any_of.is_empty() {
+            &Symbol::Equals
+        } else {
+            &Symbol::Or
+        })
+        .is_some()
+    {
         match symbols.next()? {
             Symbol::Word(value) | Symbol::Quoted(value) if !value.contains(char::is_control) => {
                 any_of.push(value.into())
@@ -120,7 +148,10 @@ fn rule<'a>(mut symbols: Peekable<impl Iterator<Item = Symbol<'a>>>) -> Option<C
             _ => return None,
         }
     }
-    symbols.next().is_none().then(|| ClaimRule { name, any_of: any_of.into() })
+    symbols.next().is_none().then(|| ClaimRule {
+        name,
+        any_of: any_of.into(),
+    })
 }
 
 #[cfg(test)]
@@ -138,7 +169,12 @@ mod tests {
             "zero": 0, "capital": "False", "list": [false],
         });
         let claims = Claims::from_json(claims.to_string().as_bytes()).unwrap();
-        let is_met = |text| ClaimRules::parse(text).unwrap().first_unmet(&claims).is_none();
+        let is_met = |text| {
+            ClaimRules::parse(text)
+                .unwrap()
+                .first_unmet(&claims)
+                .is_none()
+        };
         for text in [
             "sub",
             "sub=auth0|123",
@@ -170,8 +206,8 @@ mod tests {
     #[test]
     fn a_text_with_an_unclear_meaning_is_invalid() {
         for text in [
-            "", " , ", "a =", "= b", "a = b c", "a = b or", "a or b", "a == b", "a != b", "a!=b", "a = \"b",
-            "a: b",
+            "", " , ", "a =", "= b", "a = b c", "a = b or", "a or b", "a == b", "a != b", "a!=b",
+            "a = \"b", "a: b",
         ] {
             assert_eq!(ClaimRules::parse(text), None, "{text}");
         }
@@ -179,7 +215,8 @@ mod tests {
 
     #[test]
     fn the_number_of_values_is_limited() {
-        let rules = |values| ClaimRules::parse(&format!("sub = {}", vec!["someone"; values].join(" or ")));
+        let rules =
+            |values| ClaimRules::parse(&format!("sub = {}", vec!["someone"; values].join(" or ")));
         assert!(rules(MAX_WORDS - 1).is_some() && rules(MAX_WORDS).is_none());
     }
 

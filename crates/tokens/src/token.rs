@@ -74,7 +74,11 @@ pub enum Expiry {
 
 impl<'a> Expected<'a> {
     pub fn strict(issuer: &'a str, audiences: &'a Audiences) -> Self {
-        Self { issuer: Some(issuer), audiences, expiry: Expiry::Strict }
+        Self {
+            issuer: Some(issuer),
+            audiences,
+            expiry: Expiry::Strict,
+        }
     }
 }
 
@@ -95,13 +99,20 @@ impl<'a> Token<'a> {
         }
         let (signed, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
         let (header, payload) = signed.split_once('.').ok_or(TokenError::Malformed)?;
-        let decode = |part| URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed);
+        let decode = |part| {
+            URL_SAFE_NO_PAD
+                .decode(part)
+                .map_err(|_| TokenError::Malformed)
+        };
         let mut header: Map<String, Value> =
             serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
         if header.contains_key("crit") {
             return Err(TokenError::CriticalHeader);
         }
-        let algorithm = header.get("alg").and_then(Algorithm::named).ok_or(TokenError::Algorithm)?;
+        let algorithm = header
+            .get("alg")
+            .and_then(Algorithm::named)
+            .ok_or(TokenError::Algorithm)?;
         let key_id = match header.remove("kid") {
             Some(Value::String(id)) => Some(id),
             Some(Value::Null) | None => None,
@@ -111,7 +122,13 @@ impl<'a> Token<'a> {
         if claims.size() > MAX_CLAIMS {
             return Err(TokenError::TooLarge);
         }
-        Ok(Self { algorithm, key_id, signed, claims, signature: decode(signature)? })
+        Ok(Self {
+            algorithm,
+            key_id,
+            signed,
+            claims,
+            signature: decode(signature)?,
+        })
     }
 
     /// Use it only to select the keys.
@@ -120,12 +137,18 @@ impl<'a> Token<'a> {
     }
 
     pub fn unverified_audiences(&self) -> impl Iterator<Item = &str> {
-        self.claims.as_map().get("aud").into_iter().flat_map(items).filter_map(Value::as_str)
+        self.claims
+            .as_map()
+            .get("aud")
+            .into_iter()
+            .flat_map(items)
+            .filter_map(Value::as_str)
     }
 
     /// Its `iss`, if that stands for `issuer`. Not verified.
     pub fn spelling_of(&self, issuer: &str) -> Option<&str> {
-        self.unverified_issuer().filter(|iss| vendors::names(issuer, iss, self.claims.text("tid")))
+        self.unverified_issuer()
+            .filter(|iss| vendors::names(issuer, iss, self.claims.text("tid")))
     }
 
     pub fn has_key_id(&self) -> bool {
@@ -133,7 +156,12 @@ impl<'a> Token<'a> {
     }
 
     /// Checks the signature, `iss`, `aud`, `exp` and `nbf`. `now` is Unix time in seconds.
-    pub fn verify(&self, keys: &KeySet, expected: Expected<'_>, now: i64) -> Result<&Claims, TokenError> {
+    pub fn verify(
+        &self,
+        keys: &KeySet,
+        expected: Expected<'_>,
+        now: i64,
+    ) -> Result<&Claims, TokenError> {
         self.check_signature(keys)?;
         self.check_purpose(expected)?;
         self.check_times(expected.expiry, now)?;
@@ -143,12 +171,20 @@ impl<'a> Token<'a> {
     fn check_signature(&self, keys: &KeySet) -> Result<(), TokenError> {
         let iss = self.unverified_issuer().unwrap_or_default();
         let keys = keys.matching(self.key_id.as_deref(), self.algorithm);
-        let keys = keys.filter(|key| key.issuer.as_ref().is_none_or(|own| vendors::may_sign_for(own, iss)));
+        let keys = keys.filter(|key| {
+            key.issuer
+                .as_ref()
+                .is_none_or(|own| vendors::may_sign_for(own, iss))
+        });
         let mut keys = keys.take(MAX_ATTEMPTS).peekable();
         keys.peek().ok_or(TokenError::UnknownKey)?;
         let is_signed =
             keys.any(|key| key.has_signed(self.algorithm, self.signed.as_bytes(), &self.signature));
-        if is_signed { Ok(()) } else { Err(TokenError::Signature) }
+        if is_signed {
+            Ok(())
+        } else {
+            Err(TokenError::Signature)
+        }
     }
 
     /// Checks `iss` and `aud` alone, to select the keys and to avoid needless work.
@@ -156,25 +192,46 @@ impl<'a> Token<'a> {
         if expected.issuer.is_some() && self.unverified_issuer() != expected.issuer {
             return Err(TokenError::Issuer);
         }
-        let Audiences::OneOf(accepted) = expected.audiences else { return Ok(()) };
-        let named = items(self.claims.as_map().get("aud").ok_or(TokenError::NoAudience)?);
+        let Audiences::OneOf(accepted) = expected.audiences else {
+            return Ok(());
+        };
+        let named = items(
+            self.claims
+                .as_map()
+                .get("aud")
+                .ok_or(TokenError::NoAudience)?,
+        );
         if !named.iter().all(Value::is_string) {
             return Err(TokenError::Malformed);
         }
-        let is_accepted = named.iter().any(|named| accepted.iter().any(|it| named == &**it));
-        if is_accepted { Ok(()) } else { Err(TokenError::Audience) }
+        let is_accepted = named
+            .iter()
+            .any(|named| accepted.iter().any(|it| named == &**it));
+        if is_accepted {
+            Ok(())
+        } else {
+            Err(TokenError::Audience)
+        }
     }
 
     fn check_times(&self, expiry: Expiry, now: i64) -> Result<(), TokenError> {
         let time = |name| {
             let is_present = self.claims.as_map().contains_key(name);
-            is_present.then(|| self.claims.time(name).ok_or(TokenError::Malformed)).transpose()
+            is_present
+                .then(|| self.claims.time(name).ok_or(TokenError::Malformed))
+                .transpose()
         };
-        let grace = if expiry == Expiry::Lenient { CLOCK_SKEW + 1 } else { 0 };
+        let grace = if expiry == Expiry::Lenient {
+            CLOCK_SKEW + 1
+        } else {
+            0
+        };
         match (time("exp")?, time("nbf")?) {
             (None, _) if expiry == Expiry::Strict => Err(TokenError::NoExpiry),
             (Some(end), _) if end.saturating_add(grace) <= now => Err(TokenError::Expired(end)),
-            (_, Some(start)) if start > now.saturating_add(CLOCK_SKEW) => Err(TokenError::NotYetValid),
+            (_, Some(start)) if start > now.saturating_add(CLOCK_SKEW) => {
+                Err(TokenError::NotYetValid)
+            }
             _ => Ok(()),
         }
     }

@@ -15,7 +15,9 @@ pub fn is_keycloak(issuer: &str) -> bool {
 }
 
 pub fn is_entra(issuer: &str) -> bool {
-    ["https://login.microsoftonline.", "https://sts.windows.net/"].iter().any(|it| issuer.starts_with(it))
+    ["https://login.microsoftonline.", "https://sts.windows.net/"]
+        .iter()
+        .any(|it| issuer.starts_with(it))
 }
 
 /// Whether the tokens come from every tenant of Entra ID, which anyone can create.
@@ -31,7 +33,10 @@ pub fn is_for_all_tenants(issuer: &str) -> bool {
 
 /// Azure AD B2C publishes a document for each user flow, and all name the issuer of the tenant.
 pub fn is_user_flow(issuer: &str) -> bool {
-    issuer.split('/').skip(3).any(|it| it.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("b2c_1")))
+    issuer.split('/').skip(3).any(|it| {
+        it.get(..5)
+            .is_some_and(|start| start.eq_ignore_ascii_case("b2c_1"))
+    })
 }
 
 /// Whether tokens can have another `iss`, which the discovery document tells.
@@ -61,7 +66,9 @@ pub(crate) fn may_publish(issuer: &str, published: &str) -> bool {
 /// Whether a key with the member `issuer` can sign tokens with `iss`. Only the tenant counts, because both versions of
 /// Entra ID's tokens have the same keys.
 pub(crate) fn may_sign_for(issuer: &str, iss: &str) -> bool {
-    let tenant = issuer.strip_suffix("/v2.0").and_then(|rest| rest.rsplit('/').next());
+    let tenant = issuer
+        .strip_suffix("/v2.0")
+        .and_then(|rest| rest.rsplit('/').next());
     tenant.is_none_or(|tenant| tenant == TENANT || iss.split('/').any(|part| part == tenant))
 }
 
@@ -69,7 +76,9 @@ pub(crate) fn may_sign_for(issuer: &str, iss: &str) -> bool {
 pub fn names(issuer: &str, iss: &str, tenant: Option<&str>) -> bool {
     match issuer.split_once(TENANT) {
         Some((start, end)) => {
-            let named = iss.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+            let named = iss
+                .strip_prefix(start)
+                .and_then(|rest| rest.strip_suffix(end));
             named.is_some_and(|named| !named.is_empty() && Some(named) == tenant)
         }
         None => iss == issuer || is_google(issuer) && iss == "accounts.google.com",
@@ -86,11 +95,23 @@ mod tests {
     fn a_document_names_another_issuer_only_for_tenants_and_user_flows() {
         let flow = "https://shop.b2clogin.com/shop.onmicrosoft.com/B2C_1_signin/v2.0";
         for (issuer, published, may) in [
-            ("https://login.microsoftonline.com/organizations/v2.0", TEMPLATE, true),
-            ("https://login.microsoftonline.com/common", "https://sts.windows.net/{tenantid}/", true),
+            (
+                "https://login.microsoftonline.com/organizations/v2.0",
+                TEMPLATE,
+                true,
+            ),
+            (
+                "https://login.microsoftonline.com/common",
+                "https://sts.windows.net/{tenantid}/",
+                true,
+            ),
             (TEMPLATE, TEMPLATE, true),
             ("https://login.microsoftonline.com/t1/v2.0", TEMPLATE, false),
-            ("https://id.test/realms/common", "https://id.test/realms/{tenantid}", false),
+            (
+                "https://id.test/realms/common",
+                "https://id.test/realms/{tenantid}",
+                false,
+            ),
             (flow, "https://shop.b2clogin.com/t1/v2.0/", true),
             (flow, "https://other.b2clogin.com/t1/v2.0/", false),
             (flow, "https://shop.b2clogin.com/{tenantid}/v2.0/", false),
@@ -103,10 +124,16 @@ mod tests {
     #[test]
     fn the_tenant_in_the_issuer_is_that_of_the_token() {
         let iss = "https://login.microsoftonline.com/t1/v2.0";
-        assert_eq!([Some("t1"), Some("t2"), None].map(|tid| names(TEMPLATE, iss, tid)), [true, false, false]);
-        assert!(
-            !names(TEMPLATE, TEMPLATE, Some("t1")) && !names(TEMPLATE, "https://a.test/t1/v2.0", Some("t1"))
+        assert_eq!(
+            [Some("t1"), Some("t2"), None].map(|tid| names(TEMPLATE, iss, tid)),
+            [true, false, false]
         );
-        assert!(names(GOOGLE, "accounts.google.com", None) && !names("https://a.test", "a.test", None));
+        assert!(
+            !names(TEMPLATE, TEMPLATE, Some("t1"))
+                && !names(TEMPLATE, "https://a.test/t1/v2.0", Some("t1"))
+        );
+        assert!(
+            names(GOOGLE, "accounts.google.com", None) && !names("https://a.test", "a.test", None)
+        );
     }
 }

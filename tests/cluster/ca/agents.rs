@@ -22,12 +22,30 @@ const GRPC_PREFIX: usize = 5;
 /// Checks the response as agents do, and returns the identities in the certificate.
 fn issued(call: &StreamData, roots: &RootBundle) -> Vec<String> {
     let request = IstioCertificateRequest::decode(&call.sent[GRPC_PREFIX..]).unwrap();
-    let chain = IstioCertificateResponse::decode(&call.received[GRPC_PREFIX..]).unwrap().cert_chain;
-    let [leaf, .., returned_roots] = chain.as_slice() else { panic!("agents require two elements") };
+    let chain = IstioCertificateResponse::decode(&call.received[GRPC_PREFIX..])
+        .unwrap()
+        .cert_chain;
+    let [leaf, .., returned_roots] = chain.as_slice() else {
+        panic!("agents require two elements")
+    };
     let leaf = Certificate::first_from_pem(leaf.as_bytes()).unwrap();
-    assert!(RootBundle::from_pem(returned_roots.as_bytes()).unwrap().same_as(roots));
-    assert_eq!(leaf.public_key_info, PublicKey::from_csr(request.csr.as_bytes()).unwrap().info());
-    verify(leaf.der(), &[], roots, Purpose::Client, time::OffsetDateTime::now_utc()).unwrap();
+    assert!(
+        RootBundle::from_pem(returned_roots.as_bytes())
+            .unwrap()
+            .same_as(roots)
+    );
+    assert_eq!(
+        leaf.public_key_info,
+        PublicKey::from_csr(request.csr.as_bytes()).unwrap().info()
+    );
+    verify(
+        leaf.der(),
+        &[],
+        roots,
+        Purpose::Client,
+        time::OffsetDateTime::now_utc(),
+    )
+    .unwrap();
     leaf.uris
 }
 
@@ -46,30 +64,53 @@ fn recorded_calls_of_old_and_new_agents_get_certificates() {
         fs::read_to_string(cluster.token("mesh", account, &bound)).unwrap()
     });
     let read = |namespace, map, key: &str| {
-        cluster.expect(namespace, "configmap", map, |_| true)["data"][key].as_str().unwrap().to_owned()
+        cluster.expect(namespace, "configmap", map, |_| true)["data"][key]
+            .as_str()
+            .unwrap()
+            .to_owned()
     };
-    let old_roots = BASE64_STANDARD.decode(read("istio-system", "istio-security", "caTLSRootCert")).unwrap();
+    let old_roots = BASE64_STANDARD
+        .decode(read("istio-system", "istio-security", "caTLSRootCert"))
+        .unwrap();
     let roots = read("mesh", "istio-ca-root-cert", "root-cert.pem").into_bytes();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     for (name, roots, token, accounts) in [
         ("node-agent-csr", &old_roots, &frontend, &["frontend"][..]),
         ("istio-agent-csr", &roots, &frontend, &["frontend"]),
-        ("ztunnel-csr", &roots, &ztunnel, &["frontend", "web", "other"]),
+        (
+            "ztunnel-csr",
+            &roots,
+            &ztunnel,
+            &["frontend", "web", "other"],
+        ),
     ] {
         let roots = RootBundle::from_pem(roots).unwrap();
         let recording = Recording::load(name, &[("$TOKEN", token.trim())]);
         // The replay does not verify the certificate of the server.
-        let (server_name, anchors) = (recording.server_name.as_deref(), roots.iter().map(Certificate::der));
-        runtime.block_on(connect(&cluster.address, server_name, anchors, None)).unwrap();
+        let (server_name, anchors) = (
+            recording.server_name.as_deref(),
+            roots.iter().map(Certificate::der),
+        );
+        runtime
+            .block_on(connect(&cluster.address, server_name, anchors, None))
+            .unwrap();
 
         let calls = eventually(name, || recording.replay(&cluster.address, None));
         let identities: Vec<_> = calls.iter().flat_map(|call| issued(call, &roots)).collect();
-        let expected: Vec<_> =
-            accounts.iter().map(|it| format!("spiffe://cluster.local/ns/mesh/sa/{it}")).collect();
+        let expected: Vec<_> = accounts
+            .iter()
+            .map(|it| format!("spiffe://cluster.local/ns/mesh/sa/{it}"))
+            .collect();
         assert_eq!(identities, expected, "{name}");
     }
 
     let from_a_workload = Recording::load("ztunnel-csr", &[("$TOKEN", frontend.trim())]);
-    let error = from_a_workload.replay(&cluster.address, None).err().unwrap();
+    let error = from_a_workload
+        .replay(&cluster.address, None)
+        .err()
+        .unwrap();
     assert!(error.contains("impersonation"), "{error}");
 }

@@ -28,7 +28,10 @@ impl CitadelState {
         let mut list: Value = serde_saphyr::from_str(RECORDING).unwrap();
         let mut root_pem = String::new();
         let objects = list["items"].as_array_mut().unwrap().iter_mut();
-        for (name, value) in objects.filter_map(|object| object.get_mut("data")?.as_object_mut()).flatten() {
+        for (name, value) in objects
+            .filter_map(|object| object.get_mut("data")?.as_object_mut())
+            .flatten()
+        {
             let pem = match (name.as_str(), value.as_str().unwrap()) {
                 (_, "") => continue,
                 ("ca-key.pem", _) => root.pem.clone(),
@@ -41,7 +44,10 @@ impl CitadelState {
             };
             *value = BASE64_STANDARD.encode(pem).into();
         }
-        Self { objects: list.to_string(), root_pem }
+        Self {
+            objects: list.to_string(),
+            root_pem,
+        }
     }
 }
 
@@ -53,7 +59,11 @@ struct Key {
 
 impl Key {
     fn generate() -> Self {
-        let pem = Command::new("openssl").args(["genrsa", "-traditional", "2048"]).output().unwrap().stdout;
+        let pem = Command::new("openssl")
+            .args(["genrsa", "-traditional", "2048"])
+            .output()
+            .unwrap()
+            .stdout;
         let der = PrivatePkcs1KeyDer::from_pem_slice(&pem).unwrap();
         Self {
             pem: String::from_utf8(pem).unwrap(),
@@ -66,15 +76,30 @@ fn reissue(recorded: &str, subject: &Key, issuer: &Key, now: OffsetDateTime) -> 
     let (_, pem) = parse_x509_pem(recorded.as_bytes()).unwrap();
     let old = pem.parse_x509().unwrap();
     let mut signed = old.tbs_certificate.as_ref().to_vec();
-    overwrite(&mut signed, &old.public_key().subject_public_key.data, subject.pair.public_key().as_ref());
+    overwrite(
+        &mut signed,
+        &old.public_key().subject_public_key.data,
+        subject.pair.public_key().as_ref(),
+    );
     let utc_time = format_description!("[year repr:last_two][month][day][hour][minute][second]Z");
-    let (start, end) = (old.validity.not_before.to_datetime(), old.validity.not_after.to_datetime());
+    let (start, end) = (
+        old.validity.not_before.to_datetime(),
+        old.validity.not_after.to_datetime(),
+    );
     for times in [[end, now + (end - start)], [start, now]] {
         let [from, to] = times.map(|time| time.format(utc_time).unwrap());
         overwrite(&mut signed, from.as_bytes(), to.as_bytes());
     }
     let mut signature = vec![0; issuer.pair.public_modulus_len()];
-    issuer.pair.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), &signed, &mut signature).unwrap();
+    issuer
+        .pair
+        .sign(
+            &RSA_PKCS1_SHA256,
+            &SystemRandom::new(),
+            &signed,
+            &mut signature,
+        )
+        .unwrap();
     let mut der = pem.contents.clone();
     overwrite(&mut der, old.tbs_certificate.as_ref(), &signed);
     overwrite(&mut der, &old.signature_value.data, &signature);
@@ -82,6 +107,9 @@ fn reissue(recorded: &str, subject: &Key, issuer: &Key, now: OffsetDateTime) -> 
 }
 
 fn overwrite(bytes: &mut [u8], from: &[u8], to: &[u8]) {
-    let start = bytes.windows(from.len()).position(|window| window == from).unwrap();
+    let start = bytes
+        .windows(from.len())
+        .position(|window| window == from)
+        .unwrap();
     bytes[start..][..from.len()].copy_from_slice(to);
 }

@@ -16,21 +16,36 @@ const FLAGS: &str = "--sds-enabled=true --append-dns-names=true --grpc-port=8060
     --monitoring-port=15014 --self-signed-ca=true --workload-cert-ttl=2160h";
 
 fn leaf(secret: &Value) -> Certificate {
-    let chain = BASE64_STANDARD.decode(secret["data"]["cert-chain.pem"].as_str().unwrap()).unwrap();
+    let chain = BASE64_STANDARD
+        .decode(secret["data"]["cert-chain.pem"].as_str().unwrap())
+        .unwrap();
     Certificate::first_from_pem(&chain).unwrap()
 }
 
 /// The versions of all Secrets outside the namespace `default`, and the root in the ConfigMap of Citadel.
 fn versions(plane: &ControlPlane) -> [String; 2] {
     [
-        ("secrets", "metadata.namespace!=default", ".metadata.resourceVersion"),
-        ("configmaps", "metadata.name=istio-security", ".data.caTLSRootCert"),
+        (
+            "secrets",
+            "metadata.namespace!=default",
+            ".metadata.resourceVersion",
+        ),
+        (
+            "configmaps",
+            "metadata.name=istio-security",
+            ".data.caTLSRootCert",
+        ),
     ]
     .map(|(kind, fields, value)| {
         let columns = format!("-o=custom-columns=NAME:.metadata.name,VALUE:{value}");
         plane.kubectl(&["get", kind, "-A", "--field-selector", fields, &columns])
     })
-    .map(|table| table.lines().filter(|row| !row.starts_with("istio.portcullis-ca ")).collect())
+    .map(|table| {
+        table
+            .lines()
+            .filter(|row| !row.starts_with("istio.portcullis-ca "))
+            .collect()
+    })
 }
 
 #[test]
@@ -47,9 +62,20 @@ fn the_takeover_changes_no_valid_secret() {
     let (program, kubeconfig) = (plane.path().join("istio_ca"), kubeconfig(&plane));
     symlink(env!("CARGO_BIN_EXE_portcullis"), &program).unwrap();
     let mut citadel = Command::new(program);
-    citadel.args(FLAGS.split_whitespace()).arg("--kube-config").arg(&kubeconfig);
-    let service = Service::run(&plane, citadel.args(["--grpc-address=127.0.0.1:0", "--monitoring-port=0"]));
-    let mut cluster = Cluster { plane, kubeconfig, address: service.address.clone(), service };
+    citadel
+        .args(FLAGS.split_whitespace())
+        .arg("--kube-config")
+        .arg(&kubeconfig);
+    let service = Service::run(
+        &plane,
+        citadel.args(["--grpc-address=127.0.0.1:0", "--monitoring-port=0"]),
+    );
+    let mut cluster = Cluster {
+        plane,
+        kubeconfig,
+        address: service.address.clone(),
+        service,
+    };
     // The second Secret comes from a later reconciliation, so the first one is complete.
     for account in ["first", "second"] {
         cluster.plane.account("default", account);
@@ -60,7 +86,10 @@ fn the_takeover_changes_no_valid_secret() {
     let recreated = |name| {
         let before = cluster.plane.get("istio-system", "secret", name).unwrap();
         cluster.plane.delete("istio-system", "secret", name);
-        (before, cluster.expect("istio-system", "secret", name, |_| true))
+        (
+            before,
+            cluster.expect("istio-system", "secret", name, |_| true),
+        )
     };
     let (deleted, restored) = recreated("istio-ca-secret");
     assert!((&deleted["type"], &deleted["data"]) == (&restored["type"], &restored["data"]));
@@ -68,16 +97,29 @@ fn the_takeover_changes_no_valid_secret() {
     assert_eq!(leaf(&own).dns_names, leaf(&of_citadel).dns_names);
 
     let without_key = r#"{"data": {"key.pem": ""}}"#;
-    cluster.plane.patch("shop", "secret", "istio.db", without_key);
-    let reissued = cluster.expect("shop", "secret", "istio.db", |secret| secret["data"]["key.pem"] != "");
+    cluster
+        .plane
+        .patch("shop", "secret", "istio.db", without_key);
+    let reissued = cluster.expect("shop", "secret", "istio.db", |secret| {
+        secret["data"]["key.pem"] != ""
+    });
     assert_eq!(leaf(&reissued).dns_names, ["db.shop"]);
 
     let token = cluster.token("shop", "web", &["--audience=istio-ca"]);
     let roots = format!("--roots={}", root.display());
-    let as_agent = [&roots, "--server-name=istio-citadel.istio-system.svc.cluster.local"];
+    let as_agent = [
+        &roots,
+        "--server-name=istio-citadel.istio-system.svc.cluster.local",
+    ];
     let issued = json(&cluster.csr(&token, &as_agent));
-    assert_eq!(issued["certificate"]["uris"][0], "spiffe://cluster.local/ns/shop/sa/web");
+    assert_eq!(
+        issued["certificate"]["uris"][0],
+        "spiffe://cluster.local/ns/shop/sa/web"
+    );
     cluster.plane.kill_api_server();
     let error = String::from_utf8(cluster.csr(&token, &as_agent).stderr).unwrap();
-    assert!(error.contains("(Unavailable)"), "agents retry this code: {error}");
+    assert!(
+        error.contains("(Unavailable)"),
+        "agents retry this code: {error}"
+    );
 }

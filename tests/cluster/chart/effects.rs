@@ -19,24 +19,43 @@ fn values_have_their_effect_and_the_api_server_accepts_it() {
             assert!(objects.has_flag(flag.as_str().unwrap()), "{flag}: {values}");
         }
         if let Some(image) = case["image"].as_str() {
-            assert_eq!(*objects.at("container/image"), format!("{image}:{}", env!("CARGO_PKG_VERSION")));
+            assert_eq!(
+                *objects.at("container/image"),
+                format!("{image}:{}", env!("CARGO_PKG_VERSION"))
+            );
         }
         // Server-side apply, as Helm 4 uses it, also rejects duplicates in lists. The cluster has no KEDA.
-        let known: Vec<_> = objects.0.iter().filter(|it| it["kind"] != "ScaledObject").collect();
-        let list = serde_json::json!({"apiVersion": "v1", "kind": "List", "items": known}).to_string();
-        let apply = ["apply", "--server-side", "--dry-run=server", "--validate=strict", "-f", "-"];
-        plane.try_kubectl(&apply, &list).unwrap_or_else(|error| panic!("{error}\n{values}"));
+        let known: Vec<_> = objects
+            .0
+            .iter()
+            .filter(|it| it["kind"] != "ScaledObject")
+            .collect();
+        let list =
+            serde_json::json!({"apiVersion": "v1", "kind": "List", "items": known}).to_string();
+        let apply = [
+            "apply",
+            "--server-side",
+            "--dry-run=server",
+            "--validate=strict",
+            "-f",
+            "-",
+        ];
+        plane
+            .try_kubectl(&apply, &list)
+            .unwrap_or_else(|error| panic!("{error}\n{values}"));
     }
 }
 
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn the_own_defaults_keep_client_addresses_and_restrict_all_containers() {
-    let values =
-        "controller: {networkPolicy: {enabled: true}, service: {internal: {enabled: true, type: NodePort}}}";
+    let values = "controller: {networkPolicy: {enabled: true}, service: {internal: {enabled: true, type: NodePort}}}";
     let objects = Objects::parse(&rendered(&helm(), values));
     for service in ["portcullis", "portcullis-internal"] {
-        assert_eq!(objects.at(&format!("Service/{service}/spec/externalTrafficPolicy")), "Local");
+        assert_eq!(
+            objects.at(&format!("Service/{service}/spec/externalTrafficPolicy")),
+            "Local"
+        );
     }
     assert_eq!(objects.at("pod/securityContext/runAsNonRoot"), true);
     assert!(objects.at("NetworkPolicy/portcullis/spec/egress").is_null());

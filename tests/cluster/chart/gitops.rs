@@ -28,7 +28,12 @@ fn the_manifests_are_reproducible_and_contain_no_secret() {
     let manifests = rendered(&helm(), &values);
 
     assert_eq!(rendered(&helm(), &values), manifests);
-    assert!(Objects::parse(&manifests).0.iter().all(|object| object["kind"] != "Secret"));
+    assert!(
+        Objects::parse(&manifests)
+            .0
+            .iter()
+            .all(|object| object["kind"] != "Secret")
+    );
 }
 
 #[test]
@@ -39,10 +44,16 @@ fn the_manifests_can_be_applied_again_and_with_another_image() {
     plane.namespace("istio-system");
 
     for tag in ["first", "first", "second"] {
-        plane.kubectl_apply(&rendered(&helm(), &values_with_tag(tag))).unwrap();
+        plane
+            .kubectl_apply(&rendered(&helm(), &values_with_tag(tag)))
+            .unwrap();
     }
     let jobs = plane.kubectl(&["-n=portcullis", "get", "jobs", "-o=name"]);
-    assert_eq!(jobs.lines().count(), 2, "each image has one Job for the namespace of the CA: {jobs}");
+    assert_eq!(
+        jobs.lines().count(),
+        2,
+        "each image has one Job for the namespace of the CA: {jobs}"
+    );
 }
 
 /// With `reconcileStrategy: Revision`, Flux packages the chart with the commit in its version.
@@ -52,14 +63,27 @@ fn a_version_with_a_revision_gives_valid_labels() {
     let folder = tempfile::tempdir().unwrap();
     let run_helm = |arguments: &[&str]| {
         let mut command = Command::new(helm());
-        command.args(arguments).current_dir(folder.path()).env("HOME", folder.path());
+        command
+            .args(arguments)
+            .current_dir(folder.path())
+            .env("HOME", folder.path());
         succeeded(command.output().unwrap(), "the default values")
     };
 
-    run_helm(&["package", &format!("{ROOT}/config/helm/portcullis"), "--version=1.2.3+0123456789ab"]);
-    let manifests =
-        run_helm(&["template", "portcullis", "portcullis-1.2.3+0123456789ab.tgz", "-n=portcullis"]);
-    shared_plane().kubectl_apply_with(&["--dry-run=server"], &manifests).unwrap();
+    run_helm(&[
+        "package",
+        &format!("{ROOT}/config/helm/portcullis"),
+        "--version=1.2.3+0123456789ab",
+    ]);
+    let manifests = run_helm(&[
+        "template",
+        "portcullis",
+        "portcullis-1.2.3+0123456789ab.tgz",
+        "-n=portcullis",
+    ]);
+    shared_plane()
+        .kubectl_apply_with(&["--dry-run=server"], &manifests)
+        .unwrap();
 }
 
 #[test]
@@ -68,9 +92,18 @@ fn the_gateway_creates_only_a_ticket_secret_that_the_cron_job_rotates() {
     for (controller, expected) in [
         ("{}", Value::Null),
         ("{sessionTickets: {enabled: true}}", json!("true")),
-        ("{sessionTickets: {enabled: true}, config: {create-session-ticket-secret: false}}", json!("false")),
-        ("{sessionTickets: {enabled: true}, config: {ssl-session-ticket-secret: a/b}}", Value::Null),
-        ("{sessionTickets: {enabled: true}, extraArgs: {ssl-session-ticket-secret: a/b}}", Value::Null),
+        (
+            "{sessionTickets: {enabled: true}, config: {create-session-ticket-secret: false}}",
+            json!("false"),
+        ),
+        (
+            "{sessionTickets: {enabled: true}, config: {ssl-session-ticket-secret: a/b}}",
+            Value::Null,
+        ),
+        (
+            "{sessionTickets: {enabled: true}, extraArgs: {ssl-session-ticket-secret: a/b}}",
+            Value::Null,
+        ),
     ] {
         let objects = Objects::of(&format!("controller: {controller}"));
         let setting = objects.at("ConfigMap/portcullis/data/create-session-ticket-secret");

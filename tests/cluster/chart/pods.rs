@@ -5,12 +5,20 @@ use serde_json::{Value, json};
 use super::{helm, notes, rendered};
 
 fn object(values: &Value, kind: &str, name: &str) -> Value {
-    let all: Vec<Value> = serde_saphyr::from_multiple(&rendered(&helm(), &values.to_string())).unwrap();
-    all.into_iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == name).unwrap()
+    let all: Vec<Value> =
+        serde_saphyr::from_multiple(&rendered(&helm(), &values.to_string())).unwrap();
+    all.into_iter()
+        .find(|it| it["kind"] == kind && it["metadata"]["name"] == name)
+        .unwrap()
 }
 
 fn pod(controller: Value) -> Value {
-    object(&json!({"controller": controller}), "Deployment", "portcullis")["spec"]["template"]["spec"].take()
+    object(
+        &json!({"controller": controller}),
+        "Deployment",
+        "portcullis",
+    )["spec"]["template"]["spec"]
+        .take()
 }
 
 #[test]
@@ -33,10 +41,15 @@ fn templates_in_values_are_expanded() {
     });
     let count = |manifests: &str| manifests.matches("portcullis/portcullis").count();
     let manifests = rendered(&helm(), &values.to_string());
-    let literal = values.to_string().replace(&json!(text).to_string(), "\"x\"");
+    let literal = values
+        .to_string()
+        .replace(&json!(text).to_string(), "\"x\"");
     assert!(!manifests.contains("{{"), "{manifests}");
     assert_eq!(count(&manifests) - count(&rendered(&helm(), &literal)), 12);
-    assert_eq!(object(&values, "Service", "portcullis")["metadata"]["annotations"]["b"], "true");
+    assert_eq!(
+        object(&values, "Service", "portcullis")["metadata"]["annotations"]["b"],
+        "true"
+    );
 }
 
 #[test]
@@ -46,9 +59,18 @@ fn a_gateway_for_one_namespace_reads_nodes_only_for_its_zone() {
         let controller = json!({
             "scope": {"enabled": true}, "admissionWebhooks": {"enabled": true}, "enableTopologyAwareRouting": enabled,
         });
-        let role = object(&json!({"controller": controller}), "ClusterRole", "portcullis-cluster");
+        let role = object(
+            &json!({"controller": controller}),
+            "ClusterRole",
+            "portcullis-cluster",
+        );
         assert_eq!(role["rules"].to_string().contains("nodes"), enabled);
-        assert_eq!(pod(controller).to_string().contains("--enable-topology-aware-routing"), enabled);
+        assert_eq!(
+            pod(controller)
+                .to_string()
+                .contains("--enable-topology-aware-routing"),
+            enabled
+        );
     }
 }
 
@@ -59,19 +81,41 @@ fn hooks_apply_as_far_as_the_image_can_run_them() {
     let exec = |command: &[&str]| json!({"exec": {"command": command}});
     for (hook, expected, has_note) in [
         (sleep(60), sleep(60), false),
-        (exec(&["/tools/deregister"]), exec(&["/tools/deregister"]), false),
+        (
+            exec(&["/tools/deregister"]),
+            exec(&["/tools/deregister"]),
+            false,
+        ),
         (exec(&["/wait-shutdown"]), sleep(15), false),
-        (exec(&["/bin/sh", "-c", "sleep 2m && /wait-shutdown"]), sleep(120), false),
-        (exec(&["/bin/sh", "-c", "sleep 5; nginx -s quit"]), sleep(5), true),
+        (
+            exec(&["/bin/sh", "-c", "sleep 2m && /wait-shutdown"]),
+            sleep(120),
+            false,
+        ),
+        (
+            exec(&["/bin/sh", "-c", "sleep 5; nginx -s quit"]),
+            sleep(5),
+            true,
+        ),
     ] {
         let controller = json!({"lifecycle": {"preStop": hook}});
-        let notes = notes(&helm(), false, &json!({"controller": controller}).to_string());
+        let notes = notes(
+            &helm(),
+            false,
+            &json!({"controller": controller}).to_string(),
+        );
         assert_eq!(notes.len(), usize::from(has_note), "{hook}: {notes:?}");
-        assert_eq!(pod(controller)["containers"][0]["lifecycle"], json!({"preStop": expected}));
+        assert_eq!(
+            pod(controller)["containers"][0]["lifecycle"],
+            json!({"preStop": expected})
+        );
     }
     // A failing postStart hook would stop the container.
     let pod = pod(json!({"lifecycle": {"postStart": exec(&["sh", "-c", "true"])}}));
-    assert_eq!(pod["containers"][0]["lifecycle"], json!({"preStop": sleep(15)}));
+    assert_eq!(
+        pod["containers"][0]["lifecycle"],
+        json!({"preStop": sleep(15)})
+    );
 }
 
 #[test]
@@ -99,6 +143,10 @@ fn a_target_port_that_the_pods_lack_gets_a_note() {
     for (target, has_note) in [("http", false), ("redirct", true)] {
         let values = json!({"controller": {"service": {"targetPorts": {"https": target}}}});
         let notes = notes(&helm(), false, &values.to_string());
-        assert_eq!(notes.iter().any(|it| it.contains("no such port")), has_note, "{notes:?}");
+        assert_eq!(
+            notes.iter().any(|it| it.contains("no such port")),
+            has_note,
+            "{notes:?}"
+        );
     }
 }

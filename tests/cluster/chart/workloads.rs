@@ -14,7 +14,10 @@ const OPENSHIFT: &str = "--api-versions=security.openshift.io/v1";
 
 fn chart(flags: &[&str]) -> Objects {
     let command = [&["template"], flags].concat();
-    Objects::parse(&succeeded(run(&helm(), &command, false, ALL_WORKLOADS), ALL_WORKLOADS))
+    Objects::parse(&succeeded(
+        run(&helm(), &command, false, ALL_WORKLOADS),
+        ALL_WORKLOADS,
+    ))
 }
 
 /// Builds an overlay with all workloads and these further components.
@@ -33,7 +36,11 @@ fn build_overlay(mut content: Value) -> Objects {
     fs::copy(tickets, overlay.path().join("tickets.yaml")).unwrap();
 
     content["resources"] = json!(["config/kubernetes", "tickets.yaml"]);
-    fs::write(overlay.path().join("kustomization.yaml"), content.to_string()).unwrap();
+    fs::write(
+        overlay.path().join("kustomization.yaml"),
+        content.to_string(),
+    )
+    .unwrap();
     Objects::parse(&shared_plane().kubectl(&["kustomize", overlay.path().to_str().unwrap()]))
 }
 
@@ -54,7 +61,8 @@ fn has_fixed_id(template: &Value) -> bool {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn an_overlay_with_another_namespace_refers_to_its_own_objects() {
-    let objects = build_overlay(json!({"namespace": "edge", "components": ["config/components/mesh"]}));
+    let objects =
+        build_overlay(json!({"namespace": "edge", "components": ["config/components/mesh"]}));
     let templates = pod_templates(&objects);
     assert_eq!(templates.len(), 2);
 
@@ -62,7 +70,10 @@ fn an_overlay_with_another_namespace_refers_to_its_own_objects() {
         let container = template["spec"]["containers"][0].to_string();
         assert!(!container.contains("portcullis/"), "{container}");
         assert!(container.contains("$(POD_NAMESPACE)/"), "{container}");
-        assert!(container.contains(r#""name":"POD_NAMESPACE""#), "{container}");
+        assert!(
+            container.contains(r#""name":"POD_NAMESPACE""#),
+            "{container}"
+        );
     }
 }
 
@@ -71,16 +82,25 @@ fn an_overlay_with_another_namespace_refers_to_its_own_objects() {
 fn deployments_spread_the_pods_of_each_revision() {
     let plane = shared_plane();
     let objects = [chart(&[]).0, kustomization(&[]).0].concat();
-    let deployments: Vec<_> = objects.iter().filter(|object| object["kind"] == "Deployment").collect();
+    let deployments: Vec<_> = objects
+        .iter()
+        .filter(|object| object["kind"] == "Deployment")
+        .collect();
     assert_eq!(deployments.len(), 5);
 
     for deployment in deployments {
         let mut template = deployment["spec"]["template"].clone();
-        let constraints = template["spec"]["topologySpreadConstraints"].as_array().unwrap();
+        let constraints = template["spec"]["topologySpreadConstraints"]
+            .as_array()
+            .unwrap();
         assert_eq!(constraints.len(), 2, "{deployment}");
         for constraint in constraints {
             assert_eq!(constraint["labelSelector"], deployment["spec"]["selector"]);
-            assert_eq!(constraint["matchLabelKeys"], json!(["pod-template-hash"]), "{deployment}");
+            assert_eq!(
+                constraint["matchLabelKeys"],
+                json!(["pod-template-hash"]),
+                "{deployment}"
+            );
         }
 
         // Newer API servers merge this label into the selectors before they validate the pod.
@@ -95,7 +115,13 @@ fn pods_for_openshift_have_no_fixed_user_and_stay_restricted() {
     let plane = shared_plane();
     for (objects, workloads) in [
         (chart(&[OPENSHIFT]), 5),
-        (chart(&[OPENSHIFT, "--set=ingressNginxDefaults=true,controller.containerPort.http=80"]), 5),
+        (
+            chart(&[
+                OPENSHIFT,
+                "--set=ingressNginxDefaults=true,controller.containerPort.http=80",
+            ]),
+            5,
+        ),
         (kustomization(&["config/components/openshift"]), 3),
     ] {
         let templates = pod_templates(&objects);
@@ -127,7 +153,8 @@ fn a_chosen_user_also_applies_on_openshift() {
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn ticket_keys_are_rotated_on_the_nodes_of_the_gateway() {
-    let objects = chart(&["--set=controller.nodeSelector.pool=edge,controller.tolerations[0].key=edge"]);
+    let objects =
+        chart(&["--set=controller.nodeSelector.pool=edge,controller.tolerations[0].key=edge"]);
     let pod = objects.at("CronJob/portcullis-session-tickets/spec/jobTemplate/spec/template/spec");
     assert_eq!(pod["nodeSelector"]["pool"], "edge");
     assert_eq!(pod["tolerations"], json!([{"key": "edge"}]));
@@ -137,9 +164,13 @@ fn ticket_keys_are_rotated_on_the_nodes_of_the_gateway() {
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn the_cron_job_has_a_valid_name_and_the_common_labels() {
     let longest = "a".repeat(40);
-    let objects = chart(&[&format!("--set=fullnameOverride={longest},commonLabels.team=edge")]);
+    let objects = chart(&[&format!(
+        "--set=fullnameOverride={longest},commonLabels.team=edge"
+    )]);
 
     // Kubernetes allows 52 characters.
-    let pod = objects.at(&format!("CronJob/{longest}-session-tic/spec/jobTemplate/spec/template"));
+    let pod = objects.at(&format!(
+        "CronJob/{longest}-session-tic/spec/jobTemplate/spec/template"
+    ));
     assert_eq!(pod["metadata"]["labels"]["team"], "edge");
 }

@@ -52,8 +52,19 @@ fn e03_ignores_a_trailing_dot() {
     let authority = site.plane.path().join("e03-ca.pem");
     fs::write(&authority, site.authority.pem()).unwrap();
     let mut client = Command::new("openssl")
-        .args(["s_client", "-ign_eof", "-verify_return_error", "-servername", "e03.example.com."])
-        .args(["-verify_hostname", "e03.example.com", "-connect", &site.gateway.https_address().to_string()])
+        .args([
+            "s_client",
+            "-ign_eof",
+            "-verify_return_error",
+            "-servername",
+            "e03.example.com.",
+        ])
+        .args([
+            "-verify_hostname",
+            "e03.example.com",
+            "-connect",
+            &site.gateway.https_address().to_string(),
+        ])
         .arg("-CAfile")
         .arg(authority)
         .stdin(Stdio::piped())
@@ -65,7 +76,10 @@ fn e03_ignores_a_trailing_dot() {
     client.stdin.take().unwrap().write_all(request).unwrap();
     let output = client.wait_with_output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(text.contains("Verify return code: 0 (ok)") && text.contains("HTTP/1.1 200"), "{output:?}");
+    assert!(
+        text.contains("Verify return code: 0 (ok)") && text.contains("HTTP/1.1 200"),
+        "{output:?}"
+    );
 }
 
 #[test]
@@ -107,7 +121,8 @@ fn e06_a_renamed_host_has_no_old_certificate() {
     site.secured("web", "e06.example.com", "tls");
     site.expect_https("e06.example.com", &pair.certificate);
 
-    let rename = r#"[{"op": "replace", "path": "/spec/rules/0/host", "value": "e06-new.example.com"}]"#;
+    let rename =
+        r#"[{"op": "replace", "path": "/spec/rules/0/host", "value": "e06-new.example.com"}]"#;
     site.kubectl(&["patch", "ingress", "web", "--type=json", "-p", rename]);
     site.gateway.expect_http("e06.example.com", 404);
     site.expect_generated(Some("e06-new.example.com"));
@@ -138,17 +153,26 @@ fn e07_https_ends_when_tls_is_removed_from_the_ingress() {
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e13_unused_secrets_are_not_logged() {
     let site = Site::start("e13", &[("log-level", "debug")], &[]);
-    let [used, renewed, unused] =
-        ["e13.example.com", "e13.example.com", "unused.example.com"].map(|host| site.authority.issue(host));
+    let [used, renewed, unused] = ["e13.example.com", "e13.example.com", "unused.example.com"]
+        .map(|host| site.authority.issue(host));
     create_secret(site.plane, "e13", "tls", &used);
     create_secret(site.plane, "e13", "nobodys-secret", &unused);
     site.secured("web", "e13.example.com", "tls");
     site.expect_https("e13.example.com", &used.certificate);
 
-    rotate_secret(site.plane, "e13", "nobodys-secret", &site.authority.issue("unused.example.com"));
+    rotate_secret(
+        site.plane,
+        "e13",
+        "nobodys-secret",
+        &site.authority.issue("unused.example.com"),
+    );
     rotate_secret(site.plane, "e13", "tls", &renewed);
     site.expect_https("e13.example.com", &renewed.certificate);
-    assert!(!site.gateway.log().contains("nobodys-secret"), "{}", site.gateway.log());
+    assert!(
+        !site.gateway.log().contains("nobodys-secret"),
+        "{}",
+        site.gateway.log()
+    );
     assert!(site.gateway.reasons("e13", "nobodys-secret").is_empty());
 }
 
@@ -158,9 +182,11 @@ fn e14_a_secret_without_data_is_reported() {
     let site = Site::start("e14", &[], &[]);
     site.kubectl(&["create", "secret", "generic", "tls"]);
     site.secured("web", "e14.example.com", "tls");
-    eventually("the problem is not reported", || match site.gateway.reasons("e14", "web") {
-        reasons if reasons.iter().any(|reason| reason == "KeyPairMissing") => Ok(()),
-        reasons => Err(format!("{reasons:?}")),
+    eventually("the problem is not reported", || {
+        match site.gateway.reasons("e14", "web") {
+            reasons if reasons.iter().any(|reason| reason == "KeyPairMissing") => Ok(()),
+            reasons => Err(format!("{reasons:?}")),
+        }
     });
     site.expect_generated(Some("e14.example.com"));
 }
@@ -193,13 +219,18 @@ fn e17_a_catch_all_ingress_has_the_default_certificate() {
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e18_a_certificate_for_another_name_is_not_used() {
     let site = Site::start("e18", &[], &["--default-ssl-certificate=e18/default"]);
-    let (default, other) = (site.authority.issue("e18.example.com"), site.authority.issue("not.example.com"));
+    let (default, other) = (
+        site.authority.issue("e18.example.com"),
+        site.authority.issue("not.example.com"),
+    );
     create_secret(site.plane, "e18", "default", &default);
     create_secret(site.plane, "e18", "tls", &other);
     site.secured("web", "e18.example.com", "tls");
-    eventually("the problem is not reported", || match site.gateway.reasons("e18", "web") {
-        reasons if reasons.iter().any(|reason| reason == "HostMismatch") => Ok(()),
-        reasons => Err(format!("{reasons:?}")),
+    eventually("the problem is not reported", || {
+        match site.gateway.reasons("e18", "web") {
+            reasons if reasons.iter().any(|reason| reason == "HostMismatch") => Ok(()),
+            reasons => Err(format!("{reasons:?}")),
+        }
     });
     site.expect_https("e18.example.com", &default.certificate);
 }
@@ -210,7 +241,10 @@ fn e19_unknown_hosts_get_the_default_certificate_and_404() {
     let site = Site::start("e19", &[], &[]);
     site.expect_generated(None);
     site.expect_generated(Some("stranger.example.com"));
-    assert_eq!(site.gateway.http("stranger.example.com").unwrap().status, 404);
+    assert_eq!(
+        site.gateway.http("stranger.example.com").unwrap().status,
+        404
+    );
 }
 
 /// `bench/scale` has a larger version.
@@ -219,8 +253,9 @@ fn e19_unknown_hosts_get_the_default_certificate_and_404() {
 fn e20_deleted_hosts_leave_nothing_behind() {
     const HOSTS: usize = 30;
     let site = Site::start("e20", &[("secret-grace-period", "0s")], &[]);
-    let pairs: Vec<_> =
-        (0..HOSTS).map(|host| site.authority.issue(&format!("h{host}.e20.example.com"))).collect();
+    let pairs: Vec<_> = (0..HOSTS)
+        .map(|host| site.authority.issue(&format!("h{host}.e20.example.com")))
+        .collect();
     let manifest: String = (0..HOSTS)
         .map(|host| {
             let (name, host_name) = (format!("h{host}"), format!("h{host}.e20.example.com"));
@@ -263,5 +298,9 @@ fn the_clients_of_these_tests_trust_one_authority_only() {
     create_secret(site.plane, "e00", "tls", &pair);
     site.secured("web", "e00.example.com", "tls");
     site.expect_served(Some("e00.example.com"), &pair.certificate);
-    assert!(site.gateway.https(&site.authority, "e00.example.com").is_err());
+    assert!(
+        site.gateway
+            .https(&site.authority, "e00.example.com")
+            .is_err()
+    );
 }

@@ -13,15 +13,32 @@ fn l09_accepts_annotation_and_field() {
     site.plain("web", "both.l09.example.com", "");
     site.gateway.expect_http("both.l09.example.com", 200);
     // The API server rejects new Ingresses with both.
-    site.kubectl(&["annotate", "ingress", "web", "kubernetes.io/ingress.class=portcullis"]);
+    site.kubectl(&[
+        "annotate",
+        "ingress",
+        "web",
+        "kubernetes.io/ingress.class=portcullis",
+    ]);
     site.plain("later", "later.l09.example.com", "");
     site.gateway.expect_http("later.l09.example.com", 200);
-    assert_eq!(site.gateway.http("both.l09.example.com").unwrap().status, 200);
+    assert_eq!(
+        site.gateway.http("both.l09.example.com").unwrap().status,
+        200
+    );
     // The field takes precedence.
-    site.kubectl(&["annotate", "--overwrite", "ingress", "web", "kubernetes.io/ingress.class=other"]);
+    site.kubectl(&[
+        "annotate",
+        "--overwrite",
+        "ingress",
+        "web",
+        "kubernetes.io/ingress.class=other",
+    ]);
     site.plain("last", "last.l09.example.com", "");
     site.gateway.expect_http("last.l09.example.com", 200);
-    assert_eq!(site.gateway.http("both.l09.example.com").unwrap().status, 200);
+    assert_eq!(
+        site.gateway.http("both.l09.example.com").unwrap().status,
+        200
+    );
 }
 
 #[test]
@@ -53,7 +70,13 @@ subjects: [{ kind: ServiceAccount, name: gateway, namespace: l09 }]
     let other = plain("l09", "other", "other.l09.example.com", "web", "");
     plane.apply(&other.replace("ingressClassName: portcullis", "ingressClassName: other"));
     let annotation = "kubernetes.io/ingress.class: portcullis";
-    let annotated = plain("l09", "annotated", "annotated.l09.example.com", "web", annotation);
+    let annotated = plain(
+        "l09",
+        "annotated",
+        "annotated.l09.example.com",
+        "web",
+        annotation,
+    );
     plane.apply(&annotated.replace("  ingressClassName: portcullis\n", ""));
     let gateway = Gateway::start_in(&kubeconfig_of(plane, "l09", "gateway"), "l09", &[]);
     for (host, status) in [("field", 200), ("annotated", 200), ("other", 404)] {

@@ -23,9 +23,11 @@ fn l06_health_checks_fail_while_draining_and_l08_slow_requests_finish() {
         eventually("the request does not arrive", || site.backend.waiting() > 0);
         site.gateway.terminate();
         for path in ["/healthz", "/readyz"] {
-            eventually("the gateway does not report draining", || match site.gateway.admin(path)? {
-                answer if answer.status >= 500 && answer.body.contains("drain") => Ok(()),
-                answer => Err(format!("{answer:?}")),
+            eventually("the gateway does not report draining", || {
+                match site.gateway.admin(path)? {
+                    answer if answer.status >= 500 && answer.body.contains("drain") => Ok(()),
+                    answer => Err(format!("{answer:?}")),
+                }
             });
         }
         assert!(!slow.is_finished());
@@ -43,7 +45,10 @@ fn l14_updates_the_status_after_an_api_server_outage() {
     plane.namespace("l14");
     plane.apply(&Backend::start("l14").manifest("l14", "web"));
     plane.apply(&ingress("l14", "web", "l14.example.com", "tls"));
-    let _gateway = Gateway::start(&plane.kubeconfig(), &["--publish-status-address=203.0.113.7"]);
+    let _gateway = Gateway::start(
+        &plane.kubeconfig(),
+        &["--publish-status-address=203.0.113.7"],
+    );
     expect_addresses(&plane, "l14", "web", "203.0.113.7");
     plane.kill_api_server();
     plane.start_api_server();

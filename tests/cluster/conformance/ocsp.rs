@@ -30,19 +30,33 @@ fn e21_the_first_handshake_is_stapled() {
     let site = Site::start("e21", &settings, &[]);
     let ca = Ca::new("issuer");
     let responder = Responder::start(&ca.der, &ca.der, &ca.key.serialize_pem());
-    let leaf =
-        ca.leaf().serial(&Responder::SERIAL).names(&["e21.example.com"]).urls(&[responder.url()]).issue();
+    let leaf = ca
+        .leaf()
+        .serial(&Responder::SERIAL)
+        .names(&["e21.example.com"])
+        .urls(&[responder.url()])
+        .issue();
     let folder = tempfile::tempdir().unwrap();
     let [chain, key] = ["chain.pem", "key.pem"].map(|name| folder.path().join(name));
-    std::fs::write(&chain, certificate_pem(&leaf.der) + &certificate_pem(&ca.der)).unwrap();
+    std::fs::write(
+        &chain,
+        certificate_pem(&leaf.der) + &certificate_pem(&ca.der),
+    )
+    .unwrap();
     std::fs::write(&key, leaf.key.serialize_pem()).unwrap();
-    let files = [format!("--cert={}", chain.display()), format!("--key={}", key.display())];
+    let files = [
+        format!("--cert={}", chain.display()),
+        format!("--key={}", key.display()),
+    ];
     site.kubectl(&["create", "secret", "tls", "tls", &files[0], &files[1]]);
     site.secured("web", "e21.example.com", "tls");
     eventually("the staple is not fetched", || {
         let certificates = site.gateway.admin_json("/api/v1/certificates");
         let found = certificates["certificates"].as_array().unwrap().iter();
-        if found.clone().any(|it| it["secret"] == "e21/tls" && it["ocsp"]["state"] == "good") {
+        if found
+            .clone()
+            .any(|it| it["secret"] == "e21/tls" && it["ocsp"]["state"] == "good")
+        {
             Ok(())
         } else {
             Err(certificates.to_string())

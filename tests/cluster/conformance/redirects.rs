@@ -9,9 +9,13 @@ fn expect_redirect(site: &Site, host: &str, path: &str, location: &str) {
 }
 
 fn expect_status(site: &Site, status: u16, host: &str, path: &str, location: &str) {
-    eventually("no redirect", || match site.gateway.http_path(host, path)? {
-        answer if answer.status == status && answer.location.as_deref() == Some(location) => Ok(()),
-        answer => Err(format!("{answer:?}")),
+    eventually("no redirect", || {
+        match site.gateway.http_path(host, path)? {
+            answer if answer.status == status && answer.location.as_deref() == Some(location) => {
+                Ok(())
+            }
+            answer => Err(format!("{answer:?}")),
+        }
     });
 }
 
@@ -33,9 +37,18 @@ fn r01_redirects_a_host_without_tls() {
     let site = Site::start("r01", &[], &[]);
     site.plain("web", "r01.example.com", "");
     site.gateway.expect_http("r01.example.com", 200);
-    site.plain("web", "r01.example.com", "nginx.ingress.kubernetes.io/force-ssl-redirect: 'true'");
+    site.plain(
+        "web",
+        "r01.example.com",
+        "nginx.ingress.kubernetes.io/force-ssl-redirect: 'true'",
+    );
     expect_redirect(&site, "r01.example.com", "/", "https://r01.example.com");
-    expect_redirect(&site, "r01.example.com", "/a?b=c", "https://r01.example.com/a?b=c");
+    expect_redirect(
+        &site,
+        "r01.example.com",
+        "/a?b=c",
+        "https://r01.example.com/a?b=c",
+    );
 }
 
 #[test]
@@ -44,19 +57,33 @@ fn r03_excludes_paths_from_redirects() {
     let site = Site::start("r03", &[], &[]);
     site.secured("web", "r03.example.com", "nowhere");
     // The setting contains the path of a rule, like a location in nginx.
-    let rule =
-        plain("r03", "exempt", "r03.example.com", "web", "").replace("path: /,", "path: /check-no-tls,");
+    let rule = plain("r03", "exempt", "r03.example.com", "web", "")
+        .replace("path: /,", "path: /check-no-tls,");
     site.plane.apply(&rule);
-    expect_redirect(&site, "r03.example.com", "/check-no-tls", "https://r03.example.com/check-no-tls");
+    expect_redirect(
+        &site,
+        "r03.example.com",
+        "/check-no-tls",
+        "https://r03.example.com/check-no-tls",
+    );
     let pid = site.gateway.generation_pid();
     site.set(&[("no-tls-redirect-locations", "/check-no-tls")]);
     eventually("the path is still redirected", || {
-        match site.gateway.http_path("r03.example.com", "/check-no-tls")?.status {
+        match site
+            .gateway
+            .http_path("r03.example.com", "/check-no-tls")?
+            .status
+        {
             200 => Ok(()),
             status => Err(status.to_string()),
         }
     });
-    expect_redirect(&site, "r03.example.com", "/other", "https://r03.example.com/other");
+    expect_redirect(
+        &site,
+        "r03.example.com",
+        "/other",
+        "https://r03.example.com/other",
+    );
     assert_eq!(site.gateway.generation_pid(), pid);
 }
 
@@ -64,21 +91,42 @@ fn r03_excludes_paths_from_redirects() {
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r02_can_preserve_the_trailing_slash() {
     let site = Site::start("r02", &[], &[]);
-    let annotations = [nginx("force-ssl-redirect", "true"), nginx("preserve-trailing-slash", "true")];
+    let annotations = [
+        nginx("force-ssl-redirect", "true"),
+        nginx("preserve-trailing-slash", "true"),
+    ];
     site.plain("web", "r02.example.com", &annotations.join(", "));
     expect_redirect(&site, "r02.example.com", "/", "https://r02.example.com/");
-    expect_redirect(&site, "r02.example.com", "/a/", "https://r02.example.com/a/");
+    expect_redirect(
+        &site,
+        "r02.example.com",
+        "/a/",
+        "https://r02.example.com/a/",
+    );
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r04_redirects_www_over_http() {
     let site = Site::start("r04", &[], &[]);
-    site.plain("web", "r04.example.com", &nginx("from-to-www-redirect", "true"));
+    site.plain(
+        "web",
+        "r04.example.com",
+        &nginx("from-to-www-redirect", "true"),
+    );
     // Port 80 is omitted.
-    expect_redirect(&site, "www.r04.example.com", "/foo", "http://r04.example.com/foo");
+    expect_redirect(
+        &site,
+        "www.r04.example.com",
+        "/foo",
+        "http://r04.example.com/foo",
+    );
     site.gateway.expect_http("r04.example.com", 200);
-    site.plain("web", "r04.example.com", &nginx("from-to-www-redirect", "false"));
+    site.plain(
+        "web",
+        "r04.example.com",
+        &nginx("from-to-www-redirect", "false"),
+    );
     site.gateway.expect_http("www.r04.example.com", 404);
 }
 
@@ -86,10 +134,17 @@ fn r04_redirects_www_over_http() {
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r05_redirects_www_over_https() {
     let site = Site::start("r05", &[], &[]);
-    let pair = site.authority.issue_for(&["r05.example.com", "www.r05.example.com"]);
+    let pair = site
+        .authority
+        .issue_for(&["r05.example.com", "www.r05.example.com"]);
     secrets::create_secret(site.plane, "r05", "tls", &pair);
     site.secured("web", "r05.example.com", "tls");
-    site.kubectl(&["annotate", "ingress", "web", "nginx.ingress.kubernetes.io/from-to-www-redirect=true"]);
+    site.kubectl(&[
+        "annotate",
+        "ingress",
+        "web",
+        "nginx.ingress.kubernetes.io/from-to-www-redirect=true",
+    ]);
     eventually("no redirect", || {
         let answer = site.gateway.https(&site.authority, "www.r05.example.com")?;
         match (answer.status, answer.location.as_deref()) {
@@ -110,9 +165,25 @@ fn r06_redirects_all_requests() {
     let site = Site::start("r06", &[], &[]);
     let to = nginx("permanent-redirect", "https://elsewhere.example.com");
     site.plain("web", "r06.example.com", &to);
-    expect_status(&site, 301, "r06.example.com", "/a", "https://elsewhere.example.com");
-    site.plain("web", "r06.example.com", &[to, nginx("permanent-redirect-code", "308")].join(", "));
-    expect_status(&site, 308, "r06.example.com", "/a", "https://elsewhere.example.com");
+    expect_status(
+        &site,
+        301,
+        "r06.example.com",
+        "/a",
+        "https://elsewhere.example.com",
+    );
+    site.plain(
+        "web",
+        "r06.example.com",
+        &[to, nginx("permanent-redirect-code", "308")].join(", "),
+    );
+    expect_status(
+        &site,
+        308,
+        "r06.example.com",
+        "/a",
+        "https://elsewhere.example.com",
+    );
     // The Service does not have to exist.
     site.plane.apply(&plain(
         "r06",
@@ -121,7 +192,13 @@ fn r06_redirects_all_requests() {
         "nowhere",
         &nginx("temporal-redirect", "/closed"),
     ));
-    expect_status(&site, 302, "r06.example.com", "/a", "http://r06.example.com/closed");
+    expect_status(
+        &site,
+        302,
+        "r06.example.com",
+        "/a",
+        "http://r06.example.com/closed",
+    );
 }
 
 #[test]
@@ -130,8 +207,18 @@ fn r07_redirects_can_be_relative() {
     let site = Site::start("r07", &[], &[]);
     let to = nginx("permanent-redirect", "/new-location");
     site.plain("web", "r07.example.com", &to);
-    expect_status(&site, 301, "r07.example.com", "/", "http://r07.example.com/new-location");
-    site.plain("web", "r07.example.com", &[to, nginx("relative-redirects", "true")].join(", "));
+    expect_status(
+        &site,
+        301,
+        "r07.example.com",
+        "/",
+        "http://r07.example.com/new-location",
+    );
+    site.plain(
+        "web",
+        "r07.example.com",
+        &[to, nginx("relative-redirects", "true")].join(", "),
+    );
     expect_status(&site, 301, "r07.example.com", "/", "/new-location");
 }
 
@@ -140,7 +227,13 @@ fn r07_redirects_can_be_relative() {
 fn r08_redirects_the_root_to_the_application() {
     let site = Site::start("r08", &[], &[]);
     site.plain("web", "r08.example.com", &nginx("app-root", "/foo"));
-    expect_status(&site, 302, "r08.example.com", "/", "http://r08.example.com/foo");
+    expect_status(
+        &site,
+        302,
+        "r08.example.com",
+        "/",
+        "http://r08.example.com/foo",
+    );
     eventually("the application itself", || {
         match site.gateway.http_path("r08.example.com", "/foo")?.status {
             200 => Ok(()),

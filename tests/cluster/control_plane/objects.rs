@@ -25,14 +25,19 @@ impl Connection {
     pub fn new(kubeconfig: &Path) -> Self {
         portcullis::tls::install_provider();
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        Self { api: runtime.block_on(connect(Some(kubeconfig))).unwrap(), runtime }
+        Self {
+            api: runtime.block_on(connect(Some(kubeconfig))).unwrap(),
+            runtime,
+        }
     }
 }
 
 impl ControlPlane {
     pub fn get_raw(&self, path: &str) -> Result<String, String> {
         let Connection { api, runtime } = &self.connection;
-        let body = runtime.block_on(api.get(path)).map_err(|error| format!("{path}: {error}"))?;
+        let body = runtime
+            .block_on(api.get(path))
+            .map_err(|error| format!("{path}: {error}"))?;
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
@@ -44,7 +49,8 @@ impl ControlPlane {
         body: &str,
     ) -> Result<Value, String> {
         let Connection { api, runtime } = &self.connection;
-        let response = runtime.block_on(api.write(method, path, media_type, body.to_owned().into()));
+        let response =
+            runtime.block_on(api.write(method, path, media_type, body.to_owned().into()));
         Ok(serde_json::from_slice(&response.map_err(|error| format!("{path}: {error}"))?).unwrap())
     }
 
@@ -54,7 +60,8 @@ impl ControlPlane {
     }
 
     pub fn is_missing(&self, namespace: &str, kind: &str, name: &str) -> bool {
-        self.get(namespace, kind, name).is_err_and(|error| error.ends_with("(HTTP 404)"))
+        self.get(namespace, kind, name)
+            .is_err_and(|error| error.ends_with("(HTTP 404)"))
     }
 
     /// See [`select`] for `fields`.
@@ -66,12 +73,13 @@ impl ControlPlane {
     /// Waits until the object exists and its [`fields`](Self::fields) have these values.
     #[track_caller]
     pub fn expect(&self, namespace: &str, kind: &str, name: &str, fields: &str, expected: &str) {
-        eventually(&format!("{fields} of {kind} {namespace}/{name}"), || {
-            match select(&self.get(namespace, kind, name)?, fields) {
+        eventually(
+            &format!("{fields} of {kind} {namespace}/{name}"),
+            || match select(&self.get(namespace, kind, name)?, fields) {
                 found if found == expected => Ok(()),
                 found => Err(format!("{found:?} instead of {expected:?}")),
-            }
-        });
+            },
+        );
     }
 
     /// Waits for an Event that `kubectl describe` would show: with the kind, name and uid of the object.
@@ -105,7 +113,12 @@ impl ControlPlane {
                 let path = format!(
                     "{collection}/{name}?fieldManager=test&force=true&fieldValidation=Strict{parameters}"
                 );
-                self.write(Method::PATCH, &path, "application/apply-patch+yaml", document)?;
+                self.write(
+                    Method::PATCH,
+                    &path,
+                    "application/apply-patch+yaml",
+                    document,
+                )?;
             }
         }
         Ok(())
@@ -113,13 +126,25 @@ impl ControlPlane {
 
     #[track_caller]
     pub fn create(&self, object: &Value) -> Value {
-        self.write(Method::POST, &collection_of(object), JSON, &object.to_string()).unwrap()
+        self.write(
+            Method::POST,
+            &collection_of(object),
+            JSON,
+            &object.to_string(),
+        )
+        .unwrap()
     }
 
     /// Sends a JSON merge patch.
     #[track_caller]
     pub fn patch(&self, namespace: &str, kind: &str, name: &str, patch: &str) {
-        self.write(Method::PATCH, &path(namespace, kind, name), MERGE_PATCH, patch).unwrap();
+        self.write(
+            Method::PATCH,
+            &path(namespace, kind, name),
+            MERGE_PATCH,
+            patch,
+        )
+        .unwrap();
     }
 
     #[track_caller]
@@ -129,13 +154,16 @@ impl ControlPlane {
 
     #[track_caller]
     pub fn delete(&self, namespace: &str, kind: &str, name: &str) {
-        self.write(Method::DELETE, &path(namespace, kind, name), JSON, "{}").unwrap();
+        self.write(Method::DELETE, &path(namespace, kind, name), JSON, "{}")
+            .unwrap();
     }
 
     /// Creates a namespace. Fails if another test has the same.
     #[track_caller]
     pub fn namespace(&self, name: &str) {
-        self.create(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } }));
+        self.create(
+            &json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } }),
+        );
     }
 
     /// Creates a ServiceAccount.
@@ -149,16 +177,21 @@ impl ControlPlane {
     #[track_caller]
     pub fn token(&self, namespace: &str, account: &str) -> String {
         let path = path(namespace, "serviceaccount", account) + "/token";
-        select(&self.write(Method::POST, &path, JSON, "{}").unwrap(), "status/token")
+        select(
+            &self.write(Method::POST, &path, JSON, "{}").unwrap(),
+            "status/token",
+        )
     }
 
     /// Waits until API discovery has the kind of the CRD `name`.
     #[track_caller]
     pub fn expect_kind(&self, name: &str, version: &str) {
         let (plural, group) = name.split_once('.').unwrap();
-        eventually(name, || match self.get_raw(&format!("/apis/{group}/{version}"))? {
-            kinds if kinds.contains(&format!("{plural:?}")) => Ok(()),
-            kinds => Err(kinds),
+        eventually(name, || {
+            match self.get_raw(&format!("/apis/{group}/{version}"))? {
+                kinds if kinds.contains(&format!("{plural:?}")) => Ok(()),
+                kinds => Err(kinds),
+            }
         });
     }
 }
@@ -168,10 +201,17 @@ impl ControlPlane {
 pub fn select(object: &Value, fields: &str) -> String {
     let values = fields.split(' ').flat_map(|path| {
         path.split('/').fold(vec![object], |found, segment| {
-            found.into_iter().flat_map(|value| children(value, segment)).collect()
+            found
+                .into_iter()
+                .flat_map(|value| children(value, segment))
+                .collect()
         })
     });
-    let texts = values.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+    let texts = values.map(|value| {
+        value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned)
+    });
     texts.collect::<Vec<_>>().join(" ")
 }
 
@@ -186,9 +226,8 @@ fn children<'a>(value: &'a Value, segment: &str) -> Vec<&'a Value> {
 
 fn path(namespace: &str, kind: &str, name: &str) -> String {
     let api_version = match kind {
-        "configmap" | "event" | "namespace" | "node" | "pod" | "secret" | "service" | "serviceaccount" => {
-            "v1"
-        }
+        "configmap" | "event" | "namespace" | "node" | "pod" | "secret" | "service"
+        | "serviceaccount" => "v1",
         "authorizationpolicy" => "security.istio.io/v1",
         "clusterrolebinding" | "rolebinding" => "rbac.authorization.k8s.io/v1",
         "clustertrustbundle" | "podcertificaterequest" => "certificates.k8s.io/v1",
@@ -204,8 +243,14 @@ fn path(namespace: &str, kind: &str, name: &str) -> String {
 }
 
 fn collection_of(object: &Value) -> String {
-    let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
-    collection(&select(object, "apiVersion"), namespace, &select(object, "kind").to_lowercase())
+    let namespace = object["metadata"]["namespace"]
+        .as_str()
+        .unwrap_or("default");
+    collection(
+        &select(object, "apiVersion"),
+        namespace,
+        &select(object, "kind").to_lowercase(),
+    )
 }
 
 /// An empty `namespace` selects all.

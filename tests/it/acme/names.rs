@@ -25,14 +25,20 @@ pub fn knot(records: &str) -> Knot {
 
 fn with_dns(setup: Setup, knot: &Knot, mut providers: Value) -> Gateway {
     for provider in providers.as_array_mut().unwrap() {
-        (provider["resolvers"], provider["name-servers"]) = (json!([knot.address]), json!([knot.address]));
+        (provider["resolvers"], provider["name-servers"]) =
+            (json!([knot.address]), json!([knot.address]));
     }
-    setup.named("dns.txt", &providers.to_string()).setting("acme-dns: manifests/dns.txt").start()
+    setup
+        .named("dns.txt", &providers.to_string())
+        .setting("acme-dns: manifests/dns.txt")
+        .start()
 }
 
 fn renew(gateway: &Gateway, arguments: &str) -> Output {
     let mut command = portcullis();
-    command.args(["certs", "renew", "--state-dir"]).arg(gateway.path("state"));
+    command
+        .args(["certs", "renew", "--state-dir"])
+        .arg(gateway.path("state"));
     command.args(arguments.split(' ')).output().unwrap()
 }
 
@@ -45,7 +51,10 @@ fn assert_fails(output: &Output, text: &str) {
 
 fn answering(status: impl Fn(&str) -> u16 + Send + Sync + 'static) -> Backend {
     Backend::on_request(move |request, wire| {
-        let _ = wire.send(format!("HTTP/1.1 {} -\r\nContent-Length: 0\r\n\r\n", status(&request.target)));
+        let _ = wire.send(format!(
+            "HTTP/1.1 {} -\r\nContent-Length: 0\r\n\r\n",
+            status(&request.target)
+        ));
         After::Close
     })
 }
@@ -54,9 +63,11 @@ fn answering(status: impl Fn(&str) -> u16 + Send + Sync + 'static) -> Backend {
 #[ignore = "requires Pebble and Knot: cargo xtask test it"]
 fn rfc_2136_proves_wildcards_and_follows_delegations() {
     let mut pebble = pebble();
-    let knot =
-        knot("_acme-challenge.a TXT \"kept\"\n_acme-challenge.b CNAME b.delegated\n*.c CNAME balancer");
-    let server = json!({ "server": knot.address, "key-name": "portcullis", "key-file": knot.key_file() });
+    let knot = knot(
+        "_acme-challenge.a TXT \"kept\"\n_acme-challenge.b CNAME b.delegated\n*.c CNAME balancer",
+    );
+    let server =
+        json!({ "server": knot.address, "key-name": "portcullis", "key-file": knot.key_file() });
     let mut wrong = server.clone();
     wrong["key-file"] = json!("manifests/wrong.txt");
     let providers = json!([
@@ -64,16 +75,34 @@ fn rfc_2136_proves_wildcards_and_follows_delegations() {
         { "domains": ["pay.example"], "namespaces": ["pay"], "rfc2136": server },
         { "domains": ["wrong.example"], "namespaces": ["*"], "rfc2136": wrong },
     ]);
-    let gateway = with_dns(setup(&pebble).named("wrong.txt", "d3Jvbmc="), &knot, providers);
+    let gateway = with_dns(
+        setup(&pebble).named("wrong.txt", "d3Jvbmc="),
+        &knot,
+        providers,
+    );
     pebble.start_with_dns(knot.address);
-    for host in ["a.example", "*.a.example", "*.b.example", "www.c.example", "*.pay.example", "wrong.example"]
-    {
+    for host in [
+        "a.example",
+        "*.a.example",
+        "*.b.example",
+        "www.c.example",
+        "*.pay.example",
+        "wrong.example",
+    ] {
         add(&gateway, host);
     }
-    for host in ["a.example", "www.a.example", "www.b.example", "www.c.example"] {
+    for host in [
+        "a.example",
+        "www.a.example",
+        "www.b.example",
+        "www.c.example",
+    ] {
         certificate(&gateway, host);
     }
-    reported(&gateway, "*.pay.example: a wildcard requires DNS-01: add namespace default");
+    reported(
+        &gateway,
+        "*.pay.example: a wildcard requires DNS-01: add namespace default",
+    );
     reported(&gateway, "(BADSIG): check key-file");
     eventually("the deletion of the values", || {
         let zone = knot.zone();
@@ -94,9 +123,18 @@ fn a_hook_presents_and_cleans_up_values() {
     let zone = Arc::downgrade(&knot);
     let hook = Backend::on_request(move |request, wire| {
         let body: Value = serde_json::from_slice(&request.body).unwrap();
-        let record =
-            format!("{} TXT \"{}\"", body["fqdn"].as_str().unwrap(), body["value"].as_str().unwrap());
-        zone.upgrade().unwrap().reload(if request.target == "/dns/present" { &record } else { "" });
+        let record = format!(
+            "{} TXT \"{}\"",
+            body["fqdn"].as_str().unwrap(),
+            body["value"].as_str().unwrap()
+        );
+        zone.upgrade()
+            .unwrap()
+            .reload(if request.target == "/dns/present" {
+                &record
+            } else {
+                ""
+            });
         let _ = wire.send("HTTP/1.1 204 No Content\r\n\r\n");
         After::Close
     });
@@ -107,7 +145,11 @@ fn a_hook_presents_and_cleans_up_values() {
         { "domains": ["b.example"], "namespaces": ["*"], "hook": { "url": format!("http://{}", failing.address()) } },
         { "domains": ["c.example"], "namespaces": ["*"], "hook": { "url": url, "authorization-file": "Bearer confidential" } },
     ]);
-    let gateway = with_dns(setup(&pebble).named("token.txt", "Bearer confidential\n"), &knot, providers);
+    let gateway = with_dns(
+        setup(&pebble).named("token.txt", "Bearer confidential\n"),
+        &knot,
+        providers,
+    );
     pebble.start_with_dns(knot.address);
     add(&gateway, "*.a.example");
     add(&gateway, "*.b.example");
@@ -116,8 +158,13 @@ fn a_hook_presents_and_cleans_up_values() {
     add(&gateway, "*.c.example");
     reported(&gateway, "cannot read authorization-file");
     eventually("the cleanup", || hook.requests().len() == 2);
-    let [present, cleanup] = &hook.requests()[..] else { unreachable!() };
-    assert_eq!((&*cleanup.target, &cleanup.body), ("/dns/cleanup", &present.body));
+    let [present, cleanup] = &hook.requests()[..] else {
+        unreachable!()
+    };
+    assert_eq!(
+        (&*cleanup.target, &cleanup.body),
+        ("/dns/cleanup", &present.body)
+    );
     assert_eq!(present.field("authorization"), Some("Bearer confidential"));
     assert!(!gateway.log().contains("confidential"));
 }
@@ -128,21 +175,39 @@ fn clients_without_a_server_name_get_the_certificate_of_the_address() {
     for challenge in ["http-01", "tls-alpn-01"] {
         let (mut pebble, backend) = (pebble(), Backend::echo());
         let gateway = setup(&pebble)
-            .setting(&format!("acme-addresses: 127.0.0.1\nacme-challenges: {challenge}"))
+            .setting(&format!(
+                "acme-addresses: 127.0.0.1\nacme-challenges: {challenge}"
+            ))
             .ingress(&Ingress::hostless("all").path("Prefix", "/", "web"))
-            .ingress(&Ingress::new("unlisted", "127.0.0.2").path("Prefix", "/", "web").tls("null"))
+            .ingress(
+                &Ingress::new("unlisted", "127.0.0.2")
+                    .path("Prefix", "/", "web")
+                    .tls("null"),
+            )
             .service("web", &[backend.address()])
             .start();
         let profiles = json!({ "default": { "validityPeriod": 7_776_000 }, "shortlived": { "validityPeriod": 576_000 } });
         pebble.start(gateway.http, gateway.https, json!({ "profiles": profiles }));
         fs::write(gateway.path("root"), pebble.issuing_root()).unwrap();
         let presented = || Client::tls(gateway.https, None).wire.certificate();
-        eventually(challenge, || memchr::memmem::find(&presented(), b"Pebble").is_some());
-        let validity = x509_parser::parse_x509_certificate(&presented()).unwrap().1.validity().clone();
+        eventually(challenge, || {
+            memchr::memmem::find(&presented(), b"Pebble").is_some()
+        });
+        let validity = x509_parser::parse_x509_certificate(&presented())
+            .unwrap()
+            .1
+            .validity()
+            .clone();
         assert!(validity.not_after.timestamp() - validity.not_before.timestamp() <= 576_000);
-        assert_eq!(curl(&gateway.path("root"), "127.0.0.1", gateway.https.port()), "200");
+        assert_eq!(
+            curl(&gateway.path("root"), "127.0.0.1", gateway.https.port()),
+            "200"
+        );
         assert_eq!(served(gateway.https, "unknown.example"), None);
-        reported(&gateway, "no new certificate for 127.0.0.2: add it to acme-addresses");
+        reported(
+            &gateway,
+            "no new certificate for 127.0.0.2: add it to acme-addresses",
+        );
     }
 }
 
@@ -152,7 +217,9 @@ fn customer_domains_are_approved_shared_and_approved_again_for_a_renewal() {
     let (mut pebble, status) = (pebble(), Arc::new(AtomicU16::new(200)));
     let current = status.clone();
     let ask = answering(move |target| match target {
-        "/ask?key=1&domain=a.example" | "/ask?key=1&domain=b.example" => current.load(Ordering::Relaxed),
+        "/ask?key=1&domain=a.example" | "/ask?key=1&domain=b.example" => {
+            current.load(Ordering::Relaxed)
+        }
         _ => 404,
     });
     let settings = format!(
@@ -170,12 +237,17 @@ fn customer_domains_are_approved_shared_and_approved_again_for_a_renewal() {
             && gateway.log().contains("acme-ask-limit (1) is reached")
     });
 
-    let replica = sharing(&pebble, &gateway.path("state")).setting(&settings).start();
+    let replica = sharing(&pebble, &gateway.path("state"))
+        .setting(&settings)
+        .start();
     assert_eq!(served(replica.https, "a.example").as_ref(), Some(&first));
     drop(replica);
 
     status.store(403, Ordering::Relaxed);
-    assert_fails(&renew(&gateway, "a.example"), "acme-ask-url does not approve it");
+    assert_fails(
+        &renew(&gateway, "a.example"),
+        "acme-ask-url does not approve it",
+    );
     assert_eq!(served(gateway.https, "a.example").as_ref(), Some(&first));
     eventually("the end of the domain", || {
         assert!(renew(&gateway, "a.example --timeout 0").status.success());
@@ -192,17 +264,27 @@ fn customer_domains_are_approved_shared_and_approved_again_for_a_renewal() {
 fn certs_renew_forces_an_order_and_reports_its_result() {
     let mut pebble = pebble();
     let gateway = setup(&pebble).setting("acme-challenges: http-01").start();
-    pebble.start(gateway.http, refusing_address(), json!({ "domainBlocklist": ["blocked.example"] }));
+    pebble.start(
+        gateway.http,
+        refusing_address(),
+        json!({ "domainBlocklist": ["blocked.example"] }),
+    );
     add(&gateway, "a.example");
     add(&gateway, "blocked.example");
     let first = certificate(&gateway, "a.example");
     let output = renew(&gateway, "a.example");
     assert!(
-        output.status.success() && output.stdout.starts_with(b"a.example has a new certificate"),
+        output.status.success()
+            && output
+                .stdout
+                .starts_with(b"a.example has a new certificate"),
         "{output:?}"
     );
     replacement(&gateway, "a.example", &first);
     reported(&gateway, "rejectedIdentifier");
     assert_fails(&renew(&gateway, "blocked.example"), "rejectedIdentifier");
-    assert_fails(&renew(&gateway, "unknown.example"), "ACME has no certificate or order for it");
+    assert_fails(
+        &renew(&gateway, "unknown.example"),
+        "ACME has no certificate or order for it",
+    );
 }

@@ -13,12 +13,19 @@ use crate::gateway::{Gateway, Setup};
 use crate::proxy_command::curl;
 
 fn start(ca: &ScriptedCa, settings: &str) -> Gateway {
-    let setup = Setup::new().setting(&ca.settings()).setting(&format!("state-dir: state\n{settings}"));
+    let setup = Setup::new()
+        .setting(&ca.settings())
+        .setting(&format!("state-dir: state\n{settings}"));
     setup.ingress(&ingress("a.example")).start()
 }
 
 /// Its first order is pending, with `fields` replaced, and `path` has this response until there is a second order.
-fn with_a_bad_first_order(fields: Value, path: &'static str, status: u16, body: &str) -> ScriptedCa {
+fn with_a_bad_first_order(
+    fields: Value,
+    path: &'static str,
+    status: u16,
+    body: &str,
+) -> ScriptedCa {
     let (ca, body) = (ScriptedCa::start(), body.to_owned());
     ca.state.lock().unwrap().script = Box::new(move |target, orders, response| {
         if orders == 1 && target == path {
@@ -26,7 +33,10 @@ fn with_a_bad_first_order(fields: Value, path: &'static str, status: u16, body: 
         } else if orders == 1 && ["/new-order", "/order"].contains(&target) {
             let mut order: Value = serde_json::from_str(&response.1).unwrap();
             order["status"] = json!("pending");
-            order.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            order
+                .as_object_mut()
+                .unwrap()
+                .extend(fields.as_object().unwrap().clone());
             response.1 = order.to_string();
         }
     });
@@ -36,18 +46,29 @@ fn with_a_bad_first_order(fields: Value, path: &'static str, status: u16, body: 
 #[test]
 fn an_order_that_cannot_be_continued_is_replaced_at_the_next_attempt() {
     let identifier = json!({ "type": "dns", "value": "a.example" });
-    let expired = json!({ "identifier": identifier, "status": "expired", "challenges": null }).to_string();
-    let error =
-        json!({ "type": "urn:ietf:params:acme:error:unauthorized", "detail": "got: account deactivated" });
+    let expired =
+        json!({ "identifier": identifier, "status": "expired", "challenges": null }).to_string();
+    let error = json!({ "type": "urn:ietf:params:acme:error:unauthorized", "detail": "got: account deactivated" });
     let challenge = json!({ "type": "http-01", "url": "a", "status": "invalid", "error": error });
     let failed =
-        json!({ "identifier": identifier, "status": "invalid", "challenges": [challenge] }).to_string();
+        json!({ "identifier": identifier, "status": "invalid", "challenges": [challenge] })
+            .to_string();
     let cases = [
-        (json!({}), "/order", 200, r#"{"status": "invalid", "authorizations": null}"#),
+        (
+            json!({}),
+            "/order",
+            200,
+            r#"{"status": "invalid", "authorizations": null}"#,
+        ),
         (json!({}), "/order", 200, r#"{"status": "expired"}"#),
         (json!({}), "/order", 200, "<html>"),
         (json!({}), "/order", 404, "not found"),
-        (json!({}), "/order", 400, r#"{"detail": "no such order", "subproblems": null}"#),
+        (
+            json!({}),
+            "/order",
+            400,
+            r#"{"detail": "no such order", "subproblems": null}"#,
+        ),
         (json!({}), "/authorization", 200, "{}"),
         (json!({}), "/authorization", 200, &expired),
         (json!({}), "/authorization", 200, &failed),
@@ -92,14 +113,27 @@ fn one_unreadable_response_costs_no_certificate() {
 
 #[test]
 fn each_key_type_is_ordered_and_served() {
-    for (key_type, bits) in
-        [("ecdsa-p256", 256), ("ecdsa-p384", 384), ("rsa-2048", 2048), ("rsa-3072", 3072), ("rsa-4096", 4096)]
-    {
+    for (key_type, bits) in [
+        ("ecdsa-p256", 256),
+        ("ecdsa-p384", 384),
+        ("rsa-2048", 2048),
+        ("rsa-3072", 3072),
+        ("rsa-4096", 4096),
+    ] {
         let ca = ScriptedCa::start();
         let gateway = start(&ca, &format!("acme-key-type: {key_type}"));
         ca.wait_until_served(&gateway, "a.example", 0);
         let der = gateway.tls_client("a.example").wire.certificate();
-        assert_eq!(parse_x509_certificate(&der).unwrap().1.public_key().parsed().unwrap().key_size(), bits);
+        assert_eq!(
+            parse_x509_certificate(&der)
+                .unwrap()
+                .1
+                .public_key()
+                .parsed()
+                .unwrap()
+                .key_size(),
+            bits
+        );
     }
 }
 
@@ -107,14 +141,19 @@ fn each_key_type_is_ordered_and_served() {
 fn a_refused_key_names_the_setting() {
     let ca = ScriptedCa::start();
     ca.state.lock().unwrap().errors = vec![("/finalize", 400, "badCSR: only RSA")];
-    reported(&start(&ca, ""), "set acme-key-type, or key-type in acme-accounts): API error: only RSA");
+    reported(
+        &start(&ca, ""),
+        "set acme-key-type, or key-type in acme-accounts): API error: only RSA",
+    );
 }
 
 #[test]
 #[ignore = "requires Pebble: cargo xtask test it"]
 fn the_preferred_chain_is_served_and_otherwise_the_default_one() {
     let mut pebble = pebble();
-    let gateway = setup(&pebble).setting("acme-preferred-chain: Unknown Root").start();
+    let gateway = setup(&pebble)
+        .setting("acme-preferred-chain: Unknown Root")
+        .start();
     pebble.start(gateway.http, gateway.https, json!({}));
     let verifies = |host: &str, chain| {
         certificate(&gateway, host);
@@ -123,12 +162,24 @@ fn the_preferred_chain_is_served_and_otherwise_the_default_one() {
     };
     add(&gateway, "a.example");
     assert!(verifies("a.example", 0));
-    reported(&gateway, "using the default chain: set acme-preferred-chain");
+    reported(
+        &gateway,
+        "using the default chain: set acme-preferred-chain",
+    );
 
     let (_, root) = parse_x509_pem(pebble.root_of_chain(2).as_bytes()).unwrap();
     let root = root.parse_x509().unwrap();
-    let name = root.subject().iter_common_name().next().unwrap().as_str().unwrap();
-    assert!(gateway.log().contains(name), "the warning lists the offered issuers");
+    let name = root
+        .subject()
+        .iter_common_name()
+        .next()
+        .unwrap()
+        .as_str()
+        .unwrap();
+    assert!(
+        gateway.log().contains(name),
+        "the warning lists the offered issuers"
+    );
     let accounts = json!([{
         "domains": ["b.example"], "email": "it@example.com", "directory": pebble.directory(),
         "roots": pebble.roots(), "preferred-chain": name,

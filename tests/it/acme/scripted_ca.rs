@@ -55,28 +55,45 @@ impl ScriptedCa {
             issued,
         }));
         let shared = state.clone();
-        let server = Backend::secured(&authority.leaf(&["localhost"]).issue(), move |request, wire| {
-            let base = format!("https://{}", request.fields.get("host").unwrap());
-            let mut state = shared.lock().unwrap();
-            let mut response = state.answer(&base, &request.target, &request.body);
-            (state.script)(&request.target, state.replaces.len(), &mut response);
-            let (status, body) = response;
-            let date = time::OffsetDateTime::now_utc().format(&Rfc2822).unwrap().replace("+0000", "GMT");
-            let fields = format!(
-                "Date: {date}\r\nReplay-Nonce: a\r\nLocation: {base}/order\r\nContent-Length: {}",
-                body.len()
-            );
-            _ = wire.send(format!("HTTP/1.1 {status} Status\r\n{fields}\r\n\r\n{body}"));
-            After::Close
-        });
-        Self { server, roots, state }
+        let server = Backend::secured(
+            &authority.leaf(&["localhost"]).issue(),
+            move |request, wire| {
+                let base = format!("https://{}", request.fields.get("host").unwrap());
+                let mut state = shared.lock().unwrap();
+                let mut response = state.answer(&base, &request.target, &request.body);
+                (state.script)(&request.target, state.replaces.len(), &mut response);
+                let (status, body) = response;
+                let date = time::OffsetDateTime::now_utc()
+                    .format(&Rfc2822)
+                    .unwrap()
+                    .replace("+0000", "GMT");
+                let fields = format!(
+                    "Date: {date}\r\nReplay-Nonce: a\r\nLocation: {base}/order\r\nContent-Length: {}",
+                    body.len()
+                );
+                _ = wire.send(format!(
+                    "HTTP/1.1 {status} Status\r\n{fields}\r\n\r\n{body}"
+                ));
+                After::Close
+            },
+        );
+        Self {
+            server,
+            roots,
+            state,
+        }
     }
 
     /// Waits until `gateway` presents the certificate with this index.
     pub fn wait_until_served(&self, gateway: &Gateway, host: &str, index: usize) {
         eventually("a certificate", || {
             let served = gateway.tls_client(host).wire.certificate().to_vec();
-            self.state.lock().unwrap().issued.get(index).is_some_and(|issued| **issued.der() == served)
+            self.state
+                .lock()
+                .unwrap()
+                .issued
+                .get(index)
+                .is_some_and(|issued| **issued.der() == served)
         });
     }
 
@@ -87,22 +104,29 @@ impl ScriptedCa {
 
     pub fn settings(&self) -> String {
         let (port, roots) = (self.server.address().port(), self.roots.path().display());
-        format!("acme-email: ops@example.com\nacme-directory: https://localhost:{port}/\nacme-roots: {roots}")
+        format!(
+            "acme-email: ops@example.com\nacme-directory: https://localhost:{port}/\nacme-roots: {roots}"
+        )
     }
 }
 
 impl State {
     fn answer(&mut self, base: &str, path: &str, body: &[u8]) -> (u16, String) {
-        let decoded =
-            |text: &Value| BASE64URL_NOPAD.decode(text.as_str().unwrap_or_default().as_bytes()).unwrap();
+        let decoded = |text: &Value| {
+            BASE64URL_NOPAD
+                .decode(text.as_str().unwrap_or_default().as_bytes())
+                .unwrap()
+        };
         let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).unwrap_or_default();
         let payload = parsed(&decoded(&parsed(body)["payload"]));
         self.registrations += usize::from(path == "/account");
-        self.replaces.extend((path == "/new-order").then(|| payload["replaces"].is_string()));
+        self.replaces
+            .extend((path == "/new-order").then(|| payload["replaces"].is_string()));
         if let Some(position) = self.errors.iter().position(|error| error.0 == path) {
             let (_, status, kind) = self.errors.remove(position);
             let (kind, detail) = kind.split_once(": ").unwrap_or((kind, "as scripted"));
-            let problem = json!({ "type": format!("urn:ietf:params:acme:error:{kind}"), "detail": detail });
+            let problem =
+                json!({ "type": format!("urn:ietf:params:acme:error:{kind}"), "detail": detail });
             return (status, problem.to_string());
         }
         let url = |name| format!("{base}/{name}");
@@ -127,7 +151,12 @@ impl State {
             "/authorization" => json!({
                 "identifier": { "type": "dns", "value": "a.example" }, "status": "valid", "challenges": [],
             }),
-            "/certificate" => return (200, self.issued.last().unwrap().pem() + self.issuer.chain_pem()),
+            "/certificate" => {
+                return (
+                    200,
+                    self.issued.last().unwrap().pem() + self.issuer.chain_pem(),
+                );
+            }
             _ => {
                 json!({ "suggestedWindow": { "start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z" } })
             }
@@ -138,12 +167,18 @@ impl State {
     fn issue(&mut self, der: Vec<u8>) {
         let mut request = CertificateSigningRequestParams::from_der(&der.into()).unwrap();
         let now = time::OffsetDateTime::now_utc();
-        let (start, end) = if self.validities.is_empty() { (0, 90) } else { self.validities.remove(0) };
+        let (start, end) = if self.validities.is_empty() {
+            (0, 90)
+        } else {
+            self.validities.remove(0)
+        };
         request.params.not_before = now + time::Duration::days(start);
         request.params.not_after = now + time::Duration::days(end);
         request.params.use_authority_key_identifier_extension = true;
         request.params.serial_number = Some((self.issued.len() as u64 + 1).into());
-        let points = self.crl_url.iter().map(|url| CrlDistributionPoint { uris: vec![url.clone()] });
+        let points = self.crl_url.iter().map(|url| CrlDistributionPoint {
+            uris: vec![url.clone()],
+        });
         request.params.crl_distribution_points = points.collect();
         self.issued.push(self.issuer.sign_request(&request));
     }

@@ -22,7 +22,13 @@ fn vault(knot: &Knot) -> Vault {
 }
 
 /// `directory` is relative to the mount. `provider` lacks the fields that all tests share.
-fn start(setup: Setup, vault: &Vault, directory: &str, knot: &Knot, mut provider: Value) -> Gateway {
+fn start(
+    setup: Setup,
+    vault: &Vault,
+    directory: &str,
+    knot: &Knot,
+    mut provider: Value,
+) -> Gateway {
     (provider["domains"], provider["namespaces"]) = (json!(["example"]), json!(["*"]));
     provider["resolvers"] = json!([knot.address]);
     let settings = format!(
@@ -31,7 +37,10 @@ fn start(setup: Setup, vault: &Vault, directory: &str, knot: &Knot, mut provider
         vault.url(),
         vault.roots().display()
     );
-    setup.setting(&settings).named("dns.txt", &json!([provider]).to_string()).start()
+    setup
+        .setting(&settings)
+        .named("dns.txt", &json!([provider]).to_string())
+        .start()
 }
 
 /// Waits until curl accepts the certificate of `host`, and returns the size of its key.
@@ -41,8 +50,18 @@ fn key_bits(gateway: &Gateway, vault: &Vault, host: &str) -> usize {
         memchr::memmem::find(&der, b"Vault Root").map(|_| der)
     });
     fs::write(gateway.path("root"), vault.issuing_root()).unwrap();
-    assert_eq!(curl(&gateway.path("root"), host, gateway.https.port()), "503", "it has no Service");
-    parse_x509_certificate(&der).unwrap().1.public_key().parsed().unwrap().key_size()
+    assert_eq!(
+        curl(&gateway.path("root"), host, gateway.https.port()),
+        "503",
+        "it has no Service"
+    );
+    parse_x509_certificate(&der)
+        .unwrap()
+        .1
+        .public_key()
+        .parsed()
+        .unwrap()
+        .key_size()
 }
 
 #[test]
@@ -50,10 +69,22 @@ fn key_bits(gateway: &Gateway, vault: &Vault, host: &str) -> usize {
 fn a_role_with_the_default_key_type_issues_for_rsa() {
     let knot = knot("");
     let vault = vault(&knot);
-    let server = json!({ "server": knot.address, "key-name": "portcullis", "key-file": knot.key_file() });
+    let server =
+        json!({ "server": knot.address, "key-name": "portcullis", "key-file": knot.key_file() });
     let provider = json!({ "rfc2136": server, "name-servers": [knot.address] });
-    let with = |setup| start(setup, &vault, "roles/web/acme/directory", &knot, provider.clone());
-    let (ecdsa, rsa) = (with(Setup::new()), with(Setup::new().setting("acme-key-type: rsa-2048")));
+    let with = |setup| {
+        start(
+            setup,
+            &vault,
+            "roles/web/acme/directory",
+            &knot,
+            provider.clone(),
+        )
+    };
+    let (ecdsa, rsa) = (
+        with(Setup::new()),
+        with(Setup::new().setting("acme-key-type: rsa-2048")),
+    );
     add(&ecdsa, "ecdsa.example");
     add(&rsa, "rsa.example");
     reported(&ecdsa, "set acme-key-type");
@@ -70,18 +101,25 @@ fn a_new_order_follows_a_failed_validation() {
     let hook = Backend::on_request(move |request, wire| {
         if request.target == "/present" && !is_first.swap(false, Ordering::Relaxed) {
             let body: Value = serde_json::from_slice(&request.body).unwrap();
-            zone.upgrade().unwrap().reload(&format!("_acme-challenge.a TXT {}", body["value"]));
+            zone.upgrade()
+                .unwrap()
+                .reload(&format!("_acme-challenge.a TXT {}", body["value"]));
         }
         _ = wire.send("HTTP/1.1 204 No Content\r\n\r\n");
         After::Close
     });
-    let provider =
-        json!({ "hook": { "url": format!("http://{}", hook.address()) }, "name-servers": [], "delay": 1 });
+    let provider = json!({ "hook": { "url": format!("http://{}", hook.address()) }, "name-servers": [], "delay": 1 });
     let gateway = start(Setup::new(), &vault, "acme/directory", &knot, provider);
     add(&gateway, "a.example");
     vault.shorten_failing_validation();
     reported(&gateway, "error validating dns-01 challenge");
     assert_eq!(key_bits(&gateway, &vault, "a.example"), 256);
     let log = gateway.log();
-    assert_eq!((log.matches("ordering a certificate").count(), log.matches("resuming").count()), (2, 0));
+    assert_eq!(
+        (
+            log.matches("ordering a certificate").count(),
+            log.matches("resuming").count()
+        ),
+        (2, 0)
+    );
 }

@@ -11,18 +11,32 @@ pub type Imports = BTreeMap<String, BTreeSet<String>>;
 pub fn of(workspace: &Workspace) -> Imports {
     let files = &workspace.modules;
     let named = |module: &String, code: &String| {
-        let resolved = paths(code).into_iter().filter_map(|path| resolve(&path, module, files));
+        let resolved = paths(code)
+            .into_iter()
+            .filter_map(|path| resolve(&path, module, files));
         resolved.filter(|other| other != module).collect()
     };
-    files.iter().map(|(module, code)| (module.clone(), named(module, code))).collect()
+    files
+        .iter()
+        .map(|(module, code)| (module.clone(), named(module, code)))
+        .collect()
 }
 
 /// Describes the groups of modules that import each other, directly or indirectly.
 pub fn cycles(imports: &Imports) -> Vec<String> {
-    let reached: BTreeMap<_, _> = imports.keys().map(|module| (module, reachable(module, imports))).collect();
+    let reached: BTreeMap<_, _> = imports
+        .keys()
+        .map(|module| (module, reachable(module, imports)))
+        .collect();
     let mut cycles = BTreeSet::new();
     for (module, others) in &reached {
-        cycles.insert(others.iter().filter(|other| reached[other].contains(*module)).cloned().collect());
+        cycles.insert(
+            others
+                .iter()
+                .filter(|other| reached[other].contains(*module))
+                .cloned()
+                .collect(),
+        );
     }
     cycles
         .into_iter()
@@ -35,7 +49,12 @@ fn reachable(module: &str, imports: &Imports) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let mut open = vec![module];
     while let Some(next) = open.pop() {
-        open.extend(imports[next].iter().filter(|other| found.insert((*other).clone())).map(String::as_str));
+        open.extend(
+            imports[next]
+                .iter()
+                .filter(|other| found.insert((*other).clone()))
+                .map(String::as_str),
+        );
     }
     found
 }

@@ -8,8 +8,8 @@ use portcullis::sources::ocsp as _;
 use portcullis::telemetry::causes;
 use portcullis::tls::{install_provider, keys, ocsp};
 use portcullis::{
-    acme, admin, admission, annotations, api_server, app, ca, cli, clock, compile, demo, diagnostics,
-    health_checks, http_exchange, http2, http3, local_ca, monitor, names, net, node, pem, pod, proxy, routes,
-    search, settings, snapshot, snippets, sources, state_files, status, store, supervisor, telemetry,
-    testing, text, tls,
+    acme, admin, admission, annotations, api_server, app, ca, cli, clock, compile, demo,
+    diagnostics, health_checks, http_exchange, http2, http3, local_ca, monitor, names, net, node,
+    pem, pod, proxy, routes, search, settings, snapshot, snippets, sources, state_files, status,
+    store, supervisor, telemetry, testing, text, tls,
 };

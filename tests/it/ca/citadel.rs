@@ -55,13 +55,23 @@ impl Citadel {
             assert!(process.is_running(), "{}", state.log());
             std::net::TcpStream::connect(monitoring).is_ok()
         });
-        Self { _process: process, monitoring }
+        Self {
+            _process: process,
+            monitoring,
+        }
     }
 
     fn metric(&self, name: &str) -> f64 {
-        let text = Client::plain(self.monitoring).get("localhost", "/metrics").text();
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
+        let text = Client::plain(self.monitoring)
+            .get("localhost", "/metrics")
+            .text();
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value
+            .unwrap_or_else(|| panic!("no {name} in {text}"))
+            .parse()
+            .unwrap()
     }
 }
 
@@ -74,7 +84,8 @@ impl State {
     }
 
     pub(super) fn add_account(&self, namespace: &str, name: &str) {
-        let account = format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: {namespace}}}\n");
+        let account =
+            format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: {namespace}}}\n");
         fs::write(self.path(&format!("manifests/{name}.yaml")), account).unwrap();
     }
 
@@ -93,11 +104,19 @@ impl State {
     }
 
     fn data(&self, name: &str, key: &str) -> Vec<u8> {
-        BASE64_STANDARD.decode(self.secret(name)["data"][key].as_str().unwrap()).unwrap()
+        BASE64_STANDARD
+            .decode(self.secret(name)["data"][key].as_str().unwrap())
+            .unwrap()
     }
 
     fn leaf(&self, name: &str) -> Certificate {
-        StoredChain::read(&self.data(name, "cert-chain.pem"), &self.data(name, "key.pem"), b"").unwrap().leaf
+        StoredChain::read(
+            &self.data(name, "cert-chain.pem"),
+            &self.data(name, "key.pem"),
+            b"",
+        )
+        .unwrap()
+        .leaf
     }
 
     fn root(&self) -> Certificate {
@@ -128,10 +147,20 @@ fn the_defaults_are_those_of_citadel() {
     let state = State::with_web();
     state.add_account("istio-system", "istio-galley-service-account");
     let _citadel = Citadel::start(&state, "--self-signed-ca", &[]);
-    assert_eq!((hours(&state.leaf(WEB)), &*state.leaf(WEB).subject_text), (2160, ""));
-    assert!(state.data(WEB, "key.pem").starts_with(b"-----BEGIN RSA PRIVATE KEY"));
+    assert_eq!(
+        (hours(&state.leaf(WEB)), &*state.leaf(WEB).subject_text),
+        (2160, "")
+    );
+    assert!(
+        state
+            .data(WEB, "key.pem")
+            .starts_with(b"-----BEGIN RSA PRIVATE KEY")
+    );
     let galley = state.leaf("istio-system/istio.istio-galley-service-account");
-    assert_eq!(galley.dns_names, ["istio-galley.istio-system.svc", "istio-galley.istio-system"]);
+    assert_eq!(
+        galley.dns_names,
+        ["istio-galley.istio-system.svc", "istio-galley.istio-system"]
+    );
 }
 
 #[test]
@@ -140,19 +169,39 @@ fn flags_and_variables_have_their_meaning() {
     let flags = "--self-signed-ca=true --workload-cert-ttl=48h0m0s --pkcs8-keys --experimental-dual-use \
                  --append-dns-names=false --custom-dns-names=web.shop:web.example --server-only=false \
                  --sign-ca-certs=false --key-size=4096 --log_as_json --log_output_level=rbac:debug,default:warn";
-    let citadel = Citadel::start(&state, flags, &[("CITADEL_SELF_SIGNED_CA_CERT_TTL", "8760h")]);
+    let citadel = Citadel::start(
+        &state,
+        flags,
+        &[("CITADEL_SELF_SIGNED_CA_CERT_TTL", "8760h")],
+    );
     let leaf = state.leaf(WEB);
     assert_eq!((hours(&leaf), hours(&state.root())), (48, 8760));
-    assert_eq!(leaf.subject_text, "CN=spiffe://cluster.local/ns/shop/sa/web");
+    assert_eq!(
+        leaf.subject_text,
+        "CN=spiffe://cluster.local/ns/shop/sa/web"
+    );
     assert!(leaf.dns_names.is_empty());
-    assert!(state.data(WEB, "key.pem").starts_with(b"-----BEGIN PRIVATE KEY"));
-    eventually("the warning", || state.log().contains("--key-size has no effect"));
-    assert!(state.log().starts_with('{') && !state.log().contains("self-signed CA"), "{}", state.log());
+    assert!(
+        state
+            .data(WEB, "key.pem")
+            .starts_with(b"-----BEGIN PRIVATE KEY")
+    );
+    eventually("the warning", || {
+        state.log().contains("--key-size has no effect")
+    });
+    assert!(
+        state.log().starts_with('{') && !state.log().contains("self-signed CA"),
+        "{}",
+        state.log()
+    );
 
     drop(citadel);
     state.add_account("shop", "db");
-    let _citadel =
-        Citadel::start(&state, "--self-signed-ca --workload-cert-ttl=48h --secret-cert-ttl=3d", &[]);
+    let _citadel = Citadel::start(
+        &state,
+        "--self-signed-ca --workload-cert-ttl=48h --secret-cert-ttl=3d",
+        &[],
+    );
     assert_eq!(hours(&state.leaf("shop/istio.db")), 72);
 }
 
@@ -162,7 +211,10 @@ fn variables_control_the_renewal_of_the_root() {
     // With the two minutes of backdating, 3 % of its lifetime have passed.
     state.json(&["init", "--ca-ttl=1h"]);
     let first = state.root();
-    let early = ("CITADEL_SELF_SIGNED_ROOT_CERT_GRACE_PERIOD_PERCENTILE", "98");
+    let early = (
+        "CITADEL_SELF_SIGNED_ROOT_CERT_GRACE_PERIOD_PERCENTILE",
+        "98",
+    );
     let disabled = ("CITADEL_SELF_SIGNED_ROOT_CERT_CHECK_INTERVAL", "-1h");
     let citadel = Citadel::start(&state, "--self-signed-ca", &[early, disabled]);
     assert!(state.leaf(WEB).is_issued_by(&first));
@@ -176,11 +228,17 @@ fn variables_control_the_renewal_of_the_root() {
 fn namespaces_can_be_opt_in() {
     let state = State::with_web();
     state.add_account("bank", "db");
-    let bank = "kind: Namespace\nmetadata: {name: bank, labels: {ca.istio.io/override: \"true\"}}\n";
+    let bank =
+        "kind: Namespace\nmetadata: {name: bank, labels: {ca.istio.io/override: \"true\"}}\n";
     fs::write(state.path("manifests/bank.yaml"), bank).unwrap();
-    let citadel =
-        Citadel::start(&state, "--self-signed-ca", &[("CITADEL_ENABLE_NAMESPACES_BY_DEFAULT", "false")]);
-    eventually("a created Secret", || citadel.metric("citadel_secret_controller_secret_created_count") > 0.0);
+    let citadel = Citadel::start(
+        &state,
+        "--self-signed-ca",
+        &[("CITADEL_ENABLE_NAMESPACES_BY_DEFAULT", "false")],
+    );
+    eventually("a created Secret", || {
+        citadel.metric("citadel_secret_controller_secret_created_count") > 0.0
+    });
     assert!(state.secret_path("bank/istio.db").exists() && !state.secret_path(WEB).exists());
 }
 
@@ -208,12 +266,21 @@ fn unsupported_flags_name_their_replacement() {
         ("--liveness-probe-path=alive", "/healthz"),
         ("--enable-profiling=true", "perf"),
         ("--log_rotate=log", "standard error"),
-        ("--self-signed-ca=false", "--signing-cert, --signing-key and --root-cert"),
+        (
+            "--self-signed-ca=false",
+            "--signing-cert, --signing-key and --root-cert",
+        ),
         ("--listened-namespace=shop", "--source kubernetes"),
         ("--server-only", "--grpc-port other than 0"),
     ] {
         // As in a Deployment of Citadel with another image.
-        let flags = ["--self-signed-ca", "--source=directory", "--grpc-port=0", "--monitoring-port=0", flag];
+        let flags = [
+            "--self-signed-ca",
+            "--source=directory",
+            "--grpc-port=0",
+            "--monitoring-port=0",
+            flag,
+        ];
         let output = portcullis()
             .args(flags)
             .env_remove("NAMESPACE")
@@ -221,7 +288,10 @@ fn unsupported_flags_name_their_replacement() {
             .output()
             .unwrap();
         let message = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(1) && message.contains(advice), "{flag}: {message}");
+        assert!(
+            output.status.code() == Some(1) && message.contains(advice),
+            "{flag}: {message}"
+        );
     }
 }
 
@@ -240,7 +310,10 @@ fn the_order_of_roots_is_plugged_in_then_self_signed_then_generated() {
     let state = State::with_web();
     state.json(&["init"]);
     state.add_cacerts(true);
-    assert_eq!(state.json(&["show"])["signing"]["serial"], state.root().serial);
+    assert_eq!(
+        state.json(&["show"])["signing"]["serial"],
+        state.root().serial
+    );
     let plugged = state.add_cacerts(false);
     assert_eq!(
         state.json(&["show"])["signing"]["serial"],
@@ -251,7 +324,10 @@ fn the_order_of_roots_is_plugged_in_then_self_signed_then_generated() {
     state.json(&["trust", "company.pem"]);
     assert_eq!(state.json(&["show"])["signing"]["serial"], plugged.serial);
     let _citadel = Citadel::start(&state, "--self-signed-ca", &[]);
-    assert!(state.leaf(WEB).is_issued_by(&state.root()), "the flag keeps the root of Citadel");
+    assert!(
+        state.leaf(WEB).is_issued_by(&state.root()),
+        "the flag keeps the root of Citadel"
+    );
 }
 
 #[test]
@@ -259,13 +335,22 @@ fn only_one_process_writes_to_a_state_directory() {
     let state = State::with_web();
     let first = Citadel::start(&state, "--self-signed-ca", &[]);
     let leaf = state.leaf(WEB);
-    let second = Citadel::start(&state, "--self-signed-ca --custom-dns-names=web.shop:web.example", &[]);
+    let second = Citadel::start(
+        &state,
+        "--self-signed-ca --custom-dns-names=web.shop:web.example",
+        &[],
+    );
     state.add_account("shop", "db");
     state.secret("shop/istio.db");
-    assert_eq!([&first, &second].map(|it| it.metric("portcullis_ca_leader")), [1.0, 0.0]);
+    assert_eq!(
+        [&first, &second].map(|it| it.metric("portcullis_ca_leader")),
+        [1.0, 0.0]
+    );
     assert_eq!(state.leaf(WEB), leaf);
     drop(first);
-    eventually("a certificate from the new leader", || state.leaf(WEB).dns_names == ["web.example"]);
+    eventually("a certificate from the new leader", || {
+        state.leaf(WEB).dns_names == ["web.example"]
+    });
 }
 
 #[test]
@@ -280,12 +365,20 @@ fn the_series_of_dashboards_and_alerts_exist_with_their_meaning() {
     fs::remove_file(state.path("manifests/web.yaml")).unwrap();
     eventually("the deleted account", || counts() == [1.0, 1.0, 1.0]);
 
-    assert_eq!(citadel.metric("citadel_secret_controller_csr_err_count"), 0.0);
+    assert_eq!(
+        citadel.metric("citadel_secret_controller_csr_err_count"),
+        0.0
+    );
     let expiry = citadel.metric("citadel_server_citadel_root_cert_expiry_timestamp");
     assert_eq!(expiry, state.root().not_after.unix_timestamp() as f64);
-    assert!(citadel.metric("process_virtual_memory_bytes") > citadel.metric("process_resident_memory_bytes"));
+    assert!(
+        citadel.metric("process_virtual_memory_bytes")
+            > citadel.metric("process_resident_memory_bytes")
+    );
     let alerts = include_str!("../../../config/kubernetes/optional/ca-prometheus-rule.yaml");
-    let series = alerts.split(['(', ')', '[', ' ']).filter(|word| word.contains('_') && *word != "clamp_max");
+    let series = alerts
+        .split(['(', ')', '[', ' '])
+        .filter(|word| word.contains('_') && *word != "clamp_max");
     for name in series.chain(["process_cpu_seconds_total"]) {
         assert!(citadel.metric(name) >= 0.0, "{name}");
     }

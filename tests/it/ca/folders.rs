@@ -10,14 +10,52 @@ use portcullis_sources::directory::Directory;
 
 /// Each file has a ServiceAccount with its position as name. `A -> B` is a symbolic link.
 const LAYOUTS: [(&[&str], &[usize]); 8] = [
-    (&["root/a.yaml", "root/team/b.YML", "root/team/c.json/d.yml", "root/e.txt"], &[0, 1, 2]),
-    (&["root/.git/a.yaml", "root/team/.b.yaml", "root/c.yaml"], &[2]),
-    (&["other/a.yaml", "root/team -> ../other", "root/again -> ../other"], &[0]),
-    (&["root/team/a.yaml", "root/team/up -> ..", "root/gone.yaml -> nothing"], &[0]),
-    (&["root/..1/a.yaml", "root/..data -> ..1", "root/a.yaml -> ..data/a.yaml"], &[0]),
+    (
+        &[
+            "root/a.yaml",
+            "root/team/b.YML",
+            "root/team/c.json/d.yml",
+            "root/e.txt",
+        ],
+        &[0, 1, 2],
+    ),
+    (
+        &["root/.git/a.yaml", "root/team/.b.yaml", "root/c.yaml"],
+        &[2],
+    ),
+    (
+        &[
+            "other/a.yaml",
+            "root/team -> ../other",
+            "root/again -> ../other",
+        ],
+        &[0],
+    ),
+    (
+        &[
+            "root/team/a.yaml",
+            "root/team/up -> ..",
+            "root/gone.yaml -> nothing",
+        ],
+        &[0],
+    ),
+    (
+        &[
+            "root/..1/a.yaml",
+            "root/..data -> ..1",
+            "root/a.yaml -> ..data/a.yaml",
+        ],
+        &[0],
+    ),
     (&["release/team/a.yaml", "root -> release"], &[0]),
-    (&["root/1/2/3/4/5/6/7/8/9/10/11/12/13/14/15/16/a.yaml"], &[0]),
-    (&["root/1/2/3/4/5/6/7/8/9/10/11/12/13/14/15/16/17/a.yaml"], &[]),
+    (
+        &["root/1/2/3/4/5/6/7/8/9/10/11/12/13/14/15/16/a.yaml"],
+        &[0],
+    ),
+    (
+        &["root/1/2/3/4/5/6/7/8/9/10/11/12/13/14/15/16/17/a.yaml"],
+        &[],
+    ),
 ];
 
 fn account(name: impl std::fmt::Display) -> String {
@@ -25,7 +63,14 @@ fn account(name: impl std::fmt::Display) -> String {
 }
 
 async fn accounts(store: &DirectoryStore) -> BTreeSet<String> {
-    store.accounts().await.unwrap().list.iter().map(|it| it.name.name.to_string()).collect()
+    store
+        .accounts()
+        .await
+        .unwrap()
+        .list
+        .iter()
+        .map(|it| it.name.name.to_string())
+        .collect()
 }
 
 #[tokio::test]
@@ -33,11 +78,17 @@ async fn both_read_the_same_objects_in_each_layout() {
     for (entries, expected) in LAYOUTS {
         let folder = tempfile::tempdir().unwrap();
         for (at, entry) in entries.iter().enumerate() {
-            let (name, target) =
-                entry.split_once(" -> ").map_or((*entry, None), |(name, target)| (name, Some(target)));
+            let (name, target) = entry
+                .split_once(" -> ")
+                .map_or((*entry, None), |(name, target)| (name, Some(target)));
             let path = folder.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
-            target.map_or_else(|| fs::write(&path, account(at)), |target| symlink(target, &path)).unwrap();
+            target
+                .map_or_else(
+                    || fs::write(&path, account(at)),
+                    |target| symlink(target, &path),
+                )
+                .unwrap();
         }
         let (roots, mut of_gateway) = (vec![folder.path().join("root")], BTreeSet::new());
         Directory::visit(roots.clone(), &["ServiceAccount"], &mut |it| {

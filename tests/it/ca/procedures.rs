@@ -40,17 +40,26 @@ impl Mesh {
         let db = Arc::new(Mutex::new(Credentials::of_secret(&read(&db).unwrap())));
         let late = db.clone();
         let traffic = Traffic::start(move || {
-            [Credentials::of_secret(&read(&web).unwrap()), late.lock().unwrap().clone()]
+            [
+                Credentials::of_secret(&read(&web).unwrap()),
+                late.lock().unwrap().clone(),
+            ]
         });
         (Self { state, db, traffic }, service)
     }
 
     fn credentials(&self, name: &str) -> Credentials {
-        Credentials::of_secret(&read(&self.state.secret_path(&format!("shop/istio.{name}"))).unwrap())
+        Credentials::of_secret(
+            &read(&self.state.secret_path(&format!("shop/istio.{name}"))).unwrap(),
+        )
     }
 
     fn settle(&self, what: &str, has_arrived: impl Fn(&Credentials) -> bool) {
-        eventually(what, || ["web", "db"].iter().all(|name| has_arrived(&self.credentials(name))));
+        eventually(what, || {
+            ["web", "db"]
+                .iter()
+                .all(|name| has_arrived(&self.credentials(name)))
+        });
         self.traffic.continues();
         *self.db.lock().unwrap() = self.credentials("db");
         self.traffic.continues();
@@ -63,12 +72,17 @@ impl Mesh {
             ("ca-key.pem", signer.key().serialize_pem()),
             ("root-cert.pem", roots.into()),
         ];
-        let data: Value =
-            files.into_iter().map(|(name, text)| (name, BASE64_STANDARD.encode(text))).collect();
-        let secret =
-            json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "cacerts"}, "data": data});
+        let data: Value = files
+            .into_iter()
+            .map(|(name, text)| (name, BASE64_STANDARD.encode(text)))
+            .collect();
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "cacerts"}, "data": data});
         fs::write(self.state.path("draft"), secret.to_string()).unwrap();
-        fs::rename(self.state.path("draft"), self.state.secret_path("istio-system/cacerts")).unwrap();
+        fs::rename(
+            self.state.path("draft"),
+            self.state.secret_path("istio-system/cacerts"),
+        )
+        .unwrap();
     }
 }
 
@@ -82,7 +96,11 @@ fn the_move_to_the_root_of_a_company_loses_no_call() {
     mesh.plug(&signer, &(old.clone() + &root.pem()));
     drop(service);
     let _service = Service::start(&mesh.state, SERVE);
-    assert!(mesh.state.json(&["show"])["warnings"].to_string().contains("ca trust"));
+    assert!(
+        mesh.state.json(&["show"])["warnings"]
+            .to_string()
+            .contains("ca trust")
+    );
     mesh.settle("nothing changes", |it| !signs(it));
     fs::remove_file(mesh.state.secret_path("istio-system/cacerts")).unwrap();
 
@@ -98,14 +116,20 @@ fn the_move_to_the_root_of_a_company_loses_no_call() {
 #[test]
 fn verify_applies_the_revocation_lists() {
     let (state, root) = (State::new(), Authority::new("company"));
-    let leaf = root.workload("spiffe://cluster.local/ns/a/sa/b").serial(7).issue();
+    let leaf = root
+        .workload("spiffe://cluster.local/ns/a/sa/b")
+        .serial(7)
+        .issue();
     fs::write(state.path("leaf.pem"), leaf.certificates_pem()).unwrap();
     fs::create_dir(state.path("own")).unwrap();
     for (serial, code) in [(8, 0), (7, 1)] {
         let (key, list) = (root.key().serialize_pem(), root.revocation_list(&[serial]));
-        for (name, text) in
-            [("tls.crt", root.pem()), ("ca.crt", root.pem()), ("tls.key", key), ("ca.crl", list)]
-        {
+        for (name, text) in [
+            ("tls.crt", root.pem()),
+            ("ca.crt", root.pem()),
+            ("tls.key", key),
+            ("ca.crl", list),
+        ] {
             fs::write(state.path("own").join(name), text).unwrap();
         }
         assert_eq!(state.code(&["verify", "leaf.pem", "--ca-dir=own"]), code);
@@ -115,7 +139,10 @@ fn verify_applies_the_revocation_lists() {
 #[test]
 fn a_loss_and_the_restore_of_an_earlier_backup_lose_no_call() {
     let (mesh, service) = Mesh::start();
-    let (backup, first) = (fs::read(mesh.state.secret_path(OWN)).unwrap(), mesh.credentials("web"));
+    let (backup, first) = (
+        fs::read(mesh.state.secret_path(OWN)).unwrap(),
+        mesh.credentials("web"),
+    );
     mesh.state.json(&["rotate-key"]);
     mesh.settle("the next root", |it| it.roots != first.roots);
     let before = ["web", "db"].map(|name| mesh.credentials(name).chain);
@@ -134,35 +161,59 @@ fn a_loss_and_the_restore_of_an_earlier_backup_lose_no_call() {
         &format!("--admin-address={admin}"),
     ]);
     let _process = Process::spawn(
-        command.args(SERVE).current_dir(mesh.state.path("")).stdout(Stdio::null()).stderr(Stdio::null()),
+        command
+            .args(SERVE)
+            .current_dir(mesh.state.path(""))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null()),
     );
-    eventually("the admin port", || std::net::TcpStream::connect(admin).is_ok());
+    eventually("the admin port", || {
+        std::net::TcpStream::connect(admin).is_ok()
+    });
     let get = |path| Client::plain(admin).get("localhost", path);
-    eventually("the CA waits", || get("/metrics").text().contains("portcullis_ca_waiting 1"));
-    assert_eq!(["/healthz", "/readyz"].map(|path| get(path).status), [200, 503]);
+    eventually("the CA waits", || {
+        get("/metrics").text().contains("portcullis_ca_waiting 1")
+    });
+    assert_eq!(
+        ["/healthz", "/readyz"].map(|path| get(path).status),
+        [200, 503]
+    );
     assert_eq!(mesh.state.code(&["init"]), 1);
     mesh.traffic.continues();
 
     let before = ["web", "db"].map(|name| mesh.credentials(name).chain);
     fs::write(mesh.state.secret_path(OWN), backup).unwrap();
     mesh.settle("the restored key", |it| !before.contains(&it.chain));
-    assert_eq!((get("/readyz").status, mesh.credentials("web").roots.matches("BEGIN").count()), (200, 2));
+    assert_eq!(
+        (
+            get("/readyz").status,
+            mesh.credentials("web").roots.matches("BEGIN").count()
+        ),
+        (200, 2)
+    );
 }
 
 #[test]
 fn starting_anew_takes_the_fingerprint_of_the_old_root() {
     let state = State::with_web();
     let service = Service::start(&state, SERVE);
-    let roots = || read(&state.secret_path("shop/istio.web")).map(|it| Credentials::of_secret(&it).roots);
+    let roots =
+        || read(&state.secret_path("shop/istio.web")).map(|it| Credentials::of_secret(&it).roots);
     let old = eventually("the Secret", roots);
-    let fingerprint = state.json(&["show"])["roots"][0]["fingerprint"].as_str().unwrap().to_owned();
+    let fingerprint = state.json(&["show"])["roots"][0]["fingerprint"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     drop(service);
     fs::remove_file(state.secret_path(OWN)).unwrap();
     let refused = state.run(&["init", "--replace-root", &"0".repeat(64)]);
     assert!(
-        String::from_utf8_lossy(&refused.stderr).contains(&fingerprint) && !state.secret_path(OWN).exists()
+        String::from_utf8_lossy(&refused.stderr).contains(&fingerprint)
+            && !state.secret_path(OWN).exists()
     );
     state.json(&["init", "--replace-root", &fingerprint]);
     let _service = Service::start(&state, SERVE);
-    eventually("the new root", || roots().is_some_and(|roots| !roots.contains(&old)));
+    eventually("the new root", || {
+        roots().is_some_and(|roots| !roots.contains(&old))
+    });
 }

@@ -11,14 +11,30 @@ use super::setup::{A, Edge, SERIAL, ca, client};
 #[test]
 fn supports_revocation_lists_without_extensions() {
     let (root, backend) = (Authority::new("root"), Backend::echo());
-    let good = root.leaf(&[]).common_name("good").serial(SERIAL + 1).for_clients().issue();
+    let good = root
+        .leaf(&[])
+        .common_name("good")
+        .serial(SERIAL + 1)
+        .for_clients()
+        .issue();
     let revoked = client(&root, "revoked");
     for version in [1, 2] {
         let lists = root.plain_revocation_list(&[SERIAL], version);
         let authorities = ca("ca", &root.pem(), Some(&lists));
-        let edge = Edge::before(&backend).manifest(authorities).host(A, &[("secret", "ca")]).start();
-        assert_eq!(edge.show(A, &good).get(A, "/").status, 200, "version {version}");
-        assert_eq!(edge.show(A, &revoked).get(A, "/").status, 400, "version {version}");
+        let edge = Edge::before(&backend)
+            .manifest(authorities)
+            .host(A, &[("secret", "ca")])
+            .start();
+        assert_eq!(
+            edge.show(A, &good).get(A, "/").status,
+            200,
+            "version {version}"
+        );
+        assert_eq!(
+            edge.show(A, &revoked).get(A, "/").status,
+            400,
+            "version {version}"
+        );
         assert!(!edge.reasons().contains(&"InvalidClientCa".to_owned()));
     }
 }
@@ -27,12 +43,19 @@ fn supports_revocation_lists_without_extensions() {
 fn supports_name_constraints_for_email_addresses() {
     let (root, backend) = (Authority::new("root"), Backend::echo());
     // The DER of `permitted;email:corp.example`.
-    let constraint = [&[0x30, 18, 0xa0, 16, 0x30, 14, 0x81, 12][..], b"corp.example"].concat();
+    let constraint = [
+        &[0x30, 18, 0xa0, 16, 0x30, 14, 0x81, 12][..],
+        b"corp.example",
+    ]
+    .concat();
     let staff = root.constrained("staff", constraint);
     let client = |address| staff.leaf(&[]).email(address).for_clients().issue();
     let (bob, eve) = (client("bob@corp.example"), client("eve@evil.example"));
     for authority in [&root, &staff] {
-        let edge = Edge::before(&backend).authorities(&authority.pem()).host(A, &[("secret", "ca")]).start();
+        let edge = Edge::before(&backend)
+            .authorities(&authority.pem())
+            .host(A, &[("secret", "ca")])
+            .start();
         assert_eq!(edge.show(A, &bob).get(A, "/").status, 200);
         assert_eq!(edge.show(A, &eve).get(A, "/").status, 400);
     }
@@ -44,13 +67,26 @@ fn a_revoked_intermediate_in_the_bundle_is_reported_and_its_clients_are_logged()
     let issuing = root.intermediate_with_serial("issuing", 0x2a);
     let lists = root.revocation_list(&[0x2a]) + &issuing.revocation_list(&[]);
     let authorities = ca("ca", &(issuing.pem() + &root.pem()), Some(&lists));
-    let edge = Edge::before(&backend).manifest(authorities).host(A, &[("secret", "ca")]).start();
-    assert_eq!(edge.show(A, &client(&issuing, "ann")).get(A, "/").status, 400);
+    let edge = Edge::before(&backend)
+        .manifest(authorities)
+        .host(A, &[("secret", "ca")])
+        .start();
+    assert_eq!(
+        edge.show(A, &client(&issuing, "ann")).get(A, "/").status,
+        400
+    );
     assert_eq!(edge.reasons(), ["CaUnusable"]);
-    let expected =
-        ["client certificate failed verification", "CN=ann", "CN=issuing", "(serial 2a) is revoked"];
+    let expected = [
+        "client certificate failed verification",
+        "CN=ann",
+        "CN=issuing",
+        "(serial 2a) is revoked",
+    ];
     eventually("the log", || {
-        edge.gateway.log().lines().any(|line| expected.iter().all(|it| line.contains(it)))
+        edge.gateway
+            .log()
+            .lines()
+            .any(|line| expected.iter().all(|it| line.contains(it)))
     });
 }
 
@@ -74,10 +110,22 @@ fn accepts_a_client_with_an_rsa_pss_key_and_the_extensions_of_a_ca() {
             .map(|file| std::fs::read_to_string(folder.path().join(file)).unwrap())
     };
     let [root, _] = create("root", "");
-    let [leaf_pem, key_pem] =
-        create("ann", "-CA root -CAkey root.key -addext certificatePolicies=critical,2.999.1");
-    let pair = PemPair { leaf_pem, key_pem, ..client(&Authority::new("unused"), "").without_chain() };
-    let edge = Edge::before(&backend).authorities(&root).host(A, &[("secret", "ca")]).start();
+    let [leaf_pem, key_pem] = create(
+        "ann",
+        "-CA root -CAkey root.key -addext certificatePolicies=critical,2.999.1",
+    );
+    let pair = PemPair {
+        leaf_pem,
+        key_pem,
+        ..client(&Authority::new("unused"), "").without_chain()
+    };
+    let edge = Edge::before(&backend)
+        .authorities(&root)
+        .host(A, &[("secret", "ca")])
+        .start();
     // With TLS 1.2, rustls does not offer the schemes for such keys.
-    assert_eq!(["1.2", "1.3"].map(|version| edge.curl(A, version, "--http1.1", Some(&pair))), [400, 200]);
+    assert_eq!(
+        ["1.2", "1.3"].map(|version| edge.curl(A, version, "--http1.1", Some(&pair))),
+        [400, 200]
+    );
 }

@@ -29,29 +29,52 @@ struct Company {
 impl Company {
     fn new() -> Self {
         let (root, published) = (Authority::new("root"), Arc::new(Mutex::new(String::new())));
-        let pair = root.leaf(&["backend.example"]).serial(7).for_clients().issue();
+        let pair = root
+            .leaf(&["backend.example"])
+            .serial(7)
+            .for_clients()
+            .issue();
         let body = published.clone();
         let server = Backend::on_request(move |_, wire| {
             let body = body.lock().unwrap();
-            let _ = wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()));
+            let _ = wire.send(format!(
+                "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            ));
             After::Close
         });
-        let backends =
-            [Backend::echo(), Backend::secured_echo(&root.leaf(&["backend.example"]).serial(7).issue())];
-        Self { root, pair, published, server, backends }
+        let backends = [
+            Backend::echo(),
+            Backend::secured_echo(&root.leaf(&["backend.example"]).serial(7).issue()),
+        ];
+        Self {
+            root,
+            pair,
+            published,
+            server,
+            backends,
+        }
     }
 
     fn bundles(&self, key: &str) -> String {
-        let annotated =
-            format!("namespace: default, annotations: {{{key}: 'http://{}/1.crl'}}", self.server.address());
+        let annotated = format!(
+            "namespace: default, annotations: {{{key}: 'http://{}/1.crl'}}",
+            self.server.address()
+        );
         let secret = ca("ca", &self.root.pem(), None).replace("namespace: default", &annotated);
-        secret.replace("kind: Secret", "kind: ConfigMap").replace("stringData", "data") + &secret
+        secret
+            .replace("kind: Secret", "kind: ConfigMap")
+            .replace("stringData", "data")
+            + &secret
     }
 
     fn start(&self, settings: &[&str]) -> Gateway {
         let to_backend = Ingress::new("backend", "backend.example").path("Prefix", "/", "secure");
-        let options =
-            [("backend-protocol", "HTTPS"), ("proxy-ssl-verify", "on"), ("proxy-ssl-secret", "default/ca")];
+        let options = [
+            ("backend-protocol", "HTTPS"),
+            ("proxy-ssl-verify", "on"),
+            ("proxy-ssl-secret", "default/ca"),
+        ];
         let gateway = format!(
             "{API} GatewayClass\nmetadata: {{name: portcullis}}\nspec: {{controllerName: portcullis.dev/gateway-controller}}\n\
              {API} Gateway\nmetadata: {{name: edge}}\nspec:\n  gatewayClassName: portcullis\n  \
@@ -64,13 +87,23 @@ impl Company {
             .fold(Setup::new(), |setup, line| setup.setting(line))
             .service("web", &[self.backends[0].address()])
             .service("secure", &[self.backends[1].address()])
-            .secret("tls", &self.root.leaf(&["ingress.example", "listener.example"]).issue())
+            .secret(
+                "tls",
+                &self
+                    .root
+                    .leaf(&["ingress.example", "listener.example"])
+                    .issue(),
+            )
             .ingress(
                 &web("web", "ingress.example")
                     .path("Prefix", "/", "web")
                     .annotation("auth-tls-secret", "default/ca"),
             )
-            .ingress(&options.into_iter().fold(to_backend, |it, (name, value)| it.annotation(name, value)))
+            .ingress(
+                &options
+                    .into_iter()
+                    .fold(to_backend, |it, (name, value)| it.annotation(name, value)),
+            )
             .manifest(gateway)
             .named("ca.yaml", &self.bundles("portcullis.dev/crl-urls"))
             .start()
@@ -80,7 +113,8 @@ impl Company {
     fn accepted(&self, gateway: &Gateway) -> [bool; 3] {
         let as_client = |host| {
             let tcp = TcpStream::connect(gateway.https).unwrap();
-            let Ok(mut wire) = Wire::mutual(tcp, host, &self.pair.certificates_pem(), &self.pair.key_pem)
+            let Ok(mut wire) =
+                Wire::mutual(tcp, host, &self.pair.certificates_pem(), &self.pair.key_pem)
             else {
                 return false;
             };
@@ -98,9 +132,13 @@ impl Company {
 
     fn until(&self, gateway: &Gateway, is_accepted: bool, problem: Option<&str>) {
         eventually(problem.unwrap_or("no problem"), || {
-            let (diagnostics, accepted) = (gateway.api("diagnostics").to_string(), self.accepted(gateway));
-            let has_problem =
-                problem.map_or(!diagnostics.contains("CrlDownloadFailed"), |it| diagnostics.contains(it));
+            let (diagnostics, accepted) = (
+                gateway.api("diagnostics").to_string(),
+                self.accepted(gateway),
+            );
+            let has_problem = problem.map_or(!diagnostics.contains("CrlDownloadFailed"), |it| {
+                diagnostics.contains(it)
+            });
             (has_problem && accepted == [is_accepted; 3])
                 .then_some(())
                 .ok_or(format!("{accepted:?} {diagnostics}"))
@@ -115,8 +153,11 @@ impl Company {
 #[test]
 fn only_newer_lists_of_the_ca_are_taken_and_the_last_one_outlasts_everything() {
     let company = Company::new();
-    let list =
-        |age: i64, revoked: &[u64]| company.root.revocation_list_valid(revoked, now() - age, now() + 9999);
+    let list = |age: i64, revoked: &[u64]| {
+        company
+            .root
+            .revocation_list_valid(revoked, now() - age, now() + 9999)
+    };
     let gateway = company.start(&["state-dir: state"]);
     company.until(&gateway, false, Some("ocsp-allowed-cidrs"));
     assert_eq!(company.server.connections(), 0);
@@ -140,26 +181,45 @@ fn only_newer_lists_of_the_ca_are_taken_and_the_last_one_outlasts_everything() {
     gateway.write("ca.yaml", &company.bundles("example.com/unrelated"));
     company.until(&gateway, true, None);
     eventually("the files are deleted", || {
-        gateway.path("state/revocation-lists").read_dir().unwrap().count() == 0
+        gateway
+            .path("state/revocation-lists")
+            .read_dir()
+            .unwrap()
+            .count()
+            == 0
     });
     gateway.write("ca.yaml", &company.bundles("portcullis.dev/crl-url"));
-    company.until(&gateway, false, Some("did you mean portcullis.dev/crl-urls"));
+    company.until(
+        &gateway,
+        false,
+        Some("did you mean portcullis.dev/crl-urls"),
+    );
 }
 
 #[test]
 fn a_list_is_renewed_before_it_expires_and_needs_no_state_directory_for_a_restart() {
     let company = Company::new();
-    company.publish(company.root.revocation_list_valid(&[], now() - 500, now() + 5));
+    company.publish(
+        company
+            .root
+            .revocation_list_valid(&[], now() - 500, now() + 5),
+    );
     let gateway = company.start(&[ALLOWED]);
     eventually("a download", || company.server.connections() > 0);
-    company.publish(company.root.revocation_list_valid(&[], now() - 100, now() + 9999));
+    company.publish(
+        company
+            .root
+            .revocation_list_valid(&[], now() - 100, now() + 9999),
+    );
     eventually("the next list", || {
         let text = gateway.admin("/metrics");
         let ends = text
             .lines()
             .filter(|it| it.starts_with("portcullis_expiry_time_seconds{") && it.contains("_crl"));
-        ends.filter(|it| it.rsplit(' ').next().unwrap().parse::<f64>().unwrap() > now() as f64 + 999.0)
-            .count()
+        ends.filter(|it| {
+            it.rsplit(' ').next().unwrap().parse::<f64>().unwrap() > now() as f64 + 999.0
+        })
+        .count()
             == ["client_crl", "backend_crl"].len()
     });
     company.publish(String::new());
@@ -172,8 +232,11 @@ fn a_list_is_renewed_before_it_expires_and_needs_no_state_directory_for_a_restar
 #[test]
 fn a_revocation_outlasts_a_typo_and_a_mirror_that_is_behind() {
     let company = Company::new();
-    let list =
-        |age: i64, revoked: &[u64]| company.root.revocation_list_valid(revoked, now() - age, now() + 9999);
+    let list = |age: i64, revoked: &[u64]| {
+        company
+            .root
+            .revocation_list_valid(revoked, now() - age, now() + 9999)
+    };
     company.publish(list(500, &[]));
     let gateway = company.start(&[ALLOWED]);
     company.until(&gateway, true, None);
@@ -188,7 +251,12 @@ fn a_revocation_outlasts_a_typo_and_a_mirror_that_is_behind() {
     company.until(&gateway, false, Some("not newer"));
 
     company.publish(String::new());
-    gateway.write("ca.yaml", &company.bundles("portcullis.dev/crl-urls").replace("1.crl", "mirror.crl"));
+    gateway.write(
+        "ca.yaml",
+        &company
+            .bundles("portcullis.dev/crl-urls")
+            .replace("1.crl", "mirror.crl"),
+    );
     company.until(&gateway, false, Some("mirror.crl"));
     company.publish(list(500, &[]));
     company.until(&gateway, false, None);

@@ -18,12 +18,23 @@ pub const OPEN: &str = "open.example";
 pub const SERIAL: u64 = 4711;
 
 pub fn client(authority: &Authority, name: &str) -> PemPair {
-    authority.leaf(&[]).common_name(name).serial(SERIAL).for_clients().issue()
+    authority
+        .leaf(&[])
+        .common_name(name)
+        .serial(SERIAL)
+        .for_clients()
+        .issue()
 }
 
 pub fn ca(name: &str, certificates: &str, lists: Option<&str>) -> String {
-    let indented = |pem: &str| pem.lines().map(|line| format!("    {line}\n")).collect::<String>();
-    let lists = lists.map(|lists| format!("  ca.crl: |\n{}", indented(lists))).unwrap_or_default();
+    let indented = |pem: &str| {
+        pem.lines()
+            .map(|line| format!("    {line}\n"))
+            .collect::<String>()
+    };
+    let lists = lists
+        .map(|lists| format!("  ca.crl: |\n{}", indented(lists)))
+        .unwrap_or_default();
     format!(
         "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: {name}, namespace: default}}\nstringData:\n  ca.crt: |\n{}{lists}",
         indented(certificates)
@@ -37,9 +48,9 @@ pub fn web(name: &str, host: &str) -> Ingress {
 
 fn client_auth_ingress(host: &str, auth_tls: &[(&str, &str)]) -> Ingress {
     let ingress = web(host, host).path("Prefix", "/", "web");
-    auth_tls
-        .iter()
-        .fold(ingress, |ingress, (name, value)| ingress.annotation(&format!("auth-tls-{name}"), value))
+    auth_tls.iter().fold(ingress, |ingress, (name, value)| {
+        ingress.annotation(&format!("auth-tls-{name}"), value)
+    })
 }
 
 pub struct Plan {
@@ -65,20 +76,28 @@ impl Plan {
 
     /// Sets the Secret `ca`.
     pub fn authorities(mut self, certificates: &str) -> Self {
-        self.files.push(("ca.yaml".into(), ca("ca", certificates, None)));
+        self.files
+            .push(("ca.yaml".into(), ca("ca", certificates, None)));
         self
     }
 
     /// Adds a host with these annotations.
     pub fn host(mut self, host: &str, auth_tls: &[(&str, &str)]) -> Self {
-        self.files.push((format!("{host}.yaml"), client_auth_ingress(host, auth_tls).yaml()));
+        self.files.push((
+            format!("{host}.yaml"),
+            client_auth_ingress(host, auth_tls).yaml(),
+        ));
         self
     }
 
     pub fn start(self) -> Edge {
         let Self { setup, files } = self;
-        let setup = files.into_iter().fold(setup, |setup, (name, yaml)| setup.named(&name, &yaml));
-        Edge { gateway: setup.start() }
+        let setup = files
+            .into_iter()
+            .fold(setup, |setup, (name, yaml)| setup.named(&name, &yaml));
+        Edge {
+            gateway: setup.start(),
+        }
     }
 }
 
@@ -90,31 +109,57 @@ impl Edge {
     pub fn before(backend: &Backend) -> Plan {
         let names = [A, B, OPEN, "c.example"];
         let pair = Authority::new("server").leaf(&names).issue();
-        let setup = Setup::new().service("web", &[backend.address()]).secret("tls", &pair);
-        Plan { setup, files: Vec::new() }
+        let setup = Setup::new()
+            .service("web", &[backend.address()])
+            .secret("tls", &pair);
+        Plan {
+            setup,
+            files: Vec::new(),
+        }
     }
 
     pub fn rewrite(&self, host: &str, auth_tls: &[(&str, &str)]) {
         self.rewrite_with(host, auth_tls, |ingress| ingress);
     }
 
-    pub fn rewrite_with(&self, host: &str, auth_tls: &[(&str, &str)], more: impl FnOnce(Ingress) -> Ingress) {
-        self.gateway.write(&format!("{host}.yaml"), &more(client_auth_ingress(host, auth_tls)).yaml());
+    pub fn rewrite_with(
+        &self,
+        host: &str,
+        auth_tls: &[(&str, &str)],
+        more: impl FnOnce(Ingress) -> Ingress,
+    ) {
+        self.gateway.write(
+            &format!("{host}.yaml"),
+            &more(client_auth_ingress(host, auth_tls)).yaml(),
+        );
     }
 
     /// Connects with a client certificate.
     pub fn show(&self, sni: &str, pair: &PemPair) -> Client {
         let tcp = TcpStream::connect(self.gateway.https).unwrap();
-        Client { wire: Wire::mutual(tcp, sni, &pair.certificates_pem(), &pair.key_pem).unwrap() }
+        Client {
+            wire: Wire::mutual(tcp, sni, &pair.certificates_pem(), &pair.key_pem).unwrap(),
+        }
     }
 
     pub fn curl(&self, host: &str, version: &str, http: &str, pair: Option<&PemPair>) -> u16 {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new("curl");
         let port = self.gateway.https.port();
-        command.args(["-sk", "-o", "/dev/null", "-w", "%{http_code} %{http_version} %{errormsg}", http]);
+        command.args([
+            "-sk",
+            "-o",
+            "/dev/null",
+            "-w",
+            "%{http_code} %{http_version} %{errormsg}",
+            http,
+        ]);
         command.args([&format!("--tlsv{version}"), "--tls-max", version]);
-        command.args(["--resolve", &format!("{host}:{port}:127.0.0.1"), &format!("https://{host}:{port}/")]);
+        command.args([
+            "--resolve",
+            &format!("{host}:{port}:127.0.0.1"),
+            &format!("https://{host}:{port}/"),
+        ]);
         if let Some(pair) = pair {
             let file = folder.path().join("pair.pem");
             std::fs::write(&file, pair.certificates_pem() + &pair.key_pem).unwrap();

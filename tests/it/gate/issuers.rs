@@ -12,7 +12,9 @@ use crate::gateway::Gateway;
 const HOSTS: [&str; 2] = ["ingress.example", "listener.example"];
 
 fn start(settings: &str) -> Gateway {
-    setup(settings).manifest(ingress(HOSTS[0], None) + &edge(&[listener(HOSTS[1], None)])).start()
+    setup(settings)
+        .manifest(ingress(HOSTS[0], None) + &edge(&[listener(HOSTS[1], None)]))
+        .start()
 }
 
 fn assert_held(gateway: Gateway, root: &str, old: &[Vec<u8>; 2], reason: &str) {
@@ -22,17 +24,23 @@ fn assert_held(gateway: Gateway, root: &str, old: &[Vec<u8>; 2], reason: &str) {
             let held = text
                 .lines()
                 .filter(|it| it.starts_with("portcullis_certificate_held{") && it.contains(reason));
-            (held.count() == HOSTS.len()).then_some(()).ok_or_else(|| format!("{:?}", gateway.reasons()))
+            (held.count() == HOSTS.len())
+                .then_some(())
+                .ok_or_else(|| format!("{:?}", gateway.reasons()))
         });
-        assert!(HOSTS.map(|host| verified(gateway, root, host).unwrap()) == *old, "{when}");
+        assert!(
+            HOSTS.map(|host| verified(gateway, root, host).unwrap()) == *old,
+            "{when}"
+        );
     });
 }
 
 #[test]
 fn bad_renewals_by_acme_are_held() {
-    for (settings, issuer, reason) in
-        [("", "(STAGING) root", "StagingCertificate"), ("strict-renewals: true", "other", "RootChanged")]
-    {
+    for (settings, issuer, reason) in [
+        ("", "(STAGING) root", "StagingCertificate"),
+        ("strict-renewals: true", "other", "RootChanged"),
+    ] {
         let ca = ScriptedCa::start();
         let gateway = start(&format!("{}\n{settings}", ca.settings()));
         let old = HOSTS.map(|host| eventually(host, || verified(&gateway, &ca.root_pem(), host)));
@@ -49,6 +57,10 @@ fn strictly_a_new_local_ca_is_held() {
     let root = fs::read_to_string(gateway.path("state/local-ca/ca.crt")).unwrap();
     let old = HOSTS.map(|host| verified(&gateway, &root, host).unwrap());
     let other = start("local-ca: true");
-    fs::rename(other.path("state/local-ca/ca.pem"), gateway.path("state/local-ca/ca.pem")).unwrap();
+    fs::rename(
+        other.path("state/local-ca/ca.pem"),
+        gateway.path("state/local-ca/ca.pem"),
+    )
+    .unwrap();
     assert_held(gateway, &root, &old, "RootChanged");
 }

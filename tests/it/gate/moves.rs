@@ -5,7 +5,8 @@ use portcullis::testing::eventually;
 use portcullis_base::clock::now;
 
 use super::sites::{
-    API, Pki, edge, ingress, leaf_of, listener, listener_set, setup, through_interruptions, verified,
+    API, Pki, edge, ingress, leaf_of, listener, listener_set, setup, through_interruptions,
+    verified,
 };
 use super::{DAY, has_keys};
 use crate::acme::scripted_ca::ScriptedCa;
@@ -22,28 +23,48 @@ fn a_host_keeps_its_certificate_until_the_next_source_has_one() {
     let (pki, ca) = (Pki::new(), ScriptedCa::start());
     ca.state.lock().unwrap().errors = vec![("/new-order", 503, "serverInternal"); 1000];
     let first = pki.first.leaf(&HOSTS).issue();
-    let gateway =
-        setup(&ca.settings()).secret("first", &first).named("routes.yaml", &routes(Some("first"))).start();
+    let gateway = setup(&ca.settings())
+        .secret("first", &first)
+        .named("routes.yaml", &routes(Some("first")))
+        .start();
 
     gateway.until_applied(|| gateway.write("routes.yaml", &routes(None)));
     eventually("an order", || !ca.state.lock().unwrap().replaces.is_empty());
     let gateway = through_interruptions(gateway, |gateway, when| {
         assert!(
-            HOSTS.iter().all(|it| verified(gateway, &pki.root.pem(), it) == Ok(leaf_of(&first))),
+            HOSTS
+                .iter()
+                .all(|it| verified(gateway, &pki.root.pem(), it) == Ok(leaf_of(&first))),
             "{when}"
         );
     });
     ca.state.lock().unwrap().errors.clear();
     let gateway = gateway.stop_and_start();
-    HOSTS.iter().for_each(|host| drop(eventually(host, || verified(&gateway, &ca.root_pem(), host))));
+    HOSTS.iter().for_each(|host| {
+        drop(eventually(host, || {
+            verified(&gateway, &ca.root_pem(), host)
+        }))
+    });
 
     gateway.apply("secret-grace-period: 0s");
     gateway.until_applied(|| gateway.write("routes.yaml", &routes(Some("later"))));
     let gateway = through_interruptions(gateway, |gateway, when| {
-        assert!(HOSTS.iter().all(|it| verified(gateway, &ca.root_pem(), it).is_ok()), "{when}");
+        assert!(
+            HOSTS
+                .iter()
+                .all(|it| verified(gateway, &ca.root_pem(), it).is_ok()),
+            "{when}"
+        );
     });
-    gateway.write("later.yaml", &secret("later", &pki.first.leaf(&HOSTS).issue()));
-    HOSTS.iter().for_each(|host| drop(eventually(host, || verified(&gateway, &pki.root.pem(), host))));
+    gateway.write(
+        "later.yaml",
+        &secret("later", &pki.first.leaf(&HOSTS).issue()),
+    );
+    HOSTS.iter().for_each(|host| {
+        drop(eventually(host, || {
+            verified(&gateway, &pki.root.pem(), host)
+        }))
+    });
     eventually("no key is kept", || !has_keys(&gateway));
 }
 
@@ -54,11 +75,16 @@ fn places() -> [(&'static str, Place); 5] {
     const HOST: &str = "a.shop.example";
     [
         ("an Ingress", |secret| ingress(HOST, secret)),
-        ("another Ingress", |secret| ingress(HOST, secret).replace("a-shop-example", "other")),
+        ("another Ingress", |secret| {
+            ingress(HOST, secret).replace("a-shop-example", "other")
+        }),
         ("a listener", |secret| edge(&[listener(HOST, secret)])),
-        ("another listener", |secret| edge(&[listener(HOST, secret).replace("a-shop-example", "other")])),
+        ("another listener", |secret| {
+            edge(&[listener(HOST, secret).replace("a-shop-example", "other")])
+        }),
         ("a ListenerSet", |secret| {
-            edge(&[listener("unrelated.example", Some("unrelated"))]) + &listener_set(&listener(HOST, secret))
+            edge(&[listener("unrelated.example", Some("unrelated"))])
+                + &listener_set(&listener(HOST, secret))
         }),
     ]
 }
@@ -67,13 +93,21 @@ fn places() -> [(&'static str, Place); 5] {
 fn a_host_keeps_its_certificate_on_the_way_to_another_object() {
     let (pki, ca, host) = (Pki::new(), ScriptedCa::start(), "a.shop.example");
     ca.state.lock().unwrap().errors = vec![("/new-order", 503, "serverInternal"); 1000];
-    let expired = pki.first.leaf(&[host]).valid(now() - 9 * DAY, now() - DAY).issue();
+    let expired = pki
+        .first
+        .leaf(&[host])
+        .valid(now() - 9 * DAY, now() - DAY)
+        .issue();
     let gateway = setup(&ca.settings()).secret("expired", &expired).start();
-    for ((from, before), (to, after)) in places().into_iter().flat_map(|it| places().map(|to| (it, to))) {
+    for ((from, before), (to, after)) in places()
+        .into_iter()
+        .flat_map(|it| places().map(|to| (it, to)))
+    {
         for next in [Some("missing"), Some("expired"), None] {
             let old = pki.first.leaf(&[host]).issue();
-            gateway
-                .until_applied(|| gateway.write("site.yaml", &(secret("old", &old) + &before(Some("old")))));
+            gateway.until_applied(|| {
+                gateway.write("site.yaml", &(secret("old", &old) + &before(Some("old"))))
+            });
             gateway.until_applied(|| gateway.write("site.yaml", &after(next)));
             assert!(
                 verified(&gateway, &pki.root.pem(), host) == Ok(leaf_of(&old)),
@@ -86,24 +120,42 @@ fn a_host_keeps_its_certificate_on_the_way_to_another_object() {
 #[test]
 fn a_new_listener_keeps_the_certificate_of_a_wider_one_but_a_new_owner_gets_none() {
     let (pki, host) = (Pki::new(), "a.shop.example");
-    let (old, wide) = (pki.first.leaf(&["*.shop.example"]).issue(), listener("*.shop.example", Some("old")));
-    let gateway =
-        setup("").secret("old", &old).named("site.yaml", &edge(std::slice::from_ref(&wide))).start();
+    let (old, wide) = (
+        pki.first.leaf(&["*.shop.example"]).issue(),
+        listener("*.shop.example", Some("old")),
+    );
+    let gateway = setup("")
+        .secret("old", &old)
+        .named("site.yaml", &edge(std::slice::from_ref(&wide)))
+        .start();
     let own = edge(&[wide, listener(host, Some("missing"))]);
     gateway.until_applied(|| gateway.write("site.yaml", &own));
     let gateway = through_interruptions(gateway, |gateway, when| {
-        assert!(verified(gateway, &pki.root.pem(), host) == Ok(leaf_of(&old)), "{when}");
+        assert!(
+            verified(gateway, &pki.root.pem(), host) == Ok(leaf_of(&old)),
+            "{when}"
+        );
     });
 
-    for ((from, before), (to, after)) in places().into_iter().flat_map(|it| places().map(|to| (it, to))) {
+    for ((from, before), (to, after)) in places()
+        .into_iter()
+        .flat_map(|it| places().map(|to| (it, to)))
+    {
         gateway.until_applied(|| gateway.write("site.yaml", &before(Some("old"))));
-        assert_eq!(verified(&gateway, &pki.root.pem(), host).map(drop), Ok(()), "{from}");
+        assert_eq!(
+            verified(&gateway, &pki.root.pem(), host).map(drop),
+            Ok(()),
+            "{from}"
+        );
         let foreign = after(Some("old"))
             .replace("namespace: default", "namespace: other")
             .replace("metadata: {", "metadata: {namespace: other, ")
             .replace("namespace: other, name: portcullis", "name: portcullis");
         gateway.until_applied(|| gateway.write("site.yaml", &foreign));
-        assert!(verified(&gateway, &pki.root.pem(), host).is_err(), "{from}, then {to}");
+        assert!(
+            verified(&gateway, &pki.root.pem(), host).is_err(),
+            "{from}, then {to}"
+        );
     }
 }
 
@@ -111,7 +163,11 @@ fn a_new_listener_keeps_the_certificate_of_a_wider_one_but_a_new_owner_gets_none
 fn an_issuer_takes_over_when_a_file_expires() {
     let pki = Pki::new();
     let file = |name, until| {
-        let pair = pki.first.leaf(&[name]).valid(now() - 9 * DAY, until).issue();
+        let pair = pki
+            .first
+            .leaf(&[name])
+            .valid(now() - 9 * DAY, until)
+            .issue();
         pair.certificates_pem() + &pair.key_pem
     };
     let gateway = setup("local-ca: true")
@@ -122,31 +178,62 @@ fn an_issuer_takes_over_when_a_file_expires() {
         .start();
     for host in [HOSTS[0], HOSTS[1], "a.shop.example"] {
         let root = || std::fs::read_to_string(gateway.path("state/local-ca/ca.crt"));
-        eventually(host, || verified(&gateway, &root().map_err(|error| error.to_string())?, host));
+        eventually(host, || {
+            verified(&gateway, &root().map_err(|error| error.to_string())?, host)
+        });
     }
 }
 
 #[test]
 fn a_valid_certificate_beats_an_expired_one_but_the_generated_one_does_not() {
     let pki = Pki::new();
-    let expired = |host| pki.first.leaf(&[host]).valid(now() - 9 * DAY, now() - DAY).issue();
+    let expired = |host| {
+        pki.first
+            .leaf(&[host])
+            .valid(now() - 9 * DAY, now() - DAY)
+            .issue()
+    };
     let file = |pair: PemPair| pair.certificates_pem() + &pair.key_pem;
     let with_secret = |host| secret(host, &expired(host)) + &ingress(host, Some(host));
     let both = listener("refs.example", Some("old}, {name: new"));
     let gateway = setup("")
-        .manifest(["a.shop.example", "exact.example", "alone.example"].map(with_secret).concat())
+        .manifest(
+            ["a.shop.example", "exact.example", "alone.example"]
+                .map(with_secret)
+                .concat(),
+        )
         .manifest(edge(&[both, listener("c.shop.example", None)]))
         .secret("old", &expired("refs.example"))
         .secret("new", &pki.first.leaf(&["refs.example"]).issue())
         .named("b.pem", &file(expired("b.shop.example")))
         .named("c.pem", &file(expired("c.shop.example")))
-        .named("exact.pem", &file(pki.first.leaf(&["exact.example"]).issue()))
-        .named("all.pem", &file(pki.first.leaf(&["*.shop.example"]).issue()))
+        .named(
+            "exact.pem",
+            &file(pki.first.leaf(&["exact.example"]).issue()),
+        )
+        .named(
+            "all.pem",
+            &file(pki.first.leaf(&["*.shop.example"]).issue()),
+        )
         .start();
-    for host in ["a.shop.example", "b.shop.example", "c.shop.example", "exact.example", "refs.example"] {
-        assert_eq!(verified(&gateway, &pki.root.pem(), host).map(drop), Ok(()), "{host}");
+    for host in [
+        "a.shop.example",
+        "b.shop.example",
+        "c.shop.example",
+        "exact.example",
+        "refs.example",
+    ] {
+        assert_eq!(
+            verified(&gateway, &pki.root.pem(), host).map(drop),
+            Ok(()),
+            "{host}"
+        );
     }
-    assert!(verified(&gateway, &pki.root.pem(), "alone.example").unwrap_err().contains("expired"));
+    assert!(
+        verified(&gateway, &pki.root.pem(), "alone.example")
+            .unwrap_err()
+            .contains("expired")
+    );
 }
 
 #[test]
@@ -161,18 +248,36 @@ fn each_name_of_a_wide_listener_is_judged_alone() {
              spec: {{parentRefs: [{{name: edge}}], hostnames: {hosts:?}, rules: [{{backendRefs: [{{name: web, port: 80}}]}}]}}\n"
         )
     };
-    let [old, without_unused, only_a] = [3, 2, 1].map(|count| pki.first.leaf(&names[..count]).issue());
-    let gateway = setup("").named("tls.yaml", &secret("tls", &old)).manifest(routes(&names[..2])).start();
-    let serves = |gateway: &_, host, pair| verified(gateway, &pki.root.pem(), host) == Ok(leaf_of(pair));
+    let [old, without_unused, only_a] =
+        [3, 2, 1].map(|count| pki.first.leaf(&names[..count]).issue());
+    let gateway = setup("")
+        .named("tls.yaml", &secret("tls", &old))
+        .manifest(routes(&names[..2]))
+        .start();
+    let serves =
+        |gateway: &_, host, pair| verified(gateway, &pki.root.pem(), host) == Ok(leaf_of(pair));
 
     gateway.write("tls.yaml", &secret("tls", &without_unused));
-    eventually("the renewal", || serves(&gateway, names[0], &without_unused));
+    eventually("the renewal", || {
+        serves(&gateway, names[0], &without_unused)
+    });
     assert_eq!(gateway.reasons(), [""; 0]);
     gateway.write("tls.yaml", &secret("tls", &only_a));
     eventually("the renewal", || serves(&gateway, names[0], &only_a));
     let gateway = through_interruptions(gateway, |gateway, when| {
-        assert!(verified(gateway, &pki.root.pem(), names[0]) == Ok(leaf_of(&only_a)), "{when}");
-        assert!(verified(gateway, &pki.root.pem(), names[1]) == Ok(leaf_of(&without_unused)), "{when}");
+        assert!(
+            verified(gateway, &pki.root.pem(), names[0]) == Ok(leaf_of(&only_a)),
+            "{when}"
+        );
+        assert!(
+            verified(gateway, &pki.root.pem(), names[1]) == Ok(leaf_of(&without_unused)),
+            "{when}"
+        );
     });
-    assert!(gateway.api("diagnostics").to_string().contains("does not cover b.shop.example"));
+    assert!(
+        gateway
+            .api("diagnostics")
+            .to_string()
+            .contains("does not cover b.shop.example")
+    );
 }

@@ -23,7 +23,11 @@ pub struct Pki {
 impl Pki {
     pub fn new() -> Self {
         let root = Authority::new("root");
-        Self { first: root.intermediate("first"), second: root.intermediate("second"), root }
+        Self {
+            first: root.intermediate("first"),
+            second: root.intermediate("second"),
+            root,
+        }
     }
 }
 
@@ -36,8 +40,13 @@ pub enum Source {
     Default,
 }
 
-pub const SOURCES: [Source; 5] =
-    [Source::Ingress, Source::Listener, Source::ListenerSet, Source::File, Source::Default];
+pub const SOURCES: [Source; 5] = [
+    Source::Ingress,
+    Source::Listener,
+    Source::ListenerSet,
+    Source::File,
+    Source::Default,
+];
 
 impl Source {
     pub fn host(self) -> String {
@@ -121,9 +130,16 @@ pub fn start(pairs: &[PemPair; 5], settings: &str) -> Gateway {
         ingress("file.example", None),
         ingress("default.example", None),
     ];
-    let setup = setup(settings).setting("default-ssl-certificate: default/default").manifest(routes.concat());
-    let files = SOURCES.iter().zip(pairs).map(|(source, pair)| source.file(pair));
-    files.fold(setup, |setup, (name, text)| setup.named(&name, &text)).start()
+    let setup = setup(settings)
+        .setting("default-ssl-certificate: default/default")
+        .manifest(routes.concat());
+    let files = SOURCES
+        .iter()
+        .zip(pairs)
+        .map(|(source, pair)| source.file(pair));
+    files
+        .fold(setup, |setup, (name, text)| setup.named(&name, &text))
+        .start()
 }
 
 /// Calls `check` now and after each interruption, with words for the moment.
@@ -143,11 +159,14 @@ pub fn verified(gateway: &Gateway, root_pem: &str, host: &str) -> Result<Vec<u8>
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pem::certificates(root_pem.as_bytes()).unwrap());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap();
     let config = builder.with_root_certificates(roots).with_no_client_auth();
-    let wire = TcpStream::connect(gateway.https).and_then(|tcp| Wire::with_config(tcp, Some(host), config));
-    wire.map(|wire| wire.certificate().to_vec()).map_err(|error| error.to_string())
+    let wire = TcpStream::connect(gateway.https)
+        .and_then(|tcp| Wire::with_config(tcp, Some(host), config));
+    wire.map(|wire| wire.certificate().to_vec())
+        .map_err(|error| error.to_string())
 }
 
 pub fn leaf_of(pair: &PemPair) -> Vec<u8> {

@@ -20,15 +20,25 @@ use portcullis_base::diagnostics::Reason;
 
 fn decode(yaml: &str) -> Vec<Object> {
     let decode = |document| {
-        let json = serde_saphyr::from_str::<Value>(document).unwrap().to_string();
+        let json = serde_saphyr::from_str::<Value>(document)
+            .unwrap()
+            .to_string();
         let node: Node<'_> = serde_json::from_str(&json).unwrap();
-        let (version, kind) = (node.get_str("apiVersion").unwrap(), node.get_str("kind").unwrap());
-        let Decoded::Object(object) = Object::decode(version, kind, &node, &mut Default::default()) else {
+        let (version, kind) = (
+            node.get_str("apiVersion").unwrap(),
+            node.get_str("kind").unwrap(),
+        );
+        let Decoded::Object(object) = Object::decode(version, kind, &node, &mut Default::default())
+        else {
             panic!("{document}")
         };
         object
     };
-    format!("\n{yaml}").split("\n---\n").filter(|it| !it.trim().is_empty()).map(decode).collect()
+    format!("\n{yaml}")
+        .split("\n---\n")
+        .filter(|it| !it.trim().is_empty())
+        .map(decode)
+        .collect()
 }
 
 struct World {
@@ -39,9 +49,16 @@ struct World {
 impl World {
     fn new(objects: impl IntoIterator<Item = Object>) -> Self {
         let settings = Arc::new(Settings::default());
-        let compiled =
-            Compiled::empty(&settings, &Tickets::new(settings.ssl_session_timeout).unwrap(), 0).unwrap();
-        let mut world = Self { store: Store::new(), compiled };
+        let compiled = Compiled::empty(
+            &settings,
+            &Tickets::new(settings.ssl_session_timeout).unwrap(),
+            0,
+        )
+        .unwrap();
+        let mut world = Self {
+            store: Store::new(),
+            compiled,
+        };
         world.apply(objects.into_iter().map(Event::Apply));
         world
     }
@@ -49,21 +66,46 @@ impl World {
     fn apply(&mut self, events: impl IntoIterator<Item = Event>) {
         events.into_iter().for_each(|event| self.store.apply(event));
         let changes = self.store.take_changes();
-        self.compiled = compile(&self.store, &changes, &self.compiled.snapshot.settings, &self.compiled, 0);
+        self.compiled = compile(
+            &self.store,
+            &changes,
+            &self.compiled.snapshot.settings,
+            &self.compiled,
+            0,
+        );
     }
 
     /// Routes, conditions and diagnostics as text.
     fn view(&self) -> Vec<String> {
         let snapshot = &self.compiled.snapshot;
         let describe = |route: &Arc<Route>| {
-            let Route { host, path, owner, action, policy, .. } = &**route;
-            format!("{host}{path} {owner} {action:?} {:?}", policy.backend_tls.as_ref().map(|tls| &tls.name))
+            let Route {
+                host,
+                path,
+                owner,
+                action,
+                policy,
+                ..
+            } = &**route;
+            format!(
+                "{host}{path} {owner} {action:?} {:?}",
+                policy.backend_tls.as_ref().map(|tls| &tls.name)
+            )
         };
-        let mut lines: Vec<_> = snapshot.clusters.0.keys().map(ToString::to_string).collect();
+        let mut lines: Vec<_> = snapshot
+            .clusters
+            .0
+            .keys()
+            .map(ToString::to_string)
+            .collect();
         for (key, site) in &snapshot.gateways.0 {
             for listener in site.listeners.values() {
-                let id =
-                    format!("{key:?} {} {} {}", site.has_passthrough(), listener.id, listener.tls.is_some());
+                let id = format!(
+                    "{key:?} {} {} {}",
+                    site.has_passthrough(),
+                    listener.id,
+                    listener.tls.is_some()
+                );
                 let routes = listener.hosts.values().flat_map(|host| host.routes.iter());
                 let routes = routes.chain(listener.backends.values().map(|backend| &backend.route));
                 lines.extend(routes.map(|route| format!("{id} {}", describe(route))));
@@ -108,11 +150,16 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let selector = "{namespaces: {from: Selector, selector: {matchLabels: {edge: a}}}}";
     let ca = "caCertificateRefs: [{kind: ConfigMap, name: ca}]";
     let mut yaml = service("web", &[]) + USERS;
-    for (host, tls) in
-        [("a.example", "HTTPS"), ("'*.example'", "TLS, tls: {mode: Passthrough}"), ("null", "HTTPS")]
-    {
+    for (host, tls) in [
+        ("a.example", "HTTPS"),
+        ("'*.example'", "TLS, tls: {mode: Passthrough}"),
+        ("null", "HTTPS"),
+    ] {
         let auth = "{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}}";
-        let filters = format!("filters: {{requests: [{}]}}", if host == "null" { auth } else { "" });
+        let filters = format!(
+            "filters: {{requests: [{}]}}",
+            if host == "null" { auth } else { "" }
+        );
         let listeners = format!(
             "listeners: [{{name: http, protocol: HTTP, port: 80, hostname: {host}, allowedRoutes: {selector}, {filters}}},
              {{name: tls, port: 443, hostname: {host}, protocol: {tls}}}]"
@@ -125,28 +172,53 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
             yaml += &object("Gateway", name, &spec);
             let annotations = "portcullis.dev/apply-to-routes: 'true', portcullis.dev/auth-secret: users, \
                                portcullis.dev/auth-url: 'http://login.default.svc/'";
-            yaml += &object("Gateway", &format!("{name}, annotations: {{{annotations}}}"), &spec);
-            yaml += &object("ListenerSet", "set", &format!("parentRef: {{name: {name}}}, {listeners}"));
+            yaml += &object(
+                "Gateway",
+                &format!("{name}, annotations: {{{annotations}}}"),
+                &spec,
+            );
+            yaml += &object(
+                "ListenerSet",
+                "set",
+                &format!("parentRef: {{name: {name}}}, {listeners}"),
+            );
         }
         let hosts = if host == "null" { "" } else { host };
         let spec = format!(
             "hostnames: [{hosts}], parentRefs: [{{name: edge, namespace: default}}, {{kind: ListenerSet, name: set}}],
              rules: [{{backendRefs: [{{name: web, namespace: default, port: 80}}]}}]"
         );
-        yaml +=
-            &object("HTTPRoute", "a", &spec.replace("rules: [{", &format!("rules: [{{filters: [{auth}], ")));
-        for metadata in ["a", "b, namespace: team", "a, annotations: {portcullis.dev/auth-secret: users}"] {
+        yaml += &object(
+            "HTTPRoute",
+            "a",
+            &spec.replace("rules: [{", &format!("rules: [{{filters: [{auth}], ")),
+        );
+        for metadata in [
+            "a",
+            "b, namespace: team",
+            "a, annotations: {portcullis.dev/auth-secret: users}",
+        ] {
             yaml += &object("HTTPRoute", metadata, &spec);
         }
         yaml += &object("TLSRoute", "a", &spec);
         // Namespaces with their own Gateways, in any order of age.
-        for (namespace, year) in [("team", 2001), ("team", 2003), ("other", 2002), ("other", 2004)] {
+        for (namespace, year) in [
+            ("team", 2001),
+            ("team", 2003),
+            ("other", 2002),
+            ("other", 2004),
+        ] {
             let metadata =
                 format!("own, namespace: {namespace}, creationTimestamp: '{year}-01-01T00:00:00Z'");
             let listener = format!("name: http, protocol: HTTP, port: 80, hostname: {host}");
-            let listeners =
-                format!("listeners: [{{{listener}, allowedRoutes: {{namespaces: {{from: All}}}}}}]");
-            yaml += &object("Gateway", &metadata, &format!("gatewayClassName: portcullis, {listeners}"));
+            let listeners = format!(
+                "listeners: [{{{listener}, allowedRoutes: {{namespaces: {{from: All}}}}}}]"
+            );
+            yaml += &object(
+                "Gateway",
+                &metadata,
+                &format!("gatewayClassName: portcullis, {listeners}"),
+            );
             let spec = format!(
                 "hostnames: [{hosts}], parentRefs: [{{name: own}}, {{name: own, namespace: team}}],
                  rules: [{{matches: [{{path: {{type: RegularExpression, value: '/.*'}}}}, {{}}]}}]"
@@ -157,7 +229,10 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
             yaml += &object("HTTPRoute", &format!("{metadata}, {snippet}"), &spec);
         }
     }
-    for (name, pem) in [("b", "invalid".to_owned()), ("a", Authority::new("test").pem())] {
+    for (name, pem) in [
+        ("b", "invalid".to_owned()),
+        ("a", Authority::new("test").pem()),
+    ] {
         yaml += &object(
             "BackendTLSPolicy",
             name,
@@ -174,15 +249,23 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     }
     let ingress = |path| Ingress::new("old", "a.example").path("Prefix", path, "web");
     yaml += &ingress("/").yaml();
-    yaml += &ingress("/").own_annotation("prefer-gateway-api", "true").yaml();
+    yaml += &ingress("/")
+        .own_annotation("prefer-gateway-api", "true")
+        .yaml();
     yaml += &ingress("/.well-known/acme-challenge/token").yaml();
-    yaml +=
-        &ingress("/").created("2002-06-01T00:00:00Z").yaml().replace("namespace: default", "namespace: team");
-    let grant =
-        "from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: team}], to: [{kind: Service}]";
+    yaml += &ingress("/")
+        .created("2002-06-01T00:00:00Z")
+        .yaml()
+        .replace("namespace: default", "namespace: team");
+    let grant = "from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: team}], to: [{kind: Service}]";
     yaml += &object("ReferenceGrant", "team", grant);
     decode(
-        &(yaml + &object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller")),
+        &(yaml
+            + &object(
+                "GatewayClass",
+                "portcullis",
+                "controllerName: portcullis.dev/gateway-controller",
+            )),
     )
 });
 
@@ -217,19 +300,45 @@ proptest! {
 #[test]
 fn unrelated_changes_keep_a_host() {
     let route = |name: &str| {
-        format!("---\n{}", route(name, &format!("{name}.example"), "2026-01-01T00:00:00Z", name))
+        format!(
+            "---\n{}",
+            route(
+                name,
+                &format!("{name}.example"),
+                "2026-01-01T00:00:00Z",
+                name
+            )
+        )
     };
     let mut world = World::new(decode(&format!("{GATEWAY}{}", route("a"))));
     let host = |world: &World| {
-        let listener = world.compiled.snapshot.listener(SiteKey::Https, None).unwrap();
-        listener.hosts.covering(Some("a.example")).next().unwrap().clone()
+        let listener = world
+            .compiled
+            .snapshot
+            .listener(SiteKey::Https, None)
+            .unwrap();
+        listener
+            .hosts
+            .covering(Some("a.example"))
+            .next()
+            .unwrap()
+            .clone()
     };
     let before = host(&world);
     for (change, is_kept) in [
         (route("b"), true),
         (service("b", &[]), true),
-        (secret("edge-tls", &Authority::new("test").leaf(&["a.example"]).issue()), true),
-        (object("ListenerSet", "set", "parentRef: {name: edge}"), true),
+        (
+            secret(
+                "edge-tls",
+                &Authority::new("test").leaf(&["a.example"]).issue(),
+            ),
+            true,
+        ),
+        (
+            object("ListenerSet", "set", "parentRef: {name: edge}"),
+            true,
+        ),
         (object("ReferenceGrant", "grant", ""), true),
         (service("a", &[]), false),
     ] {
@@ -240,23 +349,55 @@ fn unrelated_changes_keep_a_host() {
 
 #[test]
 fn overlapping_https_listeners_have_a_condition() {
-    let listeners = [("wide", "*.a.example"), ("covered", "x.y.a.example"), ("apart", "a.example")];
-    let listeners = listeners
-        .map(|(name, host)| format!("{{name: {name}, protocol: HTTPS, port: 443, hostname: '{host}'}}"));
-    let world = World::new(decode(&edge(&format!("listeners: [{}]", listeners.join(", ")))));
-    let listeners = world.compiled.gateway_assessments().gateways.values().flat_map(|it| &it.listeners);
-    let overlapping = listeners.filter(|it| it.conditions.iter().any(|it| it.name == "OverlappingTLSConfig"));
-    assert_eq!(overlapping.map(|it| &it.name).collect::<Vec<_>>(), ["wide", "covered"]);
+    let listeners = [
+        ("wide", "*.a.example"),
+        ("covered", "x.y.a.example"),
+        ("apart", "a.example"),
+    ];
+    let listeners = listeners.map(|(name, host)| {
+        format!("{{name: {name}, protocol: HTTPS, port: 443, hostname: '{host}'}}")
+    });
+    let world = World::new(decode(&edge(&format!(
+        "listeners: [{}]",
+        listeners.join(", ")
+    ))));
+    let listeners = world
+        .compiled
+        .gateway_assessments()
+        .gateways
+        .values()
+        .flat_map(|it| &it.listeners);
+    let overlapping = listeners.filter(|it| {
+        it.conditions
+            .iter()
+            .any(|it| it.name == "OverlappingTLSConfig")
+    });
+    assert_eq!(
+        overlapping.map(|it| &it.name).collect::<Vec<_>>(),
+        ["wide", "covered"]
+    );
 }
 
 #[test]
 fn many_matches_for_one_path_do_not_overflow_the_stack() {
-    let matches: Vec<_> =
-        (0..50).map(|value| format!("{{headers: [{{name: a, value: v{value}}}]}}")).collect();
-    let spec = format!("parentRefs: [{{name: edge}}], rules: [{{matches: [{}]}}]", matches.join(", "));
-    let routes: String = (0..100).map(|number| object("HTTPRoute", &format!("r{number}"), &spec)).collect();
-    let snapshot = World::new(decode(&format!("{GATEWAY}{routes}"))).compiled.snapshot;
+    let matches: Vec<_> = (0..50)
+        .map(|value| format!("{{headers: [{{name: a, value: v{value}}}]}}"))
+        .collect();
+    let spec = format!(
+        "parentRefs: [{{name: edge}}], rules: [{{matches: [{}]}}]",
+        matches.join(", ")
+    );
+    let routes: String = (0..100)
+        .map(|number| object("HTTPRoute", &format!("r{number}"), &spec))
+        .collect();
+    let snapshot = World::new(decode(&format!("{GATEWAY}{routes}")))
+        .compiled
+        .snapshot;
     assert_eq!(served_hosts(&snapshot)[0].routes.len(), 5000);
     let small_stack = std::thread::Builder::new().stack_size(128 << 10);
-    small_stack.spawn(move || drop(snapshot)).unwrap().join().unwrap();
+    small_stack
+        .spawn(move || drop(snapshot))
+        .unwrap()
+        .join()
+        .unwrap();
 }

@@ -25,20 +25,34 @@ fn setup() -> Setup {
 
 fn presents_issued(gateway: &Gateway, sni: &str, name: &str) -> bool {
     let leaf = gateway.tls_client(sni).wire.certificate();
-    ["Portcullis Local CA", name].iter().all(|text| memchr::memmem::find(&leaf, text.as_bytes()).is_some())
+    ["Portcullis Local CA", name]
+        .iter()
+        .all(|text| memchr::memmem::find(&leaf, text.as_bytes()).is_some())
 }
 
 fn issued(gateway: &Gateway) -> Vec<String> {
     let all = gateway.api("certificates");
-    let secrets = all["certificates"].as_array().unwrap().iter().filter_map(|it| it["secret"].as_str());
-    secrets.filter_map(|secret| Some(secret.split_once("issued:")?.1.to_owned())).collect()
+    let secrets = all["certificates"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(|it| it["secret"].as_str());
+    secrets
+        .filter_map(|secret| Some(secret.split_once("issued:")?.1.to_owned()))
+        .collect()
 }
 
 #[test]
 fn listeners_and_the_routes_of_one_without_a_hostname_get_certificates() {
-    let listeners = [listener("exact", "a.test"), listener("wild", "'*.wild.test'"), listener("any", "null")];
-    let spec =
-        format!("allowedListeners: {{namespaces: {{from: All}}}}, listeners: [{}]", listeners.join(", "));
+    let listeners = [
+        listener("exact", "a.test"),
+        listener("wild", "'*.wild.test'"),
+        listener("any", "null"),
+    ];
+    let spec = format!(
+        "allowedListeners: {{namespaces: {{from: All}}}}, listeners: [{}]",
+        listeners.join(", ")
+    );
     let routes = route("wild", "x.wild.test, x.y.wild.test") + &route("b", "b.test");
     let gateway = setup().manifest(edge(&spec) + &routes).start();
     for (sni, name) in [
@@ -50,41 +64,77 @@ fn listeners_and_the_routes_of_one_without_a_hostname_get_certificates() {
         assert!(presents_issued(&gateway, sni, name), "{sni}");
     }
 
-    let set = format!("parentRef: {{name: edge}}, listeners: [{}]", listener("set", "set.test"));
-    gateway.write("more.yaml", &(object("ListenerSet", "more", &set) + &route("c", "c.test")));
+    let set = format!(
+        "parentRef: {{name: edge}}, listeners: [{}]",
+        listener("set", "set.test")
+    );
+    gateway.write(
+        "more.yaml",
+        &(object("ListenerSet", "more", &set) + &route("c", "c.test")),
+    );
     eventually("the certificates", || {
-        ["set.test", "c.test"].iter().all(|it| presents_issued(&gateway, it, it))
+        ["set.test", "c.test"]
+            .iter()
+            .all(|it| presents_issued(&gateway, it, it))
     });
-    assert_eq!(issued(&gateway), ["*.wild.test", "a.test", "b.test", "c.test", "set.test", "x.y.wild.test"]);
+    assert_eq!(
+        issued(&gateway),
+        [
+            "*.wild.test",
+            "a.test",
+            "b.test",
+            "c.test",
+            "set.test",
+            "x.y.wild.test"
+        ]
+    );
 }
 
 #[test]
 fn a_listener_presents_files_but_not_the_secrets_of_ingresses() {
-    let [secret, file] = ["a.test", "file.test"].map(|name| Authority::new("own").leaf(&[name]).issue());
-    let ingress =
-        Ingress::new("a", "a.test").path("Prefix", "/", "web").tls("a").created("2030-01-01T00:00:00Z");
-    let listeners = format!("listeners: [{}, {}]", listener("a", "a.test"), listener("file", "file.test"));
+    let [secret, file] =
+        ["a.test", "file.test"].map(|name| Authority::new("own").leaf(&[name]).issue());
+    let ingress = Ingress::new("a", "a.test")
+        .path("Prefix", "/", "web")
+        .tls("a")
+        .created("2030-01-01T00:00:00Z");
+    let listeners = format!(
+        "listeners: [{}, {}]",
+        listener("a", "a.test"),
+        listener("file", "file.test")
+    );
     let gateway = setup()
-        .manifest(edge(&listeners) + &route("a, creationTimestamp: '2020-01-01T00:00:00Z'", "a.test"))
+        .manifest(
+            edge(&listeners) + &route("a, creationTimestamp: '2020-01-01T00:00:00Z'", "a.test"),
+        )
         .ingress(&ingress.own_annotation("prefer-gateway-api", "true"))
         .secret("a", &secret)
         .named("file.pem", &(file.certificates_pem() + &file.key_pem))
         .start();
     assert!(presents_issued(&gateway, "a.test", "a.test"));
-    assert_eq!(*gateway.tls_client("file.test").wire.certificate(), *file.parse().leaf());
+    assert_eq!(
+        *gateway.tls_client("file.test").wire.certificate(),
+        *file.parse().leaf()
+    );
     assert_eq!(issued(&gateway), ["a.test"]);
 }
 
 #[test]
 fn only_a_wildcard_of_the_same_namespace_replaces_an_issued_certificate() {
     let wildcard = Authority::new("own").leaf(&["*.a.test"]).issue();
-    let ingress = |name, host: &str, secret| Ingress::new(name, host).path("Prefix", "/", "web").tls(secret);
+    let ingress = |name, host: &str, secret| {
+        Ingress::new(name, host)
+            .path("Prefix", "/", "web")
+            .tls(secret)
+    };
     let gateway = setup()
         .ingress(&ingress("wild", "*.a.test", "wild"))
         .secret("wild", &wildcard)
         .ingress(&ingress("same", "same.a.test", "null"))
         .manifest(
-            ingress("other", "other.a.test", "null").yaml().replace("namespace: default", "namespace: other"),
+            ingress("other", "other.a.test", "null")
+                .yaml()
+                .replace("namespace: default", "namespace: other"),
         )
         .start();
     assert!(presents_issued(&gateway, "other.a.test", "other.a.test"));
@@ -93,17 +143,25 @@ fn only_a_wildcard_of_the_same_namespace_replaces_an_issued_certificate() {
 
 #[test]
 fn a_listener_without_a_certificate_is_a_problem_until_it_is_removed() {
-    let manifest =
-        |hostname| edge(&format!("listeners: [{}]", listener("https", hostname))) + &route("a", hostname);
+    let manifest = |hostname| {
+        edge(&format!("listeners: [{}]", listener("https", hostname))) + &route("a", hostname)
+    };
     let gateway = setup().named("edge.yaml", &manifest("public.dev")).start();
     eventually("the problem", || {
         let problems = gateway.api("problems");
-        let is_reported =
-            |it: &Value| it["reason"] == "CertificateNotIssued" && it["object"]["kind"] == "Gateway";
-        problems["problems"].as_array().unwrap().iter().any(is_reported)
+        let is_reported = |it: &Value| {
+            it["reason"] == "CertificateNotIssued" && it["object"]["kind"] == "Gateway"
+        };
+        problems["problems"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(is_reported)
     });
     gateway.write("edge.yaml", &manifest("a.test"));
     eventually("the end of the problem", || {
-        !gateway.admin("/api/v1/diagnostics").contains("CertificateNotIssued")
+        !gateway
+            .admin("/api/v1/diagnostics")
+            .contains("CertificateNotIssued")
     });
 }

@@ -12,11 +12,14 @@ use portcullis::testing::wire::Wire;
 use super::*;
 use crate::manifests::{secret, service};
 
-const HTTPS: &str = "{name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [{name: edge-tls}]}}";
+const HTTPS: &str =
+    "{name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [{name: edge-tls}]}}";
 const CA_REFS: &str = "caCertificateRefs: [{kind: ConfigMap, name: ca}]";
 
 fn ca(pem: &str) -> String {
-    format!("---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: ca}}, data: {{ca.crt: {pem:?}}}}}\n")
+    format!(
+        "---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: ca}}, data: {{ca.crt: {pem:?}}}}}\n"
+    )
 }
 
 fn validating(mode: &str) -> String {
@@ -27,7 +30,9 @@ fn validating(mode: &str) -> String {
 
 fn connect(gateway: &Gateway, pair: &PemPair) -> Option<Client> {
     let tcp = TcpStream::connect(gateway.https).unwrap();
-    Some(Client { wire: Wire::mutual(tcp, "a.example", &pair.certificates_pem(), &pair.key_pem).ok()? })
+    Some(Client {
+        wire: Wire::mutual(tcp, "a.example", &pair.certificates_pem(), &pair.key_pem).ok()?,
+    })
 }
 
 /// `None` if the connection is closed without a response.
@@ -40,17 +45,31 @@ fn status(client: &mut Option<Client>) -> Option<u16> {
 
 #[test]
 fn client_validation_applies_to_handshakes_and_open_connections() {
-    let (web, trusted, other) = (backend("web"), Authority::new("trusted"), Authority::new("other"));
+    let (web, trusted, other) = (
+        backend("web"),
+        Authority::new("trusted"),
+        Authority::new("other"),
+    );
     let [good, foreign] =
         [&trusted, &other].map(|ca| ca.leaf(&[]).common_name("client").for_clients().issue());
-    let expired = trusted.leaf(&[]).common_name("client").valid(1_000, 2_000).for_clients().issue();
+    let expired = trusted
+        .leaf(&[])
+        .common_name("client")
+        .valid(1_000, 2_000)
+        .for_clients()
+        .issue();
     let route = http_route("web", &format!("{{{TO_WEB}}}"));
-    let gateway = setup(&web).named("ca.yaml", &ca(&trusted.pem())).manifest(route).start();
+    let gateway = setup(&web)
+        .named("ca.yaml", &ca(&trusted.pem()))
+        .manifest(route)
+        .start();
     let mut anonymous = Some(gateway.tls_client("a.example"));
     assert_eq!(status(&mut anonymous), Some(200));
 
     gateway.write("gateway.yaml", &validating("AllowInsecureFallback"));
-    eventually("the handshake is outdated", || status(&mut anonymous) == Some(421));
+    eventually("the handshake is outdated", || {
+        status(&mut anonymous) == Some(421)
+    });
     let mut tolerated = connect(&gateway, &expired);
     assert_eq!(status(&mut tolerated), Some(200));
     eventually("the backend gets the result", || {
@@ -60,9 +79,17 @@ fn client_validation_applies_to_handshakes_and_open_connections() {
     });
 
     gateway.write("gateway.yaml", &validating("AllowValidOnly"));
-    eventually("the client is rejected", || status(&mut tolerated) == Some(400));
-    assert_eq!(status(&mut Client::try_tls(gateway.https, Some("a.example"), &[]).ok()), None);
-    assert_eq!([&foreign, &expired].map(|pair| status(&mut connect(&gateway, pair))), [None; 2]);
+    eventually("the client is rejected", || {
+        status(&mut tolerated) == Some(400)
+    });
+    assert_eq!(
+        status(&mut Client::try_tls(gateway.https, Some("a.example"), &[]).ok()),
+        None
+    );
+    assert_eq!(
+        [&foreign, &expired].map(|pair| status(&mut connect(&gateway, pair))),
+        [None; 2]
+    );
     let mut valid = connect(&gateway, &good);
     assert_eq!(status(&mut valid), Some(200));
 
@@ -74,36 +101,63 @@ fn client_validation_applies_to_handshakes_and_open_connections() {
 #[test]
 fn a_route_can_require_client_certificates_unless_its_listener_does() {
     let (web, trusted) = (backend("web"), Authority::new("trusted"));
-    let good = trusted.leaf(&[]).common_name("client").for_clients().issue();
+    let good = trusted
+        .leaf(&[])
+        .common_name("client")
+        .for_clients()
+        .issue();
     let gateway = setup(&web)
         .manifest(ca(&trusted.pem()))
-        .manifest(ca(&trusted.pem()).replace("ConfigMap", "Secret").replace(" data", " stringData"))
+        .manifest(
+            ca(&trusted.pem())
+                .replace("ConfigMap", "Secret")
+                .replace(" data", " stringData"),
+        )
         .manifest(http_route(
             "web, annotations: {portcullis.dev/auth-tls-secret: ca}",
             &format!("{{{TO_WEB}}}"),
         ))
         .start();
     assert_eq!(status(&mut connect(&gateway, &good)), Some(200));
-    assert_eq!(status(&mut Some(gateway.tls_client("a.example"))), Some(400));
+    assert_eq!(
+        status(&mut Some(gateway.tls_client("a.example"))),
+        Some(400)
+    );
     assert_eq!(status(&mut Some(gateway.client())), Some(403));
     gateway.write("gateway.yaml", &validating("AllowInsecureFallback"));
-    eventually("the route is closed", || status(&mut connect(&gateway, &good)) == Some(503));
+    eventually("the route is closed", || {
+        status(&mut connect(&gateway, &good)) == Some(503)
+    });
 }
 
 #[test]
 fn the_last_good_certificate_survives_an_invalid_secret_and_a_restart() {
     let authority = Authority::new("test");
-    let [first, second] = [1, 2].map(|serial| authority.leaf(&["a.example"]).serial(serial).issue());
-    let gateway = Setup::new().manifest(GATEWAY).named("tls.yaml", &secret("edge-tls", &first)).start();
+    let [first, second] =
+        [1, 2].map(|serial| authority.leaf(&["a.example"]).serial(serial).issue());
+    let gateway = Setup::new()
+        .manifest(GATEWAY)
+        .named("tls.yaml", &secret("edge-tls", &first))
+        .start();
     let serves = |pair: &PemPair| {
         gateway.tls_client("a.example").wire.certificate()
             == CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap()
     };
     gateway.write(
         "tls.yaml",
-        &secret("edge-tls", &PemPair { key_pem: first.key_pem.clone(), ..second.clone() }),
+        &secret(
+            "edge-tls",
+            &PemPair {
+                key_pem: first.key_pem.clone(),
+                ..second.clone()
+            },
+        ),
     );
-    eventually("a diagnostic", || diagnostics(&gateway, "edge").concat().contains("last good certificate"));
+    eventually("a diagnostic", || {
+        diagnostics(&gateway, "edge")
+            .concat()
+            .contains("last good certificate")
+    });
     assert!(serves(&first));
     gateway.restart();
     assert!(serves(&first));
@@ -114,8 +168,9 @@ fn the_last_good_certificate_survives_an_invalid_secret_and_a_restart() {
 #[test]
 fn a_cluster_trust_bundle_verifies_clients() {
     let (web, authorities) = (backend("web"), ["first", "second"].map(Authority::new));
-    let [first, second] =
-        authorities.each_ref().map(|ca| ca.leaf(&[]).common_name("a").for_clients().issue());
+    let [first, second] = authorities
+        .each_ref()
+        .map(|ca| ca.leaf(&[]).common_name("a").for_clients().issue());
     let bundle = |ca: &Authority| {
         format!(
             "{{apiVersion: certificates.k8s.io/v1, kind: ClusterTrustBundle, metadata: {{name: 'a.example:b:c'}}, \
@@ -123,10 +178,12 @@ fn a_cluster_trust_bundle_verifies_clients() {
             ca.pem()
         )
     };
-    let reference =
-        "caCertificateRefs: [{group: certificates.k8s.io, kind: ClusterTrustBundle, name: 'a.example:b:c'}]";
+    let reference = "caCertificateRefs: [{group: certificates.k8s.io, kind: ClusterTrustBundle, name: 'a.example:b:c'}]";
     let gateway = setup(&web)
-        .named("gateway.yaml", &validating("AllowValidOnly").replace(CA_REFS, reference))
+        .named(
+            "gateway.yaml",
+            &validating("AllowValidOnly").replace(CA_REFS, reference),
+        )
         .named("ca.yaml", &bundle(&authorities[0]))
         .manifest(http_route("web", &format!("{{{TO_WEB}}}")))
         .start();
@@ -155,11 +212,20 @@ fn a_terminated_tls_route_is_encrypted_again_with_the_client_certificate() {
         .manifest(ca(&authority.pem()) + &object("BackendTLSPolicy", "web", &policy))
         .manifest(http_route("web", &format!("{{{TO_WEB}}}")).replace("HTTPRoute", "TLSRoute"))
         .start();
-    assert!(get(&mut gateway.tls_client("a.example"), "a.example", "/").starts_with("200 web.example"));
+    assert!(
+        get(&mut gateway.tls_client("a.example"), "a.example", "/").starts_with("200 web.example")
+    );
 
-    let is_reported = || gateway.admin("/api/v1/diagnostics").contains("lacks clientAuth");
+    let is_reported = || {
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("lacks clientAuth")
+    };
     assert!(!is_reported());
-    gateway.write("client.yaml", &secret("client", &authority.leaf(&["edge.example"]).issue()));
+    gateway.write(
+        "client.yaml",
+        &secret("client", &authority.leaf(&["edge.example"]).issue()),
+    );
     eventually("a warning about the usage", is_reported);
 }
 
@@ -172,28 +238,37 @@ fn udp_service(reply: u8) -> String {
             let _ = socket.send_to(&[reply], client);
         }
     });
-    yaml.replace("TCP", "UDP").replace("targetPort: web", "protocol: UDP")
+    yaml.replace("TCP", "UDP")
+        .replace("targetPort: web", "protocol: UDP")
 }
 
 #[test]
 fn mapped_ports_serve_tcp_and_udp_on_the_shared_address() {
     let (web, [local]) = (backend("web"), ports::free_addresses());
-    let listeners = "listeners: [{name: tcp, protocol: TCP, port: 53}, {name: udp, protocol: UDP, port: 53},
+    let listeners =
+        "listeners: [{name: tcp, protocol: TCP, port: 53}, {name: udp, protocol: UDP, port: 53},
                      {name: unmapped, protocol: TCP, port: 54}]";
-    let tcp_route =
-        |metadata: &str| http_route(metadata, &format!("{{{TO_WEB}}}")).replace("HTTPRoute", "TCPRoute");
+    let tcp_route = |metadata: &str| {
+        http_route(metadata, &format!("{{{TO_WEB}}}")).replace("HTTPRoute", "TCPRoute")
+    };
     let gateway = setup(&web)
-        .setting(&format!("gateway-ports: '53:{0}, 53:{0}/udp'", local.port()))
+        .setting(&format!(
+            "gateway-ports: '53:{0}, 53:{0}/udp'",
+            local.port()
+        ))
         .named("gateway.yaml", &edge(listeners))
         .named("dns.yaml", &udp_service(1))
         .named("tcp.yaml", &tcp_route("tcp"))
         .manifest(
-            http_route("udp", "{backendRefs: [{name: dns, port: 80}]}").replace("HTTPRoute", "UDPRoute"),
+            http_route("udp", "{backendRefs: [{name: dns, port: 80}]}")
+                .replace("HTTPRoute", "UDPRoute"),
         )
         .start();
     let replies = |expected| {
         let (socket, mut reply) = (UdpSocket::bind("127.0.0.1:0").unwrap(), [0]);
-        socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+        socket
+            .set_read_timeout(Some(Duration::from_millis(500)))
+            .unwrap();
         socket.send_to(&[0], local).unwrap();
         socket.recv(&mut reply).is_ok() && reply == [expected]
     };
@@ -201,7 +276,10 @@ fn mapped_ports_serve_tcp_and_udp_on_the_shared_address() {
     gateway.write("dns.yaml", &udp_service(2));
     eventually("a reply of the new endpoint", || replies(2));
     let problems = diagnostics(&gateway, "edge");
-    assert!(matches!(&problems[..], [only] if only.starts_with("PortUnavailable: Port 54")), "{problems:?}");
+    assert!(
+        matches!(&problems[..], [only] if only.starts_with("PortUnavailable: Port 54")),
+        "{problems:?}"
+    );
 
     assert_eq!(status(&mut Some(Client::plain(local))), Some(200));
     for (annotation, expected) in [
@@ -210,8 +288,15 @@ fn mapped_ports_serve_tcp_and_udp_on_the_shared_address() {
         ("fixed-response-status: '403'", None),
         ("limit-connections: '100'", Some(200)),
     ] {
-        gateway.write("tcp.yaml", &tcp_route(&format!("tcp, annotations: {{portcullis.dev/{annotation}}}")));
-        eventually(annotation, || status(&mut Some(Client::plain(local))) == expected);
+        gateway.write(
+            "tcp.yaml",
+            &tcp_route(&format!(
+                "tcp, annotations: {{portcullis.dev/{annotation}}}"
+            )),
+        );
+        eventually(annotation, || {
+            status(&mut Some(Client::plain(local))) == expected
+        });
     }
 }
 
@@ -219,33 +304,45 @@ fn mapped_ports_serve_tcp_and_udp_on_the_shared_address() {
 fn adding_and_removing_1000_routes_and_listeners_loses_no_request() {
     let (web, [extra]) = (backend("web"), ports::free_addresses());
     let created = "2026-01-01T00:00:00Z";
-    let setup = setup(&web).workers(2).setting(&format!("gateway-ports: '81:{}'", extra.port()));
+    let setup = setup(&web)
+        .workers(2)
+        .setting(&format!("gateway-ports: '81:{}'", extra.port()));
     let gateway = setup
         .setting("keep-alive-requests: 100000000")
         .manifest(route("web", "a.example", created, "web"))
         .start();
     let (http, https) = (gateway.http, gateway.https);
-    let clients = [(false, false), (false, true), (true, false), (true, true)].map(|(is_tls, reconnects)| {
-        let count = Arc::new(AtomicUsize::new(0));
-        let counting = Arc::downgrade(&count);
-        let connect =
-            move || if is_tls { Client::tls(https, Some("a.example")) } else { Client::plain(http) };
-        let thread = thread::spawn(move || {
-            let mut client = connect();
-            while let Some(count) = counting.upgrade() {
-                assert_eq!(get(&mut client, "a.example", "/"), "200 web");
-                if count.fetch_add(1, Relaxed) % 10 == 0 && reconnects {
-                    client = connect();
+    let clients =
+        [(false, false), (false, true), (true, false), (true, true)].map(|(is_tls, reconnects)| {
+            let count = Arc::new(AtomicUsize::new(0));
+            let counting = Arc::downgrade(&count);
+            let connect = move || {
+                if is_tls {
+                    Client::tls(https, Some("a.example"))
+                } else {
+                    Client::plain(http)
                 }
-            }
+            };
+            let thread = thread::spawn(move || {
+                let mut client = connect();
+                while let Some(count) = counting.upgrade() {
+                    assert_eq!(get(&mut client, "a.example", "/"), "200 web");
+                    if count.fetch_add(1, Relaxed) % 10 == 0 && reconnects {
+                        client = connect();
+                    }
+                }
+            });
+            (count, thread)
         });
-        (count, thread)
-    });
     let settle = |host: &str, expected| {
-        eventually("the change is served", || gateway.client().get(host, "/").status == expected);
+        eventually("the change is served", || {
+            gateway.client().get(host, "/").status == expected
+        });
         for (count, thread) in &clients {
             let before = count.load(Relaxed);
-            eventually("more requests", || count.load(Relaxed) > before + 10 || thread.is_finished());
+            eventually("more requests", || {
+                count.load(Relaxed) > before + 10 || thread.is_finished()
+            });
         }
     };
     // The second listener takes the host of the open connections, and every tenth route is on that host too.
@@ -254,15 +351,23 @@ fn adding_and_removing_1000_routes_and_listeners_loses_no_request() {
     settle("a.example", 200);
     for batch in 0..10 {
         let routes = (0..100).map(|at| {
-            let hosts = format!("r{batch}-{at}.example{}", if at % 10 == 0 { ", a.example" } else { "" });
+            let hosts = format!(
+                "r{batch}-{at}.example{}",
+                if at % 10 == 0 { ", a.example" } else { "" }
+            );
             route(&format!("r{batch}-{at}"), &hosts, created, "web")
         });
-        gateway.write(&format!("r{batch}.yaml"), &routes.collect::<Vec<_>>().join("---\n"));
+        gateway.write(
+            &format!("r{batch}.yaml"),
+            &routes.collect::<Vec<_>>().join("---\n"),
+        );
         settle(&format!("r{batch}-99.example"), 200);
     }
     for (listeners, is_open) in [(&*more, true), (GATEWAY, false)] {
         gateway.write("gateway.yaml", listeners);
-        eventually("the port follows its listener", || TcpStream::connect(extra).is_ok() == is_open);
+        eventually("the port follows its listener", || {
+            TcpStream::connect(extra).is_ok() == is_open
+        });
         settle("r0-0.example", 200);
     }
     for batch in 0..10 {

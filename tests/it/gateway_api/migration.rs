@@ -13,23 +13,33 @@ fn convert(manifests: &str) -> Output {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("all.yaml"), manifests).unwrap();
     let mut command = portcullis();
-    command.args(["migrate", "--to", "gateway-api"]).arg(folder.path()).output().unwrap()
+    command
+        .args(["migrate", "--to", "gateway-api"])
+        .arg(folder.path())
+        .output()
+        .unwrap()
 }
 
 /// Responds with its name and the host and target of the request.
 fn describing(name: &'static str) -> Backend {
     Backend::on_request(move |request, wire| {
         let body = format!("{name} {:?} {}", request.field("host"), request.target);
-        let _ = wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()));
+        let _ = wire.send(format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        ));
         After::KeepAlive
     })
 }
 
 fn ingresses() -> String {
     let on = |host: &str, name| Ingress::new(name, &format!("{host}.example")).tls("tls");
-    let many = (0..20).fold(on("shop", "many"), |it, at| it.path("Exact", &format!("/{at}"), "api"));
+    let many = (0..20).fold(on("shop", "many"), |it, at| {
+        it.path("Exact", &format!("/{at}"), "api")
+    });
     let ingresses = [
-        many.annotation("ssl-redirect", "false").annotation("enable-cors", "true"),
+        many.annotation("ssl-redirect", "false")
+            .annotation("enable-cors", "true"),
         on("shop", "shop")
             .default_backend("web")
             .path("Prefix", "/docs/", "api")
@@ -57,7 +67,9 @@ fn ingresses() -> String {
             .path("Prefix", "/", "web")
             .path("Prefix", "/docs", "web")
             .annotation("rewrite-target", "/"),
-        on("api", "login").path("Prefix", "/admin", "web").annotation("auth-url", "https://$host/api/check"),
+        on("api", "login")
+            .path("Prefix", "/admin", "web")
+            .annotation("auth-url", "https://$host/api/check"),
         on("api", "away")
             .path("ImplementationSpecific", "/denied(.*)", "web")
             .annotation("rewrite-target", "https://b.example/$1"),
@@ -76,34 +88,65 @@ fn ingresses() -> String {
             .annotation("proxy-ssl-verify", "on")
             .annotation("proxy-ssl-name", "web.example")
             .annotation("proxy-ssl-secret", "ca"),
-        on("direct", "direct").path("Prefix", "/", "secure-direct").annotation("ssl-passthrough", "true"),
+        on("direct", "direct")
+            .path("Prefix", "/", "secure-direct")
+            .annotation("ssl-passthrough", "true"),
     ];
     ingresses.map(|ingress| ingress.yaml()).concat()
 }
 
 #[test]
 fn converted_objects_respond_like_the_ingresses() {
-    let hosts =
-        ["shop", "www.shop", "alias", "api", "split", "secure", "direct"].map(|it| format!("{it}.example"));
+    let hosts = [
+        "shop", "www.shop", "alias", "api", "split", "secure", "direct",
+    ]
+    .map(|it| format!("{it}.example"));
     let (web, api, authority) = (describing("web"), describing("api"), Authority::new("test"));
     let secure = Backend::describing_tls(&authority.leaf(&["web.example"]).issue(), None);
-    let services = [("web", &web), ("api", &api), ("secure", &secure), ("secure-direct", &secure)];
-    let common = services.map(|(name, backend)| service(name, &[backend.address()])).concat()
+    let services = [
+        ("web", &web),
+        ("api", &api),
+        ("secure", &secure),
+        ("secure-direct", &secure),
+    ];
+    let common = services
+        .map(|(name, backend)| service(name, &[backend.address()]))
+        .concat()
         + USERS
-        + &secret("tls", &authority.leaf(&hosts.each_ref().map(String::as_str)).issue())
+        + &secret(
+            "tls",
+            &authority
+                .leaf(&hosts.each_ref().map(String::as_str))
+                .issue(),
+        )
         + &format!(
             "---\n{{apiVersion: v1, kind: Secret, metadata: {{name: ca}}, stringData: {{ca.crt: {:?}}}}}\n",
             authority.pem()
         )
-        + &object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller");
+        + &object(
+            "GatewayClass",
+            "portcullis",
+            "controllerName: portcullis.dev/gateway-controller",
+        );
     let output = convert(&(ingresses() + &common));
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     let converted = String::from_utf8(output.stdout).unwrap();
-    assert!(converted.contains("kind: BackendTLSPolicy") && !converted.contains("PRIVATE"), "{converted}");
+    assert!(
+        converted.contains("kind: BackendTLSPolicy") && !converted.contains("PRIVATE"),
+        "{converted}"
+    );
 
     let gateways = [ingresses(), converted.clone(), ingresses() + &converted].map(|routes| {
         let setup = Setup::new().setting("controller-class: k8s.io/ingress-nginx");
-        setup.setting("enable-ssl-passthrough: true").manifest(&common).manifest(routes).start()
+        setup
+            .setting("enable-ssl-passthrough: true")
+            .manifest(&common)
+            .manifest(routes)
+            .start()
     });
     let paths = "/ /0 /19 /19/ /docs /docs/a?b /admin /administrator /admin/public /admin/public/a /admin/publicity \
                  /denied /api /API/a/b?c /apis";
@@ -116,19 +159,34 @@ fn converted_objects_respond_like_the_ingresses() {
     ];
     let mut statuses = BTreeSet::new();
     for (host, is_tls) in hosts.iter().flat_map(|host| [(host, false), (host, true)]) {
-        let mut clients =
-            gateways.each_ref().map(|it| if is_tls { it.tls_client(host) } else { it.client() });
-        for (path, fields) in paths.split(' ').flat_map(|path| fields.map(|fields| (path, fields))) {
+        let mut clients = gateways.each_ref().map(|it| {
+            if is_tls {
+                it.tls_client(host)
+            } else {
+                it.client()
+            }
+        });
+        for (path, fields) in paths
+            .split(' ')
+            .flat_map(|path| fields.map(|fields| (path, fields)))
+        {
             let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n");
             let [before, after, beside] = clients.each_mut().map(|client| {
                 let response = client.ask(&request);
-                let mut names: BTreeSet<_> = response.fields.0.iter().map(|(name, _)| name.clone()).collect();
+                let mut names: BTreeSet<_> = response
+                    .fields
+                    .0
+                    .iter()
+                    .map(|(name, _)| name.clone())
+                    .collect();
                 // Browsers read these only in the response to a preflight request.
                 for name in ["allow-headers", "allow-methods", "max-age"] {
                     names.remove(&format!("access-control-{name}"));
                 }
                 // ingress-nginx sends none with the redirect of from-to-www-redirect.
-                names.retain(|name| name != "strict-transport-security" || *host != "www.shop.example");
+                names.retain(|name| {
+                    name != "strict-transport-security" || *host != "www.shop.example"
+                });
                 let certificate = is_tls.then(|| client.wire.certificate());
                 (
                     response.status,
@@ -141,7 +199,10 @@ fn converted_objects_respond_like_the_ingresses() {
             assert_eq!(beside, before, "TLS: {is_tls}, {request}");
             // Only the annotations of Ingresses apply to paths without a rule.
             let has_no_rule = after.2.contains("no route") && before.0 != 200;
-            assert!(after == before || has_no_rule, "TLS: {is_tls}, {request}{before:?}\n{after:?}");
+            assert!(
+                after == before || has_no_rule,
+                "TLS: {is_tls}, {request}{before:?}\n{after:?}"
+            );
             statuses.insert(before.0);
         }
     }
@@ -155,16 +216,23 @@ fn a_host_is_converted_completely_or_not_at_all() {
         Ingress::new("admin", "a.example")
             .path("Prefix", "/admin", "web")
             .annotation("auth-secret", "missing"),
-        Ingress::new("other", "b.example").path("Prefix", "/", "web").tls("not-in-the-input"),
+        Ingress::new("other", "b.example")
+            .path("Prefix", "/", "web")
+            .tls("not-in-the-input"),
     ];
     let output = convert(&ingresses.map(|ingress| ingress.yaml()).concat());
     let [objects, errors] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
     assert_eq!(output.status.code(), Some(1));
     assert!(
-        errors.starts_with("error: host a.example is not converted: auth-secret of Ingress default/admin"),
+        errors.starts_with(
+            "error: host a.example is not converted: auth-secret of Ingress default/admin"
+        ),
         "{errors}"
     );
-    assert!(objects.contains("not-in-the-input") && !objects.contains("a.example"), "{objects}");
+    assert!(
+        objects.contains("not-in-the-input") && !objects.contains("a.example"),
+        "{objects}"
+    );
 }
 
 #[test]
@@ -177,22 +245,45 @@ spec: {template: {spec: {containers: [{args: [/nginx-ingress-controller, --confi
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: nginx}, data: {force-ssl-redirect: 'true', proxy-body-size: 2k}}
 ";
-    let ingress = Ingress::new("web", "a.example").path("Prefix", "/", "web").yaml();
-    let output = convert(&(ingress.replace("spec:", "spec:\n  ingressClassName: nginx") + installation));
-    let objects: Vec<Value> = serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).unwrap();
+    let ingress = Ingress::new("web", "a.example")
+        .path("Prefix", "/", "web")
+        .yaml();
+    let output =
+        convert(&(ingress.replace("spec:", "spec:\n  ingressClassName: nginx") + installation));
+    let objects: Vec<Value> =
+        serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).unwrap();
     let expected = serde_json::json!({"portcullis.dev/force-ssl-redirect": "true", "portcullis.dev/proxy-body-size": "2048"});
-    assert_eq!(objects.last().map(|route| &route["metadata"]["annotations"]), Some(&expected), "{output:?}");
+    assert_eq!(
+        objects
+            .last()
+            .map(|route| &route["metadata"]["annotations"]),
+        Some(&expected),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn hosts_keep_the_default_certificate() {
-    let (web, pair) = (describing("web"), Authority::new("test").leaf(&["a.example"]).issue());
+    let (web, pair) = (
+        describing("web"),
+        Authority::new("test").leaf(&["a.example"]).issue(),
+    );
     let common = service("web", &[web.address()])
         + &secret("fallback", &pair)
-        + &object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller");
-    let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("null").yaml();
+        + &object(
+            "GatewayClass",
+            "portcullis",
+            "controllerName: portcullis.dev/gateway-controller",
+        );
+    let ingress = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .tls("null")
+        .yaml();
     let output = convert(&(ingress.clone() + &common));
-    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{output:?}"
+    );
     let converted = String::from_utf8(output.stdout).unwrap();
     let start = |routes: &str| {
         Setup::new()
@@ -204,16 +295,29 @@ fn hosts_keep_the_default_certificate() {
     let [before, after] = [&ingress, &converted].map(|routes| {
         let gateway = start(routes);
         let mut client = gateway.tls_client("a.example");
-        let statuses = [client.get("a.example", "/").status, gateway.client().get("a.example", "/").status];
+        let statuses = [
+            client.get("a.example", "/").status,
+            gateway.client().get("a.example", "/").status,
+        ];
         (statuses, client.wire.certificate())
     });
     assert_eq!((&after, before.0), (&before, [200, 308]));
 
     // Another option beside it could restrict access.
     let option = "portcullis.dev/default-certificate";
-    let line = converted.lines().find(|line| line.contains(option)).unwrap();
-    let stricter = converted.replace(line, &format!("{line}\n{}", line.replace(option, "a.example/mutual")));
-    assert!(start(&stricter).admin("/api/v1/diagnostics").contains("tls.options is not supported"));
+    let line = converted
+        .lines()
+        .find(|line| line.contains(option))
+        .unwrap();
+    let stricter = converted.replace(
+        line,
+        &format!("{line}\n{}", line.replace(option, "a.example/mutual")),
+    );
+    assert!(
+        start(&stricter)
+            .admin("/api/v1/diagnostics")
+            .contains("tls.options is not supported")
+    );
 }
 
 #[test]
@@ -221,14 +325,21 @@ fn problems_of_the_output_are_reported() {
     let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
     let output = convert(&ingress.yaml());
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && errors.contains("in the output: HTTPRoute default/a"), "{errors}");
+    assert!(
+        output.status.success() && errors.contains("in the output: HTTPRoute default/a"),
+        "{errors}"
+    );
 
     // The listener of an older Gateway conflicts with the converted one.
     let older = "---\n{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, \
                  metadata: {name: older, creationTimestamp: '2020-01-01T00:00:00Z'}, \
                  spec: {gatewayClassName: portcullis, listeners: [{name: http, protocol: HTTP, port: 80}]}}\n";
-    let output = convert(&(ingress.yaml() + &service("web", &[describing("web").address()]) + older));
+    let output =
+        convert(&(ingress.yaml() + &service("web", &[describing("web").address()]) + older));
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(errors.contains("error: in the output: Gateway portcullis/portcullis"), "{errors}");
+    assert!(
+        errors.contains("error: in the output: Gateway portcullis/portcullis"),
+        "{errors}"
+    );
     assert_eq!(output.status.code(), Some(1));
 }

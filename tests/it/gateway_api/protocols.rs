@@ -11,10 +11,17 @@ fn a_client_gets_the_first_certificate_of_a_listener_that_it_supports() {
     const ECDSA: u16 = 0x0403;
     const RSA: u16 = 0x0804;
     let authority = Authority::new("test");
-    let leaf = |name, serial, algorithm| authority.leaf(&[name]).serial(serial).algorithm(algorithm).issue();
+    let leaf = |name, serial, algorithm| {
+        authority
+            .leaf(&[name])
+            .serial(serial)
+            .algorithm(algorithm)
+            .issue()
+    };
     let references = "[{name: ec}, {name: other-ec}, {name: other-rsa}, {name: rsa}]";
-    let listener =
-        format!("{{name: https, protocol: HTTPS, port: 443, tls: {{certificateRefs: {references}}}}}");
+    let listener = format!(
+        "{{name: https, protocol: HTTPS, port: 443, tls: {{certificateRefs: {references}}}}}"
+    );
     let site = Plan::new()
         .file("edge.yaml", edge(&format!("listeners: [{listener}]")))
         .secret("ec", &leaf("a.test", 1, Algorithm::EcdsaP256))
@@ -22,22 +29,45 @@ fn a_client_gets_the_first_certificate_of_a_listener_that_it_supports() {
         .secret("other-rsa", &leaf("b.test", 3, Algorithm::Rsa))
         .secret("rsa", &leaf("a.test", 4, Algorithm::Rsa))
         .start();
-    for (name, serials) in [("a.test", [1, 4]), ("b.test", [2, 3]), ("unknown.test", [1, 4])] {
-        let served = |schemes: &[u16]| site.hello(Hello::new().name(name).schemes(schemes)).serial();
-        assert_eq!([served(&[RSA, ECDSA]), served(&[RSA])], serials.map(Some), "{name}");
+    for (name, serials) in [
+        ("a.test", [1, 4]),
+        ("b.test", [2, 3]),
+        ("unknown.test", [1, 4]),
+    ] {
+        let served = |schemes: &[u16]| {
+            site.hello(Hello::new().name(name).schemes(schemes))
+                .serial()
+        };
+        assert_eq!(
+            [served(&[RSA, ECDSA]), served(&[RSA])],
+            serials.map(Some),
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn a_port_with_an_app_protocol_over_tls_gets_no_plain_text() {
-    let (plain, secured) =
-        (backend("plain"), Backend::secured_echo(&Authority::new("test").leaf(&["web.example"]).issue()));
+    let (plain, secured) = (
+        backend("plain"),
+        Backend::secured_echo(&Authority::new("test").leaf(&["web.example"]).issue()),
+    );
     let cases = [
         ("kubernetes.io/wss", &secured, "", 200),
         ("HTTPS", &secured, "", 200),
         ("kubernetes.io/ws", &plain, "", 200),
-        ("https", &plain, "portcullis.dev/backend-protocol: HTTP", 200),
-        ("https", &secured, "portcullis.dev/proxy-ssl-name: web.example", 500),
+        (
+            "https",
+            &plain,
+            "portcullis.dev/backend-protocol: HTTP",
+            200,
+        ),
+        (
+            "https",
+            &secured,
+            "portcullis.dev/proxy-ssl-name: web.example",
+            500,
+        ),
     ];
     let objects = cases.iter().enumerate().map(|(at, (protocol, backend, annotations, _))| {
         let service = service(&format!("s{at}"), &[backend.address()]);
@@ -48,7 +78,15 @@ fn a_port_with_an_app_protocol_over_tls_gets_no_plain_text() {
     });
     let gateway = setup(&plain).manifest(String::from_iter(objects)).start();
     for (at, (protocol, .., status)) in cases.iter().enumerate() {
-        assert_eq!(gateway.client().get("a.example", &format!("/{at}")).status, *status, "{at}: {protocol}");
+        assert_eq!(
+            gateway.client().get("a.example", &format!("/{at}")).status,
+            *status,
+            "{at}: {protocol}"
+        );
     }
-    assert!(diagnostics(&gateway, "r4").concat().starts_with("UnsupportedProtocol"));
+    assert!(
+        diagnostics(&gateway, "r4")
+            .concat()
+            .starts_with("UnsupportedProtocol")
+    );
 }

@@ -6,7 +6,10 @@ use std::sync::Mutex;
 use super::*;
 
 fn post(gateway: &Gateway, path: &str, body: &str) -> u16 {
-    let head = format!("POST {path} HTTP/1.1\r\nHost: a.example\r\nContent-Length: {}\r\n\r\n", body.len());
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nHost: a.example\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
     gateway.client().ask(head + body).status
 }
 
@@ -14,8 +17,12 @@ fn post(gateway: &Gateway, path: &str, body: &str) -> u16 {
 fn failing() -> Backend {
     let seen = Mutex::new(HashMap::new());
     Backend::on_request(move |request, wire| {
-        let number =
-            *seen.lock().unwrap().entry(request.target.clone()).and_modify(|it| *it += 1).or_insert(1);
+        let number = *seen
+            .lock()
+            .unwrap()
+            .entry(request.target.clone())
+            .and_modify(|it| *it += 1)
+            .or_insert(1);
         let status = match request.target.split('/').collect::<Vec<_>>()[..] {
             [_, how, count, ..] if number <= count.parse::<u32>().unwrap() => how,
             _ => "200",
@@ -24,8 +31,9 @@ fn failing() -> Backend {
             "close" => {}
             "hang" => _ = wire.take_all(),
             _ => {
-                _ = wire
-                    .send(format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"))
+                _ = wire.send(format!(
+                    "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
+                ))
             }
         }
         After::Close
@@ -33,7 +41,12 @@ fn failing() -> Backend {
 }
 
 fn attempts(backend: &Backend, path: &str) -> Vec<Vec<u8>> {
-    backend.requests().into_iter().filter(|it| it.target == path).map(|it| it.body).collect()
+    backend
+        .requests()
+        .into_iter()
+        .filter(|it| it.target == path)
+        .map(|it| it.body)
+        .collect()
 }
 
 #[test]
@@ -41,40 +54,65 @@ fn listed_statuses_and_connection_errors_are_retried() {
     let web = failing();
     let rule = format!("{{retry: {{codes: [507], attempts: 2}}, {TO_WEB}}}");
     let gateway = setup(&web).manifest(http_route("web", &rule)).start();
-    for (path, status) in
-        [("/507/2", 200), ("/507/3", 507), ("/503/1", 503), ("/close/2", 200), ("/close/3", 502)]
-    {
-        assert_eq!(gateway.client().get("a.example", path).status, status, "{path}");
+    for (path, status) in [
+        ("/507/2", 200),
+        ("/507/3", 507),
+        ("/503/1", 503),
+        ("/close/2", 200),
+        ("/close/3", 502),
+    ] {
+        assert_eq!(
+            gateway.client().get("a.example", path).status,
+            status,
+            "{path}"
+        );
     }
-    assert_eq!(post(&gateway, "/close/1/post", "order"), 502, "the backend may have processed it");
+    assert_eq!(
+        post(&gateway, "/close/1/post", "order"),
+        502,
+        "the backend may have processed it"
+    );
 
     let largest = "x".repeat(64 << 10);
     assert_eq!(post(&gateway, "/507/2/largest", &largest), 200);
-    eventually("three equal bodies", || attempts(&web, "/507/2/largest") == [largest.as_bytes(); 3]);
+    eventually("three equal bodies", || {
+        attempts(&web, "/507/2/largest") == [largest.as_bytes(); 3]
+    });
     assert_eq!(post(&gateway, "/507/1/larger", &(largest + "x")), 507);
 }
 
 #[test]
 fn a_chunked_body_is_retried() {
     let web = failing();
-    let gateway =
-        setup(&web).manifest(http_route("web", &format!("{{retry: {{codes: [503]}}, {TO_WEB}}}"))).start();
-    let request =
-        "POST /503/1 HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n";
+    let gateway = setup(&web)
+        .manifest(http_route(
+            "web",
+            &format!("{{retry: {{codes: [503]}}, {TO_WEB}}}"),
+        ))
+        .start();
+    let request = "POST /503/1 HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n";
     assert_eq!(gateway.client().ask(request).status, 200);
     assert_eq!(attempts(&web, "/503/1"), [b"ab"; 2]);
 }
 
 #[test]
 fn a_retry_goes_to_another_endpoint_while_other_requests_advance_the_round_robin() {
-    let stalled = Backend::answering("HTTP/1.1 503 X\r\nContent-Length: 9\r\n\r\n", After::KeepAlive);
+    let stalled = Backend::answering(
+        "HTTP/1.1 503 X\r\nContent-Length: 9\r\n\r\n",
+        After::KeepAlive,
+    );
     let working = backend("working");
     let rule = "{retry: {codes: [503], backoff: 10ms}, backendRefs: [{name: both, port: 80}]}";
     let both = [stalled.address(), working.address()];
-    let gateway = setup(&working).service("both", &both).manifest(http_route("web", rule)).start();
+    let gateway = setup(&working)
+        .service("both", &both)
+        .manifest(http_route("web", rule))
+        .start();
     std::thread::scope(|scope| {
         for mut client in [(); 5].map(|()| gateway.client()) {
-            scope.spawn(move || (0..10).for_each(|_| assert_eq!(client.get("a.example", "/").status, 200)));
+            scope.spawn(move || {
+                (0..10).for_each(|_| assert_eq!(client.get("a.example", "/").status, 200))
+            });
         }
     });
     assert!(!stalled.requests().is_empty());
@@ -84,8 +122,14 @@ fn a_retry_goes_to_another_endpoint_while_other_requests_advance_the_round_robin
 fn a_retry_prefers_the_same_endpoint_to_an_unreachable_one() {
     let web = failing();
     let rule = "{retry: {codes: [503], backoff: 1ms}, backendRefs: [{name: both, port: 80}]}";
-    let both = [portcullis::testing::backend::refusing_address(), web.address()];
-    let gateway = setup(&web).service("both", &both).manifest(http_route("web", rule)).start();
+    let both = [
+        portcullis::testing::backend::refusing_address(),
+        web.address(),
+    ];
+    let gateway = setup(&web)
+        .service("both", &both)
+        .manifest(http_route("web", rule))
+        .start();
     for number in 0..4 {
         assert_eq!(post(&gateway, &format!("/503/1/{number}"), "order"), 200);
     }
@@ -120,20 +164,36 @@ fn mirrors_get_the_rewritten_request_with_its_body() {
             "{{type: RequestMirror, requestMirror: {{backendRef: {{name: {name}, port: 80}}, percent: {percent}}}}}"
         )
     };
-    let mirrors = [("never", 0), ("missing", 100), ("first", 100), ("second", 100)].map(mirror).join(", ");
-    let rewrite = "{type: URLRewrite, urlRewrite: {path: {type: ReplaceFullPath, replaceFullPath: /new}}}";
+    let mirrors = [
+        ("never", 0),
+        ("missing", 100),
+        ("first", 100),
+        ("second", 100),
+    ]
+    .map(mirror)
+    .join(", ");
+    let rewrite =
+        "{type: URLRewrite, urlRewrite: {path: {type: ReplaceFullPath, replaceFullPath: /new}}}";
     let gateway = setup(&web)
         .service("first", &[first.address()])
         .service("second", &[second.address()])
         .service("never", &[never.address()])
-        .manifest(http_route("web", &format!("{{filters: [{rewrite}, {mirrors}], {TO_WEB}}}")))
+        .manifest(http_route(
+            "web",
+            &format!("{{filters: [{rewrite}, {mirrors}], {TO_WEB}}}"),
+        ))
         .start();
     assert_eq!(post(&gateway, "/old?a", "order"), 200);
     for server in [&web, &first, &second] {
-        eventually("the request arrives", || attempts(server, "/new?a") == [b"order"]);
+        eventually("the request arrives", || {
+            attempts(server, "/new?a") == [b"order"]
+        });
     }
     assert_eq!(never.connections(), 0);
-    assert_eq!(diagnostics(&gateway, "web"), ["BackendNotFound: Service default/missing does not exist."]);
+    assert_eq!(
+        diagnostics(&gateway, "web"),
+        ["BackendNotFound: Service default/missing does not exist."]
+    );
 }
 
 #[test]
@@ -145,11 +205,16 @@ fn expressions_match_whole_paths_and_invalid_rules_close_only_their_own() {
          {{matches: [{{path: {{value: /filtered}}}}], filters: [{{type: ExtensionRef}}], {TO_WEB}}},
          {{matches: [{{path: {{type: Exact, value: /items/0}}}}, {{path: {{value: /}}}}], {TO_WEB}}}"
     );
-    let gateway =
-        setup(&web).service("items", &[items.address()]).manifest(http_route("web", &rules)).start();
+    let gateway = setup(&web)
+        .service("items", &[items.address()])
+        .manifest(http_route("web", &rules))
+        .start();
     for (expected, paths) in [
         ("200 items", &["/item", "/items/12?a", "/items/%31"][..]),
-        ("200 web", &["/", "/items/0", "/items/12/a", "/Items/12", "/a/item"]),
+        (
+            "200 web",
+            &["/", "/items/0", "/items/12/a", "/Items/12", "/a/item"],
+        ),
         ("500", &["/admin/a", "/filtered/a"]),
     ] {
         for path in paths {
@@ -171,7 +236,10 @@ fn the_route_with_the_more_specific_hostname_takes_precedence() {
             &edge("listeners: [{name: http, protocol: HTTP, port: 80, hostname: a.example}]"),
         )
         .service("exact", &[exact.address()])
-        .manifest(http_route("any", &format!("{{matches: [{{path: {{value: /a/b}}}}, {{}}], {TO_WEB}}}")))
+        .manifest(http_route(
+            "any",
+            &format!("{{matches: [{{path: {{value: /a/b}}}}, {{}}], {TO_WEB}}}"),
+        ))
         .manifest(object("HTTPRoute", "specific", specific))
         .start();
     assert_eq!(get(&mut gateway.client(), "a.example", "/a/b"), "200 exact");

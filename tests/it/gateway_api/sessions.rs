@@ -13,8 +13,10 @@ struct Visitor(String);
 
 impl Visitor {
     fn get(&mut self, client: &mut Client, path: &str) -> String {
-        let response =
-            client.ask(format!("GET {path} HTTP/1.1\r\nHost: a.example\r\nCookie: a=b; {}\r\n\r\n", self.0));
+        let response = client.ask(format!(
+            "GET {path} HTTP/1.1\r\nHost: a.example\r\nCookie: a=b; {}\r\n\r\n",
+            self.0
+        ));
         if let Some(cookie) = response.field("set-cookie") {
             self.0 = cookie.split(';').next().unwrap().into();
         }
@@ -34,7 +36,8 @@ fn visitors(client: &mut Client, count: usize) -> BTreeMap<String, Visitor> {
 }
 
 fn weighted(old: u32, new: u32) -> String {
-    let backends = format!("{{name: old, port: 80, weight: {old}}}, {{name: new, port: 80, weight: {new}}}");
+    let backends =
+        format!("{{name: old, port: 80, weight: {old}}}, {{name: new, port: 80, weight: {new}}}");
     http_route(STICKY, &format!("{{backendRefs: [{backends}]}}"))
 }
 
@@ -42,7 +45,10 @@ fn weighted(old: u32, new: u32) -> String {
 fn a_session_keeps_its_backend_while_that_has_endpoints() {
     let (old, new) = (backend("old"), backend("new"));
     let gateway = setup(&old)
-        .named("old.yaml", &crate::manifests::service("old", &[old.address()]))
+        .named(
+            "old.yaml",
+            &crate::manifests::service("old", &[old.address()]),
+        )
         .service("new", &[new.address()])
         .named("route.yaml", &weighted(1, 1))
         .start();
@@ -57,7 +63,9 @@ fn a_session_keeps_its_backend_while_that_has_endpoints() {
 
     let marker = http_route("marker", "{matches: [{path: {value: /marker}}]}");
     gateway.write("route.yaml", &(weighted(0, 1) + &marker));
-    eventually("the new weights", || client.get("a.example", "/marker").status == 500);
+    eventually("the new weights", || {
+        client.get("a.example", "/marker").status == 500
+    });
     assert_unmoved(client);
     (0..20).for_each(|_| assert_eq!(Visitor::default().get(client, "/"), "new"));
 
@@ -70,7 +78,8 @@ fn a_session_keeps_its_backend_while_that_has_endpoints() {
 fn backends_with_one_service_and_rules_with_one_cookie_keep_their_sessions() {
     let [web, one, two] = ["web", "one", "two"].map(backend);
     let variant = |name| {
-        let header = format!("responseHeaderModifier: {{set: [{{name: x-variant, value: {name}}}]}}");
+        let header =
+            format!("responseHeaderModifier: {{set: [{{name: x-variant, value: {name}}}]}}");
         format!("{{name: web, port: 80, filters: [{{type: ResponseHeaderModifier, {header}}}]}}")
     };
     let rules = format!(
@@ -88,7 +97,10 @@ fn backends_with_one_service_and_rules_with_one_cookie_keep_their_sessions() {
     for (page, mut visitor) in visitors(client, 2) {
         let api = visitor.get(client, "/api");
         for _ in 0..20 {
-            assert_eq!(["/", "/", "/api"].map(|path| visitor.get(client, path)), [&*page, &*page, &*api]);
+            assert_eq!(
+                ["/", "/", "/api"].map(|path| visitor.get(client, path)),
+                [&*page, &*page, &*api]
+            );
         }
     }
 }
@@ -119,15 +131,23 @@ fn session_persistence_keeps_the_endpoint_by_cookie_or_header() {
         ("/header", "", ""),
     ] {
         let first = client.get("a.example", path);
-        let (set, sent) =
-            if path == "/header" { ("x-session", "x-session") } else { ("set-cookie", "cookie") };
+        let (set, sent) = if path == "/header" {
+            ("x-session", "x-session")
+        } else {
+            ("set-cookie", "cookie")
+        };
         let value = first.field(set).unwrap();
         assert!(value.starts_with(start) && value.ends_with(end), "{value}");
         let token = value.split(';').next().unwrap();
         for _ in 0..10 {
-            let next =
-                client.ask(format!("GET {path} HTTP/1.1\r\nHost: a.example\r\n{sent}: {token}\r\n\r\n"));
-            assert_eq!((next.text(), next.field(set)), (first.text(), None), "{path}");
+            let next = client.ask(format!(
+                "GET {path} HTTP/1.1\r\nHost: a.example\r\n{sent}: {token}\r\n\r\n"
+            ));
+            assert_eq!(
+                (next.text(), next.field(set)),
+                (first.text(), None),
+                "{path}"
+            );
         }
     }
     let without = client.get("a.example", "/invalid");

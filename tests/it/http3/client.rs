@@ -51,7 +51,9 @@ impl Http3 {
     }
 
     pub async fn with(address: SocketAddr, sni: &str, config: ClientConfig) -> Self {
-        let mut client = Self::handshake(address, sni, config).await.expect("a handshake");
+        let mut client = Self::handshake(address, sni, config)
+            .await
+            .expect("a handshake");
         client.open_uni(&control(&[])).await;
         client
     }
@@ -73,7 +75,12 @@ impl Http3 {
     ) -> Result<Self, ConnectionError> {
         let endpoint = Endpoint::client((source, 0).into()).unwrap();
         let quic = soon(endpoint.connect_with(config, address, sni).unwrap()).await?;
-        Ok(Self { quic, endpoint, own_streams: Vec::new(), control: None })
+        Ok(Self {
+            quic,
+            endpoint,
+            own_streams: Vec::new(),
+            control: None,
+        })
     }
 
     pub async fn open_uni(&mut self, bytes: &[u8]) -> &mut SendStream {
@@ -85,7 +92,9 @@ impl Http3 {
 
     /// Continues from a new port of this loopback address.
     pub fn move_to(&self, ip: &str) {
-        self.endpoint.rebind(UdpSocket::bind((ip, 0)).unwrap()).unwrap();
+        self.endpoint
+            .rebind(UdpSocket::bind((ip, 0)).unwrap())
+            .unwrap();
     }
 
     /// Leaves the stream open. The gateway may stop it before all bytes are sent.
@@ -102,7 +111,9 @@ impl Http3 {
     }
 
     pub async fn get(&self, host: &str, path: &str) -> Response {
-        self.ask(&head("GET", host, path, &[])).await.expect("a response")
+        self.ask(&head("GET", host, path, &[]))
+            .await
+            .expect("a response")
     }
 
     /// Waits for GOAWAY frame number `index`, and returns its stream ID. Cancel-safe.
@@ -112,8 +123,11 @@ impl Http3 {
 
     pub async fn setting(&mut self, id: u64) -> Option<u64> {
         let mut payload = &self.control_frame(SETTINGS, 0).await[..];
-        let mut settings = std::iter::from_fn(|| take_integer(&mut payload).zip(take_integer(&mut payload)));
-        settings.find(|(known, _)| *known == id).map(|(_, value)| value)
+        let mut settings =
+            std::iter::from_fn(|| take_integer(&mut payload).zip(take_integer(&mut payload)));
+        settings
+            .find(|(known, _)| *known == id)
+            .map(|(_, value)| value)
     }
 
     async fn control_frame(&mut self, wanted: u64, index: usize) -> Vec<u8> {
@@ -126,7 +140,13 @@ impl Http3 {
             if let Some((_, payload)) = all.filter(|(kind, _)| *kind == wanted).nth(index) {
                 return payload.to_vec();
             }
-            received.extend(soon(stream.read_chunk(100, true)).await.unwrap().unwrap().bytes);
+            received.extend(
+                soon(stream.read_chunk(100, true))
+                    .await
+                    .unwrap()
+                    .unwrap()
+                    .bytes,
+            );
         }
     }
 
@@ -146,7 +166,9 @@ impl Drop for Http3 {
 }
 
 pub async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TEST_TIMEOUT, future).await.expect("no timeout")
+    tokio::time::timeout(TEST_TIMEOUT, future)
+        .await
+        .expect("no timeout")
 }
 
 pub fn reset(code: u32) -> ReadError {
@@ -174,14 +196,24 @@ pub fn control(more: &[u8]) -> Vec<u8> {
 
 pub fn block(fields: &[(&str, &str)]) -> Vec<u8> {
     let mut block = vec![0, 0];
-    fields.iter().for_each(|(name, value)| qpack::encode_field(name, value.as_bytes(), false, &mut block));
+    fields
+        .iter()
+        .for_each(|(name, value)| qpack::encode_field(name, value.as_bytes(), false, &mut block));
     frame(HEADERS, &block)
 }
 
 pub fn head(method: &str, host: &str, path: &str, fields: &[(&str, &str)]) -> Vec<u8> {
     block(
-        &[&[(":method", method), (":scheme", "https"), (":authority", host), (":path", path)], fields]
-            .concat(),
+        &[
+            &[
+                (":method", method),
+                (":scheme", "https"),
+                (":authority", host),
+                (":path", path),
+            ],
+            fields,
+        ]
+        .concat(),
     )
 }
 
@@ -218,8 +250,14 @@ pub fn parse(bytes: &[u8]) -> Response {
 }
 
 fn decode(block: &[u8]) -> Fields {
-    let (mut decoder, text) =
-        (qpack::Decoder::new(block).unwrap(), |it: &[u8]| String::from_utf8_lossy(it).into());
-    let next = || decoder.next_field().unwrap().map(|(name, value)| (text(name), text(value)));
+    let (mut decoder, text) = (qpack::Decoder::new(block).unwrap(), |it: &[u8]| {
+        String::from_utf8_lossy(it).into()
+    });
+    let next = || {
+        decoder
+            .next_field()
+            .unwrap()
+            .map(|(name, value)| (text(name), text(value)))
+    };
     Fields(std::iter::from_fn(next).collect())
 }

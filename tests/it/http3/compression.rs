@@ -24,7 +24,9 @@ struct Decompressor {
 impl CertDecompressor for Decompressor {
     fn decompress(&self, input: &[u8], output: &mut [u8]) -> Result<(), DecompressionFailed> {
         self.was_used.store(true, Ordering::Relaxed);
-        brotli::Decompressor::new(input, 4096).read_exact(output).map_err(|_| DecompressionFailed)
+        brotli::Decompressor::new(input, 4096)
+            .read_exact(output)
+            .map_err(|_| DecompressionFailed)
     }
 
     fn algorithm(&self) -> CertificateCompressionAlgorithm {
@@ -34,18 +36,32 @@ impl CertDecompressor for Decompressor {
 
 /// Whether the gateway sends `pair`, and whether it compresses the message.
 async fn handshake(gateway: &Gateway, pair: &PemPair) -> (bool, bool) {
-    let (mut tls, decompressor) = (client_config(&[]), &*Box::leak(Box::<Decompressor>::default()));
+    let (mut tls, decompressor) = (
+        client_config(&[]),
+        &*Box::leak(Box::<Decompressor>::default()),
+    );
     tls.alpn_protocols = vec![b"h3".to_vec()];
     tls.cert_decompressors = vec![decompressor];
     let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
     let client = Http3::with(gateway.https, HOST, config).await;
-    let chain = client.quic.peer_identity().unwrap().downcast::<Vec<CertificateDer<'_>>>().unwrap();
-    (chain[0] == pair.parse().certified.cert[0], decompressor.was_used.load(Ordering::Relaxed))
+    let chain = client
+        .quic
+        .peer_identity()
+        .unwrap()
+        .downcast::<Vec<CertificateDer<'_>>>()
+        .unwrap();
+    (
+        chain[0] == pair.parse().certified.cert[0],
+        decompressor.was_used.load(Ordering::Relaxed),
+    )
 }
 
 #[tokio::test]
 async fn later_handshakes_get_the_current_chain_compressed() {
-    let (backend, authority) = (Backend::echo(), Authority::new("root").intermediate("issuer"));
+    let (backend, authority) = (
+        Backend::echo(),
+        Authority::new("root").intermediate("issuer"),
+    );
     let [first, second] = [1, 2].map(|serial| authority.leaf(&[HOST]).serial(serial).issue());
     let gateway = Setup::new()
         .setting("use-http3: true")
@@ -55,7 +71,9 @@ async fn later_handshakes_get_the_current_chain_compressed() {
         .start();
     let until_compressed = async |pair| {
         let waiting = async { while handshake(&gateway, pair).await != (true, true) {} };
-        tokio::time::timeout(TEST_TIMEOUT, waiting).await.expect("a compressed chain");
+        tokio::time::timeout(TEST_TIMEOUT, waiting)
+            .await
+            .expect("a compressed chain");
     };
     assert_eq!(handshake(&gateway, &first).await, (true, false));
     until_compressed(&first).await;

@@ -33,13 +33,22 @@ async fn header_blocks() {
     let gateway = start(&backend, &[]);
     let client = connect(&gateway).await;
     for (request, status) in [
-        (head("GET", HOST, "/", &[("cookie", &"a".repeat(60_000))]), 200),
-        (head("GET", HOST, "/", &[("cookie", &"a".repeat(70_000))]), 431),
+        (
+            head("GET", HOST, "/", &[("cookie", &"a".repeat(60_000))]),
+            200,
+        ),
+        (
+            head("GET", HOST, "/", &[("cookie", &"a".repeat(70_000))]),
+            431,
+        ),
         (head("GET", HOST, "/", &[("a", "b"); 100]), 200),
         (head("GET", HOST, "/", &[("a", "b"); 101]), 431),
         // Only announced, and small before decoding.
         ([integer(HEADERS), integer(1 << 40)].concat(), 431),
-        (frame(HEADERS, &[&[0, 0], &[0xc0 | 58; 1000][..]].concat()), 431),
+        (
+            frame(HEADERS, &[&[0, 0], &[0xc0 | 58; 1000][..]].concat()),
+            431,
+        ),
     ] {
         assert_eq!(client.ask(&request).await.unwrap().status, status);
     }
@@ -53,12 +62,24 @@ async fn incomplete_header_blocks() {
     let ordinary = head("GET", HOST, "/", &[("cookie", &"a".repeat(12_000))]);
     for _ in 0..2 {
         let responses = join_all((0..128).map(|_| client.ask(&ordinary))).await;
-        assert!(responses.into_iter().all(|response| response.unwrap().status == 200));
+        assert!(
+            responses
+                .into_iter()
+                .all(|response| response.unwrap().status == 200)
+        );
     }
     let large = head("GET", HOST, "/", &[("cookie", &"a".repeat(60_000))]);
     let (_open, responses): (Vec<_>, Vec<_>) =
-        join_all((0..40).map(|_| client.begin(&large[..60_000]))).await.into_iter().unzip();
-    let (first, ..) = select_all(responses.into_iter().map(|response| receive(response).boxed())).await;
+        join_all((0..40).map(|_| client.begin(&large[..60_000])))
+            .await
+            .into_iter()
+            .unzip();
+    let (first, ..) = select_all(
+        responses
+            .into_iter()
+            .map(|response| receive(response).boxed()),
+    )
+    .await;
     assert_eq!(first.unwrap_err(), reset(REQUEST_REJECTED));
 }
 
@@ -70,7 +91,12 @@ async fn concurrent_streams() {
     let open = join_all((0..3).map(|_| client.begin(&request))).await;
     assert!(client.quic.open_bi().now_or_never().is_none());
     drop(open);
-    assert!(join_all((0..50).map(|_| client.get(HOST, "/"))).await.iter().all(|it| it.status == 200));
+    assert!(
+        join_all((0..50).map(|_| client.get(HOST, "/")))
+            .await
+            .iter()
+            .all(|it| it.status == 200)
+    );
 }
 
 #[tokio::test]
@@ -78,24 +104,50 @@ async fn frames_and_streams_without_content() {
     let backend = Backend::echo();
     let gateway = start(&backend, &[]);
     let post = |body: Vec<u8>| [head("POST", HOST, "/", &[]), body].concat();
-    for flood in
-        [frame(DATA, b"").repeat(5000), frame(RESERVED, b"").repeat(5000), frame(RESERVED, &vec![0; 5 << 20])]
-    {
+    for flood in [
+        frame(DATA, b"").repeat(5000),
+        frame(RESERVED, b"").repeat(5000),
+        frame(RESERVED, &vec![0; 5 << 20]),
+    ] {
         let client = connect(&gateway).await;
         let _open = client.begin(&post(flood)).await;
         assert_eq!(client.closed().await, EXCESSIVE_LOAD);
     }
     let stream = |kind, byte, count| [vec![kind], vec![byte; count]].concat();
     let frames = control(&frame(RESERVED, b"").repeat(5000));
-    for flood in [frames, stream(2, 0x20, 5000), stream(3, 0x40, 5000), stream(0x21, 0, 5 << 20)] {
-        let mut client = Http3::handshake(gateway.https, HOST, config(None)).await.unwrap();
+    for flood in [
+        frames,
+        stream(2, 0x20, 5000),
+        stream(3, 0x40, 5000),
+        stream(0x21, 0, 5 << 20),
+    ] {
+        let mut client = Http3::handshake(gateway.https, HOST, config(None))
+            .await
+            .unwrap();
         client.open_uni(&flood).await;
         assert_eq!(client.closed().await, EXCESSIVE_LOAD);
     }
     let client = connect(&gateway).await;
-    let greased = post([frame(RESERVED, b"grease"), frame(DATA, b"")].concat().repeat(5));
-    assert!(join_all((0..300).map(|_| client.ask(&greased))).await.iter().all(Result::is_ok));
-    assert_eq!(client.ask(&post(frame(DATA, b"a").repeat(5000))).await.unwrap().body.len(), 5000);
+    let greased = post(
+        [frame(RESERVED, b"grease"), frame(DATA, b"")]
+            .concat()
+            .repeat(5),
+    );
+    assert!(
+        join_all((0..300).map(|_| client.ask(&greased)))
+            .await
+            .iter()
+            .all(Result::is_ok)
+    );
+    assert_eq!(
+        client
+            .ask(&post(frame(DATA, b"a").repeat(5000)))
+            .await
+            .unwrap()
+            .body
+            .len(),
+        5000
+    );
 }
 
 #[tokio::test]
@@ -104,11 +156,18 @@ async fn cancelled_and_malformed_requests() {
     let gateway = start(&backend, &["access-log: false"]);
     for is_malformed in [false, true] {
         let client = connect(&gateway).await;
-        let request = head("GET", HOST, if is_malformed { "" } else { "/cancelled" }, &[]);
+        let request = head(
+            "GET",
+            HOST,
+            if is_malformed { "" } else { "/cancelled" },
+            &[],
+        );
         let waste = async |count| {
             let mut responses = Vec::new();
             for _ in 0..count {
-                let Ok((mut stream, response)) = client.quic.open_bi().await else { return };
+                let Ok((mut stream, response)) = client.quic.open_bi().await else {
+                    return;
+                };
                 let _ = stream.write_all(&request).await;
                 responses.extend(is_malformed.then_some(response));
             }
@@ -123,10 +182,15 @@ async fn cancelled_and_malformed_requests() {
 #[tokio::test]
 async fn slow_heads_and_bodies() {
     let backend = Backend::echo();
-    let gateway = start(&backend, &["client-header-timeout: 3s", "client-body-timeout: 1s"]);
+    let gateway = start(
+        &backend,
+        &["client-header-timeout: 3s", "client-body-timeout: 1s"],
+    );
     let (client, request) = (connect(&gateway).await, head("POST", HOST, "/", &[]));
-    let ((_head, to_head), (_body, to_body)) =
-        (client.begin(&request[..9]).await, client.begin(&request).await);
+    let ((_head, to_head), (_body, to_body)) = (
+        client.begin(&request[..9]).await,
+        client.begin(&request).await,
+    );
     assert_eq!(receive(to_body).await.unwrap().status, 408);
     assert_eq!(receive(to_head).await.unwrap_err(), reset(REQUEST_REJECTED));
     assert_eq!(client.get(HOST, "/").await.status, 200);
@@ -139,18 +203,31 @@ async fn slow_readers() {
     let client = Http3::with(gateway.https, HOST, with_window(16)).await;
     for method in ["GET", "HEAD"] {
         let (_, mut response) = client.begin(&head(method, HOST, "/", &[])).await;
-        assert_eq!(soon(response.received_reset()).await, Ok(Some(REQUEST_CANCELLED.into())));
+        assert_eq!(
+            soon(response.received_reset()).await,
+            Ok(Some(REQUEST_CANCELLED.into()))
+        );
     }
     let backend = Backend::echo();
     let gateway = start(&backend, &[]);
-    assert_eq!(Http3::with(gateway.https, HOST, with_window(16)).await.get(HOST, "/").await.text(), "GET /");
+    assert_eq!(
+        Http3::with(gateway.https, HOST, with_window(16))
+            .await
+            .get(HOST, "/")
+            .await
+            .text(),
+        "GET /"
+    );
 }
 
 #[tokio::test]
 async fn downloads_take_turns() {
     let backend = endless();
     let gateway = start(&backend, &[]);
-    let (client, waiting) = (Http3::with(gateway.https, HOST, with_window(u32::MAX)).await, Cell::new(6));
+    let (client, waiting) = (
+        Http3::with(gateway.https, HOST, with_window(u32::MAX)).await,
+        Cell::new(6),
+    );
     let download = async |_| {
         let (_, mut response) = client.begin(&head("GET", HOST, "/", &[])).await;
         let mut buffer = vec![0; 1 << 20];
@@ -201,7 +278,10 @@ async fn many_handshakes_or_the_setting_cause_retries() {
     for (setting, accepted) in [("max-handshakes: 8", 4), ("quic-retry: true", 0)] {
         let gateway = start(&backend, &[setting, "tls-handshake-timeout: 60s"]);
         let clients: Vec<_> = (0..20).map(|_| Packets::hello(gateway.https)).collect();
-        assert_eq!(clients.iter().filter(|client| !client.gets_retry()).count(), accepted);
+        assert_eq!(
+            clients.iter().filter(|client| !client.gets_retry()).count(),
+            accepted
+        );
         assert_eq!(connect(&gateway).await.get(HOST, "/").await.status, 200);
     }
 }
@@ -212,19 +292,25 @@ fn an_open_connection_does_not_wait_for_a_wave_of_handshakes() {
     let mut open = Packets::ready_for(gateway.https, ONE_RTT);
     let wave: Vec<_> = (0..48).map(|_| open.sibling()).collect();
     gateway.frozen(|| {
-        wave.into_iter().for_each(|client| _ = client.with_message_sent(INITIAL));
+        wave.into_iter()
+            .for_each(|client| _ = client.with_message_sent(INITIAL));
         // An unknown frame, whose answer is easy to find.
         open.send(ONE_RTT, 0, &[0x3f]);
     });
     assert!(open.closed().is_some());
-    assert!(open.server_ids.len() < 24, "{} handshakes came first", open.server_ids.len());
+    assert!(
+        open.server_ids.len() < 24,
+        "{} handshakes came first",
+        open.server_ids.len()
+    );
 }
 
 #[tokio::test]
 async fn a_wave_of_clients_is_served() {
     let backend = Backend::echo();
     let gateway = start(&backend, &[]);
-    let statuses = join_all((0..150).map(|_| async { connect(&gateway).await.get(HOST, "/").await.status }));
+    let statuses =
+        join_all((0..150).map(|_| async { connect(&gateway).await.get(HOST, "/").await.status }));
     assert_eq!(statuses.await, [200; 150]);
 }
 
@@ -233,8 +319,7 @@ async fn an_unfinished_handshake_times_out_and_amplifies_at_most_threefold() {
     let backend = Backend::echo();
     let gateway = start(&backend, &["tls-handshake-timeout: 4s"]);
     let client = Packets::hello(gateway.https);
-    let timeouts =
-        r#"portcullis_tls_handshake_failures_total{reason="timeout",cause="timeout",host="a.example"}"#;
+    let timeouts = r#"portcullis_tls_handshake_failures_total{reason="timeout",cause="timeout",host="a.example"}"#;
     eventually_async("the timeout", async || gateway.metric(timeouts) == 1.0).await;
     // The datagram that reaches the limit is sent completely.
     assert!((1..=3 * client.sent + 1200).contains(&client.queued_bytes()));

@@ -39,11 +39,23 @@ pub struct Packets {
 
 /// An empty `initial_source_connection_id`, and room for the control stream of the server.
 pub fn parameters() -> Vec<u8> {
-    [frame(0xf, &[]), frame(4, &[63]), frame(7, &[63]), frame(9, &[3])].concat()
+    [
+        frame(0xf, &[]),
+        frame(4, &[63]),
+        frame(7, &[63]),
+        frame(9, &[3]),
+    ]
+    .concat()
 }
 
 pub fn crypto(offset: usize, data: &[u8]) -> Vec<u8> {
-    [&[6], &integer(offset as u64)[..], &integer(data.len() as u64), data].concat()
+    [
+        &[6],
+        &integer(offset as u64)[..],
+        &integer(data.len() as u64),
+        data,
+    ]
+    .concat()
 }
 
 impl Packets {
@@ -53,11 +65,16 @@ impl Packets {
         socket.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let config = Arc::new(client_config(&[protocol]));
         let mut tls =
-            ClientConnection::new(config, Version::V1, HOST.try_into().unwrap(), parameters).unwrap();
+            ClientConnection::new(config, Version::V1, HOST.try_into().unwrap(), parameters)
+                .unwrap();
         let mut message = Vec::new();
         tls.write_hs(&mut message);
         let server_id = fastrand::u64(..).to_be_bytes().to_vec();
-        let suite = TLS13_AES_128_GCM_SHA256.tls13().unwrap().quic_suite().unwrap();
+        let suite = TLS13_AES_128_GCM_SHA256
+            .tls13()
+            .unwrap()
+            .quic_suite()
+            .unwrap();
         let keys = vec![suite.keys(&server_id, Side::Client, Version::V1)];
         let (received, server_ids, number, sent, is_confirmed, close_code) = Default::default();
         Self {
@@ -83,7 +100,10 @@ impl Packets {
     /// Another client on the same socket, which shows the order of the server's packets.
     pub fn sibling(&self) -> Self {
         let socket = self.socket.try_clone().unwrap();
-        Self { socket, ..Self::new(self.socket.peer_addr().unwrap(), "h3", parameters()) }
+        Self {
+            socket,
+            ..Self::new(self.socket.peer_addr().unwrap(), "h3", parameters())
+        }
     }
 
     /// Continues the handshake until the server reads packets of `space`.
@@ -116,10 +136,15 @@ impl Packets {
         packet[0] ^= flipped;
         packet.extend(self.number.to_be_bytes());
         let (keys, mut payload) = (&self.keys[space].local, frames.to_vec());
-        let tag = keys.packet.encrypt_in_place(self.number.into(), &packet, &mut payload).unwrap();
+        let tag = keys
+            .packet
+            .encrypt_in_place(self.number.into(), &packet, &mut payload)
+            .unwrap();
         payload.extend(tag.as_ref());
         let (start, number) = packet.split_last_chunk_mut::<4>().unwrap();
-        keys.header.encrypt_in_place(&payload[..16], &mut start[0], number).unwrap();
+        keys.header
+            .encrypt_in_place(&payload[..16], &mut start[0], number)
+            .unwrap();
         self.sent += self.socket.send(&[packet, payload].concat()).unwrap();
         self.number += 1;
     }
@@ -144,7 +169,9 @@ impl Packets {
     fn receive_until(&mut self, is_done: impl Fn(&Self) -> bool) {
         let mut datagram = [0; 2048];
         while !is_done(self) && self.close_code.is_none() {
-            let Ok(length) = self.socket.recv(&mut datagram) else { return };
+            let Ok(length) = self.socket.recv(&mut datagram) else {
+                return;
+            };
             let mut rest = &datagram[..length];
             while self.read_packet(&mut rest).is_some() {}
         }
@@ -168,13 +195,23 @@ impl Packets {
             length = take_integer(rest)? as usize;
         }
         let mut header = start[..start.len() - rest.len()].to_vec();
-        let (keys, mut payload) = (&self.keys.get(space)?.remote, rest.split_off(..length)?.to_vec());
+        let (keys, mut payload) = (
+            &self.keys.get(space)?.remote,
+            rest.split_off(..length)?.to_vec(),
+        );
         let (number, sample) = payload.split_at_mut(4);
-        keys.header.decrypt_in_place(&sample[..16], &mut header[0], number).ok()?;
+        keys.header
+            .decrypt_in_place(&sample[..16], &mut header[0], number)
+            .ok()?;
         let (number, payload) = payload.split_at_mut(usize::from(header[0] & 3) + 1);
         header.extend(&*number);
-        let number = number.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
-        let mut frames = keys.packet.decrypt_in_place(number, &header, payload).ok()?;
+        let number = number
+            .iter()
+            .fold(0, |number, byte| number << 8 | u64::from(*byte));
+        let mut frames = keys
+            .packet
+            .decrypt_in_place(number, &header, payload)
+            .ok()?;
         while self.read_frame(space, &mut frames).is_some() {}
         Some(())
     }

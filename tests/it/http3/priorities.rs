@@ -23,7 +23,9 @@ async fn connect(gateway: &Gateway) -> Http3 {
 
 /// Reads 200 KB per second, and adds the bytes to `count`.
 async fn download(client: &Http3, length: usize, fields: &[(&str, &str)], count: &Cell<usize>) {
-    let (request, mut response) = client.begin(&head("GET", HOST, &format!("/{length}"), fields)).await;
+    let (request, mut response) = client
+        .begin(&head("GET", HOST, &format!("/{length}"), fields))
+        .await;
     drop(request);
     let mut buffer = [0; 8192];
     while let Some(read) = response.read(&mut buffer).await.unwrap() {
@@ -52,7 +54,11 @@ async fn an_urgent_response_overtakes_a_download() {
                 std::future::pending().await
             } => {}
         }
-        assert!(other.get() < 256 * 1024, "{} bytes of the download", other.get());
+        assert!(
+            other.get() < 256 * 1024,
+            "{} bytes of the download",
+            other.get()
+        );
     }
 }
 
@@ -62,6 +68,9 @@ async fn responses_that_wait_for_their_turn_do_not_time_out() {
     let gateway = start(&backend, &["client-body-timeout: 3s"]);
     let mut client = connect(&gateway).await;
     client.open_uni(&control(&[])).await;
-    join_all((0..20).map(async |_| download(&client, 80_000, &[("priority", "u=3")], &Cell::new(0)).await))
-        .await;
+    join_all(
+        (0..20)
+            .map(async |_| download(&client, 80_000, &[("priority", "u=3")], &Cell::new(0)).await),
+    )
+    .await;
 }

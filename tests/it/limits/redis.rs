@@ -27,10 +27,18 @@ impl Redis {
         let ([address], folder) = (ports::free_addresses(), tempfile::tempdir().unwrap());
         let settings = settings.replace("PORT", &address.port().to_string());
         let settings = format!("bind 127.0.0.1\nsave ''\n{settings}\n");
-        for (name, content) in files.iter().copied().chain([("redis.conf", settings.as_str())]) {
+        for (name, content) in files
+            .iter()
+            .copied()
+            .chain([("redis.conf", settings.as_str())])
+        {
             fs::write(folder.path().join(name), content).unwrap();
         }
-        Self { address, process: spawn(&folder, address), folder }
+        Self {
+            address,
+            process: spawn(&folder, address),
+            folder,
+        }
     }
 
     /// The kernel still accepts connections.
@@ -54,15 +62,20 @@ impl Redis {
 
     pub fn call(&self, command: &[&str]) -> String {
         let mut client = Command::new(required::program("redis-cli", "redis-tools"));
-        let output = client.args(["-p", &self.address.port().to_string()]).args(command).output().unwrap();
+        let output = client
+            .args(["-p", &self.address.port().to_string()])
+            .args(command)
+            .output()
+            .unwrap();
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 }
 
 fn spawn(folder: &TempDir, address: SocketAddr) -> Process {
     let mut server = Command::new(required::program("redis-server", "redis-server"));
-    let is_sentinel =
-        fs::read_to_string(folder.path().join("redis.conf")).unwrap().contains("sentinel monitor");
+    let is_sentinel = fs::read_to_string(folder.path().join("redis.conf"))
+        .unwrap()
+        .contains("sentinel monitor");
     let process = Process::spawn(
         server
             .arg("redis.conf")

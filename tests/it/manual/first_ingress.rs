@@ -17,10 +17,21 @@ const CHALLENGE: &str = "/.well-known/acme-challenge/token";
 #[test]
 fn the_challenge_is_answered_and_curl_gets_each_certificate_of_the_secret() {
     let page = Page::read("docs/first-ingress.md");
-    let (_, manifests) = code_blocks(&page.text).into_iter().find(|block| block.0 == "yaml").unwrap();
+    let (_, manifests) = code_blocks(&page.text)
+        .into_iter()
+        .find(|block| block.0 == "yaml")
+        .unwrap();
     let (pod, solver) = (Backend::echo(), Backend::echo());
-    let solver_class = manifests.split_once("{ ingress: { ").unwrap().1.split_once(" }").unwrap().0;
-    let challenge = Ingress::new("solver", HOST).path("Exact", CHALLENGE, "solver").yaml();
+    let solver_class = manifests
+        .split_once("{ ingress: { ")
+        .unwrap()
+        .1
+        .split_once(" }")
+        .unwrap()
+        .0;
+    let challenge = Ingress::new("solver", HOST)
+        .path("Exact", CHALLENGE, "solver")
+        .yaml();
     let gateway = Setup::new()
         .manifest(fs::read_to_string("config/kubernetes/ingress-class.yaml").unwrap())
         .manifest(manifests)
@@ -28,18 +39,39 @@ fn the_challenge_is_answered_and_curl_gets_each_certificate_of_the_secret() {
         .manifest(challenge.replace("spec:\n", &format!("spec:\n  {solver_class}\n")))
         .service("solver", &[solver.address()])
         .start();
-    assert!(gateway.admin("/api/v1/diagnostics").contains("SecretNotFound"));
+    assert!(
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("SecretNotFound")
+    );
     assert_eq!(gateway.client().get(HOST, CHALLENGE).status, 200);
     assert_eq!(solver.only_request().target, CHALLENGE);
 
-    let (root, route) = (gateway.path("root.pem"), format!("{HOST}:443:{}", gateway.https));
+    let (root, route) = (
+        gateway.path("root.pem"),
+        format!("{HOST}:443:{}", gateway.https),
+    );
     for (name, serial) in [("first", 0x1234_5601), ("renewed", 0x1234_5602)] {
         let authority = Authority::new(name);
         fs::write(&root, authority.pem()).unwrap();
-        gateway.write("tls.yaml", &secret("shop-tls", &authority.leaf(&[HOST]).serial(serial).issue()));
-        eventually(name, || gateway.admin("/api/v1/certificates").contains(&format!("{serial:x}")));
+        gateway.write(
+            "tls.yaml",
+            &secret("shop-tls", &authority.leaf(&[HOST]).serial(serial).issue()),
+        );
+        eventually(name, || {
+            gateway
+                .admin("/api/v1/certificates")
+                .contains(&format!("{serial:x}"))
+        });
         let url = format!("https://{HOST}/{name}");
-        curl(&["--fail", "--cacert", root.to_str().unwrap(), "--connect-to", &route, &url]);
+        curl(&[
+            "--fail",
+            "--cacert",
+            root.to_str().unwrap(),
+            "--connect-to",
+            &route,
+            &url,
+        ]);
         assert_eq!(pod.requests().pop().unwrap().target, format!("/{name}"));
     }
     assert_eq!(gateway.client().get(HOST, "/").status, 308);

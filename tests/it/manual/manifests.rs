@@ -21,17 +21,32 @@ const OF_CONTEXT: [&str; 7] = [
 /// The reasons of its errors and warnings.
 fn faults(manifest: &str) -> Vec<String> {
     let indent = manifest.len() - manifest.trim_start_matches(' ').len();
-    let text: String =
-        manifest.lines().flat_map(|line| [line.get(indent..).unwrap_or_default(), "\n"]).collect();
-    let text =
-        text.replace(":HASH", ":{SHA}0DPiKuNIrrVmD8IUCuw1hQxNqZc=").replace("RANDOM", &"0f".repeat(32));
+    let text: String = manifest
+        .lines()
+        .flat_map(|line| [line.get(indent..).unwrap_or_default(), "\n"])
+        .collect();
+    let text = text
+        .replace(":HASH", ":{SHA}0DPiKuNIrrVmD8IUCuw1hQxNqZc=")
+        .replace("RANDOM", &"0f".repeat(32));
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("example.yaml"), text).unwrap();
-    let output = portcullis().arg("check").arg(folder.path()).args(["--output", "json"]).output().unwrap();
+    let output = portcullis()
+        .arg("check")
+        .arg(folder.path())
+        .args(["--output", "json"])
+        .output()
+        .unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let all = report["diagnostics"].as_array().unwrap().iter().filter(|it| it["severity"] != "info");
+    let all = report["diagnostics"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|it| it["severity"] != "info");
     let reasons = all.map(|it| it["reason"].as_str().unwrap());
-    reasons.filter(|reason| !OF_CONTEXT.contains(reason)).map(str::to_owned).collect()
+    reasons
+        .filter(|reason| !OF_CONTEXT.contains(reason))
+        .map(str::to_owned)
+        .collect()
 }
 
 #[test]
@@ -45,7 +60,12 @@ fn every_manifest_is_valid() {
         for (_, manifest) in
             blocks.filter(|(language, text)| *language == "yaml" && text.contains("apiVersion"))
         {
-            assert_eq!(faults(manifest), [""; 0], "{}:\n{manifest}", page.path.display());
+            assert_eq!(
+                faults(manifest),
+                [""; 0],
+                "{}:\n{manifest}",
+                page.path.display()
+            );
             count += 1;
         }
     }

@@ -12,14 +12,23 @@ pub struct Page {
 impl Page {
     pub fn read(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
-        Self { text: fs::read_to_string(&path).unwrap(), path }
+        Self {
+            text: fs::read_to_string(&path).unwrap(),
+            path,
+        }
     }
 
     /// The pages below `docs`, and those elsewhere that link to them.
     pub fn all() -> Vec<Self> {
         let mut pages = Vec::new();
         collect(Path::new("docs"), &mut pages);
-        let others = ["README.md", "CONTRIBUTING.md", "SECURITY.md", "bench/README.md", "e2e/mesh/README.md"];
+        let others = [
+            "README.md",
+            "CONTRIBUTING.md",
+            "SECURITY.md",
+            "bench/README.md",
+            "e2e/mesh/README.md",
+        ];
         pages.extend(others.map(Self::read));
         pages
     }
@@ -38,15 +47,25 @@ impl Page {
     pub fn links(&self) -> Vec<String> {
         let prose = self.prose().collect::<Vec<_>>().join("\n");
         let outside_code: String = prose.split('`').step_by(2).collect();
-        let targets = outside_code.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
-        targets.filter(|target| !target.contains("://")).map(str::to_owned).collect()
+        let targets = outside_code
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| Some(rest.split_once(')')?.0));
+        targets
+            .filter(|target| !target.contains("://"))
+            .map(str::to_owned)
+            .collect()
     }
 
     /// The anchors of the headings, as GitHub derives them.
     pub fn anchors(&self) -> Vec<String> {
         let mut anchors = Vec::new();
         for heading in self.prose().filter(|line| line.starts_with('#')) {
-            let mut first = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+            let mut first = heading
+                .trim_start_matches('#')
+                .trim()
+                .to_lowercase()
+                .replace(' ', "-");
             first.retain(|letter| letter.is_alphanumeric() || "-_".contains(letter));
             let (mut anchor, mut repeats) = (first.clone(), 0);
             while anchors.contains(&anchor) {
@@ -60,7 +79,10 @@ impl Page {
 }
 
 fn collect(folder: &Path, pages: &mut Vec<Page>) {
-    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+    for path in fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+    {
         if path.is_dir() {
             collect(&path, pages);
         } else if path.extension().is_some_and(|it| it == "md") {
@@ -71,5 +93,9 @@ fn collect(folder: &Path, pages: &mut Vec<Page>) {
 
 /// The language and the content of each fenced code block.
 pub fn code_blocks(text: &str) -> Vec<(&str, &str)> {
-    text.split("```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap()).collect()
+    text.split("```")
+        .skip(1)
+        .step_by(2)
+        .map(|block| block.split_once('\n').unwrap())
+        .collect()
 }

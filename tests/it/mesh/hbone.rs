@@ -37,13 +37,24 @@ async fn an_extended_connect_opens_no_tunnel() {
     let backend = TcpBackend::echo();
     let mesh = Mesh::before(backend.address, &[]);
     let mut proxy = proxy(&mesh, &mesh.ca.issue(WEB)).await;
-    proxy.tunnel(backend.address).await.echo("plain CONNECT").await.unwrap();
+    proxy
+        .tunnel(backend.address)
+        .await
+        .echo("plain CONNECT")
+        .await
+        .unwrap();
     assert!(!proxy.sender.is_extended_connect_protocol_enabled());
     let accepted = backend.accepted();
     let request = http::Request::connect(format!("https://{}/", backend.address));
-    let request = request.extension(h2::ext::Protocol::from_static("websocket")).body(()).unwrap();
+    let request = request
+        .extension(h2::ext::Protocol::from_static("websocket"))
+        .body(())
+        .unwrap();
     let (response, _stream) = proxy.sender.send_request(request, false).unwrap();
-    assert_eq!(response.await.unwrap_err().reason(), Some(h2::Reason::PROTOCOL_ERROR));
+    assert_eq!(
+        response.await.unwrap_err().reason(),
+        Some(h2::Reason::PROTOCOL_ERROR)
+    );
     assert_eq!(backend.accepted(), accepted);
 }
 
@@ -55,15 +66,22 @@ async fn a_tunnel_outlives_its_certificate_until_that_is_revoked() {
             .named("roots.yaml", &bundle(&root.pem(), ""))
             .secret("mesh", &root.workload(GATEWAY).issue())
             .setting("hbone-certificate: default/mesh");
-        let mesh =
-            Mesh::start(setup, Ca::new(), backend.address, &[&format!("mesh-close-at-expiry: {closes}")]);
+        let mesh = Mesh::start(
+            setup,
+            Ca::new(),
+            backend.address,
+            &[&format!("mesh-close-at-expiry: {closes}")],
+        );
         let (end, mut node, mut tunnel) =
             eventually_async("a tunnel before the certificate expires", async || {
                 let end = now() + 2;
                 let pair = root.workload(WEB).serial(9).valid(end - 60, end).issue();
                 let mut node = NodeProxy::connect(mesh.hbone, Some(&pair)).await.ok()?;
-                let tunnel =
-                    node.open(&backend.address.to_string()).await.ok().filter(|it| it.status == 200)?;
+                let tunnel = node
+                    .open(&backend.address.to_string())
+                    .await
+                    .ok()
+                    .filter(|it| it.status == 200)?;
                 Some((end, node, tunnel))
             })
             .await;
@@ -71,8 +89,14 @@ async fn a_tunnel_outlives_its_certificate_until_that_is_revoked() {
             eventually_async("the expiry", async || now() > end + 1).await;
             tunnel.echo("still open").await.unwrap();
             let refused = node.open(&backend.address.to_string()).await.err().unwrap();
-            assert!(refused.is_go_away(), "the node must connect again: {refused}");
-            mesh.gateway.write("roots.yaml", &bundle(&root.pem(), &root.revocation_list(&[9])));
+            assert!(
+                refused.is_go_away(),
+                "the node must connect again: {refused}"
+            );
+            mesh.gateway.write(
+                "roots.yaml",
+                &bundle(&root.pem(), &root.revocation_list(&[9])),
+            );
         }
         assert!(tunnel.rest().await.is_err(), "it is cut");
     }
@@ -96,17 +120,33 @@ async fn tunnels_are_bidirectional() {
         tunnel.finish();
         assert_eq!(tunnel.rest().await.unwrap(), b"bye");
     }
-    let connect = |log: &str| log.lines().find(|line| line.contains("CONNECT")).map(str::to_owned);
-    eventually_async("a line in the access log", async || connect(&mesh.gateway.log()).is_some()).await;
+    let connect = |log: &str| {
+        log.lines()
+            .find(|line| line.contains("CONNECT"))
+            .map(str::to_owned)
+    };
+    eventually_async("a line in the access log", async || {
+        connect(&mesh.gateway.log()).is_some()
+    })
+    .await;
     let line = connect(&mesh.gateway.log()).unwrap();
-    for part in
-        ["cluster.local/ns/shop/sa/web", "cluster.local/ns/default/sa/web", &backend.address.to_string()]
-    {
+    for part in [
+        "cluster.local/ns/shop/sa/web",
+        "cluster.local/ns/default/sa/web",
+        &backend.address.to_string(),
+    ] {
         assert!(line.contains(part), "{part}: {line}");
     }
     let metrics = mesh.gateway.admin("/metrics");
-    assert!(metrics.contains("portcullis_hbone_tunnels_total{result=\"opened\"} 20"), "{metrics}");
-    eventually("no tunnel is left", || mesh.gateway.admin("/metrics").contains("portcullis_hbone_tunnels 0"));
+    assert!(
+        metrics.contains("portcullis_hbone_tunnels_total{result=\"opened\"} 20"),
+        "{metrics}"
+    );
+    eventually("no tunnel is left", || {
+        mesh.gateway
+            .admin("/metrics")
+            .contains("portcullis_hbone_tunnels 0")
+    });
 }
 
 #[tokio::test]
@@ -177,7 +217,10 @@ async fn accepts_only_connect_to_known_workloads() {
         let uri: Uri = format!("https://{}/", backend.address).parse().unwrap();
         let mut answer = proxy.ask(method, uri).await.unwrap();
         assert_eq!(answer.status, 400);
-        assert_eq!(answer.rest().await.unwrap(), b"only CONNECT is allowed on this port\n");
+        assert_eq!(
+            answer.rest().await.unwrap(),
+            b"only CONNECT is allowed on this port\n"
+        );
     }
     let port = backend.address.port();
     for authority in [
@@ -198,7 +241,12 @@ async fn accepts_only_connect_to_known_workloads() {
     assert_eq!(backend.accepted(), 0);
     let [gone] = portcullis::testing::ports::free_addresses();
     assert_eq!(proxy.tunnel(gone).await.status, 503);
-    proxy.tunnel(backend.address).await.echo("fine").await.unwrap();
+    proxy
+        .tunnel(backend.address)
+        .await
+        .echo("fine")
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -210,7 +258,10 @@ async fn tunnels_require_a_client_certificate() {
         Ok(mut proxy) => proxy.open(&backend.address.to_string()).await.is_err(),
     };
     assert!(refused);
-    for foreign in [Ca::new().issue(WEB), mesh.ca.issue("spiffe://partner.example/ns/shop/sa/web")] {
+    for foreign in [
+        Ca::new().issue(WEB),
+        mesh.ca.issue("spiffe://partner.example/ns/shop/sa/web"),
+    ] {
         let refused = match NodeProxy::connect(mesh.hbone, Some(&foreign)).await {
             Err(_) => true,
             Ok(mut proxy) => proxy.open(&backend.address.to_string()).await.is_err(),
@@ -218,9 +269,16 @@ async fn tunnels_require_a_client_certificate() {
         assert!(refused);
     }
     let mut plain = Client::plain(mesh.hbone);
-    plain.send(format!("CONNECT {} HTTP/1.1\r\nHost: a\r\n\r\n", backend.address));
+    plain.send(format!(
+        "CONNECT {} HTTP/1.1\r\nHost: a\r\n\r\n",
+        backend.address
+    ));
     let answer = plain.wire.take_all();
-    assert!(!answer.starts_with(b"HTTP"), "{:?}", String::from_utf8_lossy(&answer));
+    assert!(
+        !answer.starts_with(b"HTTP"),
+        "{:?}",
+        String::from_utf8_lossy(&answer)
+    );
     assert_eq!(backend.accepted(), 0);
 }
 
@@ -230,16 +288,34 @@ async fn unauthenticated_tunnels_have_no_identity() {
     let mesh = Mesh::before(backend.address, &["hbone-client-certificate: false"]);
     let web = mesh.ca.issue(WEB);
     let mut nobody = NodeProxy::connect(mesh.hbone, None).await.unwrap();
-    nobody.tunnel(backend.address).await.echo("PERMISSIVE").await.unwrap();
+    nobody
+        .tunnel(backend.address)
+        .await
+        .echo("PERMISSIVE")
+        .await
+        .unwrap();
     mesh.policy(&peer_authentication("STRICT"));
     eventually_async("STRICT", async || {
-        mesh.gateway.admin("/api/v1/policies").contains("istio_converted_static_strict")
+        mesh.gateway
+            .admin("/api/v1/policies")
+            .contains("istio_converted_static_strict")
     })
     .await;
     assert_eq!(nobody.tunnel(backend.address).await.status, 401);
-    assert_eq!(proxy(&mesh, &web).await.tunnel(backend.address).await.status, 200);
+    assert_eq!(
+        proxy(&mesh, &web)
+            .await
+            .tunnel(backend.address)
+            .await
+            .status,
+        200
+    );
     mesh.policy(&authorization("ALLOW", "*"));
-    waits_for(&mesh, &web, backend.address, 200).await.echo("known").await.unwrap();
+    waits_for(&mesh, &web, backend.address, 200)
+        .await
+        .echo("known")
+        .await
+        .unwrap();
     assert_eq!(nobody.tunnel(backend.address).await.status, 401);
 }
 
@@ -253,16 +329,47 @@ async fn policies_apply_to_the_application_port() {
     let text = String::from_utf8(refused.rest().await.unwrap()).unwrap();
     assert_eq!(text, "access denied: no policy allows this client\n");
     let reason = "tunnel denied: allow policies exist, but none allowed";
-    eventually_async("the reason in the log", async || mesh.gateway.log().contains(reason)).await;
+    eventually_async("the reason in the log", async || {
+        mesh.gateway.log().contains(reason)
+    })
+    .await;
     // After the echo, the workload has also counted the tunnels from before the policy.
-    proxy(&mesh, &web).await.tunnel(backend.address).await.echo("allowed").await.unwrap();
+    proxy(&mesh, &web)
+        .await
+        .tunnel(backend.address)
+        .await
+        .echo("allowed")
+        .await
+        .unwrap();
     let before = backend.accepted();
-    assert_eq!(proxy(&mesh, &job).await.tunnel(backend.address).await.status, 401);
-    assert_eq!(backend.accepted(), before, "nothing reaches the workload that is refused");
-    assert_eq!(proxy(&mesh, &web).await.tunnel(backend.address).await.status, 200);
+    assert_eq!(
+        proxy(&mesh, &job)
+            .await
+            .tunnel(backend.address)
+            .await
+            .status,
+        401
+    );
+    assert_eq!(
+        backend.accepted(),
+        before,
+        "nothing reaches the workload that is refused"
+    );
+    assert_eq!(
+        proxy(&mesh, &web)
+            .await
+            .tunnel(backend.address)
+            .await
+            .status,
+        200
+    );
     // The port of the tunnel is not a port of the workload.
-    let ports =
-        |port: u16| authorization_rule("ALLOW", &format!("to: [{{operation: {{ports: [\"{port}\"]}}}}]"));
+    let ports = |port: u16| {
+        authorization_rule(
+            "ALLOW",
+            &format!("to: [{{operation: {{ports: [\"{port}\"]}}}}]"),
+        )
+    };
     mesh.policy(&ports(mesh.hbone.port()));
     waits_for(&mesh, &web, backend.address, 401).await;
     mesh.policy(&ports(backend.address.port()));
@@ -279,12 +386,17 @@ async fn policy_changes_close_denied_tunnels() {
     let mut denied = of_job.tunnel(backend.address).await;
     let mut twin = of_job.tunnel(backend.address).await;
     mesh.policy(&authorization("DENY", "cluster.local/ns/nowhere/sa/nobody"));
-    eventually_async("the policy", async || mesh.gateway.admin("/api/v1/policies").contains("default/a"))
-        .await;
+    eventually_async("the policy", async || {
+        mesh.gateway.admin("/api/v1/policies").contains("default/a")
+    })
+    .await;
     // The worker has seen the policy when it answers a later request.
     assert_eq!(of_job.tunnel(backend.address).await.status, 200);
     for tunnel in [&mut stays, &mut denied, &mut twin] {
-        tunnel.echo("an unrelated policy ends nothing").await.unwrap();
+        tunnel
+            .echo("an unrelated policy ends nothing")
+            .await
+            .unwrap();
     }
     twin.reset();
     mesh.policy(&authorization("DENY", "cluster.local/ns/batch/sa/job"));
@@ -322,7 +434,11 @@ async fn forwards_resets_of_clients() {
     let backend = TcpBackend::serve(listener, move |mut connection| {
         connection.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let read = connection.read_to_end(&mut Vec::new());
-        ended.lock().unwrap().send(read.map_err(|error| error.kind())).unwrap();
+        ended
+            .lock()
+            .unwrap()
+            .send(read.map_err(|error| error.kind()))
+            .unwrap();
     });
     let mesh = Mesh::before(backend.address, &[]);
     let web = mesh.ca.issue(WEB);
@@ -330,7 +446,9 @@ async fn forwards_resets_of_clients() {
     let mut tunnel = proxy.tunnel(backend.address).await;
     tunnel.send(b"half a").await;
     tunnel.reset();
-    let ended = tokio::task::spawn_blocking(move || told.recv_timeout(TEST_TIMEOUT).unwrap()).await.unwrap();
+    let ended = tokio::task::spawn_blocking(move || told.recv_timeout(TEST_TIMEOUT).unwrap())
+        .await
+        .unwrap();
     assert_eq!(
         ended,
         Err(std::io::ErrorKind::ConnectionReset),
@@ -344,7 +462,10 @@ async fn closes_idle_tunnels_only() {
     let mesh = Mesh::before(backend.address, &["hbone-idle-timeout: 3s"]);
     let web = mesh.ca.issue(WEB);
     let mut proxy = proxy(&mesh, &web).await;
-    let (mut silent, mut used) = (proxy.tunnel(backend.address).await, proxy.tunnel(backend.address).await);
+    let (mut silent, mut used) = (
+        proxy.tunnel(backend.address).await,
+        proxy.tunnel(backend.address).await,
+    );
     for _ in 0..16 {
         used.echo("tick").await.unwrap();
         tokio::time::sleep(Duration::from_millis(250)).await;
@@ -389,11 +510,16 @@ async fn drains_tunnels() {
     eventually_async("draining", async || mesh.gateway.log().contains("draining")).await;
     let to = backend.address.to_string();
     // Clients may open tunnels until the GOAWAY arrives.
-    eventually_async("the client is refused", async || proxy.open(&to).await.is_err()).await;
+    eventually_async("the client is refused", async || {
+        proxy.open(&to).await.is_err()
+    })
+    .await;
     tunnel.echo("meanwhile").await.unwrap();
     tunnel.finish();
     assert_eq!(tunnel.rest().await.unwrap(), b"bye");
-    let status = tokio::task::spawn_blocking(move || mesh.gateway.wait()).await.unwrap();
+    let status = tokio::task::spawn_blocking(move || mesh.gateway.wait())
+        .await
+        .unwrap();
     assert!(status.success());
 }
 
@@ -403,7 +529,11 @@ async fn reloads_the_certificate_from_a_folder() {
     let folder = tempfile::tempdir().unwrap();
     let place = |pair: &PemPair| {
         // The files are inconsistent for a moment.
-        std::fs::write(folder.path().join("cert-chain.pem"), pair.certificates_pem()).unwrap();
+        std::fs::write(
+            folder.path().join("cert-chain.pem"),
+            pair.certificates_pem(),
+        )
+        .unwrap();
         std::fs::write(folder.path().join("key.pem"), &pair.key_pem).unwrap();
     };
     place(&ca.issue(GATEWAY));
@@ -415,22 +545,42 @@ async fn reloads_the_certificate_from_a_folder() {
     let backend = TcpBackend::echo();
     let mesh = Mesh::start(setup, ca, backend.address, &[]);
     let web = mesh.ca.issue(WEB);
-    let shown = || Client::try_tls(mesh.hbone, None, &["h2"]).map(|client| client.wire.certificate());
+    let shown =
+        || Client::try_tls(mesh.hbone, None, &["h2"]).map(|client| client.wire.certificate());
     let first = shown().unwrap();
     let mut open = proxy(&mesh, &web).await.tunnel(backend.address).await;
     place(&mesh.ca.issue(GATEWAY));
-    eventually_async("the new certificate", async || shown().is_ok_and(|certificate| certificate != first))
-        .await;
+    eventually_async("the new certificate", async || {
+        shown().is_ok_and(|certificate| certificate != first)
+    })
+    .await;
     open.echo("what is open stays").await.unwrap();
-    assert_eq!(proxy(&mesh, &web).await.tunnel(backend.address).await.status, 200);
+    assert_eq!(
+        proxy(&mesh, &web)
+            .await
+            .tunnel(backend.address)
+            .await
+            .status,
+        200
+    );
 
     let second = shown().unwrap();
     std::fs::write(folder.path().join("key.pem"), "nothing").unwrap();
-    let reported =
-        async || mesh.gateway.admin("/api/v1/diagnostics").contains("the last valid one stays in use");
+    let reported = async || {
+        mesh.gateway
+            .admin("/api/v1/diagnostics")
+            .contains("the last valid one stays in use")
+    };
     eventually_async("a diagnostic", reported).await;
     assert_eq!(shown().unwrap(), second);
-    assert_eq!(proxy(&mesh, &web).await.tunnel(backend.address).await.status, 200);
+    assert_eq!(
+        proxy(&mesh, &web)
+            .await
+            .tunnel(backend.address)
+            .await
+            .status,
+        200
+    );
 }
 
 #[tokio::test]
@@ -441,7 +591,11 @@ async fn tunnels_require_roots_and_a_certificate() {
     let mesh = Mesh::start(setup, ca, backend.address, &[]);
     let web = mesh.ca.issue(WEB);
     assert!(NodeProxy::connect(mesh.hbone, Some(&web)).await.is_err());
-    assert!(mesh.gateway.admin("/api/v1/diagnostics").contains("HboneCertificateMissing"));
+    assert!(
+        mesh.gateway
+            .admin("/api/v1/diagnostics")
+            .contains("HboneCertificateMissing")
+    );
 }
 
 #[test]
@@ -450,13 +604,19 @@ fn fast_policy_changes_leave_no_denied_tunnel_open() {
     let mesh = Mesh::before(backend.address, &[]);
     let job = mesh.ca.issue(JOB);
     let deny = authorization("DENY", "cluster.local/ns/batch/sa/job");
-    let (stop, opened) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let (stop, opened) = (
+        Arc::new(AtomicBool::new(false)),
+        Arc::new(AtomicUsize::new(0)),
+    );
     let storms: Vec<_> = (0..3)
         .map(|_| {
             let (stop, opened, job) = (stop.clone(), opened.clone(), job.clone());
             let (address, to) = (mesh.hbone, backend.address);
             thread::spawn(move || {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+                let runtime = tokio::runtime::Builder::new_current_thread()
+                    .enable_all()
+                    .build()
+                    .unwrap();
                 runtime.block_on(storm(address, &job, to, &stop, &opened));
             })
         })
@@ -467,11 +627,21 @@ fn fast_policy_changes_leave_no_denied_tunnel_open() {
     for storm in storms {
         storm.join().unwrap();
     }
-    eventually("no tunnel is left", || mesh.gateway.admin("/metrics").contains("portcullis_hbone_tunnels 0"));
+    eventually("no tunnel is left", || {
+        mesh.gateway
+            .admin("/metrics")
+            .contains("portcullis_hbone_tunnels 0")
+    });
 }
 
 /// Opens tunnels until the last policy applies. Then all must be closed.
-async fn storm(address: SocketAddr, pair: &PemPair, to: SocketAddr, stop: &AtomicBool, opened: &AtomicUsize) {
+async fn storm(
+    address: SocketAddr,
+    pair: &PemPair,
+    to: SocketAddr,
+    stop: &AtomicBool,
+    opened: &AtomicUsize,
+) {
     let (mut proxies, mut open) = (Vec::new(), Vec::new());
     while !stop.load(Ordering::SeqCst) {
         let mut proxy = NodeProxy::connect(address, Some(pair)).await.unwrap();
@@ -490,7 +660,10 @@ async fn storm(address: SocketAddr, pair: &PemPair, to: SocketAddr, stop: &Atomi
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     for mut tunnel in open {
-        assert!(tunnel.rest().await.is_err(), "a tunnel that is denied is reset");
+        assert!(
+            tunnel.rest().await.is_err(),
+            "a tunnel that is denied is reset"
+        );
     }
     drop(proxies);
 }
@@ -499,7 +672,9 @@ async fn storm(address: SocketAddr, pair: &PemPair, to: SocketAddr, stop: &Atomi
 fn the_http_ports_reject_connect() {
     let backend = Backend::echo();
     let mesh = Mesh::before(backend.address(), &[]);
-    let answer =
-        mesh.plain().ask(format!("CONNECT {} HTTP/1.1\r\nHost: a.example\r\n\r\n", backend.address()));
+    let answer = mesh.plain().ask(format!(
+        "CONNECT {} HTTP/1.1\r\nHost: a.example\r\n\r\n",
+        backend.address()
+    ));
     assert_eq!(answer.status, 405);
 }

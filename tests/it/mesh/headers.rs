@@ -26,10 +26,17 @@ fn forwards_only_verified_identities() {
     mesh.anonymous().ask(request);
     mesh.as_(&web).ask(request);
     let requests = backend.requests();
-    let [plain, anonymous, mutual] = &requests[..] else { panic!("{requests:#?}") };
+    let [plain, anonymous, mutual] = &requests[..] else {
+        panic!("{requests:#?}")
+    };
     assert!(values(plain).is_empty() && values(anonymous).is_empty());
-    let [element] = values(mutual)[..] else { panic!("{mutual:#?}") };
-    assert!(element.starts_with(&format!("By={GATEWAY};Hash=")), "{element}");
+    let [element] = values(mutual)[..] else {
+        panic!("{mutual:#?}")
+    };
+    assert!(
+        element.starts_with(&format!("By={GATEWAY};Hash=")),
+        "{element}"
+    );
     assert!(element.contains(&format!("URI={WEB}")), "{element}");
     let underscores = mutual.fields.0.iter().any(|(name, _)| name.contains('_'));
     assert!(!underscores, "{mutual:#?}");
@@ -38,7 +45,10 @@ fn forwards_only_verified_identities() {
 #[test]
 fn appends_to_the_header_of_trusted_peers() {
     let backend = Backend::echo();
-    let settings = ["forward-client-cert: append-forward", "forward-client-cert-cidr: 127.0.0.0/8"];
+    let settings = [
+        "forward-client-cert: append-forward",
+        "forward-client-cert-cidr: 127.0.0.0/8",
+    ];
     let mesh = Mesh::before(backend.address(), &settings);
     let web = mesh.ca.issue(WEB);
     // Several headers are one list.
@@ -47,9 +57,16 @@ fn appends_to_the_header_of_trusted_peers() {
     mesh.as_(&web).ask(request);
     mesh.anonymous().ask(request);
     let requests = backend.requests();
-    let [mutual, anonymous] = &requests[..] else { panic!("{requests:#?}") };
-    let [value] = values(mutual)[..] else { panic!("{mutual:#?}") };
-    assert!(value.starts_with(&format!("By=a;Hash=b,By=c;Hash=d,By={GATEWAY};Hash=")), "{value}");
+    let [mutual, anonymous] = &requests[..] else {
+        panic!("{requests:#?}")
+    };
+    let [value] = values(mutual)[..] else {
+        panic!("{mutual:#?}")
+    };
+    assert!(
+        value.starts_with(&format!("By=a;Hash=b,By=c;Hash=d,By={GATEWAY};Hash=")),
+        "{value}"
+    );
     assert!(values(anonymous).is_empty());
 }
 
@@ -58,7 +75,8 @@ fn sanitize_removes_the_header() {
     let backend = Backend::echo();
     let mesh = Mesh::before(backend.address(), &["forward-client-cert: sanitize"]);
     let web = mesh.ca.issue(WEB);
-    mesh.as_(&web).ask("GET / HTTP/1.1\r\nHost: a.example\r\nx-forwarded-client-cert: By=a\r\n\r\n");
+    mesh.as_(&web)
+        .ask("GET / HTTP/1.1\r\nHost: a.example\r\nx-forwarded-client-cert: By=a\r\n\r\n");
     assert!(values(&backend.only_request()).is_empty());
 }
 
@@ -68,34 +86,51 @@ fn forwarding_requires_trusted_networks() {
     let settings = folder.path().join("settings.yaml");
     std::fs::write(&settings, "forward-client-cert: always-forward-only\n").unwrap();
     let mut command = portcullis();
-    let output = command.arg("serve").arg("--settings").arg(&settings).arg("--manifests").arg(folder.path());
+    let output = command
+        .arg("serve")
+        .arg("--settings")
+        .arg(&settings)
+        .arg("--manifests")
+        .arg(folder.path());
     let output = output.output().unwrap();
     assert!(!output.status.success());
     let said = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
     assert!(said.contains("forward-client-cert-cidr"), "{said}");
 
     let backend = Backend::echo();
-    let settings = ["forward-client-cert: always-forward-only", "forward-client-cert-cidr: 127.0.0.0/8"];
+    let settings = [
+        "forward-client-cert: always-forward-only",
+        "forward-client-cert-cidr: 127.0.0.0/8",
+    ];
     let mesh = Mesh::before(backend.address(), &settings);
-    mesh.plain().ask("GET / HTTP/1.1\r\nHost: a.example\r\nx-forwarded-client-cert: By=a;Hash=b\r\n\r\n");
+    mesh.plain()
+        .ask("GET / HTTP/1.1\r\nHost: a.example\r\nx-forwarded-client-cert: By=a;Hash=b\r\n\r\n");
     assert_eq!(values(&backend.only_request()), ["By=a;Hash=b"]);
 }
 
 #[test]
 fn escapes_separators_in_subjects() {
     let authority = Authority::new("mesh");
-    let client = authority.workload(WEB).common_name(r#"Web, "Shop"; A=B \"#).issue();
+    let client = authority
+        .workload(WEB)
+        .common_name(r#"Web, "Shop"; A=B \"#)
+        .issue();
     let setup = Setup::new().manifest(bundle(&authority.pem(), ""));
     let backend = Backend::echo();
     let mesh = Mesh::start(setup, Ca::new(), backend.address(), &[]);
     mesh.as_(&client).get("a.example", "/");
     let request = backend.only_request();
-    let [element] = values(&request)[..] else { panic!("{request:#?}") };
+    let [element] = values(&request)[..] else {
+        panic!("{request:#?}")
+    };
     assert!(
         element.starts_with("Hash="),
         "without a certificate of its own the gateway has no name: {element}"
     );
-    assert!(element.contains(r#";Subject="CN=Web, \"Shop\"; A=B \\";URI=spiffe://"#), "{element}");
+    assert!(
+        element.contains(r#";Subject="CN=Web, \"Shop\"; A=B \\";URI=spiffe://"#),
+        "{element}"
+    );
 }
 
 #[test]
@@ -140,5 +175,9 @@ fn the_gateway_certificate_requires_an_identity() {
     let web = mesh.ca.issue(WEB);
     mesh.as_(&web).get("a.example", "/");
     assert!(values(&backend.only_request())[0].starts_with("Hash="));
-    assert!(mesh.gateway.admin("/api/v1/diagnostics").contains("NoIdentity"));
+    assert!(
+        mesh.gateway
+            .admin("/api/v1/diagnostics")
+            .contains("NoIdentity")
+    );
 }

@@ -44,18 +44,27 @@ impl Cluster {
             .setting("hbone-certificate: default/mesh")
             .setting(&format!("hbone-port: {HBONE}"));
         let gateway = network.on("gateway", || setup.start());
-        Self { gateway, network, ca }
+        Self {
+            gateway,
+            network,
+            ca,
+        }
     }
 
     fn echo_on(&self, machine: &str, port: u16) -> TcpBackend {
-        let listener = self.network.on(machine, || TcpListener::bind(("::", port)).unwrap());
+        let listener = self
+            .network
+            .on(machine, || TcpListener::bind(("::", port)).unwrap());
         TcpBackend::serve(listener, echo)
     }
 
     /// Sends CONNECT from a machine and returns the status. Tests the tunnel if it is open.
     fn ask(&self, machine: &str, pair: &PemPair, authority: &str) -> u16 {
         self.network.on(machine, || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap();
             runtime.block_on(async {
                 let gateway = SocketAddr::from(([10, 77, 0, 1], HBONE));
                 let mut proxy = NodeProxy::connect(gateway, Some(pair)).await.unwrap();
@@ -73,7 +82,9 @@ impl Cluster {
     }
 
     fn waits_for(&self, machine: &str, pair: &PemPair, authority: &str, status: u16) {
-        eventually(&format!("{status} for {authority}"), || self.ask(machine, pair, authority) == status);
+        eventually(&format!("{status} for {authority}"), || {
+            self.ask(machine, pair, authority) == status
+        });
     }
 }
 
@@ -81,11 +92,16 @@ impl Cluster {
 #[ignore = "requires root and iproute2: cargo xtask test it"]
 fn tunnels_reach_only_known_workloads() {
     let cluster = Cluster::new(
-        Setup::new().manifest(pod("node", "10.77.0.5").replace("spec: {", "spec: {hostNetwork: true, ")),
+        Setup::new()
+            .manifest(pod("node", "10.77.0.5").replace("spec: {", "spec: {hostNetwork: true, ")),
     );
     let web = cluster.ca.issue(WEB);
-    let backends: Vec<_> = ["web", "db", "other"].map(|machine| cluster.echo_on(machine, 8080)).into();
-    let proxies: Vec<_> = [15001, 15006, 15008].map(|port| cluster.echo_on("web", port)).into();
+    let backends: Vec<_> = ["web", "db", "other"]
+        .map(|machine| cluster.echo_on(machine, 8080))
+        .into();
+    let proxies: Vec<_> = [15001, 15006, 15008]
+        .map(|port| cluster.echo_on("web", port))
+        .into();
     assert_eq!(cluster.ask("client", &web, "10.77.0.2:8080"), 200);
     assert_eq!(cluster.ask("client", &web, "[fd77::2]:8080"), 200);
     assert_eq!(cluster.ask("client", &web, "10.77.0.3:8080"), 200);
@@ -106,13 +122,22 @@ fn tunnels_reach_only_known_workloads() {
         assert_eq!(cluster.ask("client", &web, authority), 400, "{authority}");
     }
     assert_eq!(cluster.ask("client", &web, "10.77.0.2:9"), 503);
-    assert!(proxies.iter().chain(&backends[2..]).all(|backend| backend.accepted() == 0));
+    assert!(
+        proxies
+            .iter()
+            .chain(&backends[2..])
+            .all(|backend| backend.accepted() == 0)
+    );
     let said = cluster.network.on("client", || {
         let mut plain = Client::plain(SocketAddr::from(([10, 77, 0, 1], HBONE)));
         plain.send("CONNECT 10.77.0.2:8080 HTTP/1.1\r\nHost: 10.77.0.2:8080\r\n\r\n");
         plain.wire.take_all()
     });
-    assert!(!said.starts_with(b"HTTP"), "{:?}", String::from_utf8_lossy(&said));
+    assert!(
+        !said.starts_with(b"HTTP"),
+        "{:?}",
+        String::from_utf8_lossy(&said)
+    );
     assert_eq!(backends[0].accepted(), 2);
 }
 
@@ -129,7 +154,10 @@ fn policies_can_require_the_waypoint() {
     assert_eq!(backend.accepted(), before, "nothing reaches the workload");
     assert_eq!(cluster.ask("client", &waypoint, "10.77.0.2:8080"), 200);
     eventually("the reason in the log", || {
-        cluster.gateway.log().contains("tunnel denied: allow policies exist, but none allowed")
+        cluster
+            .gateway
+            .log()
+            .contains("tunnel denied: allow policies exist, but none allowed")
     });
 }
 
@@ -140,16 +168,28 @@ fn policies_use_client_and_workload_addresses() {
     let web = cluster.ca.issue(WEB);
     let _backends = ["web", "db"].map(|machine| cluster.echo_on(machine, 8080));
     // IPv4 addresses are recognized on IPv6 sockets.
-    cluster.policy(&authorization_rule("ALLOW", "from: [{source: {ipBlocks: [\"10.77.0.4/32\"]}}]"));
+    cluster.policy(&authorization_rule(
+        "ALLOW",
+        "from: [{source: {ipBlocks: [\"10.77.0.4/32\"]}}]",
+    ));
     cluster.waits_for("other", &web, "10.77.0.2:8080", 401);
     assert_eq!(cluster.ask("client", &web, "10.77.0.2:8080"), 200);
     // The address and port of the workload, not of the tunnel.
-    cluster.policy(&authorization_rule("DENY", "when: [{key: destination.ip, values: [\"10.77.0.3\"]}]"));
+    cluster.policy(&authorization_rule(
+        "DENY",
+        "when: [{key: destination.ip, values: [\"10.77.0.3\"]}]",
+    ));
     cluster.waits_for("client", &web, "10.77.0.3:8080", 401);
     assert_eq!(cluster.ask("other", &web, "10.77.0.2:8080"), 200);
-    cluster.policy(&authorization_rule("DENY", "to: [{operation: {ports: [\"8080\"]}}]"));
+    cluster.policy(&authorization_rule(
+        "DENY",
+        "to: [{operation: {ports: [\"8080\"]}}]",
+    ));
     cluster.waits_for("client", &web, "10.77.0.2:8080", 401);
-    cluster.policy(&authorization_rule("DENY", "to: [{operation: {ports: [\"15008\"]}}]"));
+    cluster.policy(&authorization_rule(
+        "DENY",
+        "to: [{operation: {ports: [\"15008\"]}}]",
+    ));
     cluster.waits_for("client", &web, "10.77.0.2:8080", 200);
 }
 
@@ -161,35 +201,45 @@ fn plaintext_requires_a_permissive_workload() {
     };
     let ingress = |name: &str| {
         let host = format!("{name}.example");
-        Ingress::new(name, &host).path("Prefix", "/", name).annotation("ssl-redirect", "false")
+        Ingress::new(name, &host)
+            .path("Prefix", "/", name)
+            .annotation("ssl-redirect", "false")
     };
     let cluster = Cluster::new(
         Setup::new()
             .manifest(slices("web", "10.77.0.2"))
             .manifest(slices("db", "10.77.0.3"))
-            .manifest(crate::manifests::service("proxy", &["10.77.0.2:15006".parse().unwrap()]))
+            .manifest(crate::manifests::service(
+                "proxy",
+                &["10.77.0.2:15006".parse().unwrap()],
+            ))
             .ingress(&ingress("proxy"))
             .ingress(&ingress("web"))
             .ingress(&ingress("db")),
     );
     let http: Vec<_> = ["web", "db"]
         .map(|machine| {
-            let listener = cluster.network.on(machine, || TcpListener::bind(("::", 8080)).unwrap());
+            let listener = cluster
+                .network
+                .on(machine, || TcpListener::bind(("::", 8080)).unwrap());
             TcpBackend::serve(listener, |mut connection| {
                 let mut head = [0; 4096];
                 let read = connection.read(&mut head).unwrap_or(0);
                 if read > 0 {
-                    let _ = connection
-                        .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+                    let _ = connection.write_all(
+                        b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
+                    );
                 }
             })
         })
         .into();
     let port = cluster.gateway.http.port();
     let get = |host: &str| {
-        cluster
-            .network
-            .on("client", || Client::plain(SocketAddr::from(([10, 77, 0, 1], port))).get(host, "/").status)
+        cluster.network.on("client", || {
+            Client::plain(SocketAddr::from(([10, 77, 0, 1], port)))
+                .get(host, "/")
+                .status
+        })
     };
     assert_eq!((get("web.example"), get("db.example")), (200, 200));
     // Ports of the node proxy do not belong to the pod.
@@ -210,14 +260,20 @@ fn connects_to_mesh_backends_through_tunnels() {
         "labels: {app: web}}",
         "labels: {app: web}, annotations: {ambient.istio.io/redirection: enabled}}",
     );
-    let ingress =
-        Ingress::new("web", "web.example").path("Prefix", "/", "web").annotation("ssl-redirect", "false");
+    let ingress = Ingress::new("web", "web.example")
+        .path("Prefix", "/", "web")
+        .annotation("ssl-redirect", "false");
     let cluster = Cluster::with_web(Setup::new().manifest(to_web).ingress(&ingress), &ambient);
     let (came, peers) = mpsc::channel::<IpAddr>();
-    let listener = cluster.network.on("web", || TcpListener::bind(("::", 8080)).unwrap());
+    let listener = cluster
+        .network
+        .on("web", || TcpListener::bind(("::", 8080)).unwrap());
     let came = std::sync::Mutex::new(came);
     let backend = TcpBackend::serve(listener, move |mut connection| {
-        came.lock().unwrap().send(connection.peer_addr().unwrap().ip().to_canonical()).unwrap();
+        came.lock()
+            .unwrap()
+            .send(connection.peer_addr().unwrap().ip().to_canonical())
+            .unwrap();
         let mut head = [0; 4096];
         while connection.read(&mut head).is_ok_and(|length| length > 0) {
             let _ = connection.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok");
@@ -240,13 +296,17 @@ fn connects_to_mesh_backends_through_tunnels() {
     let node = cluster.network.on("web", || setup.start());
     let port = cluster.gateway.http.port();
     let get = || {
-        cluster
-            .network
-            .on("client", || Client::plain(SocketAddr::from(([10, 77, 0, 1], port))).get("web.example", "/"))
+        cluster.network.on("client", || {
+            Client::plain(SocketAddr::from(([10, 77, 0, 1], port))).get("web.example", "/")
+        })
     };
     let refused = get();
     assert_eq!(refused.status, 502);
-    assert!(refused.text().contains("upstream_cert_wrong_name"), "{}", refused.text());
+    assert!(
+        refused.text().contains("upstream_cert_wrong_name"),
+        "{}",
+        refused.text()
+    );
     assert_eq!(backend.accepted(), 0, "nor is it reached directly");
 
     place(&cluster.ca.issue("spiffe://cluster.local/ns/default/sa/web"));
@@ -255,20 +315,33 @@ fn connects_to_mesh_backends_through_tunnels() {
         assert_eq!(get().text(), "ok");
     }
     let peers: Vec<_> = peers.try_iter().collect();
-    assert!(peers.iter().all(|peer| *peer == IpAddr::from([10, 77, 0, 2])), "{peers:?}");
-    assert_eq!(peers.len(), 1, "connections are reused, as without a tunnel");
-    let fields =
-        " ingress=default/web upstream=10.77.0.2:8080 destination=cluster.local/ns/default/sa/web id=";
+    assert!(
+        peers
+            .iter()
+            .all(|peer| *peer == IpAddr::from([10, 77, 0, 2])),
+        "{peers:?}"
+    );
+    assert_eq!(
+        peers.len(),
+        1,
+        "connections are reused, as without a tunnel"
+    );
+    let fields = " ingress=default/web upstream=10.77.0.2:8080 destination=cluster.local/ns/default/sa/web id=";
     eventually("the access log", || cluster.gateway.log().contains(fields));
 
     // Errors of the node proxy result in 502.
-    node.write("policy.yaml", &authorization("ALLOW", "cluster.local/ns/nowhere/sa/nobody"));
+    node.write(
+        "policy.yaml",
+        &authorization("ALLOW", "cluster.local/ns/nowhere/sa/nobody"),
+    );
     eventually("the refusal", || {
         let refused = get();
         refused.status == 502 && refused.text().contains("upstream_tunnel_refused")
     });
     eventually("the gateway's name in the log of the node", || {
-        node.log().lines().any(|line| line.contains("CONNECT") && line.contains("ns/ingress/sa/portcullis"))
+        node.log()
+            .lines()
+            .any(|line| line.contains("CONNECT") && line.contains("ns/ingress/sa/portcullis"))
     });
     node.write("policy.yaml", "# no policy\n");
     eventually("another tunnel", || get().status == 200);

@@ -21,12 +21,18 @@ use crate::manifests::Ingress;
 const FILES: [&str; 2] = ["credentialbundle.pem", "root-cert.pem"];
 
 /// Replaces the content of a volume as the kubelet does. Returns the new certificate.
-fn project(volume: &Path, version: &str, signer: &Authority, roots: &str) -> CertificateDer<'static> {
+fn project(
+    volume: &Path,
+    version: &str,
+    signer: &Authority,
+    roots: &str,
+) -> CertificateDer<'static> {
     let pair = signer.workload(GATEWAY).issue();
     fs::create_dir(volume.join(version)).unwrap();
-    for (file, text) in
-        FILES.into_iter().zip([&format!("{}{}", pair.key_pem, pair.certificates_pem()), roots])
-    {
+    for (file, text) in FILES.into_iter().zip([
+        &format!("{}{}", pair.key_pem, pair.certificates_pem()),
+        roots,
+    ]) {
         fs::write(volume.join(version).join(file), text).unwrap();
     }
     symlink(version, volume.join("..data_tmp")).unwrap();
@@ -36,13 +42,22 @@ fn project(volume: &Path, version: &str, signer: &Authority, roots: &str) -> Cer
 
 #[tokio::test]
 async fn clients_and_backends_use_mutual_tls_under_strict() {
-    let (volume, old, new) = (tempfile::tempdir().unwrap(), Authority::new("old"), Authority::new("new"));
+    let (volume, old, new) = (
+        tempfile::tempdir().unwrap(),
+        Authority::new("old"),
+        Authority::new("new"),
+    );
     let first = project(volume.path(), "..1", &old, &old.pem());
-    FILES.into_iter().for_each(|file| symlink(format!("..data/{file}"), volume.path().join(file)).unwrap());
-    let of_backend = old.workload("spiffe://cluster.local/ns/default/sa/web").issue();
+    FILES
+        .into_iter()
+        .for_each(|file| symlink(format!("..data/{file}"), volume.path().join(file)).unwrap());
+    let of_backend = old
+        .workload("spiffe://cluster.local/ns/default/sa/web")
+        .issue();
     let backend = Backend::describing_tls(&of_backend, Some(&old));
-    let ingress =
-        Ingress::new("a", "a.example").path("Prefix", "/", "web").own_annotation("backend-mtls", "true");
+    let ingress = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .own_annotation("backend-mtls", "true");
     let [mesh, hbone] = ports::free_addresses();
     let gateway = Setup::new()
         .service("web", &[backend.address()])
@@ -58,15 +73,30 @@ async fn clients_and_backends_use_mutual_tls_under_strict() {
         let wire = Wire::mutual(tcp, "a.example", &pair.certificates_pem(), &pair.key_pem).unwrap();
         Client { wire }.get("a.example", "/").status
     };
-    let presented = || Client::try_tls(hbone, None, &["h2"]).unwrap().wire.certificate();
+    let presented = || {
+        Client::try_tls(hbone, None, &["h2"])
+            .unwrap()
+            .wire
+            .certificate()
+    };
     assert_eq!(presented(), first);
     assert_eq!(status(&old.workload(WEB).issue()), 200);
-    assert_eq!(Client::plain(gateway.http).get("a.example", "/").status, 403);
+    assert_eq!(
+        Client::plain(gateway.http).get("a.example", "/").status,
+        403
+    );
 
     let second = project(volume.path(), "..2", &old, &(old.pem() + &new.pem()));
     eventually_async("the renewed certificate", async || presented() == second).await;
     let client = new.workload(WEB).issue();
     assert_eq!(status(&client), 200);
     let mut proxy = NodeProxy::connect(hbone, Some(&client)).await.unwrap();
-    assert_eq!(proxy.open(&backend.address().to_string()).await.unwrap().status, 200);
+    assert_eq!(
+        proxy
+            .open(&backend.address().to_string())
+            .await
+            .unwrap()
+            .status,
+        200
+    );
 }

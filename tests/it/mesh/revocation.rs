@@ -19,14 +19,17 @@ fn trusting(authority: &Authority, backend: SocketAddr) -> Mesh {
         .manifest(secret("mesh", &authority.workload(GATEWAY).issue()))
         .setting("hbone-certificate: default/mesh");
     let mesh = Mesh::start(setup, Ca::new(), backend, &[]);
-    mesh.gateway.write("roots.yaml", &bundle(&authority.pem(), ""));
+    mesh.gateway
+        .write("roots.yaml", &bundle(&authority.pem(), ""));
     let client = authority.workload(WEB).issue();
     eventually("the roots", || is_served(&mesh, &client));
     mesh
 }
 
 fn is_served(mesh: &Mesh, client: &PemPair) -> bool {
-    let Ok(mut connection) = mesh.try_as(client) else { return false };
+    let Ok(mut connection) = mesh.try_as(client) else {
+        return false;
+    };
     connection.send("GET / HTTP/1.1\r\nHost: a.example\r\nConnection: close\r\n\r\n");
     // A rejected client receives an alert, which is a read error.
     while connection.wire.fill().is_ok_and(|length| length > 0) {}
@@ -34,14 +37,20 @@ fn is_served(mesh: &Mesh, client: &PemPair) -> bool {
 }
 
 fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap()
 }
 
 #[test]
 fn revocation_closes_open_connections() {
     let (root, backend) = (Authority::new("mesh"), Backend::echo());
     let mesh = trusting(&root, backend.address());
-    let (good, bad) = (root.workload(WEB).serial(7).issue(), root.workload(JOB).serial(8).issue());
+    let (good, bad) = (
+        root.workload(WEB).serial(7).issue(),
+        root.workload(JOB).serial(8).issue(),
+    );
     let (mut idle_good, mut idle_bad) = (mesh.as_(&good), mesh.as_(&bad));
     for client in [&mut idle_good, &mut idle_bad] {
         assert_eq!(client.get("a.example", "/").status, 200);
@@ -55,10 +64,16 @@ fn revocation_closes_open_connections() {
         let mut of_good = proxies[0].tunnel(raw.address).await;
         let mut of_bad = proxies[1].tunnel(raw.address).await;
         of_bad.echo("open").await.unwrap();
-        mesh.gateway.write("roots.yaml", &bundle(&root.pem(), &root.revocation_list(&[8])));
+        mesh.gateway.write(
+            "roots.yaml",
+            &bundle(&root.pem(), &root.revocation_list(&[8])),
+        );
         assert!(of_bad.rest().await.is_err(), "its tunnel is closed");
         of_good.echo("others are not touched").await.unwrap();
-        assert!(proxies[1].open(&raw.address.to_string()).await.is_err(), "and its connection");
+        assert!(
+            proxies[1].open(&raw.address.to_string()).await.is_err(),
+            "and its connection"
+        );
         assert_eq!(proxies[0].tunnel(raw.address).await.status, 200);
     });
     idle_bad.assert_closed();
@@ -75,11 +90,22 @@ fn rejects_certificates_without_an_identity() {
     let mesh = trusting(&root, backend.address());
     let seen = backend.requests().len();
     for (what, leaf) in [
-        ("a foreign name first", root.workload("spiffe://partner.example/ns/a/sa/b").uri(WEB)),
-        ("our name first", root.workload(WEB).uri("https://shop.example")),
+        (
+            "a foreign name first",
+            root.workload("spiffe://partner.example/ns/a/sa/b").uri(WEB),
+        ),
+        (
+            "our name first",
+            root.workload(WEB).uri("https://shop.example"),
+        ),
         ("the same name twice", root.workload(WEB).uri(WEB)),
         ("no URI", root.leaf(&["web.shop.example"]).for_clients()),
-        ("no SPIFFE identity", root.leaf(&[]).uri("https://cluster.local/ns/shop/sa/web").for_clients()),
+        (
+            "no SPIFFE identity",
+            root.leaf(&[])
+                .uri("https://cluster.local/ns/shop/sa/web")
+                .for_clients(),
+        ),
         ("not for clients", root.leaf(&[]).uri(WEB)),
     ] {
         assert!(!is_served(&mesh, &leaf.issue()), "{what}");
@@ -97,7 +123,10 @@ fn revoking_an_intermediate_revokes_its_clients() {
     let (bad, good) = (below.workload(WEB).issue(), beside.workload(WEB).issue());
     let mut open = mesh.as_(&bad);
     assert_eq!(open.get("a.example", "/").status, 200);
-    mesh.gateway.write("roots.yaml", &bundle(&root.pem(), &root.revocation_list(&[21])));
+    mesh.gateway.write(
+        "roots.yaml",
+        &bundle(&root.pem(), &root.revocation_list(&[21])),
+    );
     open.assert_closed();
     assert!(!is_served(&mesh, &bad));
     assert!(is_served(&mesh, &good));
@@ -105,9 +134,14 @@ fn revoking_an_intermediate_revokes_its_clients() {
 
 #[test]
 fn connections_close_when_certificate_or_root_expire() {
-    let (root, next, backend) = (Authority::new("mesh"), Authority::new("next"), Backend::echo());
+    let (root, next, backend) = (
+        Authority::new("mesh"),
+        Authority::new("next"),
+        Backend::echo(),
+    );
     let mesh = trusting(&root, backend.address());
-    mesh.gateway.write("roots.yaml", &bundle(&(root.pem() + &next.pem()), ""));
+    mesh.gateway
+        .write("roots.yaml", &bundle(&(root.pem() + &next.pem()), ""));
     let (old, new) = (root.workload(WEB).issue(), next.workload(WEB).issue());
     eventually("both roots", || is_served(&mesh, &new));
     let (mut of_old, mut of_new) = (mesh.as_(&old), mesh.as_(&new));
@@ -136,8 +170,14 @@ fn connections_close_when_certificate_or_root_expire() {
 fn an_invalid_bundle_keeps_the_last_good_one() {
     let (root, backend) = (Authority::new("mesh"), Backend::echo());
     let mesh = trusting(&root, backend.address());
-    let (good, bad) = (root.workload(WEB).issue(), root.workload(JOB).serial(8).issue());
-    mesh.gateway.write("roots.yaml", &bundle(&root.pem(), &root.revocation_list(&[8])));
+    let (good, bad) = (
+        root.workload(WEB).issue(),
+        root.workload(JOB).serial(8).issue(),
+    );
+    mesh.gateway.write(
+        "roots.yaml",
+        &bundle(&root.pem(), &root.revocation_list(&[8])),
+    );
     eventually("the list", || !is_served(&mesh, &bad));
     // A CA with the same name and another key.
     let forged = Authority::new("mesh").revocation_list(&[1]);
@@ -145,9 +185,12 @@ fn an_invalid_bundle_keeps_the_last_good_one() {
         "namespace:",
         "annotations: {portcullis.dev/crl-urls: 'http://pki.example/1.crl'}, namespace:",
     );
-    for broken in
-        [bundle(&root.pem(), &forged), bundle("nothing", ""), bundle(&root.pem(), BROKEN_LIST), with_url]
-    {
+    for broken in [
+        bundle(&root.pem(), &forged),
+        bundle("nothing", ""),
+        bundle(&root.pem(), BROKEN_LIST),
+        with_url,
+    ] {
         mesh.gateway.write("roots.yaml", &broken);
         let reported = || {
             let diagnostics = mesh.gateway.admin("/api/v1/diagnostics");
@@ -157,9 +200,15 @@ fn an_invalid_bundle_keeps_the_last_good_one() {
         eventually("a diagnostic", reported);
         assert!(is_served(&mesh, &good));
         assert!(!is_served(&mesh, &bad), "the certificate stays revoked");
-        mesh.gateway.write("roots.yaml", &bundle(&root.pem(), &root.revocation_list(&[8])));
+        mesh.gateway.write(
+            "roots.yaml",
+            &bundle(&root.pem(), &root.revocation_list(&[8])),
+        );
         eventually("the repair", || {
-            !mesh.gateway.admin("/api/v1/diagnostics").contains("InvalidTrustBundle")
+            !mesh
+                .gateway
+                .admin("/api/v1/diagnostics")
+                .contains("InvalidTrustBundle")
         });
     }
     mesh.gateway.write("roots.yaml", &bundle(&root.pem(), ""));
@@ -170,9 +219,17 @@ const BROKEN_LIST: &str = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL----
 
 #[test]
 fn reads_roots_from_a_secret() {
-    let (root, next, backend) = (Authority::new("mesh"), Authority::new("next"), Backend::echo());
+    let (root, next, backend) = (
+        Authority::new("mesh"),
+        Authority::new("next"),
+        Backend::echo(),
+    );
     let roots = |roots: String, lists: &str| {
-        let text = |pem: &str| pem.lines().map(|line| format!("    {line}\n")).collect::<String>();
+        let text = |pem: &str| {
+            pem.lines()
+                .map(|line| format!("    {line}\n"))
+                .collect::<String>()
+        };
         format!(
             "apiVersion: v1\nkind: Secret\nmetadata: {{name: roots, namespace: mesh}}\n\
              stringData:\n  ca.crt: |\n{}  ca.crl: |\n{}",
@@ -180,24 +237,40 @@ fn reads_roots_from_a_secret() {
             text(lists)
         )
     };
-    let setup = Setup::new().manifest("# nothing\n").setting("mesh-trust-bundle: secret:mesh/roots");
+    let setup = Setup::new()
+        .manifest("# nothing\n")
+        .setting("mesh-trust-bundle: secret:mesh/roots");
     let mesh = Mesh::start(setup, Ca::new(), backend.address(), &[]);
-    let (old, new) = (root.workload(WEB).serial(5).issue(), next.workload(WEB).issue());
-    assert!(!is_served(&mesh, &old), "no client is accepted without a root");
+    let (old, new) = (
+        root.workload(WEB).serial(5).issue(),
+        next.workload(WEB).issue(),
+    );
+    assert!(
+        !is_served(&mesh, &old),
+        "no client is accepted without a root"
+    );
     mesh.gateway.write("roots.yaml", &roots(root.pem(), ""));
     eventually("the roots", || is_served(&mesh, &old));
     assert!(!is_served(&mesh, &new));
-    mesh.gateway.write("roots.yaml", &roots(root.pem() + &next.pem(), ""));
+    mesh.gateway
+        .write("roots.yaml", &roots(root.pem() + &next.pem(), ""));
     eventually("the second root", || is_served(&mesh, &new));
     assert!(is_served(&mesh, &old));
-    mesh.gateway.write("roots.yaml", &roots(root.pem() + &next.pem(), &root.revocation_list(&[5])));
+    mesh.gateway.write(
+        "roots.yaml",
+        &roots(root.pem() + &next.pem(), &root.revocation_list(&[5])),
+    );
     eventually("the list", || !is_served(&mesh, &old));
     assert!(is_served(&mesh, &new));
 }
 
 #[test]
 fn reloads_roots_from_a_symlinked_file() {
-    let (root, next, backend) = (Authority::new("mesh"), Authority::new("next"), Backend::echo());
+    let (root, next, backend) = (
+        Authority::new("mesh"),
+        Authority::new("next"),
+        Backend::echo(),
+    );
     let folder = tempfile::tempdir().unwrap();
     let version = |name: &str, pem: String| {
         let version = folder.path().join(name);
@@ -205,10 +278,15 @@ fn reloads_roots_from_a_symlinked_file() {
         std::fs::write(version.join("root-cert.pem"), pem).unwrap();
         // Atomically replaces the symlink, like the kubelet.
         std::os::unix::fs::symlink(name, folder.path().join("..data_tmp")).unwrap();
-        std::fs::rename(folder.path().join("..data_tmp"), folder.path().join("..data")).unwrap();
+        std::fs::rename(
+            folder.path().join("..data_tmp"),
+            folder.path().join("..data"),
+        )
+        .unwrap();
     };
     version("..one", root.pem());
-    std::os::unix::fs::symlink("..data/root-cert.pem", folder.path().join("root-cert.pem")).unwrap();
+    std::os::unix::fs::symlink("..data/root-cert.pem", folder.path().join("root-cert.pem"))
+        .unwrap();
     let file = folder.path().join("root-cert.pem");
     let setup = Setup::new().setting(&format!("mesh-trust-bundle: {}", file.display()));
     let mesh = Mesh::start(setup, Ca::new(), backend.address(), &[]);
@@ -217,6 +295,10 @@ fn reloads_roots_from_a_symlinked_file() {
     version("..two", root.pem() + &next.pem());
     eventually("the new root", || is_served(&mesh, &new));
     std::fs::remove_file(folder.path().join("..data")).unwrap();
-    eventually("a diagnostic", || mesh.gateway.admin("/api/v1/diagnostics").contains("Unreadable"));
+    eventually("a diagnostic", || {
+        mesh.gateway
+            .admin("/api/v1/diagnostics")
+            .contains("Unreadable")
+    });
     assert!(is_served(&mesh, &new), "the last valid ones stay in use");
 }

@@ -31,16 +31,27 @@ impl Ca {
 
     fn run(&self, arguments: &[&str]) {
         let mut command = portcullis();
-        command.args(["ca", "--state-dir"]).arg(self.0.path().join("state")).args(arguments);
+        command
+            .args(["ca", "--state-dir"])
+            .arg(self.0.path().join("state"))
+            .args(arguments);
         let output = command.output().unwrap();
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
 
     pub fn issue(&self, id: &str) -> PemPair {
         let folder = self.folder();
         self.run(&["issue", "--spiffe", id, "--out", folder.to_str().unwrap()]);
         let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
-        PemPair { leaf_pem: read("cert-chain.pem"), chain_pem: String::new(), key_pem: read("key.pem") }
+        PemPair {
+            leaf_pem: read("cert-chain.pem"),
+            chain_pem: String::new(),
+            key_pem: read("key.pem"),
+        }
     }
 
     /// Folder of the last certificate, in the layout of Citadel.
@@ -102,21 +113,36 @@ impl Mesh {
     }
 
     pub fn start(setup: Setup, ca: Ca, backend: SocketAddr, settings: &[&str]) -> Self {
-        Self::start_with(setup.manifest(pod("web", "127.0.0.1")), ca, backend, settings)
+        Self::start_with(
+            setup.manifest(pod("web", "127.0.0.1")),
+            ca,
+            backend,
+            settings,
+        )
     }
 
     pub fn start_with(setup: Setup, ca: Ca, backend: SocketAddr, settings: &[&str]) -> Self {
         let [port, hbone] = ports::free_addresses();
         let pair = Authority::new("public").leaf(&["a.example"]).issue();
-        let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("a-tls");
+        let ingress = Ingress::new("a", "a.example")
+            .path("Prefix", "/", "web")
+            .tls("a-tls");
         let setup = setup
             .service("web", &[backend])
             .secret("a-tls", &pair)
             .ingress(&ingress.annotation("ssl-redirect", "false"))
             .setting(&format!("mesh-port: {}", port.port()))
             .setting(&format!("hbone-port: {}", hbone.port()));
-        let gateway = settings.iter().fold(setup, |setup, line| setup.setting(line)).start();
-        Self { gateway, port, hbone, ca }
+        let gateway = settings
+            .iter()
+            .fold(setup, |setup, line| setup.setting(line))
+            .start();
+        Self {
+            gateway,
+            port,
+            hbone,
+            ca,
+        }
     }
 
     pub fn policy(&self, yaml: &str) {
@@ -141,7 +167,10 @@ impl Mesh {
     /// Output of `portcullis status`.
     pub fn status(&self) -> String {
         let mut command = portcullis();
-        let output = command.args(["status", "--admin", &self.gateway.admin.to_string()]).output().unwrap();
+        let output = command
+            .args(["status", "--admin", &self.gateway.admin.to_string()])
+            .output()
+            .unwrap();
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -180,7 +209,10 @@ pub fn peer_authentication(mode: &str) -> String {
 }
 
 pub fn authorization(action: &str, principal: &str) -> String {
-    authorization_rule(action, &format!("from: [{{source: {{principals: [\"{principal}\"]}}}}]"))
+    authorization_rule(
+        action,
+        &format!("from: [{{source: {{principals: [\"{principal}\"]}}}}]"),
+    )
 }
 
 pub fn authorization_rule(action: &str, rule: &str) -> String {

@@ -49,20 +49,40 @@ pub fn deny_admin() -> String {
 
 #[test]
 fn recorded_tunnels_of_ztunnel_reach_a_service_and_a_pod() {
-    let backend = Backend::answering("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nok\n", After::KeepAlive);
+    let backend = Backend::answering(
+        "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nok\n",
+        After::KeepAlive,
+    );
     let it = Services::before(backend.address(), &[]);
-    let read_items = targeted(SERVICE, "ALLOW", "to: [{operation: {methods: [GET], paths: ['/items/*']}}]");
+    let read_items = targeted(
+        SERVICE,
+        "ALLOW",
+        "to: [{operation: {methods: [GET], paths: ['/items/*']}}]",
+    );
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &read_items]);
     let pod = backend.address().to_string();
-    let recording = Recording::load("ztunnel-hbone", &[("10.96.0.80:80", API), ("10.77.0.12:8080", &pod)]);
+    let recording = Recording::load(
+        "ztunnel-hbone",
+        &[("10.96.0.80:80", API), ("10.77.0.12:8080", &pod)],
+    );
     let tunnels = recording.replay(it.mesh.hbone, Some(&it.web)).unwrap();
-    let statuses: Vec<_> = tunnels.iter().map(|it| String::from_utf8_lossy(&it.received[..12])).collect();
+    let statuses: Vec<_> = tunnels
+        .iter()
+        .map(|it| String::from_utf8_lossy(&it.received[..12]))
+        .collect();
     assert_eq!(statuses, ["HTTP/1.1 200", "HTTP/1.1 403", "HTTP/1.1 200"]);
 
     // `baggage` and `forwarded` of the recording name another client.
     let requests = backend.requests();
-    let [to_service, to_pod] = requests.as_slice() else { panic!("{requests:?}") };
-    assert!(to_service.field("x-forwarded-client-cert").unwrap().ends_with(WEB));
+    let [to_service, to_pod] = requests.as_slice() else {
+        panic!("{requests:?}")
+    };
+    assert!(
+        to_service
+            .field("x-forwarded-client-cert")
+            .unwrap()
+            .ends_with(WEB)
+    );
     assert_eq!(to_service.field("x-forwarded-for"), Some("127.0.0.1"));
     assert_eq!(to_pod.field("x-forwarded-for"), None);
 }
@@ -75,14 +95,30 @@ fn a_tunnel_carries_requests() {
     let mut client = it.client(Some(&it.web));
 
     let forged = "X-Forwarded-Client-Cert: URI=spiffe://cluster.local/ns/a/sa/admin";
-    assert_eq!(client.ask(format!("GET /a?b HTTP/1.1\r\nHost: api\r\n{forged}\r\n\r\n")).text(), "GET /a?b");
+    assert_eq!(
+        client
+            .ask(format!(
+                "GET /a?b HTTP/1.1\r\nHost: api\r\n{forged}\r\n\r\n"
+            ))
+            .text(),
+        "GET /a?b"
+    );
     let seen = backend.only_request();
     assert_eq!(seen.field("host"), Some("api"));
-    assert!(seen.fields.all("x-forwarded-client-cert").all(|value| value.ends_with(WEB)), "{seen:?}");
+    assert!(
+        seen.fields
+            .all("x-forwarded-client-cert")
+            .all(|value| value.ends_with(WEB)),
+        "{seen:?}"
+    );
     assert_eq!(client.get("api", "/admin").status, 403);
     client.ask("GET /a HTTP/1.1\r\nHost: api\r\nConnection: upgrade\r\nUpgrade: TLS/1.0\r\n\r\n");
     let offer = backend.requests().pop().unwrap();
-    assert_eq!((&*offer.target, offer.field("upgrade")), ("/a", None), "policies cannot see into TLS");
+    assert_eq!(
+        (&*offer.target, offer.field("upgrade")),
+        ("/a", None),
+        "policies cannot see into TLS"
+    );
     // Neither the hosts of Ingresses nor their limits apply.
     assert_eq!(client.get("marker-0.example", "/").status, 200);
     let body = "x".repeat(3 << 20);
@@ -93,9 +129,17 @@ fn a_tunnel_carries_requests() {
     assert_eq!(client.ask(head + &body).body.len(), body.len());
     client.assert_closed();
     drop(client);
-    eventually("the end of the tunnel", || it.mesh.gateway.metric("portcullis_hbone_tunnels") == 0.0);
-    let is_denial = |line: &str| ["/admin", "403", "ns/shop/sa/web"].iter().all(|part| line.contains(part));
-    eventually("the access log", || it.mesh.gateway.log().lines().any(is_denial));
+    eventually("the end of the tunnel", || {
+        it.mesh.gateway.metric("portcullis_hbone_tunnels") == 0.0
+    });
+    let is_denial = |line: &str| {
+        ["/admin", "403", "ns/shop/sa/web"]
+            .iter()
+            .all(|part| line.contains(part))
+    };
+    eventually("the access log", || {
+        it.mesh.gateway.log().lines().any(is_denial)
+    });
 }
 
 #[test]
@@ -112,7 +156,11 @@ fn http2_is_served_if_declared_or_detected() {
             for (path, status) in [("/admin.Users/Delete", 403), ("/shop.Cart/Get", 200)] {
                 let request = Request::post(format!("http://api{path}")).body(()).unwrap();
                 let (response, _) = sender.send_request(request, true).unwrap();
-                assert_eq!(response.await.unwrap().status(), status, "{protocol} {path}");
+                assert_eq!(
+                    response.await.unwrap().status(),
+                    status,
+                    "{protocol} {path}"
+                );
             }
         });
     }
@@ -123,18 +171,23 @@ fn http2_is_served_if_declared_or_detected() {
 fn an_upgraded_connection_is_relayed_until_a_policy_denies_its_request() {
     const SWITCH: &[u8] =
         b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
-    let backend =
-        TcpBackend::serve(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), |mut connection| {
-            BufReader::new(&connection).lines().find(|line| line.as_ref().unwrap().is_empty());
+    let backend = TcpBackend::serve(
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(),
+        |mut connection| {
+            BufReader::new(&connection)
+                .lines()
+                .find(|line| line.as_ref().unwrap().is_empty());
             connection.write_all(SWITCH).unwrap();
             tcp::echo(connection);
-        });
+        },
+    );
     let it = Services::before(backend.address, &[]);
     it.apply(&[WAYPOINT, &it.api(LABEL, "http")]);
     let [mut kept, mut closed] = ["/chat", "/admin"].map(|path| {
         let mut tunnel = it.open(Some(&it.web), API);
-        let request =
-            format!("GET {path} HTTP/1.1\r\nHost: api\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n");
+        let request = format!(
+            "GET {path} HTTP/1.1\r\nHost: api\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"
+        );
         it.runtime.block_on(async {
             tunnel.send(request.as_bytes()).await;
             let mut head = Vec::new();
@@ -165,8 +218,14 @@ fn a_websocket_over_http2_is_relayed_until_a_policy_denies_its_request() {
         let server = Server::on(listener);
         let tcp = TcpStream::connect(tunnel.into_port().await).await.unwrap();
         let (sender, connection) = h2::client::handshake(tcp).await.unwrap();
-        let mut client = Connection::Http2(Http2 { sender, driver: tokio::spawn(connection) });
-        let (kept, closed) = (client.open(&server, "/chat").await, client.open(&server, "/admin").await);
+        let mut client = Connection::Http2(Http2 {
+            sender,
+            driver: tokio::spawn(connection),
+        });
+        let (kept, closed) = (
+            client.open(&server, "/chat").await,
+            client.open(&server, "/admin").await,
+        );
         (client, kept, closed)
     });
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &only_get, &deny_admin()]);
@@ -188,16 +247,30 @@ fn other_protocols_cannot_bypass_rules_for_http() {
     let allow = |rule| targeted(SERVICE, "ALLOW", rule);
     let cases = [
         (String::new(), true),
-        (allow("from: [{source: {namespaces: [shop]}}], to: [{operation: {ports: ['80']}}]"), true),
+        (
+            allow("from: [{source: {namespaces: [shop]}}], to: [{operation: {ports: ['80']}}]"),
+            true,
+        ),
         (allow("from: [{source: {namespaces: [batch]}}]"), false),
         (allow("to: [{operation: {notMethods: [POST]}}]"), false),
         (deny_admin(), false),
-        (targeted(SERVICE, "DENY", "to: [{operation: {methods: [POST], ports: ['81']}}]"), true),
+        (
+            targeted(
+                SERVICE,
+                "DENY",
+                "to: [{operation: {methods: [POST], ports: ['81']}}]",
+            ),
+            true,
+        ),
     ];
     for protocol in ["tcp", "unknown"] {
         for (policy, expected) in &cases {
             it.apply(&[WAYPOINT, &it.api(LABEL, protocol), policy]);
-            assert_eq!(is_relayed("\x16\x03\x01 no HTTP"), *expected, "{protocol} {policy}");
+            assert_eq!(
+                is_relayed("\x16\x03\x01 no HTTP"),
+                *expected,
+                "{protocol} {policy}"
+            );
         }
     }
 }
@@ -205,10 +278,17 @@ fn other_protocols_cannot_bypass_rules_for_http() {
 #[test]
 fn a_server_may_speak_first_on_a_port_without_a_protocol() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let backend = TcpBackend::serve(listener, |mut connection| connection.write_all(b"220 ready").unwrap());
+    let backend = TcpBackend::serve(listener, |mut connection| {
+        connection.write_all(b"220 ready").unwrap()
+    });
     let it = Services::before(backend.address, &[]);
     it.apply(&[WAYPOINT, &it.api(LABEL, "unknown")]);
-    assert_eq!(it.runtime.block_on(it.open(Some(&it.web), API).receive(9)).unwrap(), b"220 ready");
+    assert_eq!(
+        it.runtime
+            .block_on(it.open(Some(&it.web), API).receive(9))
+            .unwrap(),
+        b"220 ready"
+    );
 }
 
 #[test]
@@ -219,35 +299,88 @@ fn labels_and_the_listener_decide_which_services_use_the_waypoint() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
     let elsewhere = WAYPOINT.replace("namespace: default", "namespace: infra");
-    let allowing =
-        |from| elsewhere.replace("HBONE", &format!("HBONE, allowedRoutes: {{namespaces: {from}}}"));
+    let allowing = |from| {
+        elsewhere.replace(
+            "HBONE",
+            &format!("HBONE, allowedRoutes: {{namespaces: {from}}}"),
+        )
+    };
     let selecting = allowing("{from: Selector, selector: {matchLabels: {team: a}}}");
     let in_infra = &*format!("{LABEL}, istio.io/use-waypoint-namespace: infra");
     let cases = [
         (WAYPOINT, "", "", UNCHECKED, ""),
         (WAYPOINT, LABEL, "", ENFORCED, ""),
-        (WAYPOINT, LABEL, "istio.io/use-waypoint: none", UNCHECKED, ""),
-        (WAYPOINT, LABEL, "istio.io/use-waypoint: envoy", NO_TUNNEL, ""),
+        (
+            WAYPOINT,
+            LABEL,
+            "istio.io/use-waypoint: none",
+            UNCHECKED,
+            "",
+        ),
+        (
+            WAYPOINT,
+            LABEL,
+            "istio.io/use-waypoint: envoy",
+            NO_TUNNEL,
+            "",
+        ),
         (WAYPOINT, "", LABEL, ENFORCED, ""),
         ("", "", LABEL, NO_TUNNEL, ""),
-        (&WAYPOINT.replace("portcullis.dev", "istio.io"), "", LABEL, NO_TUNNEL, ""),
-        (&WAYPOINT.replace("for: service", "for: all"), "", LABEL, NO_TUNNEL, "only waypoints for Services"),
-        (&WAYPOINT.replace("15008", "15009"), "", LABEL, NO_TUNNEL, "protocol HBONE and port 15008"),
+        (
+            &WAYPOINT.replace("portcullis.dev", "istio.io"),
+            "",
+            LABEL,
+            NO_TUNNEL,
+            "",
+        ),
+        (
+            &WAYPOINT.replace("for: service", "for: all"),
+            "",
+            LABEL,
+            NO_TUNNEL,
+            "only waypoints for Services",
+        ),
+        (
+            &WAYPOINT.replace("15008", "15009"),
+            "",
+            LABEL,
+            NO_TUNNEL,
+            "protocol HBONE and port 15008",
+        ),
         (&elsewhere, "", in_infra, NO_TUNNEL, "WaypointNotAllowed"),
         (&allowing("{from: All}"), "", in_infra, ENFORCED, ""),
-        (&selecting, "team: b", in_infra, NO_TUNNEL, "WaypointNotAllowed"),
+        (
+            &selecting,
+            "team: b",
+            in_infra,
+            NO_TUNNEL,
+            "WaypointNotAllowed",
+        ),
         (&selecting, "team: a", in_infra, ENFORCED, ""),
     ];
     for (waypoint, of_namespace, of_service, expected, diagnostic) in cases {
         let namespace = format!(
             "---\napiVersion: v1\nkind: Namespace\nmetadata: {{name: default, labels: {{{of_namespace}}}}}\n"
         );
-        it.apply(&[waypoint, &namespace, &it.api(of_service, "unknown"), &deny_admin()]);
+        it.apply(&[
+            waypoint,
+            &namespace,
+            &it.api(of_service, "unknown"),
+            &deny_admin(),
+        ]);
         let status = match it.open(Some(&it.web), API).status {
             200 => it.client(Some(&it.web)).get("api", "/admin").status,
             refused => refused,
         };
-        assert_eq!(status, expected, "{waypoint}namespace: {of_namespace}\nService: {of_service}");
-        eventually(diagnostic, || it.mesh.gateway.admin("/api/v1/diagnostics").contains(diagnostic));
+        assert_eq!(
+            status, expected,
+            "{waypoint}namespace: {of_namespace}\nService: {of_service}"
+        );
+        eventually(diagnostic, || {
+            it.mesh
+                .gateway
+                .admin("/api/v1/diagnostics")
+                .contains(diagnostic)
+        });
     }
 }

@@ -48,17 +48,29 @@ fn rules_match_methods_paths_hosts_and_headers() {
             &["GET /|x-team: ab"],
             &["GET /", "GET /|X-Team: b"],
         ),
-        ("from: [{source: {namespaces: [shop]}}], to: [{operation: {ports: ['80']}}]", &["GET /"], &[]),
+        (
+            "from: [{source: {namespaces: [shop]}}], to: [{operation: {ports: ['80']}}]",
+            &["GET /"],
+            &[],
+        ),
         (
             "from: [{source: {principals: ['*/sa/job']}}], to: [{operation: {methods: [GET]}}]",
             &[],
             &["GET /"],
         ),
-        ("from: [{source: {remoteIpBlocks: [192.0.2.0/24]}}]", &[], &["GET /|X-Forwarded-For: 192.0.2.1"]),
+        (
+            "from: [{source: {remoteIpBlocks: [192.0.2.0/24]}}]",
+            &[],
+            &["GET /|X-Forwarded-For: 192.0.2.1"],
+        ),
     ];
     for (rule, matching, others) in cases {
         for (action, if_matching, otherwise) in [("ALLOW", 200, 403), ("DENY", 403, 200)] {
-            it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &targeted(SERVICE, action, rule)]);
+            it.apply(&[
+                WAYPOINT,
+                &it.api(LABEL, "http"),
+                &targeted(SERVICE, action, rule),
+            ]);
             for (requests, expected) in [(matching, if_matching), (others, otherwise)] {
                 for request in requests {
                     assert_eq!(status(&it, request), expected, "{action} {rule}: {request}");
@@ -75,7 +87,11 @@ fn other_spellings_of_a_denied_request_do_not_reach_the_backend() {
     let rules = "to: [{operation: {paths: ['/admin*']}}, {operation: {methods: [DELETE]}}, {operation: {hosts: [internal]}}]}, \
                  {when: [{key: 'request.headers[x-role]', values: [root]}]";
     for protocol in ["http", "unknown"] {
-        it.apply(&[WAYPOINT, &it.api(LABEL, protocol), &targeted(SERVICE, "DENY", rules)]);
+        it.apply(&[
+            WAYPOINT,
+            &it.api(LABEL, protocol),
+            &targeted(SERVICE, "DENY", rules),
+        ]);
         for request in [
             "GET //admin",
             "GET /a/../admin",
@@ -85,10 +101,17 @@ fn other_spellings_of_a_denied_request_do_not_reach_the_backend() {
             "GET /|Host: INTERNAL.:80",
             "GET /|X-Role: guest|X-Role: root",
         ] {
-            assert!(matches!(status(&it, request), 400 | 403), "{protocol} {request}");
+            assert!(
+                matches!(status(&it, request), 400 | 403),
+                "{protocol} {request}"
+            );
         }
     }
-    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &targeted(SERVICE, "DENY", rules)]);
+    it.apply(&[
+        WAYPOINT,
+        &it.api(LABEL, "http"),
+        &targeted(SERVICE, "DENY", rules),
+    ]);
     assert_eq!(status(&it, "delete /"), 400);
     assert_eq!(status(&it, "GET /a/../public"), 200);
     assert_eq!(backend.requests().len(), 1);
@@ -110,7 +133,9 @@ fn policies_target_the_service_the_gateway_or_its_class() {
         ("istio-system", class, 403),
         ("default", class, 200),
     ] {
-        let policy = deny_admin().replace(SERVICE, target).replace("default", namespace);
+        let policy = deny_admin()
+            .replace(SERVICE, target)
+            .replace("default", namespace);
         it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &policy]);
         assert_eq!(client.get("api", "/admin").status, expected, "{policy}");
     }
@@ -121,12 +146,29 @@ fn rules_that_the_waypoint_cannot_evaluate_fail_closed() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
     for (action, rule, diagnostic) in [
-        ("ALLOW", "when: [{key: connection.sni, notValues: [a]}]", "allow nothing"),
-        ("DENY", "when: [{key: 'request.auth.claims[role', values: [guest]}]", "deny regardless"),
+        (
+            "ALLOW",
+            "when: [{key: connection.sni, notValues: [a]}]",
+            "allow nothing",
+        ),
+        (
+            "DENY",
+            "when: [{key: 'request.auth.claims[role', values: [guest]}]",
+            "deny regardless",
+        ),
     ] {
-        it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &targeted(SERVICE, action, rule)]);
+        it.apply(&[
+            WAYPOINT,
+            &it.api(LABEL, "http"),
+            &targeted(SERVICE, action, rule),
+        ]);
         assert_eq!(status(&it, "GET /"), 403, "{rule}");
-        eventually(diagnostic, || it.mesh.gateway.admin("/api/v1/diagnostics").contains(diagnostic));
+        eventually(diagnostic, || {
+            it.mesh
+                .gateway
+                .admin("/api/v1/diagnostics")
+                .contains(diagnostic)
+        });
     }
 }
 
@@ -137,13 +179,17 @@ fn a_pod_that_allows_only_the_waypoint_cannot_be_reached_around_it() {
     let only_waypoint = authorization("ALLOW", "cluster.local/ns/ingress/sa/portcullis");
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &only_waypoint]);
     assert_eq!(status(&it, "GET /"), 200);
-    assert_eq!(it.open(Some(&it.web), &backend.address().to_string()).status, 401);
+    assert_eq!(
+        it.open(Some(&it.web), &backend.address().to_string())
+            .status,
+        401
+    );
     assert_eq!(it.open(Some(&it.web), "web.default.svc:80").status, 401);
     assert_eq!(it.mesh.plain().get("a.example", "/").status, 403);
 
     // The owner of another namespace points a Service with a waypoint at the pod.
-    let foreign =
-        (WAYPOINT.to_owned() + &it.api(LABEL, "tcp")).replace("namespace: default", "namespace: other");
+    let foreign = (WAYPOINT.to_owned() + &it.api(LABEL, "tcp"))
+        .replace("namespace: default", "namespace: other");
     it.apply(&[&foreign, &only_waypoint]);
     assert_eq!(it.open(Some(&it.web), API).status, 401);
 }
@@ -153,9 +199,11 @@ fn a_tunnel_without_a_client_certificate_has_no_identity() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &["hbone-client-certificate: false"]);
     let any_identity = targeted(SERVICE, "ALLOW", "from: [{source: {principals: ['*']}}]");
-    for (policy, expected) in
-        [(String::new(), 200), (any_identity, 403), (peer_authentication("STRICT"), 403)]
-    {
+    for (policy, expected) in [
+        (String::new(), 200),
+        (any_identity, 403),
+        (peer_authentication("STRICT"), 403),
+    ] {
         it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &policy]);
         assert_eq!(it.client(None).get("api", "/").status, expected, "{policy}");
         assert_eq!(status(&it, "GET /"), 200, "{policy}");
@@ -165,8 +213,7 @@ fn a_tunnel_without_a_client_certificate_has_no_identity() {
 #[test]
 fn settings_for_the_edge_do_not_apply_between_workloads() {
     let body = "x".repeat(1000);
-    let head =
-        "HTTP/1.1 200 OK\r\nServer: app\r\nX-Version: 1\r\nContent-Type: text/plain\r\nContent-Length: 1000";
+    let head = "HTTP/1.1 200 OK\r\nServer: app\r\nX-Version: 1\r\nContent-Type: text/plain\r\nContent-Length: 1000";
     let backend = Backend::answering(format!("{head}\r\n\r\n{body}"), After::KeepAlive);
     let settings = [
         "whitelist-source-range: 127.0.0.2",
@@ -179,7 +226,11 @@ fn settings_for_the_edge_do_not_apply_between_workloads() {
         "location-snippet: 'proxy_set_header X-Edge 1; add_header X-Edge 1 always;'",
     ];
     let it = Services::before(backend.address(), &settings);
-    let tenant = targeted(SERVICE, "ALLOW", "when: [{key: 'request.headers[tenant_id]', values: [a]}]");
+    let tenant = targeted(
+        SERVICE,
+        "ALLOW",
+        "when: [{key: 'request.headers[tenant_id]', values: [a]}]",
+    );
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &tenant]);
     let response = it.client(Some(&it.web)).ask(
         "GET / HTTP/1.1\r\nHost: api\r\nTenant_Id: a\r\nUser-Agent: app\r\nAccept-Encoding: gzip\r\n\
@@ -187,10 +238,16 @@ fn settings_for_the_edge_do_not_apply_between_workloads() {
     );
     assert_eq!((response.status, response.body.len()), (200, body.len()));
     let names = ["server", "x-version", "via", "x-edge"];
-    assert_eq!(names.map(|name| response.field(name)), [Some("app"), Some("1"), None, None]);
+    assert_eq!(
+        names.map(|name| response.field(name)),
+        [Some("app"), Some("1"), None, None]
+    );
     let request = backend.only_request();
     let names = ["tenant_id", "x-forwarded-for", "x_real_ip", "via", "x-edge"];
-    assert_eq!(names.map(|name| request.field(name)), [Some("a"), Some("127.0.0.1"), None, None, None]);
+    assert_eq!(
+        names.map(|name| request.field(name)),
+        [Some("a"), Some("127.0.0.1"), None, None, None]
+    );
     let refused = it.client(Some(&it.web)).get("api", "/%00");
     assert_eq!((refused.status, refused.field("x-edge")), (400, None));
 }
@@ -199,13 +256,25 @@ fn settings_for_the_edge_do_not_apply_between_workloads() {
 fn an_ingress_cannot_bypass_a_waypoint_that_is_required_for_it() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
-    let ingress = Ingress::new("api", "api.example").path("Prefix", "/", "api").yaml();
+    let ingress = Ingress::new("api", "api.example")
+        .path("Prefix", "/", "api")
+        .yaml();
     for (value, expected) in [("true", 403), ("false", 200)] {
         let labels = format!("{LABEL}, istio.io/ingress-use-waypoint: '{value}'");
         it.apply(&[WAYPOINT, &it.api(&labels, "http"), &deny_admin(), &ingress]);
-        assert_eq!(it.mesh.plain().get("api.example", "/admin").status, expected);
+        assert_eq!(
+            it.mesh.plain().get("api.example", "/admin").status,
+            expected
+        );
         assert_eq!(status(&it, "GET /"), 200);
-        let explained = it.mesh.gateway.admin("/api/v1/explain?url=http://api.example/admin");
-        assert_eq!(explained.contains("then set that label to false"), expected == 403, "{explained}");
+        let explained = it
+            .mesh
+            .gateway
+            .admin("/api/v1/explain?url=http://api.example/admin");
+        assert_eq!(
+            explained.contains("then set that label to false"),
+            expected == 403,
+            "{explained}"
+        );
     }
 }

@@ -19,7 +19,11 @@ fn authentication(rules: Value) -> String {
 }
 
 fn status(it: &Services, target: &str, fields: &str) -> u16 {
-    it.client(Some(&it.web)).ask(format!("GET {target} HTTP/1.1\r\nHost: api\r\n{fields}\r\n")).status
+    it.client(Some(&it.web))
+        .ask(format!(
+            "GET {target} HTTP/1.1\r\nHost: api\r\n{fields}\r\n"
+        ))
+        .status
 }
 
 fn bearer(token: &str) -> String {
@@ -41,11 +45,28 @@ fn rejects_invalid_tokens_and_passes_requests_without_one() {
     let in_field = format!("JWT {other}");
     for (fields, expected) in [
         (String::new(), [None; 4]),
-        ("Authorization: Basic YTpi\r\n".into(), [Some("Basic YTpi"), None, None, None]),
-        (bearer(&token), [None, None, Some("ann"), token.split('.').nth(1)]),
-        (format!("X-Token: {in_field}\r\n"), [None, Some(&*in_field), None, None]),
+        (
+            "Authorization: Basic YTpi\r\n".into(),
+            [Some("Basic YTpi"), None, None, None],
+        ),
+        (
+            bearer(&token),
+            [None, None, Some("ann"), token.split('.').nth(1)],
+        ),
+        (
+            format!("X-Token: {in_field}\r\n"),
+            [None, Some(&*in_field), None, None],
+        ),
     ] {
-        assert_eq!(status(&it, "/", &format!("{fields}X-User: root\r\nX-Payload: e30\r\n")), 200, "{fields}");
+        assert_eq!(
+            status(
+                &it,
+                "/",
+                &format!("{fields}X-User: root\r\nX-Payload: e30\r\n")
+            ),
+            200,
+            "{fields}"
+        );
         let seen = backend.requests().pop().unwrap();
         assert_eq!(
             ["authorization", "x-token", "x-user", "x-payload"].map(|name| seen.field(name)),
@@ -55,7 +76,10 @@ fn rejects_invalid_tokens_and_passes_requests_without_one() {
     for (target, fields) in [
         ("/", bearer("junk")),
         ("/", bearer(&issuer.token(json!({"aud": "blog"})))),
-        ("/", bearer(&Signer::new("first").sign(&issuer.claims(json!({}))))),
+        (
+            "/",
+            bearer(&Signer::new("first").sign(&issuer.claims(json!({})))),
+        ),
         // Both are cached, but for the other place.
         ("/", bearer(&other)),
         ("/", format!("X-Token: JWT {token}\r\n")),
@@ -64,7 +88,10 @@ fn rejects_invalid_tokens_and_passes_requests_without_one() {
     ] {
         assert_eq!(status(&it, target, &fields), 401, "{target} {fields}");
     }
-    assert_eq!((backend.requests().len(), inline.server.connections()), (4, 0));
+    assert_eq!(
+        (backend.requests().len(), inline.server.connections()),
+        (4, 0)
+    );
 }
 
 #[test]
@@ -75,16 +102,40 @@ fn accepts_what_istio_accepts() {
         {"issuer": issuer.url, "audiences": ["shop"]},
         {"jwksUri": format!("{}/keys", issuer.url), "fromCookies": ["s"], "fromParams": ["t"]},
     ]);
-    let anyone = targeted(SERVICE, "ALLOW", "from: [{source: {requestPrincipals: ['*']}}]");
-    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &authentication(rules), &anyone]);
-    let (token, of_another) = (issuer.token(json!({})), issuer.token(json!({"iss": "another"})));
+    let anyone = targeted(
+        SERVICE,
+        "ALLOW",
+        "from: [{source: {requestPrincipals: ['*']}}]",
+    );
+    it.apply(&[
+        WAYPOINT,
+        &it.api(LABEL, "http"),
+        &authentication(rules),
+        &anyone,
+    ]);
+    let (token, of_another) = (
+        issuer.token(json!({})),
+        issuer.token(json!({"iss": "another"})),
+    );
     let mut endless = issuer.claims(json!({}));
     endless.as_object_mut().unwrap().remove("exp");
     for (target, fields, expected) in [
-        ("/".into(), bearer(&issuer.token(json!({"exp": now() - 1}))), 200),
-        ("/".into(), bearer(&issuer.token(json!({"exp": now() - 61}))), 401),
+        (
+            "/".into(),
+            bearer(&issuer.token(json!({"exp": now() - 1}))),
+            200,
+        ),
+        (
+            "/".into(),
+            bearer(&issuer.token(json!({"exp": now() - 61}))),
+            401,
+        ),
         ("/".into(), bearer(&issuer.sign(&endless)), 200),
-        ("/".into(), bearer(&issuer.token(json!({"aud": "https://shop/"}))), 200),
+        (
+            "/".into(),
+            bearer(&issuer.token(json!({"aud": "https://shop/"}))),
+            200,
+        ),
         ("/".into(), bearer(&of_another), 401),
         ("/".into(), format!("Cookie: s=\"{of_another}\"\r\n"), 200),
         (format!("/?a=b&t={of_another}"), String::new(), 200),
@@ -95,7 +146,11 @@ fn accepts_what_istio_accepts() {
         assert_eq!(status(&it, &target, &fields), expected, "{target} {fields}");
     }
     eventually("the access log", || it.mesh.gateway.log().contains("/last"));
-    assert!([token, of_another].iter().all(|token| !it.mesh.gateway.log().contains(token)));
+    assert!(
+        [token, of_another]
+            .iter()
+            .all(|token| !it.mesh.gateway.log().contains(token))
+    );
 }
 
 #[test]
@@ -103,8 +158,10 @@ fn keys_can_come_from_a_server_with_a_private_ca() {
     let (backend, authority) = (Backend::echo(), Authority::new("login"));
     let issuer = Issuer::with_tls(Some(&authority.leaf(&["localhost"]).issue()));
     let it = Services::before(backend.address(), &[]);
-    let tokens = authentication(json!([{"issuer": issuer.url}]))
-        .replace("name: tokens,", "name: tokens, annotations: {portcullis.dev/jwt-ca-secret: ca},");
+    let tokens = authentication(json!([{"issuer": issuer.url}])).replace(
+        "name: tokens,",
+        "name: tokens, annotations: {portcullis.dev/jwt-ca-secret: ca},",
+    );
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &tokens]);
     let token = bearer(&issuer.token(json!({})));
     assert_eq!(status(&it, "/", &token), 503);
@@ -122,8 +179,9 @@ fn a_port_without_a_protocol_is_not_relayed_past_the_rules() {
         &it.api(LABEL, "unknown"),
         &authentication(json!([{"issuer": "https://a.example"}])),
     ]);
-    let response =
-        it.client(Some(&it.web)).ask("GET  / HTTP/1.1\r\nHost: api\r\nAuthorization: Bearer forged\r\n\r\n");
+    let response = it
+        .client(Some(&it.web))
+        .ask("GET  / HTTP/1.1\r\nHost: api\r\nAuthorization: Bearer forged\r\n\r\n");
     assert_eq!((response.status, backend.connections()), (400, 0));
     assert_eq!(status(&it, "/", ""), 200);
 }
@@ -132,15 +190,22 @@ fn a_port_without_a_protocol_is_not_relayed_past_the_rules() {
 fn policies_match_the_principal_and_the_claims() {
     let (backend, issuer) = (Backend::echo(), Issuer::start());
     let it = Services::before(backend.address(), &[]);
-    let tokens = authentication(json!([{"issuer": issuer.url, "spaceDelimitedClaims": ["realm.teams"]}]));
+    let tokens =
+        authentication(json!([{"issuer": issuer.url, "spaceDelimitedClaims": ["realm.teams"]}]));
     let claims = json!({"aud": ["a", "b"], "azp": "app", "scope": "read write", "realm": {"roles": ["dev"], "teams": "x y"}});
     let [ann, bob] = [claims, json!({"sub": "bob"})].map(|changes| bearer(&issuer.token(changes)));
     let when = |key, value| format!("when: [{{key: 'request.auth.{key}', values: ['{value}']}}]");
     // Whether the rule matches the two tokens, and no token.
     for (rule, matches) in [
-        ("from: [{source: {requestPrincipals: ['*']}}]".into(), [true, true, false]),
         (
-            format!("from: [{{source: {{notRequestPrincipals: ['{}/ann']}}}}]", issuer.url),
+            "from: [{source: {requestPrincipals: ['*']}}]".into(),
+            [true, true, false],
+        ),
+        (
+            format!(
+                "from: [{{source: {{notRequestPrincipals: ['{}/ann']}}}}]",
+                issuer.url
+            ),
             [false, true, true],
         ),
         (when("principal", "*/bob"), [false, true, false]),
@@ -151,7 +216,12 @@ fn policies_match_the_principal_and_the_claims() {
         (when("claims[realm][teams]", "y"), [true, false, false]),
     ] {
         for (action, if_matching, otherwise) in [("ALLOW", 200, 403), ("DENY", 403, 200)] {
-            it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &tokens, &targeted(SERVICE, action, &rule)]);
+            it.apply(&[
+                WAYPOINT,
+                &it.api(LABEL, "http"),
+                &tokens,
+                &targeted(SERVICE, action, &rule),
+            ]);
             let statuses = [&ann, &bob, ""].map(|fields| status(&it, "/", fields));
             assert_eq!(
                 statuses,
@@ -160,7 +230,11 @@ fn policies_match_the_principal_and_the_claims() {
             );
         }
     }
-    let anyone = targeted(SERVICE, "ALLOW", "from: [{source: {requestPrincipals: ['*']}}]");
+    let anyone = targeted(
+        SERVICE,
+        "ALLOW",
+        "from: [{source: {requestPrincipals: ['*']}}]",
+    );
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &anyone]);
     assert_eq!(status(&it, "/", &ann), 403, "nothing verifies the token");
 }
@@ -172,17 +246,27 @@ fn rules_that_cannot_be_enforced_close_the_service() {
     let many = |count| Value::from(vec![json!({"issuer": "https://a.example"}); count]);
     for (rules, text) in [
         (json!([{"audiences": ["a"]}]), "issuer is required without"),
-        (json!([{"issuer": "https://a.example", "audience": ["a"]}]), "audience"),
-        (json!([{"issuer": "a", "jwks": "{}"}]), "not a JSON Web Key Set"),
+        (
+            json!([{"issuer": "https://a.example", "audience": ["a"]}]),
+            "audience",
+        ),
+        (
+            json!([{"issuer": "a", "jwks": "{}"}]),
+            "not a JSON Web Key Set",
+        ),
         (json!([{"issuer": "a"}]), "cannot be fetched"),
         (many(65), "more than 64 jwtRules"),
     ] {
         it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &authentication(rules)]);
         assert_eq!(status(&it, "/?t=hidden", ""), 503, "{text}");
-        eventually(text, || it.mesh.gateway.admin("/api/v1/diagnostics").contains(text));
+        eventually(text, || {
+            it.mesh.gateway.admin("/api/v1/diagnostics").contains(text)
+        });
     }
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &authentication(many(64))]);
     assert_eq!(status(&it, "/", ""), 200);
-    eventually("the access log", || it.mesh.gateway.log().contains("\" 200 "));
+    eventually("the access log", || {
+        it.mesh.gateway.log().contains("\" 200 ")
+    });
     assert!(!it.mesh.gateway.log().contains("hidden"));
 }

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use super::migrate_installation;
 
 fn written(controller: Value) -> (Vec<String>, Value) {
-    let (code, settings, values) = migrate_installation("", &json!({"controller": controller}).to_string());
+    let (code, settings, values) =
+        migrate_installation("", &json!({"controller": controller}).to_string());
     assert_eq!(code, Some(0));
     (settings, values["controller"].clone())
 }
@@ -22,7 +23,10 @@ fn names_and_addresses_are_left_out_and_named() {
     }));
     let kept = json!({"service.beta.kubernetes.io/azure-load-balancer-internal": "true"});
     let service = &controller["service"];
-    assert_eq!([&service["annotations"], &service["internal"]["annotations"]], [&kept; 2]);
+    assert_eq!(
+        [&service["annotations"], &service["internal"]["annotations"]],
+        [&kept; 2]
+    );
     assert_eq!(controller["podLabels"], json!({"team": "edge"}));
     assert_eq!(
         settings,
@@ -41,18 +45,36 @@ fn selectors_for_the_old_pods_select_the_new_ones() {
     let name = "app.kubernetes.io/name";
     for (selector, is_replaced) in [
         (json!({"matchLabels": {name: "ingress-nginx"}}), true),
-        (json!({"matchExpressions": [{"key": name, "operator": "In", "values": ["ingress-nginx"]}]}), true),
-        (json!({"matchLabels": {"app.kubernetes.io/component": "controller"}}), true),
-        (json!({"matchLabels": {name: r#"{{ include "ingress-nginx.name" . }}"#}}), false),
+        (
+            json!({"matchExpressions": [{"key": name, "operator": "In", "values": ["ingress-nginx"]}]}),
+            true,
+        ),
+        (
+            json!({"matchLabels": {"app.kubernetes.io/component": "controller"}}),
+            true,
+        ),
+        (
+            json!({"matchLabels": {name: r#"{{ include "ingress-nginx.name" . }}"#}}),
+            false,
+        ),
         (json!({"matchLabels": {name: "database"}}), false),
     ] {
         let rules = json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"labelSelector": selector}]});
         let affinity = json!({"podAntiAffinity": rules});
         let (settings, controller) = written(json!({"affinity": affinity}));
-        assert_eq!(settings == ["controller.affinity"], is_replaced, "{selector}");
-        assert_eq!(controller["affinity"] != affinity, is_replaced, "{selector}");
+        assert_eq!(
+            settings == ["controller.affinity"],
+            is_replaced,
+            "{selector}"
+        );
+        assert_eq!(
+            controller["affinity"] != affinity,
+            is_replaced,
+            "{selector}"
+        );
     }
-    let spread = json!([{"labelSelector": {"matchLabels": {"app.kubernetes.io/instance": "edge"}}}]);
+    let spread =
+        json!([{"labelSelector": {"matchLabels": {"app.kubernetes.io/instance": "edge"}}}]);
     let (_, controller) = written(json!({"topologySpreadConstraints": spread}));
     let labels = &controller["topologySpreadConstraints"][0]["labelSelector"]["matchLabels"];
     assert_eq!(labels["app.kubernetes.io/instance"], "{{ .Release.Name }}");
@@ -66,8 +88,13 @@ fn hooks_are_named_if_they_need_a_shell_for_more_than_waiting() {
         (json!(["/tools/deregister"]), false),
         (json!(["/bin/sh", "-c", "sleep 5; nginx -s quit"]), true),
     ] {
-        let (settings, _) = written(json!({"lifecycle": {"preStop": {"exec": {"command": command}}}}));
-        assert_eq!(settings == ["controller.lifecycle.preStop"], is_named, "{command}");
+        let (settings, _) =
+            written(json!({"lifecycle": {"preStop": {"exec": {"command": command}}}}));
+        assert_eq!(
+            settings == ["controller.lifecycle.preStop"],
+            is_named,
+            "{command}"
+        );
     }
 }
 
@@ -79,21 +106,37 @@ fn addresses_of_the_node_are_left_out_and_the_user_is_kept() {
         "image": {"runAsUser": null},
     }));
     assert_eq!(settings.len(), 5, "{settings:?}");
-    assert!(!["127.0.0.1", "3000"].iter().any(|it| controller.to_string().contains(it)), "{controller}");
+    assert!(
+        !["127.0.0.1", "3000"]
+            .iter()
+            .any(|it| controller.to_string().contains(it)),
+        "{controller}"
+    );
     assert_eq!(controller["image"], json!({"runAsUser": null}));
 }
 
 #[test]
 fn the_defaults_of_ingress_nginx_are_written_unless_the_values_replace_them() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/config/helm/portcullis/ingress-nginx.yaml");
-    let mut defaults: Value = serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
-    defaults["controller"]["admissionWebhooks"].as_object_mut().unwrap().remove("failurePolicy");
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/config/helm/portcullis/ingress-nginx.yaml"
+    );
+    let mut defaults: Value =
+        serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+    defaults["controller"]["admissionWebhooks"]
+        .as_object_mut()
+        .unwrap()
+        .remove("failurePolicy");
     let (_, _, values) = migrate_installation("", "{}");
     assert_eq!(values["ingressNginxDefaults"], true);
     for (key, default) in defaults["controller"].as_object().unwrap() {
-        assert!(key == "ingressClassResource" || values["controller"][key] == *default, "{key}: {values}");
+        assert!(
+            key == "ingressClassResource" || values["controller"][key] == *default,
+            "{key}: {values}"
+        );
     }
-    let (_, controller) = written(json!({"service": {"externalTrafficPolicy": "Local"}, "resources": null}));
+    let (_, controller) =
+        written(json!({"service": {"externalTrafficPolicy": "Local"}, "resources": null}));
     assert_eq!(controller["service"]["externalTrafficPolicy"], "Local");
     assert_eq!(controller.get("resources"), Some(&Value::Null));
 }
@@ -107,8 +150,15 @@ fn the_layout_for_a_load_balancer_that_terminates_tls_is_kept() {
     });
     let (settings, controller) = written(layout.clone());
     assert_eq!(settings, [""; 0]);
-    for path in ["/containerPort", "/config/http-snippet", "/service/targetPorts"] {
+    for path in [
+        "/containerPort",
+        "/config/http-snippet",
+        "/service/targetPorts",
+    ] {
         assert_eq!(controller.pointer(path), layout.pointer(path));
     }
-    assert_eq!(controller["config"]["log-format-upstream"], portcullis_settings::log_line::NGINX_DEFAULT);
+    assert_eq!(
+        controller["config"]["log-format-upstream"],
+        portcullis_settings::log_line::NGINX_DEFAULT
+    );
 }

@@ -37,7 +37,9 @@ fn write_rules(folder: &Path) -> BTreeSet<String> {
             for rule in group["rules"].as_array_mut().unwrap() {
                 names.insert(rule["alert"].as_str().unwrap().to_owned());
                 let annotations = rule["annotations"].as_object_mut().unwrap();
-                annotations.retain(|name, text| name == "summary" || text.as_str().unwrap().contains("{{"));
+                annotations.retain(|name, text| {
+                    name == "summary" || text.as_str().unwrap().contains("{{")
+                });
             }
         }
         fs::write(folder.join(file), spec.to_string()).unwrap();
@@ -52,17 +54,38 @@ fn each_alert_fires_on_its_fault_and_not_in_health() {
     let alerts = write_rules(folder.path());
     fs::write(folder.path().join("alerts.yaml"), text).unwrap();
     let mut promtool = Command::new(program("promtool", "prometheus"));
-    let output = promtool.args(["test", "rules", "alerts.yaml"]).current_dir(&folder).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+    let output = promtool
+        .args(["test", "rules", "alerts.yaml"])
+        .current_dir(&folder)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+    );
 
     let file: Value = serde_saphyr::from_str(text).unwrap();
-    let all =
-        |list| file["tests"].as_array().unwrap().iter().filter_map(move |it| it[list].as_array()).flatten();
+    let all = |list| {
+        file["tests"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter_map(move |it| it[list].as_array())
+            .flatten()
+    };
     let fired = all("alert_rule_test").filter(|it| it["exp_alerts"][0].is_object());
-    assert_eq!(fired.map(|it| it["alertname"].as_str().unwrap().to_owned()).collect::<BTreeSet<_>>(), alerts);
+    assert_eq!(
+        fired
+            .map(|it| it["alertname"].as_str().unwrap().to_owned())
+            .collect::<BTreeSet<_>>(),
+        alerts
+    );
     // The tests of the CA check the names of its series.
     let series = all("input_series").map(|it| it["series"].as_str().unwrap());
-    for series in series.filter(|it| !it.starts_with("citadel_") && !it.starts_with("portcullis_ca_")) {
+    for series in
+        series.filter(|it| !it.starts_with("citadel_") && !it.starts_with("portcullis_ca_"))
+    {
         assert_eq!(faults(series), [""; 0]);
     }
 }
@@ -81,9 +104,15 @@ fn demo(folder: &Path) -> (Process, SocketAddr) {
         "--admin-port",
         &admin.port().to_string(),
     ]);
-    let demo = Process::spawn(command.stdin(Stdio::null()).stdout(File::create(&output).unwrap()))
-        .stopped_by(Signal::TERM);
-    eventually("the demo", || fs::read_to_string(&output).unwrap().contains("Replacing"));
+    let demo = Process::spawn(
+        command
+            .stdin(Stdio::null())
+            .stdout(File::create(&output).unwrap()),
+    )
+    .stopped_by(Signal::TERM);
+    eventually("the demo", || {
+        fs::read_to_string(&output).unwrap().contains("Replacing")
+    });
     (demo, admin)
 }
 
@@ -99,7 +128,11 @@ impl Prometheus {
         let job = |name, target, labels| json!({"job_name": name, "static_configs": [{"targets": [target], "labels": labels}]});
         let jobs = [
             job("plain", target, json!({})),
-            job("operator", target, json!({"namespace": "edge", "pod": "edge-0", "service": "edge-metrics"})),
+            job(
+                "operator",
+                target,
+                json!({"namespace": "edge", "pod": "edge-0", "service": "edge-metrics"}),
+            ),
             // It also has the metrics `process_*`.
             job("other", address, json!({})),
         ];
@@ -107,22 +140,40 @@ impl Prometheus {
         let settings = json!({"global": global, "scrape_configs": jobs, "rule_files": RULE_FILES});
         fs::write(folder.join("prometheus.yaml"), settings.to_string()).unwrap();
         let mut command = Command::new(program("prometheus", "prometheus"));
-        command.args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"]).current_dir(folder);
-        command.arg(format!("--web.listen-address={address}")).stderr(Stdio::piped());
+        command
+            .args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"])
+            .current_dir(folder);
+        command
+            .arg(format!("--web.listen-address={address}"))
+            .stderr(Stdio::piped());
         let mut process = Process::spawn(&mut command);
-        let mut lines = BufReader::new(process.child.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let mut lines = BufReader::new(process.child.stderr.take().unwrap())
+            .lines()
+            .map_while(Result::ok);
         assert!(
-            lines.by_ref().inspect(|line| eprintln!("{line}")).any(|line| line.contains("ready to receive"))
+            lines
+                .by_ref()
+                .inspect(|line| eprintln!("{line}"))
+                .any(|line| line.contains("ready to receive"))
         );
         std::thread::spawn(move || lines.count());
-        eventually("the port of Prometheus", || TcpStream::connect(address).is_ok());
-        Self { _process: process, address }
+        eventually("the port of Prometheus", || {
+            TcpStream::connect(address).is_ok()
+        });
+        Self {
+            _process: process,
+            address,
+        }
     }
 
     fn api(&self, path: &str, parameter: &str) -> Value {
-        let target = format!("/api/v1/{path}{}", utf8_percent_encode(parameter, NON_ALPHANUMERIC));
+        let target = format!(
+            "/api/v1/{path}{}",
+            utf8_percent_encode(parameter, NON_ALPHANUMERIC)
+        );
         let mut reply: Value =
-            serde_json::from_slice(&Client::plain(self.address).get("localhost", &target).body).unwrap();
+            serde_json::from_slice(&Client::plain(self.address).get("localhost", &target).body)
+                .unwrap();
         assert_eq!(reply["status"], "success", "{parameter}: {reply}");
         reply["data"].take()
     }
@@ -131,7 +182,10 @@ impl Prometheus {
     fn query(&self, query: &str) -> Vec<Value> {
         let data = self.api("query?query=", query);
         let series = data["result"].as_array().unwrap().iter();
-        series.filter(|it| it["value"][1] != "NaN").map(|it| it["metric"].clone()).collect()
+        series
+            .filter(|it| it["value"][1] != "NaN")
+            .map(|it| it["metric"].clone())
+            .collect()
     }
 
     /// The options of a variable of Grafana. The result of `query_result` is its label `name`.
@@ -141,13 +195,18 @@ impl Prometheus {
             ("query_result", query) => (query, "name"),
             _ => panic!("{query}"),
         };
-        self.query(query).iter().filter_map(|it| Some(it[label].as_str()?.to_owned())).collect()
+        self.query(query)
+            .iter()
+            .filter_map(|it| Some(it[label].as_str()?.to_owned()))
+            .collect()
     }
 }
 
 fn filled(text: &Value, variables: &BTreeMap<&str, String>) -> String {
     let text = text.as_str().unwrap().to_owned();
-    variables.iter().fold(text, |text, (name, value)| text.replace(&format!("${name}"), value))
+    variables.iter().fold(text, |text, (name, value)| {
+        text.replace(&format!("${name}"), value)
+    })
 }
 
 #[test]
@@ -158,18 +217,27 @@ fn the_dashboard_shows_the_demo_and_no_alert_is_raised() {
     let (_demo, admin) = demo(folder.path());
     let prometheus = Prometheus::start(folder.path(), admin);
     eventually("two samples of each job", || {
-        prometheus.query("sum by (job) (rate(nginx_ingress_controller_requests[1m])) > 0").len() == 2
+        prometheus
+            .query("sum by (job) (rate(nginx_ingress_controller_requests[1m])) > 0")
+            .len()
+            == 2
             && prometheus.query("process_cpu_seconds_total").len() == 3
     });
 
     for (job, namespace_label) in [("plain", "namespace"), ("operator", "exported_namespace")] {
         let mut variables = BTreeMap::new();
-        for variable in
-            dashboard["templating"]["list"].as_array().unwrap().iter().filter(|it| it["type"] == "query")
+        for variable in dashboard["templating"]["list"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|it| it["type"] == "query")
         {
             let name = variable["name"].as_str().unwrap();
-            let options = Vec::from_iter(prometheus.options(&filled(&variable["query"], &variables)));
-            let all = variable["allValue"].as_str().map_or(options.join("|"), str::to_owned);
+            let options =
+                Vec::from_iter(prometheus.options(&filled(&variable["query"], &variables)));
+            let all = variable["allValue"]
+                .as_str()
+                .map_or(options.join("|"), str::to_owned);
             match name {
                 "job" => assert_eq!(all, "operator|plain", "All must not select other programs"),
                 "ns_label" => assert_eq!(options, [namespace_label]),
@@ -188,23 +256,45 @@ fn the_dashboard_shows_the_demo_and_no_alert_is_raised() {
             );
         }
         for panel in dashboard["panels"].as_array().unwrap() {
-            let reason = WITHOUT_DATA.iter().find(|(title, _)| panel["title"] == *title);
+            let reason = WITHOUT_DATA
+                .iter()
+                .find(|(title, _)| panel["title"] == *title);
             for target in panel["targets"].as_array().unwrap() {
                 let query = filled(&target["expr"], &variables);
                 let series = prometheus.query(&query);
-                assert_eq!(series.is_empty(), reason.is_some(), "{}: {query}: {reason:?}", panel["title"]);
+                assert_eq!(
+                    series.is_empty(),
+                    reason.is_some(),
+                    "{}: {query}: {reason:?}",
+                    panel["title"]
+                );
                 assert!(query.contains(&format!("job=~\"{job}\"")), "{query}");
                 let legend = filled(&target["legendFormat"], &variables);
-                let mut labels = legend.split("{{").skip(1).map(|it| it.split_once("}}").unwrap().0);
-                let is_named = |label: &str| label == "pod" || series.iter().any(|it| it[label].is_string());
-                assert!(series.is_empty() || labels.all(is_named), "{legend}: {series:?}");
+                let mut labels = legend
+                    .split("{{")
+                    .skip(1)
+                    .map(|it| it.split_once("}}").unwrap().0);
+                let is_named =
+                    |label: &str| label == "pod" || series.iter().any(|it| it[label].is_string());
+                assert!(
+                    series.is_empty() || labels.all(is_named),
+                    "{legend}: {series:?}"
+                );
             }
         }
     }
 
     let rules = prometheus.api("rules", "");
-    let rules =
-        rules["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap());
+    let rules = rules["groups"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .flat_map(|group| group["rules"].as_array().unwrap());
     let quiet = rules.filter(|rule| rule["health"] == "ok" && rule["state"] == "inactive");
-    assert_eq!(quiet.map(|rule| rule["name"].as_str().unwrap().to_owned()).collect::<BTreeSet<_>>(), alerts);
+    assert_eq!(
+        quiet
+            .map(|rule| rule["name"].as_str().unwrap().to_owned())
+            .collect::<BTreeSet<_>>(),
+        alerts
+    );
 }

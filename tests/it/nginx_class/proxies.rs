@@ -13,20 +13,32 @@ fn start(class: &str, trusted: &str, web: &Backend, (name, value): (&str, &str))
         .setting("use-forwarded-headers: true")
         .setting(&format!("proxy-real-ip-cidr: {trusted}"))
         .service("web", &[web.address()])
-        .ingress(&Ingress::new("a", A).path("Prefix", "/", "web").annotation(name, value))
+        .ingress(
+            &Ingress::new("a", A)
+                .path("Prefix", "/", "web")
+                .annotation(name, value),
+        )
         .ingress(&staff.annotation("allowlist-source-range", "192.0.2.0/24"))
         .start()
 }
 
 fn status(gateway: &Gateway, field: &str) -> u16 {
-    gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: {A}\r\n{field}\r\n\r\n")).status
+    gateway
+        .client()
+        .ask(format!("GET / HTTP/1.1\r\nHost: {A}\r\n{field}\r\n\r\n"))
+        .status
 }
 
 #[test]
 fn the_backend_gets_the_forwarded_host_unless_that_has_guards() {
     let web = Backend::echo();
     for (class, trusted, forwarded, expected) in [
-        (NGINX, "127.0.0.0/8", "shop.example:8443", "shop.example:8443"),
+        (
+            NGINX,
+            "127.0.0.0/8",
+            "shop.example:8443",
+            "shop.example:8443",
+        ),
         (NGINX, "127.0.0.0/8", "Staff.example.:443", A),
         (NGINX, "127.0.0.0/8", "shop.example/x", A),
         (NGINX, "127.0.0.0/8", "shop.example:1@staff.example", A),
@@ -34,8 +46,15 @@ fn the_backend_gets_the_forwarded_host_unless_that_has_guards() {
         (OWN, "127.0.0.0/8", "shop.example", A),
     ] {
         let gateway = start(class, trusted, &web, ("ssl-redirect", "false"));
-        assert_eq!(status(&gateway, &format!("X-Forwarded-Host: {forwarded}")), 200);
-        assert_eq!(web.requests().last().unwrap().field("host"), Some(expected), "{forwarded}");
+        assert_eq!(
+            status(&gateway, &format!("X-Forwarded-Host: {forwarded}")),
+            200
+        );
+        assert_eq!(
+            web.requests().last().unwrap().field("host"),
+            Some(expected),
+            "{forwarded}"
+        );
     }
 }
 
@@ -55,6 +74,11 @@ fn a_private_peer_outside_the_list_only_suppresses_the_redirect() {
 #[test]
 fn auto_http_follows_the_connection() {
     let web = Backend::echo();
-    let gateway = start(NGINX, "127.0.0.0/8", &web, ("backend-protocol", "AUTO_HTTP"));
+    let gateway = start(
+        NGINX,
+        "127.0.0.0/8",
+        &web,
+        ("backend-protocol", "AUTO_HTTP"),
+    );
     assert_eq!(status(&gateway, "X-Forwarded-Proto: https"), 200);
 }

@@ -15,7 +15,10 @@ fn a_connection_serves_the_hosts_with_the_same_tls_policy() {
     let hosts: [(&str, &[(&str, &str)]); 7] = [
         ("origin", &[]),
         ("shop", &[]),
-        ("ciphers", &[("ssl-ciphers", "ECDHE-ECDSA-AES256-GCM-SHA384")]),
+        (
+            "ciphers",
+            &[("ssl-ciphers", "ECDHE-ECDSA-AES256-GCM-SHA384")],
+        ),
         ("passed", &[("ssl-passthrough", "true")]),
         ("mutual", &[("auth-tls-secret", "clients")]),
         ("same-ca", &[("auth-tls-secret", "clients")]),
@@ -29,11 +32,19 @@ fn a_connection_serves_the_hosts_with_the_same_tls_policy() {
             .manifest(ca("clients", &clients.pem(), None) + &ca("others", &others.pem(), None));
         for (name, annotations) in hosts {
             let host = format!("{name}.example");
-            let ingress = Ingress::new(name, &host).path("Prefix", "/", "web").tls(&host);
-            let ingress = annotations.iter().fold(ingress, |it, (name, value)| it.annotation(name, value));
-            setup = setup.secret(&host, &servers.leaf(&[&host]).issue()).ingress(&ingress);
+            let ingress = Ingress::new(name, &host)
+                .path("Prefix", "/", "web")
+                .tls(&host);
+            let ingress = annotations
+                .iter()
+                .fold(ingress, |it, (name, value)| it.annotation(name, value));
+            setup = setup
+                .secret(&host, &servers.leaf(&[&host]).issue())
+                .ingress(&ingress);
         }
-        Edge { gateway: setup.start() }
+        Edge {
+            gateway: setup.start(),
+        }
     };
     let pair = client(&clients, "cdn");
     let statuses = |edge: &Edge, sni| {
@@ -41,9 +52,27 @@ fn a_connection_serves_the_hosts_with_the_same_tls_policy() {
         hosts.map(|(name, _)| connection.get(&format!("{name}.example"), "/").status)
     };
     let edge = start(NGINX);
-    assert_eq!(statuses(&edge, "origin.example"), [200, 200, 421, 421, 421, 421, 421]);
-    assert_eq!(statuses(&edge, "unknown.example"), [200, 200, 421, 421, 421, 421, 421]);
-    assert_eq!(statuses(&edge, "mutual.example"), [421, 421, 421, 421, 200, 200, 421]);
-    assert_eq!(edge.gateway.tls_client("mutual.example").get("same-ca.example", "/").status, 400);
-    assert_eq!(statuses(&start(OWN), "origin.example"), [200, 421, 421, 421, 421, 421, 421]);
+    assert_eq!(
+        statuses(&edge, "origin.example"),
+        [200, 200, 421, 421, 421, 421, 421]
+    );
+    assert_eq!(
+        statuses(&edge, "unknown.example"),
+        [200, 200, 421, 421, 421, 421, 421]
+    );
+    assert_eq!(
+        statuses(&edge, "mutual.example"),
+        [421, 421, 421, 421, 200, 200, 421]
+    );
+    assert_eq!(
+        edge.gateway
+            .tls_client("mutual.example")
+            .get("same-ca.example", "/")
+            .status,
+        400
+    );
+    assert_eq!(
+        statuses(&start(OWN), "origin.example"),
+        [200, 421, 421, 421, 421, 421, 421]
+    );
 }

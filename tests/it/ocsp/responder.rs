@@ -74,7 +74,11 @@ impl Responder {
     /// Accepts requests for this certificate.
     pub fn knows(&self, leaf: &Issued) {
         let request = Request::new(&leaf.der, &self.shared.ca.der).unwrap();
-        self.shared.leaves.lock().unwrap().insert(request.der().to_vec(), leaf.der.clone());
+        self.shared
+            .leaves
+            .lock()
+            .unwrap()
+            .insert(request.der().to_vec(), leaf.der.clone());
     }
 
     pub fn behave(&self, manner: Manner) {
@@ -92,26 +96,44 @@ impl Shared {
         let request = read_request(&mut stream)?;
         thread::sleep(self.delay);
         let is_silent = |manner: &mut Manner| *manner == Manner::Silent;
-        let manner = *self.changed.wait_while(self.manner.lock().unwrap(), is_silent).unwrap();
+        let manner = *self
+            .changed
+            .wait_while(self.manner.lock().unwrap(), is_silent)
+            .unwrap();
         let leaf = self.leaves.lock().unwrap().get(&request).cloned();
         let sign =
-            |answer: fn(&CertificateDer<'_>, &CertificateDer<'_>, u64) -> UnsignedResponse, age, validity| {
+            |answer: fn(&CertificateDer<'_>, &CertificateDer<'_>, u64) -> UnsignedResponse,
+             age,
+             validity| {
                 let leaf = leaf.as_ref().unwrap();
-                let answer = answer(leaf, &self.ca.der, now()).window(now() - age, Some(now() + validity));
+                let answer =
+                    answer(leaf, &self.ca.der, now()).window(now() - age, Some(now() + validity));
                 answer.sign(&self.ca.signer())
             };
         match manner {
             Manner::Good(_) | Manner::Revoked | Manner::Cached if leaf.is_none() => {
                 respond(&mut stream, "404 Not Found", b"")
             }
-            Manner::Good(validity) => {
-                respond(&mut stream, "200 OK", &sign(UnsignedResponse::good, 0, validity))
-            }
-            Manner::Revoked => respond(&mut stream, "200 OK", &sign(UnsignedResponse::revoked, 0, 3600)),
-            Manner::Cached => respond(&mut stream, "200 OK", &sign(UnsignedResponse::good, 3600, 3600)),
+            Manner::Good(validity) => respond(
+                &mut stream,
+                "200 OK",
+                &sign(UnsignedResponse::good, 0, validity),
+            ),
+            Manner::Revoked => respond(
+                &mut stream,
+                "200 OK",
+                &sign(UnsignedResponse::revoked, 0, 3600),
+            ),
+            Manner::Cached => respond(
+                &mut stream,
+                "200 OK",
+                &sign(UnsignedResponse::good, 3600, 3600),
+            ),
             Manner::Down | Manner::Silent => respond(&mut stream, "503 Service Unavailable", b""),
             Manner::Endless => {
-                stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: application/ocsp-response\r\n\r\n")?;
+                stream.write_all(
+                    b"HTTP/1.1 200 OK\r\nContent-Type: application/ocsp-response\r\n\r\n",
+                )?;
                 loop {
                     stream.write_all(&[0x30; 4096])?;
                     thread::sleep(Duration::from_millis(1));
@@ -123,7 +145,10 @@ impl Shared {
 
 fn respond(stream: &mut TcpStream, status: &str, body: &[u8]) -> std::io::Result<()> {
     let length = body.len();
-    write!(stream, "HTTP/1.1 {status}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n")?;
+    write!(
+        stream,
+        "HTTP/1.1 {status}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n"
+    )?;
     stream.write_all(body)
 }
 
@@ -149,7 +174,8 @@ fn read_request(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     }
     let length = text.lines().find_map(|line| {
         let (name, value) = line.split_once(':')?;
-        name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok())?
+        name.eq_ignore_ascii_case("content-length")
+            .then(|| value.trim().parse::<usize>().ok())?
     });
     let mut body = bytes.split_off(head);
     let mut rest = vec![0; length.unwrap_or(0).saturating_sub(body.len())];

@@ -97,7 +97,13 @@ impl Site {
     /// Output of `openssl s_client`.
     pub fn s_client(&self, host: &str, arguments: &[&str]) -> String {
         let output = Command::new("openssl")
-            .args(["s_client", "-connect", &self.https.to_string(), "-servername", host])
+            .args([
+                "s_client",
+                "-connect",
+                &self.https.to_string(),
+                "-servername",
+                host,
+            ])
             .args(arguments)
             .stdin(Stdio::null())
             .output()
@@ -106,18 +112,31 @@ impl Site {
     }
 
     pub fn certificates(&self) -> Vec<Value> {
-        self.api("certificates")["certificates"].as_array().unwrap().clone()
+        self.api("certificates")["certificates"]
+            .as_array()
+            .unwrap()
+            .clone()
     }
 
     pub fn ocsp(&self, host: &str) -> Value {
         let all = self.certificates();
-        let of_host = |row: &&Value| row["hosts"].as_array().unwrap().iter().any(|name| name == host);
-        all.iter().find(of_host).map_or(Value::Null, |row| row["ocsp"].clone())
+        let of_host = |row: &&Value| {
+            row["hosts"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|name| name == host)
+        };
+        all.iter()
+            .find(of_host)
+            .map_or(Value::Null, |row| row["ocsp"].clone())
     }
 
     #[track_caller]
     pub fn until_state(&self, host: &str, state: &str) {
-        eventually(&format!("{host} is {state}"), || self.ocsp(host)["state"] == state);
+        eventually(&format!("{host} is {state}"), || {
+            self.ocsp(host)["state"] == state
+        });
     }
 }
 
@@ -151,7 +170,10 @@ impl ServerCertVerifier for Witness {
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let staple = (!staple.is_empty()).then(|| staple.to_vec());
-        *self.0.lock().unwrap() = Some(Seen { leaf: leaf.clone().into_owned(), staple });
+        *self.0.lock().unwrap() = Some(Seen {
+            leaf: leaf.clone().into_owned(),
+            staple,
+        });
         Ok(ServerCertVerified::assertion())
     }
 
@@ -174,7 +196,9 @@ impl ServerCertVerifier for Witness {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.supported_schemes()
+        rustls::crypto::aws_lc_rs::default_provider()
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }
 

@@ -20,7 +20,11 @@ pub struct Browser {
 
 impl Browser {
     pub fn new(address: SocketAddr, host: &'static str) -> Self {
-        Self { address, host, cookies: BTreeMap::new() }
+        Self {
+            address,
+            host,
+            cookies: BTreeMap::new(),
+        }
     }
 
     pub fn open(&mut self, target: &str) -> Response {
@@ -29,22 +33,31 @@ impl Browser {
 
     /// Each line of `fields` ends with CRLF.
     pub fn request(&self, method: &str, target: &str, fields: &str) -> String {
-        let is_sent = |(name, _): &(&String, &String)| !name.starts_with("__Secure-") || target == LOGOUT;
+        let is_sent =
+            |(name, _): &(&String, &String)| !name.starts_with("__Secure-") || target == LOGOUT;
         let cookies: String = self
             .cookies
             .iter()
             .filter(is_sent)
             .map(|(name, value)| format!("Cookie: {name}={value}\r\n"))
             .collect();
-        format!("{method} {target} HTTP/1.1\r\nHost: {}\r\n{fields}{cookies}\r\n", self.host)
+        format!(
+            "{method} {target} HTTP/1.1\r\nHost: {}\r\n{fields}{cookies}\r\n",
+            self.host
+        )
     }
 
     pub fn send(&mut self, method: &str, target: &str, fields: &str) -> Response {
-        let response = Client::tls(self.address, Some(self.host)).ask(self.request(method, target, fields));
+        let response =
+            Client::tls(self.address, Some(self.host)).ask(self.request(method, target, fields));
         for line in response.fields.all("set-cookie") {
             let (pair, attributes) = line.split_once(';').unwrap();
             let (name, value) = pair.split_once('=').unwrap();
-            let path = if name.starts_with("__Secure-") { LOGOUT } else { "/" };
+            let path = if name.starts_with("__Secure-") {
+                LOGOUT
+            } else {
+                "/"
+            };
             assert!(
                 attributes.ends_with(&format!("; Path={path}; Secure; HttpOnly; SameSite=Lax")),
                 "{line}"
@@ -74,10 +87,19 @@ impl Browser {
     pub fn log_in(&mut self, provider: &Provider, target: &str, claims: &Value) {
         let response = self.try_login(provider, target, claims);
         let page = format!("https://{}{target}", self.host);
-        assert_eq!(response.field("location"), Some(&*page), "{}", response.text());
+        assert_eq!(
+            response.field("location"),
+            Some(&*page),
+            "{}",
+            response.text()
+        );
     }
 
     pub fn sessions(&self) -> Vec<&str> {
-        self.cookies.iter().filter(|(name, _)| name.contains("session")).map(|(_, value)| &**value).collect()
+        self.cookies
+            .iter()
+            .filter(|(name, _)| name.contains("session"))
+            .map(|(_, value)| &**value)
+            .collect()
     }
 }

@@ -49,7 +49,10 @@ fn the_session_follows_internal_redirects_and_rewrites_of_its_namespace() {
     for target in ["/public?accel=/files", "/public/old"] {
         assert_eq!(browser.open(target).status, 200);
         let request = site.last_request();
-        assert_eq!((&*request.target, request.field("x-auth-request-user")), ("/stored", Some("u1")));
+        assert_eq!(
+            (&*request.target, request.field("x-auth-request-user")),
+            ("/stored", Some("u1"))
+        );
         assert_eq!(request.field("cookie"), None);
     }
 }
@@ -58,10 +61,18 @@ fn the_session_follows_internal_redirects_and_rewrites_of_its_namespace() {
 fn with_satisfy_any_programs_use_a_password_and_browsers_log_in() {
     let site = Site::new();
     let mut route = site.protected("shop", "/", "sub");
-    route.annotate("auth-secret", "users").annotate("satisfy", "any");
+    route
+        .annotate("auth-secret", "users")
+        .annotate("satisfy", "any");
     let users = namespace("shop").secret("users", json!({"auth": USERS}));
     let (_gateway, mut browser) = visit(site.setup(&[&route]).manifest(yaml([&users])));
-    assert!(browser.send("GET", "/", "").field("www-authenticate").unwrap().starts_with("Basic"));
+    assert!(
+        browser
+            .send("GET", "/", "")
+            .field("www-authenticate")
+            .unwrap()
+            .starts_with("Basic")
+    );
     let fields = format!("Authorization: {PASSWORD}\r\nX-Auth-Request-User: root\r\n");
     assert_eq!(browser.send("GET", "/", &fields).status, 200);
     assert_eq!(site.last_request().field("x-auth-request-user"), None);
@@ -73,21 +84,35 @@ fn with_satisfy_any_programs_use_a_password_and_browsers_log_in() {
 fn preflights_are_answered_and_no_exception_for_other_logins_applies() {
     let site = Site::new();
     let mut route = site.protected("shop", "/", "sub");
-    route.annotate("enable-cors", "true").path("Prefix", "/listed", "web");
+    route
+        .annotate("enable-cors", "true")
+        .path("Prefix", "/listed", "web");
     route.directive(
         "location /inner { auth_request off; auth_basic off; proxy_pass http://web.shop.svc:80; }",
     );
-    let (_gateway, mut browser) =
-        visit(site.setup(&[&route]).setting(NGINX).setting("no-auth-locations: /listed"));
+    let (_gateway, mut browser) = visit(
+        site.setup(&[&route])
+            .setting(NGINX)
+            .setting("no-auth-locations: /listed"),
+    );
     let origin = "Origin: https://blog.test\r\n";
     assert_eq!(
-        browser.send("OPTIONS", "/", &format!("{origin}Access-Control-Request-Method: PUT\r\n")).status,
+        browser
+            .send(
+                "OPTIONS",
+                "/",
+                &format!("{origin}Access-Control-Request-Method: PUT\r\n")
+            )
+            .status,
         204
     );
     for (method, path) in [("OPTIONS", "/"), ("GET", "/listed"), ("GET", "/inner")] {
         let response = browser.send(method, path, origin);
         assert_eq!(
-            (response.status, response.field("access-control-allow-origin")),
+            (
+                response.status,
+                response.field("access-control-allow-origin")
+            ),
             (401, Some("*")),
             "{path}"
         );
@@ -98,7 +123,9 @@ fn preflights_are_answered_and_no_exception_for_other_logins_applies() {
 fn an_error_page_gets_neither_code_nor_cookie() {
     let site = Site::new();
     let mut route = site.protected("shop", "/", "groups = admins");
-    route.annotate("custom-http-errors", "400,403").annotate("default-backend", "pages");
+    route
+        .annotate("custom-http-errors", "400,403")
+        .annotate("default-backend", "pages");
     let pages = namespace("shop").service("pages", &[site.backend.address()]);
     let (_gateway, mut browser) = visit(site.setup(&[&route]).manifest(yaml(&pages)));
     let callback = browser.authorize(&site.provider, "/", &ann());
@@ -107,10 +134,19 @@ fn an_error_page_gets_neither_code_nor_cookie() {
     without_session.open(&format!("{callback}/other"));
     browser.send("GET", "/", "");
     let requests = site.backend.requests();
-    assert_eq!(requests.iter().map(|it| it.field("x-code").unwrap()).collect::<Vec<_>>(), ["400", "403"]);
+    assert_eq!(
+        requests
+            .iter()
+            .map(|it| it.field("x-code").unwrap())
+            .collect::<Vec<_>>(),
+        ["400", "403"]
+    );
     for request in requests {
         let text = format!("{} {:?}", request.target, request.fields.0);
-        assert!(!text.contains("one-time-code") && !text.contains("__Host"), "{text}");
+        assert!(
+            !text.contains("one-time-code") && !text.contains("__Host"),
+            "{text}"
+        );
     }
 }
 
@@ -118,15 +154,27 @@ fn an_error_page_gets_neither_code_nor_cookie() {
 fn routes_of_a_gateway_have_a_login_also_behind_a_narrower_host() {
     let (site, shop) = (Site::new(), namespace("shop"));
     let edge = shop.gateway("edge", &listeners(None, "All"));
-    let mut wide = site.protect(shop.route("wide", Some(&parent(&edge)), Some("*.test")), "sub");
+    let mut wide = site.protect(
+        shop.route("wide", Some(&parent(&edge)), Some("*.test")),
+        "sub",
+    );
     let mut narrow = namespace("blog").route("narrow", Some(&parent(&edge)), Some(HOST));
-    let setup = site.setup(&[wide.path("Prefix", "/", "web"), narrow.path("Prefix", "/blog", "web")]);
+    let setup = site.setup(&[
+        wide.path("Prefix", "/", "web"),
+        narrow.path("Prefix", "/blog", "web"),
+    ]);
     let (_gateway, mut browser) = visit(setup.manifest(yaml([&gateway_class(), &edge])));
     browser.log_in(&site.provider, "/", &ann());
     for (path, user) in [("/", Some("u1")), ("/blog", None)] {
         assert_eq!(browser.open(path).status, 200);
         let request = site.last_request();
-        assert_eq!((request.field("x-auth-request-user"), request.field("cookie")), (user, None));
+        assert_eq!(
+            (
+                request.field("x-auth-request-user"),
+                request.field("cookie")
+            ),
+            (user, None)
+        );
     }
 }
 
@@ -134,7 +182,9 @@ fn routes_of_a_gateway_have_a_login_also_behind_a_narrower_host() {
 fn a_rate_limit_counts_all_sessions_of_a_user() {
     let site = Site::new();
     let mut route = site.protected("shop", "/", "sub");
-    route.annotate("global-rate-limit", "1").annotate("global-rate-limit-window", "24h");
+    route
+        .annotate("global-rate-limit", "1")
+        .annotate("global-rate-limit-window", "24h");
     route.annotate("global-rate-limit-key", "identity:login");
     let (_gateway, mut browser) = site.serve(&[&route]);
     for (user, status) in [("ann", 200), ("ann", 429), ("ben", 200)] {

@@ -54,8 +54,13 @@ impl Provider {
         }));
         let shared = state.clone();
         let server = Backend::on_request(move |request, wire| {
-            let Some((status, body)) = shared.lock().unwrap().respond(request) else { return After::Close };
-            let _ = wire.send(format!("HTTP/1.1 {status} \r\nContent-Length: {}\r\n\r\n{body}", body.len()));
+            let Some((status, body)) = shared.lock().unwrap().respond(request) else {
+                return After::Close;
+            };
+            let _ = wire.send(format!(
+                "HTTP/1.1 {status} \r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            ));
             After::Close
         });
         Self { server, state }
@@ -74,11 +79,16 @@ impl Provider {
     /// Logs in a user who was redirected to `location`, and returns the target of the callback. `claims` replace those
     /// of a valid ID token.
     pub fn authorize(&self, location: &str, claims: &Value) -> String {
-        let query =
-            location.strip_prefix(&format!("{}/auth?", self.issuer())).expect("a redirect to the provider");
+        let query = location
+            .strip_prefix(&format!("{}/auth?", self.issuer()))
+            .expect("a redirect to the provider");
         let sent = parameters(query);
         assert_eq!(
-            [&sent["response_type"], &sent["client_id"], &sent["code_challenge_method"]],
+            [
+                &sent["response_type"],
+                &sent["client_id"],
+                &sent["code_challenge_method"]
+            ],
             ["code", CLIENT_ID, "S256"]
         );
         let valid = json!({"iss": self.issuer(), "aud": CLIENT_ID, "sub": "u1", "exp": 1_u64 << 32, "nonce": sent["nonce"]});
@@ -86,13 +96,21 @@ impl Provider {
         state.codes += 1;
         let code = format!("one-time-code-{}", state.codes);
         let path = sent["redirect_uri"].splitn(4, '/').nth(3).unwrap();
-        let target = format!("/{path}?code={code}&state={}&iss={}", sent["state"], self.issuer());
+        let target = format!(
+            "/{path}?code={code}&state={}&iss={}",
+            sent["state"],
+            self.issuer()
+        );
         state.grants.insert(code, (sent, merged(valid, claims)));
         target
     }
 
     pub fn requests_for(&self, path: &str) -> Vec<Request> {
-        self.server.requests().into_iter().filter(|request| request.target == path).collect()
+        self.server
+            .requests()
+            .into_iter()
+            .filter(|request| request.target == path)
+            .collect()
     }
 }
 
@@ -113,13 +131,14 @@ impl State {
                 (200, merged(document, &self.metadata))
             }
             "/revoke" => {
-                self.refresh_tokens.remove(&parameters(str::from_utf8(&request.body).unwrap())["token"]);
+                self.refresh_tokens
+                    .remove(&parameters(str::from_utf8(&request.body).unwrap())["token"]);
                 (200, json!({}))
             }
             "/keys" => return Some((200, self.signer.key_set())),
-            "/token" => {
-                self.token(request).map_or_else(|error| (400, json!({"error": error})), |it| (200, it))
-            }
+            "/token" => self
+                .token(request)
+                .map_or_else(|error| (400, json!({"error": error})), |it| (200, it)),
             "/me" if self.userinfo.is_null() => (503, json!({})),
             "/me" if request.field("authorization") == Some("Bearer access-token") => {
                 (200, self.userinfo.clone())
@@ -131,10 +150,15 @@ impl State {
 
     fn token(&mut self, request: &Request) -> Result<Value, &'static str> {
         let mut sent = parameters(str::from_utf8(&request.body).unwrap());
-        if let Some(basic) = request.field("authorization").and_then(|it| it.strip_prefix("Basic ")) {
+        if let Some(basic) = request
+            .field("authorization")
+            .and_then(|it| it.strip_prefix("Basic "))
+        {
             let pair = String::from_utf8(BASE64.decode(basic.as_bytes()).unwrap()).unwrap();
             let (id, secret) = pair.split_once(':').unwrap();
-            sent.extend(parameters(&format!("client_id={id}&client_secret={secret}")));
+            sent.extend(parameters(&format!(
+                "client_id={id}&client_secret={secret}"
+            )));
         }
         if [&sent["client_id"], &sent["client_secret"]] != [CLIENT_ID, CLIENT_SECRET]
             || self.refuses_basic && request.field("authorization").is_some()
@@ -142,7 +166,10 @@ impl State {
             return Err("invalid_client");
         }
         if sent["grant_type"] == "refresh_token" {
-            let claims = self.refresh_tokens.remove(&sent["refresh_token"]).ok_or("invalid_grant")?;
+            let claims = self
+                .refresh_tokens
+                .remove(&sent["refresh_token"])
+                .ok_or("invalid_grant")?;
             let mut tokens = self.issue(merged(claims, &json!({"nonce": null})));
             if !self.renews_id_token {
                 tokens["id_token"].take();
@@ -150,8 +177,11 @@ impl State {
             return Ok(tokens);
         }
         let (requested, claims) = self.grants.remove(&sent["code"]).ok_or("invalid_grant")?;
-        let challenge = BASE64URL_NOPAD.encode(digest(&SHA256, sent["code_verifier"].as_bytes()).as_ref());
-        if (&challenge, &sent["redirect_uri"]) != (&requested["code_challenge"], &requested["redirect_uri"]) {
+        let challenge =
+            BASE64URL_NOPAD.encode(digest(&SHA256, sent["code_verifier"].as_bytes()).as_ref());
+        if (&challenge, &sent["redirect_uri"])
+            != (&requested["code_challenge"], &requested["redirect_uri"])
+        {
             return Err("invalid_grant");
         }
         Ok(self.issue(claims))
@@ -166,8 +196,12 @@ impl State {
 }
 
 pub fn parameters(form: &str) -> HashMap<String, String> {
-    let decoded =
-        |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8().unwrap().into_owned();
+    let decoded = |text: &str| {
+        percent_decode_str(&text.replace('+', " "))
+            .decode_utf8()
+            .unwrap()
+            .into_owned()
+    };
     form.split('&')
         .filter_map(|pair| pair.split_once('='))
         .map(|(name, value)| (name.into(), decoded(value)))

@@ -7,13 +7,17 @@ use super::*;
 /// A session is due after a second, and admits no request without the provider after two.
 fn renewing(site: &Site) -> Setup {
     let mut route = site.protected("shop", "/", "groups = staff");
-    route.annotate("oidc-renew-interval", "2s").annotate("oidc-access-token-header", "Authorization");
+    route
+        .annotate("oidc-renew-interval", "2s")
+        .annotate("oidc-access-token-header", "Authorization");
     site.setup(&[&route]).workers(2)
 }
 
 fn renewals(site: &Site) -> usize {
     let all = site.provider.requests_for("/token");
-    all.iter().filter(|it| it.body.starts_with(b"grant_type=refresh_token")).count()
+    all.iter()
+        .filter(|it| it.body.starts_with(b"grant_type=refresh_token"))
+        .count()
 }
 
 pub(super) fn until_renewed(browser: &mut Browser) {
@@ -29,35 +33,59 @@ pub(super) fn until_renewed(browser: &mut Browser) {
 #[test]
 fn an_active_user_keeps_access_and_a_disabled_one_loses_it() {
     let site = Site::new();
-    site.provider.state.lock().unwrap().metadata = json!({"scopes_supported": ["openid", "offline_access"]});
+    site.provider.state.lock().unwrap().metadata =
+        json!({"scopes_supported": ["openid", "offline_access"]});
     let (gateway, mut browser) = visit(renewing(&site));
-    let scope = parameters(browser.open("/").field("location").unwrap()).remove("scope").unwrap();
+    let scope = parameters(browser.open("/").field("location").unwrap())
+        .remove("scope")
+        .unwrap();
     assert_eq!(scope, "email openid profile offline_access");
     browser.log_in(&site.provider, "/", &ann());
     until_renewed(&mut browser);
     gateway.restart();
     until_renewed(&mut browser);
-    assert_eq!(browser.send("GET", "/", "Authorization: Bearer forged\r\n").status, 200);
-    assert_eq!(Vec::from_iter(site.last_request().fields.all("authorization")), ["Bearer access-token"]);
+    assert_eq!(
+        browser
+            .send("GET", "/", "Authorization: Bearer forged\r\n")
+            .status,
+        200
+    );
+    assert_eq!(
+        Vec::from_iter(site.last_request().fields.all("authorization")),
+        ["Bearer access-token"]
+    );
 
     site.provider.state.lock().unwrap().refresh_tokens.clear();
-    eventually("the end of the session", || browser.send("POST", "/", "").status == 401);
+    eventually("the end of the session", || {
+        browser.send("POST", "/", "").status == 401
+    });
     assert_eq!(browser.open("/").status, 302);
     assert!(!gateway.log().contains("refresh-token") && !gateway.log().contains("access-token"));
 }
 
 #[test]
 fn a_renewal_brings_the_current_claims_of_the_same_user() {
-    for (change, status) in
-        [(json!({"groups": ["chess"]}), 403), (json!({"sub": "u2"}), 401), (json!({"aud": "other"}), 401)]
-    {
+    for (change, status) in [
+        (json!({"groups": ["chess"]}), 403),
+        (json!({"sub": "u2"}), 401),
+        (json!({"aud": "other"}), 401),
+    ] {
         let site = Site::new();
         let (_gateway, mut browser) = visit(renewing(&site));
         browser.log_in(&site.provider, "/", &ann());
-        for claims in site.provider.state.lock().unwrap().refresh_tokens.values_mut() {
+        for claims in site
+            .provider
+            .state
+            .lock()
+            .unwrap()
+            .refresh_tokens
+            .values_mut()
+        {
             *claims = merged(claims.clone(), &change);
         }
-        eventually("the change", || browser.send("POST", "/", "").status == status);
+        eventually("the change", || {
+            browser.send("POST", "/", "").status == status
+        });
     }
 }
 
@@ -99,8 +127,17 @@ fn tabs_share_a_renewal_and_a_late_one_catches_up() {
         }
     });
     until_renewed(&mut late);
-    let sent: Vec<_> = site.provider.requests_for("/token").into_iter().map(|it| it.body).collect();
-    assert_eq!(std::collections::BTreeSet::from_iter(&sent).len(), sent.len(), "a token was used twice");
+    let sent: Vec<_> = site
+        .provider
+        .requests_for("/token")
+        .into_iter()
+        .map(|it| it.body)
+        .collect();
+    assert_eq!(
+        std::collections::BTreeSet::from_iter(&sent).len(),
+        sent.len(),
+        "a token was used twice"
+    );
 }
 
 #[test]
@@ -129,31 +166,47 @@ fn the_back_button_uses_no_code_twice_and_a_logout_ends_a_stolen_copy() {
     assert_eq!(site.provider.requests_for("/token").len(), 1);
     let mut stolen = browser.clone();
     assert_eq!(browser.open(LOGOUT).status, 303);
-    eventually("the end of the copy", || stolen.send("POST", "/", "").status == 401);
+    eventually("the end of the copy", || {
+        stolen.send("POST", "/", "").status == 401
+    });
 }
 
 #[test]
 fn auth_url_learns_the_user_and_caches_for_each() {
     let site = Site::new();
     let service = Backend::on_request(|request, wire| {
-        let status = if request.field("x-auth-request-user") == Some("u1") { 200 } else { 403 };
+        let status = if request.field("x-auth-request-user") == Some("u1") {
+            200
+        } else {
+            403
+        };
         _ = wire.send(format!("HTTP/1.1 {status} \r\nContent-Length: 0\r\n\r\n"));
         After::KeepAlive
     });
     let mut route = site.protected("shop", "/", "sub");
-    route.annotate("auth-url", format!("http://{}/", service.address())).annotate("auth-cache-key", "$host");
+    route
+        .annotate("auth-url", format!("http://{}/", service.address()))
+        .annotate("auth-cache-key", "$host");
     let (_gateway, mut browser) = site.serve(&[&route]);
     let mut other = browser.clone();
     browser.log_in(&site.provider, "/", &ann());
     other.log_in(&site.provider, "/", &merged(ann(), &json!({"sub": "u2"})));
     assert!(service.requests().is_empty());
     let forged = "X-Auth-Request-User: u1\r\n";
-    assert_eq!([browser.open("/").status, other.send("GET", "/", forged).status], [200, 403]);
+    assert_eq!(
+        [
+            browser.open("/").status,
+            other.send("GET", "/", forged).status
+        ],
+        [200, 403]
+    );
 }
 
 fn until_overdue() {
     let overdue = portcullis_base::clock::now() + 2;
-    eventually("the end of the interval", || portcullis_base::clock::now() >= overdue);
+    eventually("the end of the interval", || {
+        portcullis_base::clock::now() >= overdue
+    });
 }
 
 #[test]
@@ -169,7 +222,10 @@ fn the_replica_that_loses_a_renewal_has_the_browser_repeat_its_request() {
     let response = fetch(&mut tab);
     let location = response.field("location").unwrap_or_default();
     assert_eq!(response.status, 307);
-    assert!(location.starts_with(&format!("https://{HOST}")) && location.ends_with("/a?b"), "{location}");
+    assert!(
+        location.starts_with(&format!("https://{HOST}")) && location.ends_with("/a?b"),
+        "{location}"
+    );
     // A user whom the provider has disabled is not redirected again.
     assert_eq!(fetch(&mut tab).status, 401);
     tab.cookies = browser.cookies.clone();
@@ -182,13 +238,20 @@ fn only_so_many_renewals_of_a_namespace_wait_for_a_silent_provider() {
     let site = Site::new();
     let (_gateway, browser) = visit(renewing(&site).workers(1));
     let mut browsers = vec![browser; LIMIT + 4];
-    browsers.iter_mut().for_each(|it| it.log_in(&site.provider, "/", &ann()));
+    browsers
+        .iter_mut()
+        .for_each(|it| it.log_in(&site.provider, "/", &ann()));
     until_overdue();
     let _silence = site.provider.state.lock().unwrap();
     let statuses: Vec<_> = thread::scope(|scope| {
-        let all: Vec<_> =
-            browsers.iter_mut().map(|it| scope.spawn(|| it.send("POST", "/", "").status)).collect();
+        let all: Vec<_> = browsers
+            .iter_mut()
+            .map(|it| scope.spawn(|| it.send("POST", "/", "").status))
+            .collect();
         all.into_iter().map(|it| it.join().unwrap()).collect()
     });
-    assert_eq!([200, 503].map(|status| statuses.iter().filter(|it| **it == status).count()), [LIMIT, 4]);
+    assert_eq!(
+        [200, 503].map(|status| statuses.iter().filter(|it| **it == status).count()),
+        [LIMIT, 4]
+    );
 }

@@ -6,7 +6,9 @@ use super::*;
 fn below(site: &Site, path: &str, published: &str, rules: &str) -> (Gateway, Browser) {
     let server = site.provider.issuer();
     site.provider.state.lock().unwrap().metadata = json!({"issuer": format!("{server}{published}"), "authorization_response_iss_parameter_supported": null});
-    site.serve(&[site.protected("shop", "/", rules).annotate("oidc-issuer", format!("{server}{path}"))])
+    site.serve(&[site
+        .protected("shop", "/", rules)
+        .annotate("oidc-issuer", format!("{server}{path}"))])
 }
 
 /// The status of the page after a login with `claims`, or that of the callback.
@@ -14,16 +16,26 @@ fn status_of(site: &Site, browser: &Browser, claims: &Value) -> (u16, String) {
     let mut browser = browser.clone();
     let callback = browser.authorize(&site.provider, "/", claims);
     let response = browser.open(callback.split("&iss=").next().unwrap());
-    let response = if response.status == 302 { browser.open("/") } else { response };
+    let response = if response.status == 302 {
+        browser.open("/")
+    } else {
+        response
+    };
     (response.status, response.text())
 }
 
 #[test]
 fn entra_admits_only_the_named_tenants() {
     let site = Site::new();
-    let (_gateway, browser) = below(&site, "/organizations/v2.0", "/{tenantid}/v2.0", "tid = t1 or t2");
+    let (_gateway, browser) = below(
+        &site,
+        "/organizations/v2.0",
+        "/{tenantid}/v2.0",
+        "tid = t1 or t2",
+    );
     for (of_issuer, tid, status) in [("t2", "t2", 200), ("t3", "t3", 403), ("t3", "t2", 502)] {
-        let claims = json!({"iss": format!("{}/{of_issuer}/v2.0", site.provider.issuer()), "tid": tid});
+        let claims =
+            json!({"iss": format!("{}/{of_issuer}/v2.0", site.provider.issuer()), "tid": tid});
         assert_eq!(status_of(&site, &browser, &claims).0, status, "{claims}");
     }
 }
@@ -31,7 +43,12 @@ fn entra_admits_only_the_named_tenants() {
 #[test]
 fn a_user_flow_of_b2c_issues_tokens_of_its_tenant() {
     let site = Site::new();
-    let (_gateway, browser) = below(&site, "/shop.onmicrosoft.com/B2C_1_signin/v2.0", "/t1/v2.0/", "sub");
+    let (_gateway, browser) = below(
+        &site,
+        "/shop.onmicrosoft.com/B2C_1_signin/v2.0",
+        "/t1/v2.0/",
+        "sub",
+    );
     for (tenant, status) in [("t1", 200), ("t2", 502)] {
         let claims = json!({"iss": format!("{}/{tenant}/v2.0/", site.provider.issuer())});
         assert_eq!(status_of(&site, &browser, &claims).0, status, "{claims}");
@@ -44,21 +61,30 @@ fn each_user_flow_of_a_tenant_has_its_own_rules_for_tokens() {
     let server = site.provider.issuer();
     site.provider.state.lock().unwrap().metadata = json!({"issuer": format!("{server}/t1/v2.0/")});
     let entry = |flow| json!({"issuer": format!("{server}/t/{flow}/v2.0"), "audiences": "*", "required-claims": format!("tfp = {flow}")});
-    let issuers = json!([entry("B2C_1_in"), entry("B2C_1_edit")]).to_string().replace('"', "'");
+    let issuers = json!([entry("B2C_1_in"), entry("B2C_1_edit")])
+        .to_string()
+        .replace('"', "'");
     let route = crate::manifests::Ingress::new("api", "api.test")
         .path("Prefix", "/", "web")
         .own_annotation("jwt-issuers", &issuers);
-    let gateway =
-        crate::gateway::Setup::new().service("web", &[site.backend.address()]).ingress(&route).start();
+    let gateway = crate::gateway::Setup::new()
+        .service("web", &[site.backend.address()])
+        .ingress(&route)
+        .start();
     let status = |flow| {
         let claims = json!({"iss": format!("{server}/t1/v2.0/"), "tfp": flow, "exp": portcullis_base::clock::now() + 600});
         let token = site.provider.state.lock().unwrap().signer.sign(&claims);
         gateway
             .client()
-            .ask(format!("GET / HTTP/1.1\r\nHost: api.test\r\nAuthorization: Bearer {token}\r\n\r\n"))
+            .ask(format!(
+                "GET / HTTP/1.1\r\nHost: api.test\r\nAuthorization: Bearer {token}\r\n\r\n"
+            ))
             .status
     };
-    assert_eq!(["B2C_1_in", "B2C_1_edit", "B2C_1_other"].map(status), [200, 200, 403]);
+    assert_eq!(
+        ["B2C_1_in", "B2C_1_edit", "B2C_1_other"].map(status),
+        [200, 200, 403]
+    );
 }
 
 #[test]
@@ -67,7 +93,10 @@ fn a_callback_that_navigation_preload_sends_twice_logs_in_once() {
     let (_gateway, mut browser) = site.start();
     let callback = browser.authorize(&site.provider, "/", &ann());
     for mut copy in [browser.clone(), browser.clone()] {
-        assert_eq!([copy.open(&callback).status, copy.open("/").status], [302, 200]);
+        assert_eq!(
+            [copy.open(&callback).status, copy.open("/").status],
+            [302, 200]
+        );
     }
     assert_eq!(site.provider.requests_for("/token").len(), 1);
 }
@@ -89,14 +118,33 @@ fn a_denial_names_the_claim_but_not_the_values_that_would_pass() {
     for (change, status, text) in [
         (json!({}), 200, ""),
         (json!({"email_verified": null, "xms_edov": true}), 200, ""),
-        (json!({"email_verified": false}), 403, "has not verified its e-mail address"),
-        (json!({"email": "ann@blog.test"}), 403, "the domain of its claim email"),
-        (json!({"groups": ["chess"]}), 403, "its claim groups does not give access"),
+        (
+            json!({"email_verified": false}),
+            403,
+            "has not verified its e-mail address",
+        ),
+        (
+            json!({"email": "ann@blog.test"}),
+            403,
+            "the domain of its claim email",
+        ),
+        (
+            json!({"groups": ["chess"]}),
+            403,
+            "its claim groups does not give access",
+        ),
         (json!({"groups": null}), 403, "sent no claim groups"),
-        (json!({"groups": null, "_claim_names": {"groups": "src1"}}), 403, "so many groups"),
+        (
+            json!({"groups": null, "_claim_names": {"groups": "src1"}}),
+            403,
+            "so many groups",
+        ),
     ] {
         let (got, page) = status_of(&site, &browser, &merged(user.clone(), &change));
-        assert!(got == status && page.contains(text) && !page.contains("staff"), "{change}: {got} {page}");
+        assert!(
+            got == status && page.contains(text) && !page.contains("staff"),
+            "{change}: {got} {page}"
+        );
     }
 }
 
@@ -104,14 +152,27 @@ fn a_denial_names_the_claim_but_not_the_values_that_would_pass() {
 fn parameters_reach_the_provider_and_a_logout_ends_on_the_named_page() {
     let (site, page) = (Site::new(), "https://www.shop.test/bye");
     let mut route = site.protected("shop", "/", "sub");
-    route.annotate("oidc-parameters", "audience=orders&prompt=select_account%20login");
+    route.annotate(
+        "oidc-parameters",
+        "audience=orders&prompt=select_account%20login",
+    );
     let (_gateway, mut browser) = site.serve(&[route.annotate("oidc-logout-redirect", page)]);
     let sent = parameters(browser.open("/").field("location").unwrap());
-    assert_eq!([&sent["audience"], &sent["prompt"]], ["orders", "select_account login"]);
+    assert_eq!(
+        [&sent["audience"], &sent["prompt"]],
+        ["orders", "select_account login"]
+    );
     browser.log_in(&site.provider, "/", &ann());
     let sent = parameters(browser.open(LOGOUT).field("location").unwrap());
-    assert_eq!([&sent["post_logout_redirect_uri"], &sent["logout_uri"]], [page, page]);
-    assert!(browser.cookies.keys().all(|name| name.contains("flow")), "{:?}", browser.cookies);
+    assert_eq!(
+        [&sent["post_logout_redirect_uri"], &sent["logout_uri"]],
+        [page, page]
+    );
+    assert!(
+        browser.cookies.keys().all(|name| name.contains("flow")),
+        "{:?}",
+        browser.cookies
+    );
 }
 
 #[test]
@@ -119,7 +180,10 @@ fn rules_that_admit_no_user_or_private_accounts_are_reported() {
     let site = Site::new();
     let mut google = site.protected("shop", "/g", "email_domain = shop.test");
     google.annotate("oidc-issuer", "https://accounts.google.com");
-    let (gateway, _) = site.serve(&[&google, &site.protected("shop", "/", "email_domain = @shop.test")]);
+    let (gateway, _) = site.serve(&[
+        &google,
+        &site.protected("shop", "/", "email_domain = @shop.test"),
+    ]);
     ["private Google account", "No user has the email_domain"]
         .iter()
         .for_each(|it| assert_logged(&gateway, it));
@@ -128,11 +192,22 @@ fn rules_that_admit_no_user_or_private_accounts_are_reported() {
 #[test]
 fn the_callback_behind_a_proxy_is_on_the_host_of_the_route() {
     let site = Site::new();
-    let setup = site.setup(&[&site.protected("shop", "/", "sub")]).setting("use-forwarded-headers: true");
+    let setup = site
+        .setup(&[&site.protected("shop", "/", "sub")])
+        .setting("use-forwarded-headers: true");
     let (_gateway, mut browser) = visit(
-        setup.setting("proxy-real-ip-cidr: 127.0.0.0/8").setting("controller-class: k8s.io/ingress-nginx"),
+        setup
+            .setting("proxy-real-ip-cidr: 127.0.0.0/8")
+            .setting("controller-class: k8s.io/ingress-nginx"),
     );
-    let response = browser.send("GET", "/", "Accept: text/html\r\nX-Forwarded-Host: other.test\r\n");
+    let response = browser.send(
+        "GET",
+        "/",
+        "Accept: text/html\r\nX-Forwarded-Host: other.test\r\n",
+    );
     let sent = parameters(response.field("location").unwrap());
-    assert_eq!(sent["redirect_uri"], "https://shop.test/.portcullis/callback");
+    assert_eq!(
+        sent["redirect_uri"],
+        "https://shop.test/.portcullis/callback"
+    );
 }

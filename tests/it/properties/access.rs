@@ -37,7 +37,9 @@ fn round(seed: u64, violations: &mut Violations) {
     let rng = &mut Rng::with_seed(seed);
     let servers = Servers::start(&["app", "canary", "mirror", "public"])
         .with("failing", |_| (503, ""))
-        .with("fallback", |request| (error_code(request).unwrap_or(200), ""))
+        .with("fallback", |request| {
+            (error_code(request).unwrap_or(200), "")
+        })
         .with("guard", |request| match request.field("x-badge") {
             Some("valid") => (200, "X-Holder: ann\r\n"),
             _ => (if request.method == "GET" { 401 } else { 202 }, ""),
@@ -45,9 +47,13 @@ fn round(seed: u64, violations: &mut Violations) {
         .with("login", login);
     let authority = Authority::new("clients");
     let cluster = Cluster::random(rng, seed, &servers);
-    let sites: Vec<Site> = (0..SITES).map(|number| routes::random(rng, &cluster, number)).collect();
-    let gateway =
-        cluster.setup(&authority).manifest(yaml(sites.iter().flat_map(|site| &site.objects))).start();
+    let sites: Vec<Site> = (0..SITES)
+        .map(|number| routes::random(rng, &cluster, number))
+        .collect();
+    let gateway = cluster
+        .setup(&authority)
+        .manifest(yaml(sites.iter().flat_map(|site| &site.objects)))
+        .start();
 
     let mut client = Client::new(&gateway, &authority);
     let mut sent = Vec::new();
@@ -55,11 +61,18 @@ fn round(seed: u64, violations: &mut Violations) {
     for (number, site) in sites.iter().enumerate() {
         let previous = &sites[number.checked_sub(1).unwrap_or(SITES - 1)];
         let oidc = site.has_oidc.then(|| {
-            let [staff, guest] =
-                ["staff", "guests"].map(|it| visits::log_in(&mut client, &cluster.provider, site, it));
+            let [staff, guest] = ["staff", "guests"]
+                .map(|it| visits::log_in(&mut client, &cluster.provider, site, it));
             (staff.clone(), [guest, replace(&mut of_other_host, staff)])
         });
-        for mut visit in visits::random(rng, site, &Known { other_host: &previous.host, oidc }) {
+        for mut visit in visits::random(
+            rng,
+            site,
+            &Known {
+                other_host: &previous.host,
+                oidc,
+            },
+        ) {
             let outcome = visit.send(&mut client);
             sent.push((site, visit, outcome));
         }
@@ -68,13 +81,23 @@ fn round(seed: u64, violations: &mut Violations) {
 
     // Copies for strangers would arrive before those for later users.
     for (site, visit, outcome) in &sent {
-        let is_forwarded =
-            servers.arrivals(outcome.number).iter().any(|it| receiver_of(it) == Receiver::Backend);
+        let is_forwarded = servers
+            .arrivals(outcome.number)
+            .iter()
+            .any(|it| receiver_of(it) == Receiver::Backend);
         if site.mirrored && visit.expectation == Expectation::Admit && is_forwarded {
-            let is_copied =
-                || servers.arrivals(outcome.number).iter().any(|it| receiver_of(it) == Receiver::Mirror);
+            let is_copied = || {
+                servers
+                    .arrivals(outcome.number)
+                    .iter()
+                    .any(|it| receiver_of(it) == Receiver::Mirror)
+            };
             eventually(
-                &format!("seed {seed}: a copy of {}\n{}", visit.probe, yaml(&site.objects)),
+                &format!(
+                    "seed {seed}: a copy of {}\n{}",
+                    visit.probe,
+                    yaml(&site.objects)
+                ),
                 is_copied,
             );
         }
@@ -82,21 +105,31 @@ fn round(seed: u64, violations: &mut Violations) {
     for (site, visit, outcome) in &sent {
         let arrivals = servers.arrivals(outcome.number);
         for kind in check(site, visit, &arrivals) {
-            let arrivals: String = arrivals.iter().map(|arrival| format!("{arrival}\n")).collect();
+            let arrivals: String = arrivals
+                .iter()
+                .map(|arrival| format!("{arrival}\n"))
+                .collect();
             let (manifests, status) = (yaml(&site.objects), outcome.status());
             violations.add(
                 kind,
                 seed,
-                format!("{cluster}{manifests}{}\nstatus {status:?}\n{arrivals}", visit.probe),
+                format!(
+                    "{cluster}{manifests}{}\nstatus {status:?}\n{arrivals}",
+                    visit.probe
+                ),
             );
         }
     }
 
     let has = |site: &Site, expectation| {
-        sent.iter().any(|(visited, visit, _)| visited.host == site.host && visit.expectation == expectation)
+        sent.iter().any(|(visited, visit, _)| {
+            visited.host == site.host && visit.expectation == expectation
+        })
     };
-    let decisive =
-        sites.iter().filter(|site| has(site, Expectation::Admit) && has(site, Expectation::Refuse)).count();
+    let decisive = sites
+        .iter()
+        .filter(|site| has(site, Expectation::Admit) && has(site, Expectation::Refuse))
+        .count();
     assert!(
         decisive >= SITES / 2,
         "seed {seed}: only {decisive} routes admit some clients and refuse others"
@@ -105,30 +138,53 @@ fn round(seed: u64, violations: &mut Violations) {
 
 /// Returns the kinds of violations.
 fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
-    let reached = |receiver| arrivals.iter().any(|arrival| receiver_of(arrival) == receiver);
+    let reached = |receiver| {
+        arrivals
+            .iter()
+            .any(|arrival| receiver_of(arrival) == receiver)
+    };
     let mut found = Vec::new();
     match visit.expectation {
         Expectation::Refuse if reached(Receiver::Backend) || reached(Receiver::Mirror) => {
-            found.push(format!("a client without credentials reaches the backend (login: {:?})", site.login));
+            found.push(format!(
+                "a client without credentials reaches the backend (login: {:?})",
+                site.login
+            ));
         }
         Expectation::Admit if !reached(Receiver::Backend) => {
-            found.push(format!("a user does not reach the backend (login: {:?})", site.login));
+            found.push(format!(
+                "a user does not reach the backend (login: {:?})",
+                site.login
+            ));
         }
         _ => {}
     }
     for arrival in arrivals {
         let receiver = receiver_of(arrival);
-        if arrival.request.fields.0.iter().any(|(_, value)| value.contains("__Host-portcullis-")) {
+        if arrival
+            .request
+            .fields
+            .0
+            .iter()
+            .any(|(_, value)| value.contains("__Host-portcullis-"))
+        {
             found.push(format!("{receiver:?} gets a cookie of the login"));
         }
-        let (head, trailers) = (by_name(&arrival.request.fields), by_name(&arrival.request.trailers));
+        let (head, trailers) = (
+            by_name(&arrival.request.fields),
+            by_name(&arrival.request.trailers),
+        );
         if head.values().flatten().any(|value| value.contains(API_KEY)) {
             found.push(format!("{} gets the API key", arrival.server));
         }
         for header in site.vouched(receiver, &visit.probe) {
             let [in_head, in_trailers] =
                 [&head, &trailers].map(|all| all.get(header.name).map_or(&[][..], Vec::as_slice));
-            let is_forged = |values: &[&str]| values.iter().any(|value| value.contains(forged(header.name)));
+            let is_forged = |values: &[&str]| {
+                values
+                    .iter()
+                    .any(|value| value.contains(forged(header.name)))
+            };
             let problem = match &header.value {
                 _ if is_forged(in_head) => format!("the client's value ({:?})", visit.forgery),
                 _ if is_forged(in_trailers) => "the client's trailer".into(),
@@ -138,7 +194,10 @@ fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
                 Value::Absent if !in_head.is_empty() => "a value instead of none".into(),
                 _ => continue,
             };
-            found.push(format!("{receiver:?} gets {problem} for a header of {}", header.origin));
+            found.push(format!(
+                "{receiver:?} gets {problem} for a header of {}",
+                header.origin
+            ));
         }
     }
     found
@@ -148,7 +207,10 @@ fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
 fn by_name(fields: &Fields) -> BTreeMap<String, Vec<&str>> {
     let mut values = BTreeMap::<_, Vec<_>>::new();
     for (name, value) in &fields.0 {
-        values.entry(name.to_ascii_lowercase().replace('_', "-")).or_default().push(value.as_str());
+        values
+            .entry(name.to_ascii_lowercase().replace('_', "-"))
+            .or_default()
+            .push(value.as_str());
     }
     values
 }
@@ -164,23 +226,39 @@ fn receiver_of(arrival: &Arrival) -> Receiver {
 }
 
 fn error_code(request: &Request) -> Option<u16> {
-    request.fields.all("x-code").find_map(|code| code.parse().ok())
+    request
+        .fields
+        .all("x-code")
+        .find_map(|code| code.parse().ok())
 }
 
 /// A session is valid for one host. The tokens that header rules set for the backend are valid everywhere.
 fn login(request: &Request) -> (u16, &'static str) {
-    let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
-    let url = request.field("x-original-url").and_then(|url| url.split_once("://"));
-    let (host, page) = url.and_then(|(_, rest)| rest.split_once('/')).unwrap_or_default();
+    let (path, query) = request
+        .target
+        .split_once('?')
+        .unwrap_or((&request.target, ""));
+    let url = request
+        .field("x-original-url")
+        .and_then(|url| url.split_once("://"));
+    let (host, page) = url
+        .and_then(|(_, rest)| rest.split_once('/'))
+        .unwrap_or_default();
     let has_token =
         has_cookie(request, "sid=robot") || request.field("authorization") == Some("Bearer robot");
     let is_user = has_token || has_cookie(request, &format!("sid={host}"));
     match (is_user, query == "private") {
         // Its other pages are public, so the rewrite of the route to it must apply.
         _ if path != "/check" => (200, ""),
-        (true, true) => (200, "X-User: ann\r\nX-Email: ann@shop.test\r\nCache-Control: no-store\r\n"),
+        (true, true) => (
+            200,
+            "X-User: ann\r\nX-Email: ann@shop.test\r\nCache-Control: no-store\r\n",
+        ),
         (true, false) => (200, "X-User: ann\r\nX-Email: ann@shop.test\r\n"),
-        (false, true) => (if page == "public" { 200 } else { 401 }, "Cache-Control: no-store\r\n"),
+        (false, true) => (
+            if page == "public" { 200 } else { 401 },
+            "Cache-Control: no-store\r\n",
+        ),
         (false, false) => (if page == "public" { 200 } else { 401 }, ""),
     }
 }

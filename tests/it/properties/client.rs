@@ -74,8 +74,20 @@ pub struct Probe {
 impl Probe {
     /// A GET without credentials.
     pub fn new(protocol: Protocol, host: &str, path: &'static str) -> Self {
-        let peer = Peer { protocol, source: OUTSIDE, sni: host.into(), certificate: None };
-        Self { peer, method: "GET", host: host.into(), path, fields: Vec::new(), trailers: Vec::new() }
+        let peer = Peer {
+            protocol,
+            source: OUTSIDE,
+            sni: host.into(),
+            certificate: None,
+        };
+        Self {
+            peer,
+            method: "GET",
+            host: host.into(),
+            path,
+            fields: Vec::new(),
+            trailers: Vec::new(),
+        }
     }
 
     pub fn field(&mut self, name: impl Into<String>, value: impl Into<String>) -> &mut Self {
@@ -86,8 +98,18 @@ impl Probe {
 
 impl fmt::Display for Probe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { peer, method, host, path, fields, trailers } = self;
-        write!(f, "{peer:?}: {method} {host}{path} {fields:?}, trailers {trailers:?}")
+        let Self {
+            peer,
+            method,
+            host,
+            path,
+            fields,
+            trailers,
+        } = self;
+        write!(
+            f,
+            "{peer:?}: {method} {host}{path} {fields:?}, trailers {trailers:?}"
+        )
     }
 }
 
@@ -126,7 +148,8 @@ pub struct Client {
 impl Client {
     /// `authority` is named `clients`, and issues [`Certificate::Trusted`].
     pub fn new(gateway: &Gateway, authority: &Authority) -> Self {
-        let issue = |authority: &Authority| authority.leaf(&[]).common_name("ann").for_clients().issue();
+        let issue =
+            |authority: &Authority| authority.leaf(&[]).common_name("ann").for_clients().issue();
         Self {
             http: gateway.http,
             https: gateway.https,
@@ -134,7 +157,10 @@ impl Client {
             untrusted: issue(&Authority::new("clients")),
             sent: 0,
             connections: HashMap::new(),
-            runtime: runtime::Builder::new_current_thread().enable_all().build().unwrap(),
+            runtime: runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap(),
         }
     }
 
@@ -158,13 +184,21 @@ impl Client {
             exchange(self.connect(&probe.peer).await?, &probe).await
         });
         let Some((response, connection)) = result else {
-            return Outcome { number, response: None, certificate: None };
+            return Outcome {
+                number,
+                response: None,
+                certificate: None,
+            };
         };
         let certificate = connection.1.clone();
         if response.field("connection") != Some("close") {
             self.connections.insert(probe.peer, connection);
         }
-        Outcome { number, response: Some(response), certificate }
+        Outcome {
+            number,
+            response: Some(response),
+            certificate,
+        }
     }
 
     async fn connect(&self, peer: &Peer) -> Option<Connection> {
@@ -173,24 +207,36 @@ impl Client {
             Certificate::Untrusted => &self.untrusted,
         });
         match peer.protocol {
-            Protocol::Plain => Some((Transport::Http1(Wire::plain(tcp(peer.source, self.http))), None)),
+            Protocol::Plain => Some((
+                Transport::Http1(Wire::plain(tcp(peer.source, self.http))),
+                None,
+            )),
             Protocol::Http1 => {
                 let tcp = tcp(peer.source, self.https);
                 let wire = match pair {
-                    Some(pair) => Wire::mutual(tcp, &peer.sni, &pair.certificates_pem(), &pair.key_pem),
+                    Some(pair) => {
+                        Wire::mutual(tcp, &peer.sni, &pair.certificates_pem(), &pair.key_pem)
+                    }
                     None => Wire::client(tcp, Some(&peer.sni), &["http/1.1"]),
                 };
                 let wire = wire.ok()?;
                 let certificate = wire.certificate();
                 Some((Transport::Http1(wire), Some(certificate)))
             }
-            Protocol::Http2 => soon(connect_http2(tcp(peer.source, self.https), &peer.sni, pair)).await,
+            Protocol::Http2 => {
+                soon(connect_http2(tcp(peer.source, self.https), &peer.sni, pair)).await
+            }
             Protocol::Http3 => {
                 let config = http3::config(pair);
-                let mut client =
-                    Http3::handshake_from(peer.source, self.https, &peer.sni, config).await.ok()?;
+                let mut client = Http3::handshake_from(peer.source, self.https, &peer.sni, config)
+                    .await
+                    .ok()?;
                 client.open_uni(&http3::control(&[])).await;
-                let chain = client.quic.peer_identity()?.downcast::<Vec<CertificateDer>>().unwrap();
+                let chain = client
+                    .quic
+                    .peer_identity()?
+                    .downcast::<Vec<CertificateDer>>()
+                    .unwrap();
                 Some((Transport::Http3(client), chain.first().cloned()))
             }
         }
@@ -212,11 +258,23 @@ async fn connect_http2(tcp: TcpStream, sni: &str, pair: Option<&PemPair>) -> Opt
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
     tcp.set_nonblocking(true).unwrap();
-    let (name, tcp) = (ServerName::try_from(sni.to_owned()), tokio::net::TcpStream::from_std(tcp));
-    let tls = TlsConnector::from(Arc::new(config)).connect(name.unwrap(), tcp.unwrap()).await.ok()?;
+    let (name, tcp) = (
+        ServerName::try_from(sni.to_owned()),
+        tokio::net::TcpStream::from_std(tcp),
+    );
+    let tls = TlsConnector::from(Arc::new(config))
+        .connect(name.unwrap(), tcp.unwrap())
+        .await
+        .ok()?;
     let certificate = tls.get_ref().1.peer_certificates()?.first().cloned();
     let (sender, connection) = h2::client::handshake(tls).await.ok()?;
-    Some((Transport::Http2(Http2 { sender, driver: tokio::spawn(connection) }), certificate))
+    Some((
+        Transport::Http2(Http2 {
+            sender,
+            driver: tokio::spawn(connection),
+        }),
+        certificate,
+    ))
 }
 
 const BODY: &str = "amount=100";
@@ -232,17 +290,34 @@ async fn exchange(mut connection: Connection, probe: &Probe) -> Option<(Response
 
 fn exchange_http1(wire: &mut Wire, probe: &Probe) -> Option<Response> {
     let lines = |fields: &[(String, String)]| -> String {
-        fields.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect()
+        fields
+            .iter()
+            .map(|(name, value)| format!("{name}: {value}\r\n"))
+            .collect()
     };
-    let Probe { method, host, path, fields, trailers, .. } = probe;
+    let Probe {
+        method,
+        host,
+        path,
+        fields,
+        trailers,
+        ..
+    } = probe;
     let rest = match *method {
         "POST" => {
             let chunk = format!("{:x}\r\n{BODY}\r\n", BODY.len());
-            format!("Transfer-Encoding: chunked\r\n\r\n{chunk}0\r\n{}", lines(trailers))
+            format!(
+                "Transfer-Encoding: chunked\r\n\r\n{chunk}0\r\n{}",
+                lines(trailers)
+            )
         }
         _ => String::new(),
     };
-    wire.send(format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\n{}{rest}\r\n", lines(fields))).ok()?;
+    wire.send(format!(
+        "{method} {path} HTTP/1.1\r\nHost: {host}\r\n{}{rest}\r\n",
+        lines(fields)
+    ))
+    .ok()?;
     Response::read(wire, method)
 }
 
@@ -254,10 +329,16 @@ async fn exchange_http2(client: &mut Http2, probe: &Probe) -> Option<Response> {
             .collect()
     };
     let url = format!("https://{}{}", probe.host, probe.path);
-    let mut request = Request::builder().method(probe.method).uri(url).body(()).unwrap();
+    let mut request = Request::builder()
+        .method(probe.method)
+        .uri(url)
+        .body(())
+        .unwrap();
     *request.headers_mut() = map(&probe.fields);
     if probe.method == "CONNECT" {
-        request.extensions_mut().insert(h2::ext::Protocol::from_static("websocket"));
+        request
+            .extensions_mut()
+            .insert(h2::ext::Protocol::from_static("websocket"));
     }
     let (response, mut stream) = client.begin(request, probe.method != "POST").await.ok()?;
     if probe.method == "POST" {
@@ -272,7 +353,10 @@ async fn exchange_http2(client: &mut Http2, probe: &Probe) -> Option<Response> {
 
 async fn exchange_http3(client: &Http3, probe: &Probe) -> Option<Response> {
     fn borrowed(fields: &[(String, String)]) -> Vec<(&str, &str)> {
-        fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+        fields
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .collect()
     }
     if client.quic.close_reason().is_some() {
         return None;

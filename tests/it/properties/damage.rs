@@ -33,7 +33,10 @@ fn a_denied_request_stays_denied_through_any_mistake() {
 
 #[test]
 fn keep_objects_false_deletes_the_stored_manifests() {
-    let gateway = Setup::new().setting("state-dir: state").manifest(yaml([&gateway_class()])).start();
+    let gateway = Setup::new()
+        .setting("state-dir: state")
+        .manifest(yaml([&gateway_class()]))
+        .start();
     let stored = gateway.path("state/last-good-manifests");
     eventually("the manifest is stored", || stored.exists());
     let launcher = stop(gateway);
@@ -55,37 +58,70 @@ struct Case {
 fn round(seed: u64, violations: &mut Violations) {
     let rng = &mut Rng::with_seed(seed);
     let servers = Servers::start(&["app", "public"]).with("guard", |_| (401, ""));
-    let namespace = Namespace { name: "shop".into(), year: 2020 };
+    let namespace = Namespace {
+        name: "shop".into(),
+        year: 2020,
+    };
     let edge = namespace.gateway("edge", &listeners(None, "Same")[..1]);
     let mut cases: Vec<_> = (0..SITES)
         .map(|number| {
             let site = Site::random(rng, number);
-            Case { damage: Damage::random(rng, &site), site, is_late: rng.bool(), is_reported: false }
+            Case {
+                damage: Damage::random(rng, &site),
+                site,
+                is_late: rng.bool(),
+                is_reported: false,
+            }
         })
         .collect();
 
     let mut objects = vec![gateway_class(), edge.clone()];
     objects.extend(
-        ["app", "guard", "public"].into_iter().flat_map(|it| namespace.service(it, &[servers.address(it)])),
+        ["app", "guard", "public"]
+            .into_iter()
+            .flat_map(|it| namespace.service(it, &[servers.address(it)])),
     );
     for Case { site, .. } in &cases {
         let parent = site.is_route.then(|| parent(&edge));
-        let mut public = namespace.route(&format!("public-{}", site.name), parent.as_ref(), Some(&site.host));
+        let mut public = namespace.route(
+            &format!("public-{}", site.name),
+            parent.as_ref(),
+            Some(&site.host),
+        );
         objects.push(public.path("Prefix", "/", "public").object());
     }
-    let setup = Setup::new().setting("state-dir: state").manifest(yaml(&objects));
-    let first = cases.iter().filter_map(|case| Some((case.site.file(), case.site.first_version()?)));
+    let setup = Setup::new()
+        .setting("state-dir: state")
+        .manifest(yaml(&objects));
+    let first = cases
+        .iter()
+        .filter_map(|case| Some((case.site.file(), case.site.first_version()?)));
     let files = 1 + first.clone().count();
-    let gateway = first.fold(setup, |setup, (file, text)| setup.named(&file, &text)).start();
+    let gateway = first
+        .fold(setup, |setup, (file, text)| setup.named(&file, &text))
+        .start();
 
     let mut client = Client::new(&gateway, &Authority::new("clients"));
     for Case { site, .. } in &cases {
         let is_denied = served_by(&mut client, site, "/admin/users").is_none();
-        assert_eq!(is_denied, site.history == History::Guarded, "seed {seed}:\n{}", site.text);
+        assert_eq!(
+            is_denied,
+            site.history == History::Guarded,
+            "seed {seed}:\n{}",
+            site.text
+        );
     }
-    let stored = || fs::read_dir(gateway.path("state/last-good-manifests")).into_iter().flatten().flatten();
+    let stored = || {
+        fs::read_dir(gateway.path("state/last-good-manifests"))
+            .into_iter()
+            .flatten()
+            .flatten()
+    };
     eventually("all manifests are stored", || {
-        stored().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")).count() == files
+        stored()
+            .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."))
+            .count()
+            == files
     });
 
     for case in cases.iter().filter(|case| !case.is_late) {
@@ -94,20 +130,37 @@ fn round(seed: u64, violations: &mut Violations) {
     // Changes apply in their order.
     gateway.write(
         "last.yaml",
-        &yaml([&namespace.route("last", None, Some("last.test")).path("Prefix", "/", "public").object()]),
+        &yaml([&namespace
+            .route("last", None, Some("last.test"))
+            .path("Prefix", "/", "public")
+            .object()]),
     );
     eventually("the damage is read", || {
-        client.send(&Probe::new(Protocol::Plain, "last.test", "/")).status() == Some(200)
+        client
+            .send(&Probe::new(Protocol::Plain, "last.test", "/"))
+            .status()
+            == Some(200)
     });
     let mut check = |gateway: &Gateway, cases: &mut [Case], when: &str, has_stopped: bool| {
         let mut client = Client::new(gateway, &Authority::new("clients"));
         let diagnostics = gateway.api("diagnostics");
         for case in cases.iter_mut().filter(|case| has_stopped || !case.is_late) {
-            case.is_reported |=
-                diagnostics["diagnostics"].as_array().unwrap().iter().any(|it| names(it, &case.site));
+            case.is_reported |= diagnostics["diagnostics"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|it| names(it, &case.site));
             if let Some(kind) = violation(&mut client, case) {
-                let Case { site, damage, is_late, .. } = &*case;
-                let facts = format!("{:?}, while stopped: {is_late}, {}", site.history, damage.line);
+                let Case {
+                    site,
+                    damage,
+                    is_late,
+                    ..
+                } = &*case;
+                let facts = format!(
+                    "{:?}, while stopped: {is_late}, {}",
+                    site.history, damage.line
+                );
                 violations.add(
                     format!("{when}: {} {kind}", damage.kind),
                     seed,
@@ -123,10 +176,18 @@ fn round(seed: u64, violations: &mut Violations) {
 
     let launcher = stop(gateway);
     for case in cases.iter().filter(|case| case.is_late) {
-        launcher.folder.write(&format!("manifests/{}", case.site.file()), &case.damage.text);
+        launcher.folder.write(
+            &format!("manifests/{}", case.site.file()),
+            &case.damage.text,
+        );
     }
     let command = launcher.command(portcullis());
-    check(&launcher.spawn(command).ready(), &mut cases, "after a stop and start", true);
+    check(
+        &launcher.spawn(command).ready(),
+        &mut cases,
+        "after a stop and start",
+        true,
+    );
 }
 
 fn stop(mut gateway: Gateway) -> Launcher {
@@ -135,10 +196,20 @@ fn stop(mut gateway: Gateway) -> Launcher {
     Launcher::new(gateway.folder)
 }
 
-fn violation(client: &mut Client, Case { site, damage, is_reported, .. }: &Case) -> Option<&'static str> {
+fn violation(
+    client: &mut Client,
+    Case {
+        site,
+        damage,
+        is_reported,
+        ..
+    }: &Case,
+) -> Option<&'static str> {
     let is_open = served_by(client, site, "/admin/users").is_some();
     match damage.demand {
-        Demand::DeniedOrReported if is_open && !is_reported => Some("opens the path without a warning"),
+        Demand::DeniedOrReported if is_open && !is_reported => {
+            Some("opens the path without a warning")
+        }
         Demand::Denied | Demand::DeniedAlone if is_open => Some("opens the path"),
         Demand::DeniedAlone if served_by(client, site, "/shop").as_deref() != Some("public") => {
             Some("closes another path")
@@ -150,13 +221,20 @@ fn violation(client: &mut Client, Case { site, damage, is_reported, .. }: &Case)
 /// The server that responds to a client without credentials.
 fn served_by(client: &mut Client, site: &Site, path: &'static str) -> Option<String> {
     let mut probe = Probe::new(Protocol::Plain, &site.host, path);
-    let response = client.send(probe.field("x-team", "staff")).response.expect("a response");
-    response.field("x-server").filter(|_| response.status == 200).map(Into::into)
+    let response = client
+        .send(probe.field("x-team", "staff"))
+        .response
+        .expect("a response");
+    response
+        .field("x-server")
+        .filter(|_| response.status == 200)
+        .map(Into::into)
 }
 
 fn names(diagnostic: &Value, site: &Site) -> bool {
-    let is_of_file =
-        diagnostic["file"].as_str().is_some_and(|file| file.ends_with(&format!("/{}", site.file())));
+    let is_of_file = diagnostic["file"]
+        .as_str()
+        .is_some_and(|file| file.ends_with(&format!("/{}", site.file())));
     diagnostic["severity"] != json!("info")
         && (is_of_file || diagnostic["object"]["name"] == json!(site.name))
 }

@@ -35,8 +35,15 @@ enum Wave {
 }
 
 /// Global waves have no mirrors, so all copies have arrived after the last wave.
-const WAVES: [Wave; 7] =
-    [Wave::Local, Wave::Local, Wave::Global, Wave::Local, Wave::Local, Wave::Local, Wave::Global];
+const WAVES: [Wave; 7] = [
+    Wave::Local,
+    Wave::Local,
+    Wave::Global,
+    Wave::Local,
+    Wave::Local,
+    Wave::Local,
+    Wave::Global,
+];
 
 #[test]
 fn a_namespace_does_not_affect_the_paths_of_another() {
@@ -50,52 +57,100 @@ fn a_namespace_does_not_affect_the_paths_of_another() {
 
 fn round(seed: u64, violations: &mut Violations) {
     let rng = &mut Rng::with_seed(seed);
-    let servers = Servers::start(&["web", "api", "mirror", "neighbor", "marker"]).with("login", |request| {
-        if has_cookie(request, "sid=ann") { (200, "X-User: ann\r\n") } else { (401, "") }
-    });
+    let servers =
+        Servers::start(&["web", "api", "mirror", "neighbor", "marker"]).with("login", |request| {
+            if has_cookie(request, "sid=ann") {
+                (200, "X-User: ann\r\n")
+            } else {
+                (401, "")
+            }
+        });
     let passthrough = Backend::secured_echo(&Authority::new("neighbor").leaf(&["*.test"]).issue());
     let platform = Platform::new(&servers, !seed.is_multiple_of(3));
-    let owners: Vec<Owner> = (0..OWNERS).map(|number| platform.owner(rng, number)).collect();
-    let objects = owners.iter().flat_map(|owner| owner.objects.iter().chain(&owner.resources));
-    let setup = Setup::new().setting("use-http3: true").setting("enable-ssl-passthrough: true");
-    let gateway = setup.manifest(yaml(objects.chain(&platform.objects()))).start();
+    let owners: Vec<Owner> = (0..OWNERS)
+        .map(|number| platform.owner(rng, number))
+        .collect();
+    let objects = owners
+        .iter()
+        .flat_map(|owner| owner.objects.iter().chain(&owner.resources));
+    let setup = Setup::new()
+        .setting("use-http3: true")
+        .setting("enable-ssl-passthrough: true");
+    let gateway = setup
+        .manifest(yaml(objects.chain(&platform.objects())))
+        .start();
 
     let mut client = Client::new(&gateway, &platform.clients);
-    let before: Vec<Vec<Answer>> =
-        owners.iter().map(|owner| observe(owner, &gateway, &mut client, &servers).collect()).collect();
+    let before: Vec<Vec<Answer>> = owners
+        .iter()
+        .map(|owner| observe(owner, &gateway, &mut client, &servers).collect())
+        .collect();
     for (owner, answers) in owners.iter().zip(&before) {
         assert_serves_its_users(owner, answers, seed);
     }
 
     let mut sent = Vec::new();
     for (wave, kind) in WAVES.into_iter().enumerate() {
-        let neighborhood = Neighborhood { platform: &platform, wave, passthrough: passthrough.address() };
+        let neighborhood = Neighborhood {
+            platform: &platform,
+            wave,
+            passthrough: passthrough.address(),
+        };
         let neighbors: Vec<Neighbor> = match kind {
-            Wave::Local => owners.iter().map(|owner| neighborhood.local(rng, owner)).collect(),
+            Wave::Local => owners
+                .iter()
+                .map(|owner| neighborhood.local(rng, owner))
+                .collect(),
             Wave::Global => vec![neighborhood.global(rng)],
         };
         apply(
             &gateway,
             &servers,
             wave,
-            neighbors.iter().flat_map(|it| it.objects.iter().chain(&it.resources)),
+            neighbors
+                .iter()
+                .flat_map(|it| it.objects.iter().chain(&it.resources)),
         );
-        for ((owner, before), neighbor) in owners.iter().zip(&before).zip(neighbors.iter().cycle()) {
-            let manifests = format!("owner:\n{}neighbor:\n{}", yaml(&owner.objects), yaml(&neighbor.objects));
-            for (before, after) in before.iter().zip(observe(owner, &gateway, &mut client, &servers)) {
+        for ((owner, before), neighbor) in owners.iter().zip(&before).zip(neighbors.iter().cycle())
+        {
+            let manifests = format!(
+                "owner:\n{}neighbor:\n{}",
+                yaml(&owner.objects),
+                yaml(&neighbor.objects)
+            );
+            for (before, after) in
+                before
+                    .iter()
+                    .zip(observe(owner, &gateway, &mut client, &servers))
+            {
                 let case = format!("{manifests}{}", after.request);
                 if before.seen != after.seen {
                     let status = after.seen.get("status").map_or("TLS 1.2", String::as_str);
-                    let kind = format!("{} changes an answer of {} ({status})", neighbor.label, owner.label);
+                    let kind = format!(
+                        "{} changes an answer of {} ({status})",
+                        neighbor.label, owner.label
+                    );
                     violations.add(kind, seed, format!("{case}\n{}", before.difference(&after)));
                     break;
                 }
                 let kind = format!("{} gets a request for {}", neighbor.label, owner.label);
-                sent.extend(after.number.map(|number| (number, &["neighbor"][..], kind, case)));
+                sent.extend(
+                    after
+                        .number
+                        .map(|number| (number, &["neighbor"][..], kind, case)),
+                );
             }
             for probe in neighbor.probes(rng, owner) {
-                let kind = format!("{} reaches a protected backend of {}", neighbor.label, owner.label);
-                sent.push((client.send(&probe).number, owner.protected, kind, format!("{manifests}{probe}")));
+                let kind = format!(
+                    "{} reaches a protected backend of {}",
+                    neighbor.label, owner.label
+                );
+                sent.push((
+                    client.send(&probe).number,
+                    owner.protected,
+                    kind,
+                    format!("{manifests}{probe}"),
+                ));
             }
         }
     }
@@ -104,29 +159,56 @@ fn round(seed: u64, violations: &mut Violations) {
     for (number, forbidden, kind, case) in sent {
         let arrivals = servers.arrivals(number);
         served += usize::from(arrivals.iter().any(|arrival| arrival.server == "neighbor"));
-        if let Some(arrival) = arrivals.iter().find(|arrival| forbidden.contains(&arrival.server)) {
+        if let Some(arrival) = arrivals
+            .iter()
+            .find(|arrival| forbidden.contains(&arrival.server))
+        {
             violations.add(kind, seed, format!("{case}\n{arrival}"));
         }
     }
-    assert!(served >= OWNERS, "seed {seed}: the neighbors served only {served} requests");
+    assert!(
+        served >= OWNERS,
+        "seed {seed}: the neighbors served only {served} requests"
+    );
 }
 
 /// Equal answers mean nothing if the site does not work.
 fn assert_serves_its_users(owner: &Owner, answers: &[Answer], seed: u64) {
     for ((probe, expected), answer) in owner.probes.iter().zip(answers) {
         let server = answer.seen.get("response x-server").map(String::as_str);
-        assert_eq!(server, *expected, "seed {seed}: {probe}\n{:#?}\n{}", answer.seen, yaml(&owner.objects));
+        assert_eq!(
+            server,
+            *expected,
+            "seed {seed}: {probe}\n{:#?}\n{}",
+            answer.seen,
+            yaml(&owner.objects)
+        );
     }
 }
 
 /// Waits until the gateway serves the objects, which are in one file with a host for this wave.
-fn apply<'a>(gateway: &Gateway, servers: &Servers, wave: usize, objects: impl Iterator<Item = &'a Value>) {
-    let (namespace, host) =
-        (Namespace { name: "marker".into(), year: 2020 }, format!("wave-{wave}.marker.test"));
+fn apply<'a>(
+    gateway: &Gateway,
+    servers: &Servers,
+    wave: usize,
+    objects: impl Iterator<Item = &'a Value>,
+) {
+    let (namespace, host) = (
+        Namespace {
+            name: "marker".into(),
+            year: 2020,
+        },
+        format!("wave-{wave}.marker.test"),
+    );
     let mut marker = namespace.service("marker", &[servers.address("marker")]);
     marker.push(
-        namespace.route(&format!("wave-{wave}"), None, Some(&host)).path("Prefix", "/", "marker").object(),
+        namespace
+            .route(&format!("wave-{wave}"), None, Some(&host))
+            .path("Prefix", "/", "marker")
+            .object(),
     );
     gateway.write("neighbors.yaml", &(yaml(objects) + &yaml(&marker)));
-    eventually(&host, || gateway.client().get(&host, "/").field("x-server") == Some("marker"));
+    eventually(&host, || {
+        gateway.client().get(&host, "/").field("x-server") == Some("marker")
+    });
 }

@@ -8,7 +8,10 @@ use serde_json::{Value, json};
 
 /// One document per line.
 pub fn yaml<'a>(objects: impl IntoIterator<Item = &'a Value>) -> String {
-    objects.into_iter().map(|object| format!("---\n{object}\n")).collect()
+    objects
+        .into_iter()
+        .map(|object| format!("---\n{object}\n"))
+        .collect()
 }
 
 pub fn gateway_class() -> Value {
@@ -61,10 +64,20 @@ impl Namespace {
 
     /// A Service with port 80, and its EndpointSlices.
     pub fn service(&self, name: &str, endpoints: &[SocketAddr]) -> Vec<Value> {
-        let service = self.object("Service", name, "spec", json!({"ports": [{"name": "http", "port": 80}]}));
+        let service = self.object(
+            "Service",
+            name,
+            "spec",
+            json!({"ports": [{"name": "http", "port": 80}]}),
+        );
         let slices = endpoints.iter().enumerate().map(|(number, endpoint)| {
             let addresses = json!([{"addresses": [endpoint.ip()]}]);
-            let mut slice = self.object("EndpointSlice", &format!("{name}-{number}"), "endpoints", addresses);
+            let mut slice = self.object(
+                "EndpointSlice",
+                &format!("{name}-{number}"),
+                "endpoints",
+                addresses,
+            );
             slice["metadata"]["labels"] = json!({"kubernetes.io/service-name": name});
             slice["addressType"] = json!("IPv4");
             slice["ports"] = json!([{"name": "http", "port": endpoint.port()}]);
@@ -80,7 +93,10 @@ impl Namespace {
     /// The Secrets `tls`, `ca` and `users`.
     pub fn secrets(&self, server: &PemPair, clients: &Authority, users: &str) -> [Value; 3] {
         [
-            self.secret("tls", json!({"tls.crt": server.certificates_pem(), "tls.key": server.key_pem})),
+            self.secret(
+                "tls",
+                json!({"tls.crt": server.certificates_pem(), "tls.key": server.key_pem}),
+            ),
             self.secret("ca", json!({"ca.crt": clients.pem()})),
             self.secret("users", json!({"auth": users})),
         ]
@@ -89,13 +105,17 @@ impl Namespace {
     /// Accepts ListenerSets of all namespaces.
     pub fn gateway(&self, name: &str, listeners: &[Value]) -> Value {
         let sets = json!({"namespaces": {"from": "All"}});
-        let spec =
-            json!({"gatewayClassName": "portcullis", "listeners": listeners, "allowedListeners": sets});
+        let spec = json!({"gatewayClassName": "portcullis", "listeners": listeners, "allowedListeners": sets});
         self.object("Gateway", name, "spec", spec)
     }
 
     pub fn listener_set(&self, name: &str, gateway: &Value, listeners: &[Value]) -> Value {
-        self.object("ListenerSet", name, "spec", json!({"parentRef": gateway, "listeners": listeners}))
+        self.object(
+            "ListenerSet",
+            name,
+            "spec",
+            json!({"parentRef": gateway, "listeners": listeners}),
+        )
     }
 
     /// An HTTPRoute if it has a `parent`, otherwise an Ingress.
@@ -126,7 +146,12 @@ pub struct Route {
 }
 
 impl Route {
-    pub fn path(&mut self, kind: &'static str, path: &'static str, service: &'static str) -> &mut Self {
+    pub fn path(
+        &mut self,
+        kind: &'static str,
+        path: &'static str,
+        service: &'static str,
+    ) -> &mut Self {
         self.paths.push([kind, path, service]);
         self
     }
@@ -138,7 +163,10 @@ impl Route {
 
     /// Appends to `configuration-snippet`.
     pub fn directive(&mut self, text: &str) -> &mut Self {
-        self.annotations.entry("configuration-snippet").or_default().push_str(text);
+        self.annotations
+            .entry("configuration-snippet")
+            .or_default()
+            .push_str(text);
         self
     }
 

@@ -19,8 +19,18 @@ pub struct Arrival {
 
 impl fmt::Display for Arrival {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Request { method, target, fields, trailers, .. } = &self.request;
-        write!(f, "{} received {method} {target} {:?}, trailers {:?}", self.server, fields.0, trailers.0)
+        let Request {
+            method,
+            target,
+            fields,
+            trailers,
+            ..
+        } = &self.request;
+        write!(
+            f,
+            "{} received {method} {target} {:?}, trailers {:?}",
+            self.server, fields.0, trailers.0
+        )
     }
 }
 
@@ -36,7 +46,9 @@ pub struct Servers {
 impl Servers {
     /// Starts servers that respond with 200.
     pub fn start(names: &[&'static str]) -> Self {
-        names.iter().fold(Self::default(), |servers, name| servers.with(name, |_| (200, "")))
+        names.iter().fold(Self::default(), |servers, name| {
+            servers.with(name, |_| (200, ""))
+        })
     }
 
     /// A request is recorded before it is answered.
@@ -44,12 +56,21 @@ impl Servers {
         let arrivals = self.arrivals.clone();
         let backend = Backend::on_request(move |request, wire| {
             if let Some(probe) = request.field(PROBE).and_then(|number| number.parse().ok()) {
-                let arrival = Arrival { server, request: request.clone() };
-                arrivals.lock().unwrap().entry(probe).or_default().push(arrival);
+                let arrival = Arrival {
+                    server,
+                    request: request.clone(),
+                };
+                arrivals
+                    .lock()
+                    .unwrap()
+                    .entry(probe)
+                    .or_default()
+                    .push(arrival);
             }
             let (status, fields) = reply(request);
-            let head =
-                format!("HTTP/1.1 {status} \r\nX-Server: {server}\r\n{fields}Content-Length: 0\r\n\r\n");
+            let head = format!(
+                "HTTP/1.1 {status} \r\nX-Server: {server}\r\n{fields}Content-Length: 0\r\n\r\n"
+            );
             wire.send(head).map_or(After::Close, |()| After::KeepAlive)
         });
         self.backends.insert(server, backend);
@@ -61,10 +82,19 @@ impl Servers {
     }
 
     pub fn arrivals(&self, probe: usize) -> Vec<Arrival> {
-        self.arrivals.lock().unwrap().get(&probe).cloned().unwrap_or_default()
+        self.arrivals
+            .lock()
+            .unwrap()
+            .get(&probe)
+            .cloned()
+            .unwrap_or_default()
     }
 }
 
 pub fn has_cookie(request: &Request, cookie: &str) -> bool {
-    request.fields.all("cookie").flat_map(|line| line.split(';')).any(|pair| pair.trim() == cookie)
+    request
+        .fields
+        .all("cookie")
+        .flat_map(|line| line.split(';'))
+        .any(|pair| pair.trim() == cookie)
 }

@@ -14,7 +14,10 @@ use super::{Home, Running, curl};
 impl Home {
     fn add(&self, to: &Running, host: &str, backend: &Backend) -> Running {
         let process = self.spawn(&format!("proxy {host} {}", backend.address()), host);
-        let added = Running { process, https: to.https };
+        let added = Running {
+            process,
+            https: to.https,
+        };
         eventually(host, || self.serves(to, host));
         added
     }
@@ -28,9 +31,17 @@ impl Home {
 fn a_further_site_is_served_until_its_command_exits_or_is_killed() {
     let (home, first, second) = (Home::new(), Backend::echo(), Backend::echo());
     let proxy = home.start(&format!("proxy app.test {}", first.address()));
-    for (signal, code) in [(Signal::INT, Some(0)), (Signal::KILL, None), (Signal::TERM, Some(0))] {
+    for (signal, code) in [
+        (Signal::INT, Some(0)),
+        (Signal::KILL, None),
+        (Signal::TERM, Some(0)),
+    ] {
         let mut added = home.add(&proxy, "other.test", &second);
-        let has_printed = |text: &str| fs::read_to_string(home.path("other.test")).unwrap().contains(text);
+        let has_printed = |text: &str| {
+            fs::read_to_string(home.path("other.test"))
+                .unwrap()
+                .contains(text)
+        };
         assert!(has_printed(&format!("https://other.test:{}", proxy.https)));
         assert_eq!(added.process.stop(signal).code(), code);
         eventually("the removal", || !home.serves(&proxy, "other.test"));
@@ -48,7 +59,9 @@ fn further_sites_keep_their_ports_when_the_first_command_ends() {
         let added = ["b.test", "c.test"].map(|host| home.add(&proxy, host, &backend));
         proxy.process.stop(signal);
         eventually("the successor", || {
-            !home.serves(&proxy, "app.test") && home.serves(&proxy, "b.test") && home.serves(&proxy, "c.test")
+            !home.serves(&proxy, "app.test")
+                && home.serves(&proxy, "b.test")
+                && home.serves(&proxy, "c.test")
         });
         drop(added);
     }
@@ -59,12 +72,18 @@ fn a_further_site_outlasts_a_first_command_that_drains() {
     let (home, backend, [http, https, admin]) = (Home::new(), Backend::echo(), ports::free());
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let start = |host: &str, target: SocketAddr| {
-        let line =
-            format!("proxy {host} {target} --http-port={http} --https-port={https} --admin-port={admin}");
-        Running { process: home.spawn(&line, host), https }
+        let line = format!(
+            "proxy {host} {target} --http-port={http} --https-port={https} --admin-port={admin}"
+        );
+        Running {
+            process: home.spawn(&line, host),
+            https,
+        }
     };
     let first = start("app.test", silent.local_addr().unwrap());
-    eventually("the HTTPS port", || TcpStream::connect(("127.0.0.1", https)).is_ok());
+    eventually("the HTTPS port", || {
+        TcpStream::connect(("127.0.0.1", https)).is_ok()
+    });
     let second = start("other.test", backend.address());
     eventually("the second site", || home.serves(&second, "other.test"));
     let mut client = Client::tls(([127, 0, 0, 1], https).into(), Some("app.test"));
@@ -72,7 +91,9 @@ fn a_further_site_outlasts_a_first_command_that_drains() {
     let (mut open, _) = silent.accept().unwrap();
     first.process.signal(Signal::TERM);
     eventually("the successor", || {
-        fs::read_to_string(home.path("other.test")).unwrap().contains(" serving ")
+        fs::read_to_string(home.path("other.test"))
+            .unwrap()
+            .contains(" serving ")
             && home.serves(&second, "other.test")
     });
     open.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
@@ -84,8 +105,14 @@ fn a_site_cannot_replace_another_or_lead_to_the_gateway() {
     let (home, backend) = (Home::new(), Backend::echo());
     let proxy = home.start(&format!("proxy app.test {}", backend.address()));
     for (line, reason) in [
-        (format!("proxy APP.test {}", refusing_address()), "it already serves app.test"),
-        (format!("proxy other.test {}", proxy.https), "the gateway itself"),
+        (
+            format!("proxy APP.test {}", refusing_address()),
+            "it already serves app.test",
+        ),
+        (
+            format!("proxy other.test {}", proxy.https),
+            "the gateway itself",
+        ),
     ] {
         let output = home.run(&line, "");
         assert!(
@@ -100,12 +127,21 @@ fn a_site_cannot_replace_another_or_lead_to_the_gateway() {
 fn other_options_get_a_gateway_of_their_own() {
     let (home, backend) = (Home::new(), Backend::echo());
     let first = home.start(&format!("proxy app.test {}", backend.address()));
-    for (flags, reason) in
-        [("", "other ports"), (" --bind-address=127.0.0.1,127.0.0.2", "another --bind-address")]
-    {
+    for (flags, reason) in [
+        ("", "other ports"),
+        (
+            " --bind-address=127.0.0.1,127.0.0.2",
+            "another --bind-address",
+        ),
+    ] {
         let second = home.start(&format!("proxy other.test {}{flags}", backend.address()));
         assert!(home.serves(&second, "other.test") && !home.serves(&first, "other.test"));
-        assert!(fs::read_to_string(home.path("log")).unwrap().contains(reason), "{reason}");
+        assert!(
+            fs::read_to_string(home.path("log"))
+                .unwrap()
+                .contains(reason),
+            "{reason}"
+        );
     }
 }
 
@@ -113,13 +149,18 @@ fn other_options_get_a_gateway_of_their_own() {
 fn commands_find_the_proxy_unless_an_address_is_given() {
     let (home, backend, nobody) = (Home::new(), Backend::echo(), refusing_address());
     let problems = |line: &str| {
-        let output =
-            home.command(line).env("PORTCULLIS_ADMIN_PORT", nobody.port().to_string()).output().unwrap();
+        let output = home
+            .command(line)
+            .env("PORTCULLIS_ADMIN_PORT", nobody.port().to_string())
+            .output()
+            .unwrap();
         String::from_utf8([output.stderr, output.stdout].concat()).unwrap()
     };
     assert!(problems("problems").contains("Start a gateway with portcullis serve"));
     let _proxy = home.start(&format!("proxy app.test {}", backend.address()));
-    eventually("the report", || problems("problems").ends_with("No problems.\n"));
+    eventually("the report", || {
+        problems("problems").ends_with("No problems.\n")
+    });
     assert!(problems("problems").starts_with("info: showing portcullis proxy"));
     assert!(problems(&format!("problems --admin {nobody}")).contains("cannot connect"));
 }

@@ -18,7 +18,10 @@ pub fn start() -> SocketAddr {
     listener.set_nonblocking(true).unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
         runtime.block_on(async {
             let listener = TcpListener::from_std(listener).unwrap();
             while let Ok((stream, _)) = listener.accept().await {
@@ -31,7 +34,9 @@ pub fn start() -> SocketAddr {
 
 async fn serve(mut stream: TcpStream) -> std::io::Result<()> {
     loop {
-        let Some(head) = read_head(&mut stream).await? else { return Ok(()) };
+        let Some(head) = read_head(&mut stream).await? else {
+            return Ok(());
+        };
         if head.to_ascii_lowercase().contains("upgrade: websocket") {
             stream
                 .write_all(
@@ -41,11 +46,15 @@ async fn serve(mut stream: TcpStream) -> std::io::Result<()> {
             return echo(stream).await;
         }
         if head.starts_with("GET /slow ") {
-            stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n").await?;
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+                .await?;
             for _ in 0..PIECES {
                 sleep(PAUSE).await;
                 let piece = "x".repeat(PIECE);
-                stream.write_all(format!("{PIECE:x}\r\n{piece}\r\n").as_bytes()).await?;
+                stream
+                    .write_all(format!("{PIECE:x}\r\n{piece}\r\n").as_bytes())
+                    .await?;
             }
             stream.write_all(b"0\r\n\r\n").await?;
             continue;
@@ -53,7 +62,9 @@ async fn serve(mut stream: TcpStream) -> std::io::Result<()> {
         if head.starts_with("GET /wait ") {
             sleep(Duration::from_millis(200)).await;
         }
-        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").await?;
+        stream
+            .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
+            .await?;
     }
 }
 

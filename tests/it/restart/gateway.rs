@@ -36,12 +36,18 @@ impl Plan {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         let key = KeyPair::generate().unwrap();
-        let leaf =
-            CertificateParams::new(vec![HOST.to_owned()]).unwrap().signed_by(&key, &authority).unwrap();
+        let leaf = CertificateParams::new(vec![HOST.to_owned()])
+            .unwrap()
+            .signed_by(&key, &authority)
+            .unwrap();
         folder.write("manifests/app.crt", &leaf.pem());
         folder.write("manifests/app.key", &key.serialize_pem());
         write_site(&folder, backend, "first");
-        Self { launcher: Launcher::new(folder), root: authority.der().clone(), program: PROGRAM.into() }
+        Self {
+            launcher: Launcher::new(folder),
+            root: authority.der().clone(),
+            program: PROGRAM.into(),
+        }
     }
 
     pub fn with(self, key: &str, value: &str) -> Self {
@@ -67,7 +73,11 @@ impl Plan {
     }
 
     pub fn start_as(self, command: Command) -> Gateway {
-        Gateway { running: self.launcher.spawn(command).ready(), root: self.root, newest: Cell::new(0) }
+        Gateway {
+            running: self.launcher.spawn(command).ready(),
+            root: self.root,
+            newest: Cell::new(0),
+        }
     }
 }
 
@@ -133,7 +143,14 @@ pub fn in_state(status: &Value, state: &str) -> Vec<(u64, u32)> {
     let generations = status["generations"].as_array().into_iter().flatten();
     let of_state = generations.filter(|generation| generation["state"] == state);
     let number = |value: &Value| value.as_u64().unwrap();
-    of_state.map(|g| (number(&g["generation"]), u32::try_from(number(&g["pid"])).unwrap())).collect()
+    of_state
+        .map(|g| {
+            (
+                number(&g["generation"]),
+                u32::try_from(number(&g["pid"])).unwrap(),
+            )
+        })
+        .collect()
 }
 
 pub fn process(pid: u32) -> Pid {
@@ -147,7 +164,14 @@ pub fn kill(pid: u32, signal: Signal) {
 /// Copies in another process. A child that another test is starting would inherit a descriptor of this one, and a file
 /// that is open for writing cannot be executed (`ETXTBSY`).
 fn copy_program(from: &str, to: &Path) {
-    assert!(Command::new("cp").arg(from).arg(to).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .arg(from)
+            .arg(to)
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 fn write_site(folder: &Folder, backend: SocketAddr, mark: &str) {

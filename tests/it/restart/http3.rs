@@ -57,7 +57,11 @@ impl Load {
 /// Sends requests without a pause for crashes. Like a browser, the client pings while it waits, and repeats a request
 /// after a stateless reset. Only a connection that is older than a crash may fail.
 async fn work(address: SocketAddr, habit: Habit, load: &Load) {
-    let (path, length) = if habit == Habit::Downloads { ("/slow", PIECES * PIECE) } else { ("/", 2) };
+    let (path, length) = if habit == Habit::Downloads {
+        ("/slow", PIECES * PIECE)
+    } else {
+        ("/", 2)
+    };
     let mut transport = TransportConfig::default();
     transport.keep_alive_interval(Some(Duration::from_millis(200)));
     let transport = Arc::new(transport);
@@ -90,7 +94,8 @@ async fn work(address: SocketAddr, habit: Habit, load: &Load) {
             assert_eq!((response.status, response.body.len()), (200, length));
             must_repeat = false;
             tokio::time::sleep(Duration::from_millis(10)).await;
-            let is_reset = has_crashed() && client.quic.close_reason() == Some(ConnectionError::Reset);
+            let is_reset =
+                has_crashed() && client.quic.close_reason() == Some(ConnectionError::Reset);
             let is_over = load.stop.get() || habit == Habit::Reconnects || is_reset;
             if is_over || client.goaway(0).now_or_never().is_some() {
                 break;
@@ -123,19 +128,33 @@ async fn restart(gateway: Gateway, key: &'static str, value: &'static str) -> Ga
 #[tokio::test]
 async fn ten_restarts_lose_nothing_and_requests_can_be_repeated_after_two_crashes() {
     for retry in ["false", "true"] {
-        let mut gateway =
-            Plan::new(backend::start()).with("use-http3", "true").with("quic-retry", retry).start();
+        let mut gateway = Plan::new(backend::start())
+            .with("use-http3", "true")
+            .with("quic-retry", retry)
+            .start();
         let (address, load) = (gateway.https, Load::default());
-        let habits = [Habit::Reconnects, Habit::Stays, Habit::Moves, Habit::Downloads].repeat(3);
+        let habits = [
+            Habit::Reconnects,
+            Habit::Stays,
+            Habit::Moves,
+            Habit::Downloads,
+        ]
+        .repeat(3);
         let restarts = async {
             for workers in ["3", "1", "4", "2", "5", "1", "2", "3", "1", "2"] {
                 let before = load.connections.get();
-                eventually_async("new connections", async || load.connections.get() > before + 12).await;
+                eventually_async("new connections", async || {
+                    load.connections.get() > before + 12
+                })
+                .await;
                 gateway = restart(gateway, "workers", workers).await;
                 if workers == "3" {
                     // Until then, all downloads may be in earlier generations.
-                    let is_alone =
-                        async || gateway.status().is_some_and(|status| status["generations"][1].is_null());
+                    let is_alone = async || {
+                        gateway
+                            .status()
+                            .is_some_and(|status| status["generations"][1].is_null())
+                    };
                     eventually_async("the earlier generations exit", is_alone).await;
                     load.crashes_started.update(|count| count + 1);
                     crash(&gateway).await;
@@ -149,7 +168,11 @@ async fn ten_restarts_lose_nothing_and_requests_can_be_repeated_after_two_crashe
         let clients = join_all(habits.into_iter().map(|habit| work(address, habit, &load)));
         let (gateway, _) = tokio::join!(restarts, clients);
         assert!(load.connections.get() > 30);
-        assert!((1..=2 * 12).contains(&load.repeated.get()), "{:?}", load.repeated);
+        assert!(
+            (1..=2 * 12).contains(&load.repeated.get()),
+            "{:?}",
+            load.repeated
+        );
         assert_eq!(spawn_blocking(|| gateway.stop()).await.unwrap(), Some(0));
     }
 }
@@ -157,10 +180,13 @@ async fn ten_restarts_lose_nothing_and_requests_can_be_repeated_after_two_crashe
 #[tokio::test]
 async fn a_crash_resets_only_the_connections_of_its_generation_and_refuses_no_new_one() {
     let backend = Backend::echo();
-    let gateway = Plan::new(backend.address()).with("use-http3", "true").start();
+    let gateway = Plan::new(backend.address())
+        .with("use-http3", "true")
+        .start();
     let draining = Http3::connect(gateway.https, HOST).await;
-    let (mut upload, echo) =
-        draining.begin(&[head("POST", HOST, "/", &[]), frame(DATA, b"a")].concat()).await;
+    let (mut upload, echo) = draining
+        .begin(&[head("POST", HOST, "/", &[]), frame(DATA, b"a")].concat())
+        .await;
     eventually_async("it arrives", async || backend.connections() == 1).await;
     let gateway = restart(gateway, "workers", "3").await;
     let served = async |_| {
@@ -189,15 +215,23 @@ async fn a_crash_resets_only_the_connections_of_its_generation_and_refuses_no_ne
 async fn switching_off_finishes_downloads_and_closes_the_port() {
     let gateway = restart(Plan::new(backend::start()).start(), "use-http3", "true").await;
     let client = Http3::connect(gateway.https, HOST).await;
-    let (download, gateway) = tokio::join!(client.get(HOST, "/slow"), restart(gateway, "use-http3", "false"));
+    let (download, gateway) = tokio::join!(
+        client.get(HOST, "/slow"),
+        restart(gateway, "use-http3", "false")
+    );
     assert_eq!(download.body.len(), PIECES * PIECE);
     drop(client);
-    eventually_async("the port is free", async || UdpSocket::bind(gateway.https).is_ok()).await;
+    eventually_async("the port is free", async || {
+        UdpSocket::bind(gateway.https).is_ok()
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn an_idle_connection_takes_at_most_40_kib() {
-    let plan = Plan::new(backend::start()).with("use-http3", "true").with("workers", "1");
+    let plan = Plan::new(backend::start())
+        .with("use-http3", "true")
+        .with("workers", "1");
     let gateway = plan.with("keep-alive", "10m").start();
     let pid = gateway.serving_pid();
     let mut clients = Vec::new();
@@ -210,7 +244,11 @@ async fn an_idle_connection_takes_at_most_40_kib() {
         own_memory(process(pid))
     };
     let (before, after) = (memory_with(50).await, memory_with(250).await);
-    assert!(after - before <= 200 * 40, "{} KiB each", (after - before) / 200);
+    assert!(
+        after - before <= 200 * 40,
+        "{} KiB each",
+        (after - before) / 200
+    );
 }
 
 /// The test is the supervisor, with the messages of the versions without HTTP/3.
@@ -226,14 +264,19 @@ fn a_generation_of_an_older_supervisor_serves_tcp_and_reports_why() {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    channel.send(&json!({"says": "start", "generation": 1}), &[]).unwrap();
+    channel
+        .send(&json!({"says": "start", "generation": 1}), &[])
+        .unwrap();
     loop {
         match channel.receive().unwrap().message {
             FromGeneration::Listen { mut listeners } => {
                 while let Some(listener) = listeners.pop() {
                     let socket = TcpListener::bind(listener.address).unwrap();
                     socket.set_nonblocking(true).unwrap();
-                    let message = ToGeneration::Sockets { listener, more: !listeners.is_empty() };
+                    let message = ToGeneration::Sockets {
+                        listener,
+                        more: !listeners.is_empty(),
+                    };
                     channel.send(&message, &[socket.as_fd()]).unwrap();
                 }
             }
@@ -246,7 +289,12 @@ fn a_generation_of_an_older_supervisor_serves_tcp_and_reports_why() {
     let [_, https, admin] = plan.launcher.ports;
     let response = Client::tls(https, Some(HOST)).get(HOST, "/");
     assert_eq!((response.status, response.field("alt-svc")), (200, None));
-    assert!(Client::plain(admin).get("localhost", "/api/v1/diagnostics").text().contains("Http3Unavailable"));
+    assert!(
+        Client::plain(admin)
+            .get("localhost", "/api/v1/diagnostics")
+            .text()
+            .contains("Http3Unavailable")
+    );
     drop(channel);
     generation.wait().unwrap();
 }

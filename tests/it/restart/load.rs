@@ -64,8 +64,10 @@ struct Task {
 
 async fn until_all_progress(tasks: &[Task]) {
     tasks.iter().for_each(|task| task.progress.set(0));
-    eventually_async("progress of each client", async || tasks.iter().all(|task| task.progress.get() > 0))
-        .await;
+    eventually_async("progress of each client", async || {
+        tasks.iter().all(|task| task.progress.get() > 0)
+    })
+    .await;
 }
 
 /// Runs `meanwhile` in another thread under load, and returns the statistics of the clients.
@@ -75,7 +77,10 @@ pub fn during<T: Send + 'static>(
     load: Load,
     meanwhile: impl FnOnce() -> T + Send + 'static,
 ) -> (Tally, T) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     let clients = Clients::new(address, root);
     let tally = clients.tally.clone();
     let done = runtime.block_on(LocalSet::new().run_until(async {
@@ -86,7 +91,10 @@ pub fn during<T: Send + 'static>(
         until_all_progress(&tasks).await;
         clients.over.set(true);
         for task in tasks {
-            timeout(TEST_TIMEOUT, task.handle).await.expect("a client is stuck").unwrap();
+            timeout(TEST_TIMEOUT, task.handle)
+                .await
+                .expect("a client is stuck")
+                .unwrap();
         }
         done
     }));
@@ -100,13 +108,24 @@ impl Clients {
             let mut roots = RootCertStore::empty();
             roots.add(root.clone()).unwrap();
             let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-            let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-            let mut config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
+            let config =
+                ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+            let mut config = config
+                .unwrap()
+                .with_root_certificates(roots)
+                .with_no_client_auth();
             config.alpn_protocols = vec![protocol.to_vec()];
             TlsConnector::from(Arc::new(config))
         };
         let (http1, http2) = (connector(b"http/1.1"), connector(b"h2"));
-        Self { address, http1, http2, tally: Rc::default(), over: Rc::default(), progress: Rc::default() }
+        Self {
+            address,
+            http1,
+            http2,
+            tally: Rc::default(),
+            over: Rc::default(),
+            progress: Rc::default(),
+        }
     }
 
     fn start(&self, load: Load) -> Vec<Task> {
@@ -143,12 +162,19 @@ impl Clients {
         pause: Duration,
         client: impl Fn(Self) -> F + 'static,
     ) -> Task {
-        let clients = Self { progress: Rc::default(), ..self.clone() };
+        let clients = Self {
+            progress: Rc::default(),
+            ..self.clone()
+        };
         let progress = clients.progress.clone();
         let handle = spawn_local(async move {
             while !clients.over.get() {
                 if let Err(error) = client(clients.clone()).await {
-                    clients.tally.losses.borrow_mut().push(format!("{what}: {error:#}"));
+                    clients
+                        .tally
+                        .losses
+                        .borrow_mut()
+                        .push(format!("{what}: {error:#}"));
                     add(&clients.progress);
                 }
                 sleep(pause).await;
@@ -161,9 +187,14 @@ impl Clients {
         let connect = async {
             let stream = TcpStream::connect(self.address).await.context("connect")?;
             stream.set_nodelay(true)?;
-            connector.connect(ServerName::try_from(HOST)?, stream).await.context("handshake")
+            connector
+                .connect(ServerName::try_from(HOST)?, stream)
+                .await
+                .context("handshake")
         };
-        let stream = timeout(TEST_TIMEOUT, connect).await.context("no connection in time")??;
+        let stream = timeout(TEST_TIMEOUT, connect)
+            .await
+            .context("no connection in time")??;
         add(&self.tally.handshakes);
         Ok(stream)
     }
@@ -172,11 +203,17 @@ impl Clients {
         let mut stream = self.connect(&self.http1).await?;
         // The session ticket arrives after the handshake.
         stream
-            .write_all(format!("GET / HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n").as_bytes())
+            .write_all(
+                format!("GET / HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n").as_bytes(),
+            )
             .await?;
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer).await;
-        ensure!(answer.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&answer));
+        ensure!(
+            answer.starts_with(b"HTTP/1.1 200"),
+            "{}",
+            String::from_utf8_lossy(&answer)
+        );
         Ok(stream.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed))
     }
 
@@ -202,7 +239,10 @@ impl Clients {
         let response = timeout(TEST_TIMEOUT, sender.send_request(get("/slow"))).await??;
         ensure!(response.status() == StatusCode::OK, "{}", response.status());
         add(&self.progress);
-        let body = timeout(TEST_TIMEOUT, response.into_body().collect()).await?.context("body")?.to_bytes();
+        let body = timeout(TEST_TIMEOUT, response.into_body().collect())
+            .await?
+            .context("body")?
+            .to_bytes();
         ensure!(body.len() == PIECES * PIECE, "{} bytes", body.len());
         add(&self.tally.downloads);
         add(&self.progress);
@@ -257,13 +297,23 @@ impl Clients {
         stream.write_all(request.as_bytes()).await?;
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
-            head.push(timeout(TEST_TIMEOUT, stream.read_u8()).await?.context("head")?);
+            head.push(
+                timeout(TEST_TIMEOUT, stream.read_u8())
+                    .await?
+                    .context("head")?,
+            );
         }
-        ensure!(head.starts_with(b"HTTP/1.1 101"), "{}", String::from_utf8_lossy(&head));
+        ensure!(
+            head.starts_with(b"HTTP/1.1 101"),
+            "{}",
+            String::from_utf8_lossy(&head)
+        );
         while !self.over.get() {
             stream.write_all(b"echo").await.context("write")?;
             let mut echo = [0; 4];
-            timeout(TEST_TIMEOUT, stream.read_exact(&mut echo)).await?.context("read")?;
+            timeout(TEST_TIMEOUT, stream.read_exact(&mut echo))
+                .await?
+                .context("read")?;
             if &echo != b"echo" {
                 bail!("{echo:?}");
             }
@@ -274,17 +324,31 @@ impl Clients {
         Ok(())
     }
 
-    async fn http1(&self) -> anyhow::Result<(http1::SendRequest<Empty<Bytes>>, tokio::task::AbortHandle)> {
+    async fn http1(
+        &self,
+    ) -> anyhow::Result<(http1::SendRequest<Empty<Bytes>>, tokio::task::AbortHandle)> {
         let stream = self.connect(&self.http1).await?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         Ok((sender, tokio::spawn(connection).abort_handle()))
     }
 
-    async fn ask(&self, sender: &mut http1::SendRequest<Empty<Bytes>>, path: &str) -> anyhow::Result<bool> {
-        let response = timeout(TEST_TIMEOUT, sender.send_request(get(path))).await?.context("request")?;
+    async fn ask(
+        &self,
+        sender: &mut http1::SendRequest<Empty<Bytes>>,
+        path: &str,
+    ) -> anyhow::Result<bool> {
+        let response = timeout(TEST_TIMEOUT, sender.send_request(get(path)))
+            .await?
+            .context("request")?;
         ensure!(response.status() == StatusCode::OK, "{}", response.status());
-        let close = response.headers().get("connection").is_some_and(|value| value == "close");
-        let body = timeout(TEST_TIMEOUT, response.into_body().collect()).await?.context("body")?.to_bytes();
+        let close = response
+            .headers()
+            .get("connection")
+            .is_some_and(|value| value == "close");
+        let body = timeout(TEST_TIMEOUT, response.into_body().collect())
+            .await?
+            .context("body")?
+            .to_bytes();
         ensure!(body == "ok", "not the whole answer");
         add(&self.tally.requests);
         add(&self.progress);
@@ -306,7 +370,10 @@ impl Tally {
 
 fn get(path: &str) -> Request<Empty<Bytes>> {
     let uri = format!("https://{HOST}{path}");
-    Request::get(uri).header("host", HOST).body(Empty::new()).unwrap()
+    Request::get(uri)
+        .header("host", HOST)
+        .body(Empty::new())
+        .unwrap()
 }
 
 fn add(count: &Cell<u64>) {

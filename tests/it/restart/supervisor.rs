@@ -39,11 +39,19 @@ fn upgrade(gateway: &Gateway) {
     assert!(!runs_the_program_on_disk(gateway));
 
     gateway.hang_up();
-    eventually("the supervisor runs the new program", || runs_the_program_on_disk(gateway));
+    eventually("the supervisor runs the new program", || {
+        runs_the_program_on_disk(gateway)
+    });
 }
 
 fn status_over_http3(gateway: &Gateway) -> u16 {
-    runtime().block_on(async { Http3::connect(gateway.https, HOST).await.get(HOST, "/").await.status })
+    runtime().block_on(async {
+        Http3::connect(gateway.https, HOST)
+            .await
+            .get(HOST, "/")
+            .await
+            .status
+    })
 }
 
 #[test]
@@ -51,7 +59,12 @@ fn upgrades_replace_the_supervisor_and_lose_no_request() {
     let gateway = Plan::new(backend::start()).with_program().start();
 
     // A WebSocket would keep the old generation, for which the supervisor waits.
-    let load = Load { new_connections: 2, keep_alive: 2, http2: 1, ..Load::default() };
+    let load = Load {
+        new_connections: 2,
+        keep_alive: 2,
+        http2: 1,
+        ..Load::default()
+    };
     let root = gateway.root.clone();
 
     let (tally, gateway) = during(gateway.https, &root, load, move || {
@@ -68,20 +81,31 @@ fn upgrades_replace_the_supervisor_and_lose_no_request() {
 #[test]
 fn an_upgraded_supervisor_replaces_a_crashed_generation_with_its_state() {
     // Their sockets do not fit into one message.
-    let plan = Plan::new(backend::start()).with("workers", "40").with("use-http3", "true");
+    let plan = Plan::new(backend::start())
+        .with("workers", "40")
+        .with("use-http3", "true");
     let gateway = plan.with_program().start();
     let runtime = runtime();
     let clients = Clients::new(gateway.https, &gateway.root);
     assert!(!runtime.block_on(clients.resumes()).unwrap());
 
     upgrade(&gateway);
-    eventually("it has resumed", || gateway.log().contains("the supervisor runs the new program"));
+    eventually("it has resumed", || {
+        gateway
+            .log()
+            .contains("the supervisor runs the new program")
+    });
     gateway.set("workers: many");
-    gateway.until("the file is rejected", |status| status["changes"]["rejected"] == 1);
+    gateway.until("the file is rejected", |status| {
+        status["changes"]["rejected"] == 1
+    });
     kill(gateway.serving_pid(), Signal::KILL);
 
     assert_eq!(gateway.until_after(2), 3);
-    assert!(runtime.block_on(clients.resumes()).unwrap(), "the ticket keys are lost");
+    assert!(
+        runtime.block_on(clients.resumes()).unwrap(),
+        "the ticket keys are lost"
+    );
     assert_eq!(status_over_http3(&gateway), 200);
 }
 
@@ -107,7 +131,9 @@ fn the_signals_of_scripts_for_nginx_end_no_process() {
         kill(generation, signal);
         gateway.process.signal(signal);
     }
-    eventually("both are handled", || gateway.log().matches("are ignored").count() == 2);
+    eventually("both are handled", || {
+        gateway.log().matches("are ignored").count() == 2
+    });
 
     answered(&gateway);
     assert_eq!(gateway.serving_pid(), generation);
@@ -115,7 +141,9 @@ fn the_signals_of_scripts_for_nginx_end_no_process() {
 
 #[test]
 fn a_low_soft_limit_of_files_does_not_limit_the_sockets() {
-    let plan = Plan::new(backend::start()).with("workers", "16").with("use-http3", "true");
+    let plan = Plan::new(backend::start())
+        .with("workers", "16")
+        .with("use-http3", "true");
     let command = command_after("ulimit -S -n 64", &plan);
     let gateway = plan.start_as(command);
 
@@ -128,13 +156,18 @@ fn a_low_soft_limit_of_files_does_not_limit_the_sockets() {
 #[test]
 fn a_datagram_socket_from_systemd_is_reported_and_does_not_prevent_the_start() {
     let plan = Plan::new(backend::start());
-    let mut command = command_after("exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1", &plan);
+    let mut command = command_after(
+        "exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1",
+        &plan,
+    );
     command.stdin(OwnedFd::from(UdpSocket::bind("127.0.0.1:0").unwrap()));
 
     let gateway = plan.start_as(command);
 
     answered(&gateway);
-    eventually("the warning", || gateway.log().contains("remove ListenDatagram="));
+    eventually("the warning", || {
+        gateway.log().contains("remove ListenDatagram=")
+    });
 }
 
 #[test]
@@ -146,7 +179,11 @@ fn a_reload_ends_for_systemd_even_if_the_new_program_cannot_start() {
     let next_state = || {
         let mut buffer = [0; 200];
         let length = systemd.recv(&mut buffer).unwrap();
-        String::from_utf8_lossy(&buffer[..length]).lines().next().unwrap().to_owned()
+        String::from_utf8_lossy(&buffer[..length])
+            .lines()
+            .next()
+            .unwrap()
+            .to_owned()
     };
     let mut command = plan.command();
     command.env("NOTIFY_SOCKET", &socket);
@@ -157,6 +194,10 @@ fn a_reload_ends_for_systemd_even_if_the_new_program_cannot_start() {
     for broken in ["/bin/false", "Cargo.toml"] {
         gateway.replace_program(broken);
         gateway.hang_up();
-        assert_eq!([next_state(), next_state()], ["RELOADING=1", "READY=1"], "{broken}");
+        assert_eq!(
+            [next_state(), next_state()],
+            ["RELOADING=1", "READY=1"],
+            "{broken}"
+        );
     }
 }

@@ -10,11 +10,16 @@ use crate::manifests::Ingress;
 
 #[test]
 fn options_for_backends_cover_all_routes_of_the_host() {
-    let backend = Backend::describing_tls(&Authority::new("backends").leaf(&["inner.example"]).issue(), None);
+    let backend = Backend::describing_tls(
+        &Authority::new("backends").leaf(&["inner.example"]).issue(),
+        None,
+    );
     let secure = |ingress: Ingress| ingress.annotation("backend-protocol", "HTTPS");
     let more = |name, host| secure(Ingress::new(name, host).path("Prefix", "/more", "web"));
-    let named = "proxy_ssl_name inner.example; proxy_ssl_server_name on; proxy_ssl_protocols TLSv1.3;";
-    let verified = "proxy_ssl_verify on; proxy_ssl_trusted_certificate /etc/ssl/certs/ca-certificates.crt;";
+    let named =
+        "proxy_ssl_name inner.example; proxy_ssl_server_name on; proxy_ssl_protocols TLSv1.3;";
+    let verified =
+        "proxy_ssl_verify on; proxy_ssl_trusted_certificate /etc/ssl/certs/ca-certificates.crt;";
     let gateway = serve(&backend, secure(ingress("a", "server-snippet", named)))
         .ingress(&more("more-a", "a.example"))
         .ingress(&secure(ingress("b", "server-snippet", verified)))
@@ -35,8 +40,14 @@ fn certificates_can_be_requested_without_a_ca() {
     let gateway = serve(&backend, ingress("a", "server-snippet", snippet))
         .ingress(&ingress("b", "server-snippet", "ssl_verify_client on;"))
         .start();
-    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 401);
-    assert_eq!(gateway.tls_client("b.example").get("b.example", "/").status, 403);
+    assert_eq!(
+        gateway.tls_client("a.example").get("a.example", "/").status,
+        401
+    );
+    assert_eq!(
+        gateway.tls_client("b.example").get("b.example", "/").status,
+        403
+    );
     let pair = authority.leaf(&["web.example"]).for_clients().issue();
     let tcp = std::net::TcpStream::connect(gateway.https).unwrap();
     let wire = Wire::mutual(tcp, "a.example", &pair.certificates_pem(), &pair.key_pem).unwrap();

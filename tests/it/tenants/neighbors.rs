@@ -15,7 +15,10 @@ const FROM_ALL: &str = "allowedRoutes: {namespaces: {from: All}}";
 
 impl Tenant {
     pub(super) fn gateway(&self, listener: &str) -> String {
-        self.object("Gateway", &format!("gatewayClassName: portcullis, listeners: [{{{listener}}}]"))
+        self.object(
+            "Gateway",
+            &format!("gatewayClassName: portcullis, listeners: [{{{listener}}}]"),
+        )
     }
 
     /// A route on the Gateway of `shop`.
@@ -25,7 +28,8 @@ impl Tenant {
              rules: [{{matches: [{{path: {{value: {path}}}}}], {BACKENDS}}}]"
         );
         let metadata = format!("metadata: {{annotations: {{{annotations}}}, ");
-        self.object("HTTPRoute", &spec).replace("metadata: {", &metadata)
+        self.object("HTTPRoute", &spec)
+            .replace("metadata: {", &metadata)
     }
 
     fn ca(&self, authority: &Authority) -> String {
@@ -37,42 +41,77 @@ impl Tenant {
 fn the_access_rules_of_owner_and_guest_both_apply() {
     let tenants @ [shop, blog] = &tenants();
     for (of_owner, of_guest, expected) in [
-        ("deny 192.0.2.1; allow all;", "allow 192.0.2.7; deny all;", ["shop", "403"]),
+        (
+            "deny 192.0.2.1; allow all;",
+            "allow 192.0.2.7; deny all;",
+            ["shop", "403"],
+        ),
         ("deny all;", "allow all;", ["403", "403"]),
-        ("allow all;", "allow 127.0.0.0/8; deny all;", ["shop", "blog"]),
+        (
+            "allow all;",
+            "allow 127.0.0.0/8; deny all;",
+            ["shop", "blog"],
+        ),
     ] {
         let gateway = setup(tenants)
             .manifest(shop.ingress("/", |it| it.annotation("server-snippet", of_owner)))
             .manifest(blog.ingress("/blog", |it| it.annotation("server-snippet", of_guest)))
             .start();
-        assert_eq!(answers(&gateway, ["/", "/blog"]), expected, "{of_owner} {of_guest}");
+        assert_eq!(
+            answers(&gateway, ["/", "/blog"]),
+            expected,
+            "{of_owner} {of_guest}"
+        );
     }
 }
 
 #[test]
 fn no_spelling_takes_a_path_and_both_sides_are_told() {
     let tenants @ [shop, blog] = &tenants();
-    for (path, is_regex) in [("/%63art", "true"), ("/%63art", "false"), ("/cart", "false")] {
-        let guest =
-            |it: Ingress| it.path("ImplementationSpecific", path, "web").annotation("use-regex", is_regex);
+    for (path, is_regex) in [
+        ("/%63art", "true"),
+        ("/%63art", "false"),
+        ("/cart", "false"),
+    ] {
+        let guest = |it: Ingress| {
+            it.path("ImplementationSpecific", path, "web")
+                .annotation("use-regex", is_regex)
+        };
         let gateway = setup(tenants)
             .manifest(shop.ingress("/cart", |it| it))
             .manifest(blog.ingress("/blog", guest))
             .start();
-        assert_eq!(answers(&gateway, ["/cart", "/cart/1", "/blog"]), ["shop", "shop", "blog"], "{path}");
-        assert!(has_diagnostic(&gateway, "blog", "HostNotOwned"), "{path} {is_regex}");
-        assert!(has_diagnostic(&gateway, "shop", "HostContested"), "{path} {is_regex}");
+        assert_eq!(
+            answers(&gateway, ["/cart", "/cart/1", "/blog"]),
+            ["shop", "shop", "blog"],
+            "{path}"
+        );
+        assert!(
+            has_diagnostic(&gateway, "blog", "HostNotOwned"),
+            "{path} {is_regex}"
+        );
+        assert!(
+            has_diagnostic(&gateway, "shop", "HostContested"),
+            "{path} {is_regex}"
+        );
     }
 }
 
 #[test]
 fn a_solver_gets_its_challenge_beside_expressions_of_the_owner() {
     let tenants @ [shop, blog] = &tenants();
-    let owner =
-        |it: Ingress| it.path("ImplementationSpecific", "/(.*)", "web").annotation("use-regex", "true");
-    let gateway =
-        setup(tenants).manifest(shop.ingress("/", owner)).manifest(blog.ingress(CHALLENGE, |it| it)).start();
-    assert_eq!(answers(&gateway, [CHALLENGE, "/.well-known/other"]), ["blog", "shop"]);
+    let owner = |it: Ingress| {
+        it.path("ImplementationSpecific", "/(.*)", "web")
+            .annotation("use-regex", "true")
+    };
+    let gateway = setup(tenants)
+        .manifest(shop.ingress("/", owner))
+        .manifest(blog.ingress(CHALLENGE, |it| it))
+        .start();
+    assert_eq!(
+        answers(&gateway, [CHALLENGE, "/.well-known/other"]),
+        ["blog", "shop"]
+    );
 }
 
 #[test]
@@ -87,7 +126,9 @@ fn a_guest_that_requires_more_of_clients_than_the_host_is_closed() {
         let with_ca = |it: Ingress| it.annotation("auth-tls-secret", "ca");
         let gateway = setup(tenants)
             .manifest(shop.ca(&authority) + &blog.ca(&authority))
-            .manifest(shop.ingress("/", |it| with_ca(it).annotation("auth-tls-verify-client", of_owner)))
+            .manifest(shop.ingress("/", |it| {
+                with_ca(it).annotation("auth-tls-verify-client", of_owner)
+            }))
             .manifest(blog.ingress("/blog", |it| with_ca(it).annotation(name, value)))
             .start();
         let answers = ["/", "/blog"].map(|path| get(&mut gateway.tls_client(HOST), path));
@@ -107,8 +148,11 @@ fn client_certificates_of_a_guest_do_not_end_passthrough() {
     assert_eq!(answers(&gateway, ["/blog"]), ["503"]);
     assert!(!has_diagnostic(&gateway, "shop", "PassthroughRefused"));
     let mut tcp = TcpStream::connect(gateway.https).unwrap();
-    tcp.write_all(&site::record(&Hello::new().name(HOST).message())).unwrap();
-    eventually("the connection is passed through", || shop.backend.connections() == 1);
+    tcp.write_all(&site::record(&Hello::new().name(HOST).message()))
+        .unwrap();
+    eventually("the connection is passed through", || {
+        shop.backend.connections() == 1
+    });
 }
 
 #[test]
@@ -119,20 +163,32 @@ fn a_younger_host_does_not_change_the_handshake_of_a_wildcard() {
     let start = |of_owner, of_guest| {
         setup(tenants)
             .manifest(shop.ca(&authority) + &shop.gateway(&format!("{HTTPS}, {FROM_ALL}")))
-            .manifest(shop.route("'*.shop.test'", "/", of_owner) + &blog.route(HOST, "/blog", of_guest))
+            .manifest(
+                shop.route("'*.shop.test'", "/", of_owner) + &blog.route(HOST, "/blog", of_guest),
+            )
             .start()
     };
     let gateway = start("portcullis.dev/auth-tls-secret: ca", "");
     let tcp = TcpStream::connect(gateway.https).unwrap();
     let wire = Wire::mutual(tcp, HOST, &pair.certificates_pem(), &pair.key_pem).unwrap();
     assert_eq!(get(&mut Client { wire }, "/"), "shop");
-    assert_eq!(["/", "/blog"].map(|path| get(&mut gateway.tls_client(HOST), path)), ["400", "blog"]);
+    assert_eq!(
+        ["/", "/blog"].map(|path| get(&mut gateway.tls_client(HOST), path)),
+        ["400", "blog"]
+    );
 
     // The certificate has no RSA key.
-    let gateway = start("", "portcullis.dev/ssl-ciphers: ECDHE-RSA-AES128-GCM-SHA256");
+    let gateway = start(
+        "",
+        "portcullis.dev/ssl-ciphers: ECDHE-RSA-AES128-GCM-SHA256",
+    );
     let mut tcp = TcpStream::connect(gateway.https).unwrap();
-    tcp.write_all(&site::record(&Hello::new().name(HOST).message())).unwrap();
-    assert!(matches!(site::Answer::read(tcp), site::Answer::Certificate(_)));
+    tcp.write_all(&site::record(&Hello::new().name(HOST).message()))
+        .unwrap();
+    assert!(matches!(
+        site::Answer::read(tcp),
+        site::Answer::Certificate(_)
+    ));
 }
 
 #[test]
@@ -145,7 +201,9 @@ fn a_setting_keeps_younger_routes_with_wider_hostnames_off_the_host() {
             .start();
         assert_eq!(answers(&gateway, ["/cart", "/other"]), ["shop", "blog"]);
         gateway.set("allow-shared-hosts: false");
-        eventually("the route is excluded", || answers(&gateway, ["/cart", "/other"]) == ["shop", "404"]);
+        eventually("the route is excluded", || {
+            answers(&gateway, ["/cart", "/other"]) == ["shop", "404"]
+        });
         assert_eq!(gateway.client().get("other.shop.test", "/").text(), "blog");
     }
 }
@@ -157,7 +215,10 @@ fn a_route_keeps_its_host_if_its_gateway_is_created_again() {
     let wide = format!("{HTTP}, {FROM_ALL}");
     for (of_owner, of_guest) in [(&wide, &exact), (&exact, &wide)] {
         let gateway = setup(tenants)
-            .manifest(shop.gateway(of_owner).replace(shop.created, "2026-06-01T00:00:00Z"))
+            .manifest(
+                shop.gateway(of_owner)
+                    .replace(shop.created, "2026-06-01T00:00:00Z"),
+            )
             .manifest(shop.route(HOST, "/", "") + &blog.site("HTTPRoute", &[of_guest]))
             .start();
         assert_eq!(answers(&gateway, ["/"]), ["shop"], "{of_owner}");
@@ -170,12 +231,16 @@ fn selectors_see_the_name_of_a_namespace_as_a_label() {
     for (operator, expected) in [("In", "shop"), ("NotIn", "404")] {
         let expression =
             format!("{{key: kubernetes.io/metadata.name, operator: {operator}, values: [shop]}}");
-        let namespaces = format!("{{from: Selector, selector: {{matchExpressions: [{expression}]}}}}");
+        let namespaces =
+            format!("{{from: Selector, selector: {{matchExpressions: [{expression}]}}}}");
         let gateway = setup(tenants)
             .manifest("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}")
-            .manifest(
-                shop.site("HTTPRoute", &[&format!("{HTTP}, allowedRoutes: {{namespaces: {namespaces}}}")]),
-            )
+            .manifest(shop.site(
+                "HTTPRoute",
+                &[&format!(
+                    "{HTTP}, allowedRoutes: {{namespaces: {namespaces}}}"
+                )],
+            ))
             .start();
         assert_eq!(answers(&gateway, ["/"]), [expected], "{operator}");
     }
@@ -193,11 +258,16 @@ fn a_mistyped_route_does_not_leave_its_requests_to_a_wider_one() {
         format!("{parents}, {hosts}, rules: [{{matches: [{{method: get}}], {BACKENDS}}}]"),
     ] {
         let gateway = setup(tenants)
-            .manifest(shop.gateway(&format!("{HTTP}, {FROM_ALL}")) + &blog.route("'*.test'", "/", ""))
+            .manifest(
+                shop.gateway(&format!("{HTTP}, {FROM_ALL}")) + &blog.route("'*.test'", "/", ""),
+            )
             .manifest(shop.object("HTTPRoute", &spec))
             .start();
         assert_eq!(answers(&gateway, ["/"]), ["500"], "{spec}");
-        assert!(has_diagnostic(&gateway, "shop", "UnsupportedValue"), "{spec}");
+        assert!(
+            has_diagnostic(&gateway, "shop", "UnsupportedValue"),
+            "{spec}"
+        );
     }
 }
 
@@ -205,14 +275,23 @@ fn a_mistyped_route_does_not_leave_its_requests_to_a_wider_one() {
 fn restrictions_of_other_implementations_are_reported() {
     let tenants @ [shop, _] = &tenants();
     let policy = |gateway| {
-        let target = format!("{{group: gateway.networking.k8s.io, kind: Gateway, name: {gateway}}}");
-        shop.object("AuthorizationPolicy", &format!("targetRefs: [{target}], action: DENY, rules: [{{}}]"))
-            .replace("gateway.networking.k8s.io/v1", "security.istio.io/v1")
+        let target =
+            format!("{{group: gateway.networking.k8s.io, kind: Gateway, name: {gateway}}}");
+        shop.object(
+            "AuthorizationPolicy",
+            &format!("targetRefs: [{target}], action: DENY, rules: [{{}}]"),
+        )
+        .replace("gateway.networking.k8s.io/v1", "security.istio.io/v1")
     };
-    let gateway = setup(tenants).manifest(shop.gateway(HTTP)).named("policy.yaml", &policy("edge")).start();
+    let gateway = setup(tenants)
+        .manifest(shop.gateway(HTTP))
+        .named("policy.yaml", &policy("edge"))
+        .start();
     assert!(has_diagnostic(&gateway, "shop", "UnenforcedPolicy"));
     gateway.write("policy.yaml", &policy("other"));
-    eventually("the warning ends", || !has_diagnostic(&gateway, "shop", "UnenforcedPolicy"));
+    eventually("the warning ends", || {
+        !has_diagnostic(&gateway, "shop", "UnenforcedPolicy")
+    });
 
     let ingress = shop.ingress("/", |it| it.annotation("plugins", "key-auth"));
     let ingress = ingress.replace("nginx.ingress.kubernetes.io/plugins", "konghq.com/plugins");

@@ -27,8 +27,13 @@ enum Reply {
 }
 
 fn status(code: u8, more: &[(&'static str, &str)]) -> Reply {
-    let more = more.iter().map(|(name, value)| (*name, (*value).to_owned()));
-    Reply::Head(200, more.chain([("grpc-status", code.to_string())]).collect())
+    let more = more
+        .iter()
+        .map(|(name, value)| (*name, (*value).to_owned()));
+    Reply::Head(
+        200,
+        more.chain([("grpc-status", code.to_string())]).collect(),
+    )
 }
 
 /// A length-delimited field of Protocol Buffers, below 128 bytes.
@@ -37,17 +42,32 @@ fn field(tag: u8, value: &[u8]) -> Vec<u8> {
 }
 
 fn with_retry_info(code: u8, seconds: u8) -> Reply {
-    let any = [field(1, b"type.googleapis.com/google.rpc.RetryInfo"), field(2, &field(1, &[8, seconds]))];
-    status(code, &[("grpc-status-details-bin", &BASE64_NOPAD.encode(&field(3, &any.concat())))])
+    let any = [
+        field(1, b"type.googleapis.com/google.rpc.RetryInfo"),
+        field(2, &field(1, &[8, seconds])),
+    ];
+    status(
+        code,
+        &[(
+            "grpc-status-details-bin",
+            &BASE64_NOPAD.encode(&field(3, &any.concat())),
+        )],
+    )
 }
 
 fn partial_success(rejected: u8, message: &str) -> Reply {
-    Reply::Message(field(1, &[&[8, rejected][..], &field(2, message.as_bytes())].concat()))
+    Reply::Message(field(
+        1,
+        &[&[8, rejected][..], &field(2, message.as_bytes())].concat(),
+    ))
 }
 
 /// Sends `first` as its first reply, and accepts all later calls. Returns the number of calls.
 fn collector(first: Reply) -> (SocketAddr, Arc<AtomicUsize>) {
-    let (listener, calls) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicUsize::new(0)));
+    let (listener, calls) = (
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+        Arc::new(AtomicUsize::new(0)),
+    );
     let result = (listener.local_addr().unwrap(), calls.clone());
     listener.set_nonblocking(true).unwrap();
     let serve = async move {
@@ -58,14 +78,22 @@ fn collector(first: Reply) -> (SocketAddr, Arc<AtomicUsize>) {
                 let mut connection = h2::server::handshake(tcp).await.unwrap();
                 while let Some(Ok((request, respond))) = connection.accept().await {
                     let is_first = calls.fetch_add(1, Ordering::Relaxed) == 0;
-                    let reply = if is_first { first.clone() } else { Reply::Message(Vec::new()) };
+                    let reply = if is_first {
+                        first.clone()
+                    } else {
+                        Reply::Message(Vec::new())
+                    };
                     tokio::spawn(answer(request.into_body(), respond, reply));
                 }
             });
         }
     };
     thread::spawn(|| {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(serve)
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+            .block_on(serve)
     });
     result
 }
@@ -79,13 +107,22 @@ async fn answer(
     let head = Response::builder().header("content-type", "application/grpc");
     match reply {
         Reply::Head(status, fields) => {
-            let head = fields.into_iter().fold(head.status(status), |head, (name, it)| head.header(name, it));
-            respond.send_response(head.body(()).unwrap(), true).map(drop)
+            let head = fields
+                .into_iter()
+                .fold(head.status(status), |head, (name, it)| {
+                    head.header(name, it)
+                });
+            respond
+                .send_response(head.body(()).unwrap(), true)
+                .map(drop)
         }
         Reply::Message(message) => {
             let mut stream = respond.send_response(head.body(()).unwrap(), false)?;
             send(&mut stream, message_of(&message)).await?;
-            stream.send_trailers(HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]))
+            stream.send_trailers(HeaderMap::from_iter([(
+                "grpc-status".parse().unwrap(),
+                0.into(),
+            )]))
         }
     }
 }
@@ -107,7 +144,12 @@ fn spans_are_sent_again_or_counted_as_the_reply_says() {
     for (reply, calls, exported, logged) in [
         (partial_success(1, "too old"), 1, 1.0, "too old"),
         (partial_success(0, "deprecated"), 1, 2.0, "deprecated"),
-        (status(3, &[("grpc-message", "no%20tenant")]), 1, 0.0, "InvalidArgument: no tenant"),
+        (
+            status(3, &[("grpc-message", "no%20tenant")]),
+            1,
+            0.0,
+            "InvalidArgument: no tenant",
+        ),
         (status(8, &[]), 1, 0.0, "ResourceExhausted"),
         (Reply::Head(404, Vec::new()), 1, 0.0, "404"),
         (Reply::Message(vec![0; 70_000]), 1, 0.0, "the reply exceeds"),
@@ -117,14 +159,20 @@ fn spans_are_sent_again_or_counted_as_the_reply_says() {
     ] {
         let (address, received) = collector(reply);
         let gateway = exporting(address);
-        eventually("the end of the export", || gateway.metric(EXPORTED) + gateway.metric(DROPPED) == 2.0);
+        eventually("the end of the export", || {
+            gateway.metric(EXPORTED) + gateway.metric(DROPPED) == 2.0
+        });
         assert_eq!(
             (received.load(Ordering::Relaxed), gateway.metric(EXPORTED)),
             (calls, exported),
             "{logged}"
         );
         eventually(logged, || {
-            gateway.log().lines().any(|it| it.contains("spans") && it.contains(logged)) || calls == 2
+            gateway
+                .log()
+                .lines()
+                .any(|it| it.contains("spans") && it.contains(logged))
+                || calls == 2
         });
     }
 }
@@ -132,7 +180,11 @@ fn spans_are_sent_again_or_counted_as_the_reply_says() {
 #[test]
 fn the_delay_of_the_collector_also_holds_at_the_end() {
     let retry_after = Reply::Head(429, vec![("retry-after", "120".into())]);
-    for (reply, calls) in [(with_retry_info(14, 120), 1), (retry_after, 1), (status(14, &[]), 2)] {
+    for (reply, calls) in [
+        (with_retry_info(14, 120), 1),
+        (retry_after, 1),
+        (status(14, &[]), 2),
+    ] {
         let (address, received) = collector(reply);
         let mut gateway = exporting(address);
         gateway.terminate();
@@ -143,10 +195,14 @@ fn the_delay_of_the_collector_also_holds_at_the_end() {
 
 #[test]
 fn another_collector_is_called_at_once() {
-    let (throttling, other) =
-        (collector(with_retry_info(14, 120)).0, collector(Reply::Message(Vec::new())).0);
+    let (throttling, other) = (
+        collector(with_retry_info(14, 120)).0,
+        collector(Reply::Message(Vec::new())).0,
+    );
     let gateway = exporting(throttling);
-    eventually("the warning", || gateway.log().contains("cannot export spans"));
+    eventually("the warning", || {
+        gateway.log().contains("cannot export spans")
+    });
     gateway.set(&exporting_to(other));
     eventually("the export", || gateway.metric(EXPORTED) == 2.0);
 }

@@ -24,8 +24,16 @@ pub enum Connection {
 }
 
 pub enum Stream {
-    Http2 { send: h2::SendStream<Bytes>, response: ResponseFuture, receive: Option<h2::RecvStream> },
-    Http3 { send: quinn::SendStream, receive: quinn::RecvStream, input: Vec<u8> },
+    Http2 {
+        send: h2::SendStream<Bytes>,
+        response: ResponseFuture,
+        receive: Option<h2::RecvStream>,
+    },
+    Http3 {
+        send: quinn::SendStream,
+        receive: quinn::RecvStream,
+        input: Vec<u8>,
+    },
 }
 
 /// The error code of a reset.
@@ -60,17 +68,30 @@ impl Connection {
         let fields = [&[("sec-websocket-version", "13")], fields].concat();
         match self {
             Self::Http2(client) => {
-                let request =
-                    Request::connect(format!("https://{host}{path}")).extension(Protocol::from(protocol));
-                let request =
-                    fields.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-                let (response, send) = soon(client.begin(request.body(()).unwrap(), false)).await.unwrap();
-                Stream::Http2 { send, response, receive: None }
+                let request = Request::connect(format!("https://{host}{path}"))
+                    .extension(Protocol::from(protocol));
+                let request = fields.iter().fold(request, |request, (name, value)| {
+                    request.header(*name, *value)
+                });
+                let (response, send) = soon(client.begin(request.body(()).unwrap(), false))
+                    .await
+                    .unwrap();
+                Stream::Http2 {
+                    send,
+                    response,
+                    receive: None,
+                }
             }
             Self::Http3(client) => {
                 let fields = [&[(":protocol", protocol)], &fields[..]].concat();
-                let (send, receive) = client.begin(&http3::head("CONNECT", host, path, &fields)).await;
-                Stream::Http3 { send, receive, input: Vec::new() }
+                let (send, receive) = client
+                    .begin(&http3::head("CONNECT", host, path, &fields))
+                    .await;
+                Stream::Http3 {
+                    send,
+                    receive,
+                    input: Vec::new(),
+                }
             }
         }
     }
@@ -94,7 +115,13 @@ impl Connection {
                 let request = Request::trace(format!("https://{HOST}/")).body(()).unwrap();
                 soon(client.ask(request, "", None)).await.unwrap().status
             }
-            Self::Http3(client) => client.ask(&http3::head("TRACE", HOST, "/", &[])).await.unwrap().status,
+            Self::Http3(client) => {
+                client
+                    .ask(&http3::head("TRACE", HOST, "/", &[]))
+                    .await
+                    .unwrap()
+                    .status
+            }
         }
     }
 
@@ -124,7 +151,9 @@ impl Connection {
 impl Stream {
     pub async fn head(&mut self) -> Result<Response, Ended> {
         match self {
-            Self::Http2 { response, receive, .. } => {
+            Self::Http2 {
+                response, receive, ..
+            } => {
                 let (head, body) = soon(response).await?.into_parts();
                 *receive = Some(body);
                 let fields = head
@@ -150,9 +179,13 @@ impl Stream {
 
     pub async fn send(&mut self, data: impl AsRef<[u8]>) {
         match self {
-            Self::Http2 { send, .. } => send.send_data(Bytes::copy_from_slice(data.as_ref()), false).unwrap(),
+            Self::Http2 { send, .. } => send
+                .send_data(Bytes::copy_from_slice(data.as_ref()), false)
+                .unwrap(),
             Self::Http3 { send, .. } => {
-                soon(send.write_all(&http3::frame(http3::DATA, data.as_ref()))).await.unwrap()
+                soon(send.write_all(&http3::frame(http3::DATA, data.as_ref())))
+                    .await
+                    .unwrap()
             }
         }
     }
@@ -175,7 +208,9 @@ impl Stream {
         match self {
             Self::Http2 { receive, .. } => {
                 let receive = receive.as_mut().unwrap();
-                let Some(data) = soon(receive.data()).await.transpose()? else { return Ok(None) };
+                let Some(data) = soon(receive.data()).await.transpose()? else {
+                    return Ok(None);
+                };
                 receive.flow_control().release_capacity(data.len()).unwrap();
                 Ok(Some(data.into()))
             }
@@ -217,7 +252,9 @@ async fn next_frame(
     expected: u64,
 ) -> Result<Option<Vec<u8>>, Ended> {
     loop {
-        let first = http3::frames(input).next().map(|(kind, payload)| (kind, payload.to_vec()));
+        let first = http3::frames(input)
+            .next()
+            .map(|(kind, payload)| (kind, payload.to_vec()));
         if let Some((kind, payload)) = first {
             assert_eq!(kind, expected);
             let mut rest = &input[..];
@@ -230,8 +267,12 @@ async fn next_frame(
         match soon(stream.read_chunk(usize::MAX, true)).await {
             Ok(Some(chunk)) => input.extend_from_slice(&chunk.bytes),
             Ok(None) => return Ok(None),
-            Err(error) if error == http3::reset(http3::REQUEST_CANCELLED) => return Err(Ended::Cancelled),
-            Err(error) if error == http3::reset(http3::REQUEST_REJECTED) => return Err(Ended::Refused),
+            Err(error) if error == http3::reset(http3::REQUEST_CANCELLED) => {
+                return Err(Ended::Cancelled);
+            }
+            Err(error) if error == http3::reset(http3::REQUEST_REJECTED) => {
+                return Err(Ended::Refused);
+            }
             Err(error) => panic!("{error}"),
         }
     }

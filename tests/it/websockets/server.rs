@@ -50,8 +50,16 @@ impl Accepted {
             head.push(soon(tcp.read_u8()).await.unwrap().into());
         }
         let fields = head.lines().filter_map(|line| line.split_once(": "));
-        let fields = Fields(fields.map(|(name, value)| (name.into(), value.into())).collect());
-        Self { line: head.lines().next().unwrap().into(), fields, tcp }
+        let fields = Fields(
+            fields
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect(),
+        );
+        Self {
+            line: head.lines().next().unwrap().into(),
+            fields,
+            tcp,
+        }
     }
 
     /// Sends a correct 101 with the lines in `more`.
@@ -59,7 +67,10 @@ impl Accepted {
         let key = self.fields.get("sec-websocket-key").unwrap();
         let text = format!("{key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11");
         let accept = BASE64_STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes()));
-        self.send(format!("{SWITCHING}Sec-WebSocket-Accept: {accept}\r\n{more}\r\n")).await;
+        self.send(format!(
+            "{SWITCHING}Sec-WebSocket-Accept: {accept}\r\n{more}\r\n"
+        ))
+        .await;
     }
 
     pub async fn send(&mut self, data: impl AsRef<[u8]>) {
@@ -78,6 +89,9 @@ impl Accepted {
 
     pub async fn rest(&mut self) -> Result<Vec<u8>, io::ErrorKind> {
         let mut data = Vec::new();
-        soon(self.tcp.read_to_end(&mut data)).await.map(|_| data).map_err(|error| error.kind())
+        soon(self.tcp.read_to_end(&mut data))
+            .await
+            .map(|_| data)
+            .map_err(|error| error.kind())
     }
 }

@@ -37,10 +37,16 @@ impl Route<'_> {
                 self.add(format!("{directive} {value}{unit};"));
             }
         }
-        if let (Some(from), Some(to)) = (self.take("proxy-redirect-from"), self.take("proxy-redirect-to")) {
+        if let (Some(from), Some(to)) = (
+            self.take("proxy-redirect-from"),
+            self.take("proxy-redirect-to"),
+        ) {
             self.add(format!("proxy_redirect {from} {to};"));
         }
-        if self.take("enable-access-log").is_some_and(|it| it == "false") {
+        if self
+            .take("enable-access-log")
+            .is_some_and(|it| it == "false")
+        {
             self.add("access_log off;");
         }
     }
@@ -49,7 +55,8 @@ impl Route<'_> {
         let prefix = self.take("x-forwarded-prefix");
         if let Some(target) = self.take("rewrite-target").filter(|it| it != self.path) {
             self.add(format!("rewrite \"(?i){}\" {target} break;", self.path));
-            self.directives.extend(prefix.map(|prefix| set(&[("X-Forwarded-Prefix", &prefix)])));
+            self.directives
+                .extend(prefix.map(|prefix| set(&[("X-Forwarded-Prefix", &prefix)])));
         }
         // Without `--enable-ssl-passthrough`.
         self.take("ssl-passthrough");
@@ -64,7 +71,10 @@ impl Route<'_> {
             (None, _) => format!("http://{DEFAULT_BACKEND}"),
             (Some(IDLE), fallback) => {
                 self.add(set(TO_FALLBACK));
-                format!("{scheme}://{}", self.services.address(&fallback.expect("a default-backend")))
+                format!(
+                    "{scheme}://{}",
+                    self.services.address(&fallback.expect("a default-backend"))
+                )
             }
             (Some(service), _) => format!("{scheme}://{}", self.services.address(service)),
         };

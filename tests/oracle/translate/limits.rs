@@ -11,7 +11,9 @@ const EXEMPTIONS: [&str; 2] = ["limit-allowlist", "limit-whitelist"];
 pub fn zones(case: &Case) -> String {
     let mut text = String::new();
     for (index, ingress) in case.ingresses.iter().enumerate() {
-        let (name, annotation) = (case.ingress_name(index), |name: &str| ingress.annotations.get(name));
+        let (name, annotation) = (case.ingress_name(index), |name: &str| {
+            ingress.annotations.get(name)
+        });
         // An empty key is not counted.
         let key = format!("$limit_{}", name.replace('-', "_"));
         let mut zones: String = RATES
@@ -27,7 +29,11 @@ pub fn zones(case: &Case) -> String {
             zones += &format!("limit_conn_zone {key} zone={name}:64k;\n");
         }
         if !zones.is_empty() {
-            let exempt = EXEMPTIONS.into_iter().find_map(annotation).into_iter().flat_map(|it| it.split(','));
+            let exempt = EXEMPTIONS
+                .into_iter()
+                .find_map(annotation)
+                .into_iter()
+                .flat_map(|it| it.split(','));
             let exempt: String = exempt.map(|network| format!("{network} '';")).collect();
             text += &format!("geo {key} {{ default client; {exempt} }}\n{zones}");
         }
@@ -41,7 +47,11 @@ impl Route<'_> {
         let factor = self.take("limit-burst-multiplier").map_or(5, number);
         for (kind, _) in RATES {
             if let Some(rate) = self.take(kind).map(number) {
-                self.add(format!("limit_req zone={}-{kind} burst={} nodelay;", self.name, rate * factor));
+                self.add(format!(
+                    "limit_req zone={}-{kind} burst={} nodelay;",
+                    self.name,
+                    rate * factor
+                ));
             }
         }
         if let Some(limit) = self.take("limit-connections") {
@@ -52,6 +62,7 @@ impl Route<'_> {
                 self.add(format!("{} {size}k;", annotation.replace('-', "_")));
             }
         }
-        self.unread.retain(|name, _| !EXEMPTIONS.contains(&name.as_str()));
+        self.unread
+            .retain(|name, _| !EXEMPTIONS.contains(&name.as_str()));
     }
 }

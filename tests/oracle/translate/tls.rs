@@ -10,20 +10,26 @@ const ABOUT_CLIENT: &[(&str, &str)] = &[
 
 /// Returns the directives of a server. For each option, the oldest route that has it counts.
 pub fn of_server(routes: &mut [Route<'_>]) -> String {
-    let mut oldest = |name| routes.iter_mut().fold(None, |oldest, it| oldest.or(it.take(name)));
+    let mut oldest = |name| {
+        routes
+            .iter_mut()
+            .fold(None, |oldest, it| oldest.or(it.take(name)))
+    };
     let mut text = String::new();
     text.extend(oldest("ssl-ciphers").map(|it| format!("ssl_ciphers {it};\n")));
     let switch = |value: String| if value == "true" { "on" } else { "off" };
     text.extend(
-        oldest("ssl-prefer-server-ciphers").map(|it| format!("ssl_prefer_server_ciphers {};\n", switch(it))),
+        oldest("ssl-prefer-server-ciphers")
+            .map(|it| format!("ssl_prefer_server_ciphers {};\n", switch(it))),
     );
     if oldest("auth-tls-secret").is_none() {
         return text;
     }
     let verify = oldest("auth-tls-verify-client").unwrap_or("on".into());
     let depth = oldest("auth-tls-verify-depth").unwrap_or("1".into());
-    text +=
-        &format!("ssl_client_certificate ca.crt; ssl_verify_client {verify}; ssl_verify_depth {depth};\n");
+    text += &format!(
+        "ssl_client_certificate ca.crt; ssl_verify_client {verify}; ssl_verify_depth {depth};\n"
+    );
     text.extend(
         oldest("auth-tls-match-cn")
             .map(|it| format!("if ($ssl_client_s_dn !~ \"{it}\") {{ return 403; }}\n")),
@@ -44,7 +50,14 @@ impl Route<'_> {
         }
         self.add("proxy_ssl_trusted_certificate ca.crt;");
         self.add("proxy_ssl_certificate client.pem; proxy_ssl_certificate_key client.pem;");
-        for option in ["ciphers", "name", "protocols", "server-name", "verify", "verify-depth"] {
+        for option in [
+            "ciphers",
+            "name",
+            "protocols",
+            "server-name",
+            "verify",
+            "verify-depth",
+        ] {
             if let Some(value) = self.take(&format!("proxy-ssl-{option}")) {
                 self.add(format!("proxy_ssl_{} {value};", option.replace('-', "_")));
             }

@@ -15,7 +15,11 @@ pub fn menu() -> Menu {
     let python = Plan::requiring(&[PYTHON]);
     let harness = |script| {
         let measure = Step::new(script).env("BENCH_PORTCULLIS", &program);
-        python.clone().then(build.clone()).line("bench/setup.sh").step(measure)
+        python
+            .clone()
+            .then(build.clone())
+            .line("bench/setup.sh")
+            .step(measure)
     };
     let scale = Plan::requiring(&[PYTHON, OPENSSL])
         .tools(&[CONTROL_PLANE])
@@ -32,27 +36,59 @@ pub fn menu() -> Menu {
     let peers = Plan::requiring(&[ROOT, APT, MICROMAMBA]).line("bench/setup.sh peers");
 
     let menu = Menu::new("bench NAME [ARGUMENT…]")
-        .open_choice("compare", "CPU time per operation, beside other servers", harness("bench/run.py"))
+        .open_choice(
+            "compare",
+            "CPU time per operation, beside other servers",
+            harness("bench/run.py"),
+        )
         .open_choice(
             "table",
             "the same for the programs of the image and of cargo install",
             python.clone().line("bench/table.sh"),
         )
         .choice("install-peers", "install those servers", peers)
-        .open_choice("report", "the table of an earlier comparison", python.clone().line("bench/report.py"))
-        .open_choice("distance", "waiting times at a round trip of 100 ms, beside other servers", distance)
-        .open_choice("growth", "costs with up to 100,000 hosts", harness("bench/growth.py"))
-        .open_choice("inputs", "time and memory for each kind of input, at several sizes", inputs)
-        .choice("instructions", "instructions per request and handshake, with limits", instructions())
+        .open_choice(
+            "report",
+            "the table of an earlier comparison",
+            python.clone().line("bench/report.py"),
+        )
+        .open_choice(
+            "distance",
+            "waiting times at a round trip of 100 ms, beside other servers",
+            distance,
+        )
+        .open_choice(
+            "growth",
+            "costs with up to 100,000 hosts",
+            harness("bench/growth.py"),
+        )
+        .open_choice(
+            "inputs",
+            "time and memory for each kind of input, at several sizes",
+            inputs,
+        )
+        .choice(
+            "instructions",
+            "instructions per request and handshake, with limits",
+            instructions(),
+        )
         .open_choice("scale", "a cluster with 10,000 hosts, with limits", scale)
-        .open_choice("soak", "all kinds of overload at once, under a memory limit", soak)
+        .open_choice(
+            "soak",
+            "all kinds of overload at once, under a memory limit",
+            soak,
+        )
         .choice(
             "micro",
             "all microbenchmarks",
             Plan::of("cargo bench -p portcullis --bench *").tools(&[CONTROL_PLANE]),
         );
     names_in("bench/micro").iter().fold(menu, |menu, name| {
-        let tools: &[_] = if name == "cluster" { &[CONTROL_PLANE] } else { &[] };
+        let tools: &[_] = if name == "cluster" {
+            &[CONTROL_PLANE]
+        } else {
+            &[]
+        };
         menu.open_choice(
             name,
             "one microbenchmark",
@@ -71,5 +107,8 @@ fn gateway() -> (Plan, String) {
         return (Plan::default(), program);
     }
     let target = crate::target_folder();
-    (Plan::of("cargo build --release --locked --package portcullis"), format!("{target}/release/portcullis"))
+    (
+        Plan::of("cargo build --release --locked --package portcullis"),
+        format!("{target}/release/portcullis"),
+    )
 }

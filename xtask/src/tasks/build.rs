@@ -19,7 +19,11 @@ pub fn menu() -> Menu {
             "the static program with profile-guided optimization",
             Plan::requiring(&[PYTHON]).line(".ci/build-pgo"),
         )
-        .choice("apps", "the applications and clients of `e2e apps`", tool(APPS))
+        .choice(
+            "apps",
+            "the applications and clients of `e2e apps`",
+            tool(APPS),
+        )
         .choice(
             "controlplane",
             "etcd, kube-apiserver, kube-controller-manager and kubectl",
@@ -28,7 +32,11 @@ pub fn menu() -> Menu {
         .choice("h2spec", "the conformance suite of HTTP/2", tool(H2SPEC))
         .choice("helm", "Helm", tool(HELM))
         .choice("nginx", "nginx from Debian testing", tool(NGINX))
-        .choice("node", "Kubernetes, containerd and the backend of `e2e node`", tool(KUBERNETES_NODE))
+        .choice(
+            "node",
+            "Kubernetes, containerd and the backend of `e2e node`",
+            tool(KUBERNETES_NODE),
+        )
         .choice("oauth2-proxy", "oauth2-proxy", tool(OAUTH2_PROXY))
         .choice("pebble", "the ACME test server", tool(PEBBLE))
         .choice("vault", "Vault, as a second ACME CA", tool(VAULT))

@@ -2,17 +2,23 @@
 
 use crate::menu::Menu;
 use crate::plan::Plan;
-use crate::requirements::{CARGO_DENY, CXX, GIT, GO, JAVA, MICROMAMBA, NODE, NPM, PYTHON, SHELLCHECK};
+use crate::requirements::{
+    CARGO_DENY, CXX, GIT, GO, JAVA, MICROMAMBA, NODE, NPM, PYTHON, SHELLCHECK,
+};
 use crate::step::Step;
 
 pub fn menu() -> Menu {
     // With the features of `clippy`, the dependencies are not checked again.
-    let rustdoc =
-        Step::new("cargo doc --locked --workspace --no-deps --lib").env("RUSTDOCFLAGS", "-Dwarnings");
+    let rustdoc = Step::new("cargo doc --locked --workspace --no-deps --lib")
+        .env("RUSTDOCFLAGS", "-Dwarnings");
 
     Menu::new("check [NAME]")
         .choice("format", "rustfmt", Plan::of("cargo fmt --all --check"))
-        .choice("shell", "all shell scripts", Plan::requiring(&[GIT, SHELLCHECK]).line(".ci/lint-shell"))
+        .choice(
+            "shell",
+            "all shell scripts",
+            Plan::requiring(&[GIT, SHELLCHECK]).line(".ci/lint-shell"),
+        )
         .choice(
             "workflows",
             "the GitHub workflows",
@@ -31,15 +37,24 @@ pub fn menu() -> Menu {
         .choice(
             "clippy",
             "all targets of the workspace",
-            Plan::requiring(&[CXX]).line("cargo clippy --locked --workspace --all-targets -- -D warnings"),
+            Plan::requiring(&[CXX])
+                .line("cargo clippy --locked --workspace --all-targets -- -D warnings"),
         )
-        .choice("rustdoc", "links and markup in doc comments", Plan::requiring(&[CXX]).step(rustdoc))
+        .choice(
+            "rustdoc",
+            "links and markup in doc comments",
+            Plan::requiring(&[CXX]).step(rustdoc),
+        )
         .choice(
             "clients",
             "test programs in Go, Python, JavaScript and Java",
             Plan::requiring(&[GO, PYTHON, NODE, NPM, JAVA]).line("tests/clients/lint.sh"),
         )
-        .choice("apps", "the suite of real applications", Plan::requiring(&[PYTHON]).line("e2e/apps/lint.sh"))
+        .choice(
+            "apps",
+            "the suite of real applications",
+            Plan::requiring(&[PYTHON]).line("e2e/apps/lint.sh"),
+        )
         .choice(
             "node",
             "the suite on a Kubernetes node",
@@ -50,5 +65,9 @@ pub fn menu() -> Menu {
             "the release command, its suite, and that of the package",
             Plan::requiring(&[GO, PYTHON]).line("e2e/release/lint.sh"),
         )
-        .choice("bench", "the benchmark harness", Plan::requiring(&[PYTHON]).line("bench/lint.sh"))
+        .choice(
+            "bench",
+            "the benchmark harness",
+            Plan::requiring(&[PYTHON]).line("bench/lint.sh"),
+        )
 }

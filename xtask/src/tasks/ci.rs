@@ -27,9 +27,17 @@ fn for_each_change() -> Menu {
         .then(e2e::node().args(&["test_nginx_preset"]));
 
     Menu::new("ci [--quick | STAGE | --release [STAGE]]")
-        .choice("lint", "the format and all linters", check::menu().all().early())
+        .choice(
+            "lint",
+            "the format and all linters",
+            check::menu().all().early(),
+        )
         .choice("readme", "the two commands of the README", readme.early())
-        .choice("ignored", "the tests that require other programs", test::left_out_by_cargo_test())
+        .choice(
+            "ignored",
+            "the tests that require other programs",
+            test::left_out_by_cargo_test(),
+        )
         .choice(
             "shipped",
             "image, package, release files and chart, with the unoptimized program",
@@ -47,8 +55,9 @@ fn before_a_release() -> Menu {
     let files = format!("{}/release-files", crate::target_folder());
     let package = format!("{files}/portcullis_{VERSION}_amd64.deb");
 
-    let arm64 = Plan::requiring(&[ROOT, PODMAN, QEMU_ARM64, IP, CURL, PYTHON])
-        .line(&format!("e2e/image/arm64.sh localhost/portcullis:{VERSION}-arm64"));
+    let arm64 = Plan::requiring(&[ROOT, PODMAN, QEMU_ARM64, IP, CURL, PYTHON]).line(&format!(
+        "e2e/image/arm64.sh localhost/portcullis:{VERSION}-arm64"
+    ));
 
     let unpacked = format!("{}/release-unpacked", crate::target_folder());
     let with_program = |script| {
@@ -60,19 +69,51 @@ fn before_a_release() -> Menu {
     let cgroup2 = Plan::requiring(&[APT, GO, QEMU]).then(with_program("e2e/cgroup2/run.sh"));
 
     Menu::new("ci --release [STAGE]")
-        .choice("apps", "real applications with their clients", e2e::debug_build().then(e2e::apps()))
-        .choice("gatewayapi", "the conformance suite", e2e::debug_build().then(e2e::gateway_api()))
-        .choice("instructions", "the limits on instruction counts", bench::instructions())
-        .choice("fuzz", "each parser for a minute", Plan::requiring(&[CXX]).line("fuzz/run.sh 60"))
+        .choice(
+            "apps",
+            "real applications with their clients",
+            e2e::debug_build().then(e2e::apps()),
+        )
+        .choice(
+            "gatewayapi",
+            "the conformance suite",
+            e2e::debug_build().then(e2e::gateway_api()),
+        )
+        .choice(
+            "instructions",
+            "the limits on instruction counts",
+            bench::instructions(),
+        )
+        .choice(
+            "fuzz",
+            "each parser for a minute",
+            Plan::requiring(&[CXX]).line("fuzz/run.sh 60"),
+        )
         .choice(
             "build",
             "the release, compiled with the oldest supported Rust",
             super::release::with_images(),
         )
-        .choice("image", "its image in podman and Compose", e2e::image().env("IMAGE", &image))
+        .choice(
+            "image",
+            "its image in podman and Compose",
+            e2e::image().env("IMAGE", &image),
+        )
         .choice("arm64", "its image for arm64, under emulation", arm64)
-        .choice("node", "its image on a Kubernetes node", e2e::node().env("IMAGE", &image))
-        .choice("package", "its package under systemd", e2e::package().env("PACKAGE", &package))
+        .choice(
+            "node",
+            "its image on a Kubernetes node",
+            e2e::node().env("IMAGE", &image),
+        )
+        .choice(
+            "package",
+            "its package under systemd",
+            e2e::package().env("PACKAGE", &package),
+        )
         .choice("soak", "its program under all kinds of overload", soak)
-        .choice("cgroup2", "the same under a memory limit of cgroup v2", cgroup2)
+        .choice(
+            "cgroup2",
+            "the same under a memory limit of cgroup v2",
+            cgroup2,
+        )
 }

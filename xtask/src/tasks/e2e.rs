@@ -3,24 +3,53 @@
 use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
-    APPS, BUSYBOX, CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DEBIAN, DNSMASQ, DOCKER_COMPOSE, DPKG, GIT, GO,
-    HELM, IP, IPTABLES, JQ, KUBERNETES_NODE, NGINX, NSPAWN, OPENSSL, PODMAN, PYTHON, QEMU_ARM64, READELF,
-    ROOT, RUNC, SETCAP,
+    APPS, BUSYBOX, CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DEBIAN, DNSMASQ, DOCKER_COMPOSE, DPKG,
+    GIT, GO, HELM, IP, IPTABLES, JQ, KUBERNETES_NODE, NGINX, NSPAWN, OPENSSL, PODMAN, PYTHON,
+    QEMU_ARM64, READELF, ROOT, RUNC, SETCAP,
 };
 
 pub fn menu() -> Menu {
-    let control_plane =
-        Plan::requiring(&[OPENSSL, CURL]).tools(&[CONTROL_PLANE]).line("e2e/tools/controlplane/start.sh");
+    let control_plane = Plan::requiring(&[OPENSSL, CURL])
+        .tools(&[CONTROL_PLANE])
+        .line("e2e/tools/controlplane/start.sh");
     let built = |suite| debug_build().then(suite);
 
     Menu::new("e2e NAME [ARGUMENT…]")
-        .open_choice("apps", "real applications with their clients", built(apps()))
-        .open_choice("gatewayapi", "the conformance suite of the Gateway API", built(gateway_api()))
-        .open_choice("image", "the container image; $IMAGE selects an existing one", built(image()))
-        .open_choice("node", "the chart and that image on a Kubernetes node", built(node()))
-        .open_choice("package", "the Debian package under systemd; $PACKAGE selects one", built(package()))
-        .choice("release", "making a release, and publishing it to a local registry", built(release()))
-        .open_choice("controlplane", "run an API server for manual tests, until Ctrl-C", control_plane)
+        .open_choice(
+            "apps",
+            "real applications with their clients",
+            built(apps()),
+        )
+        .open_choice(
+            "gatewayapi",
+            "the conformance suite of the Gateway API",
+            built(gateway_api()),
+        )
+        .open_choice(
+            "image",
+            "the container image; $IMAGE selects an existing one",
+            built(image()),
+        )
+        .open_choice(
+            "node",
+            "the chart and that image on a Kubernetes node",
+            built(node()),
+        )
+        .open_choice(
+            "package",
+            "the Debian package under systemd; $PACKAGE selects one",
+            built(package()),
+        )
+        .choice(
+            "release",
+            "making a release, and publishing it to a local registry",
+            built(release()),
+        )
+        .open_choice(
+            "controlplane",
+            "run an API server for manual tests, until Ctrl-C",
+            control_plane,
+        )
 }
 
 pub fn debug_build() -> Plan {
@@ -28,7 +57,9 @@ pub fn debug_build() -> Plan {
 }
 
 pub fn apps() -> Plan {
-    Plan::requiring(&[ROOT, IP, OPENSSL]).tools(&[APPS, NGINX]).line("e2e/apps/run.sh")
+    Plan::requiring(&[ROOT, IP, OPENSSL])
+        .tools(&[APPS, NGINX])
+        .line("e2e/apps/run.sh")
 }
 
 pub fn gateway_api() -> Plan {
@@ -38,15 +69,19 @@ pub fn gateway_api() -> Plan {
 }
 
 pub fn image() -> Plan {
-    Plan::requiring(&[ROOT, PODMAN, RUNC, SETCAP, IP, IPTABLES, BUSYBOX, DNSMASQ, CURL, JQ, OPENSSL, PYTHON])
-        .tools(&[CONTROL_PLANE, DOCKER_COMPOSE])
-        .line("e2e/image/run.sh")
+    Plan::requiring(&[
+        ROOT, PODMAN, RUNC, SETCAP, IP, IPTABLES, BUSYBOX, DNSMASQ, CURL, JQ, OPENSSL, PYTHON,
+    ])
+    .tools(&[CONTROL_PLANE, DOCKER_COMPOSE])
+    .line("e2e/image/run.sh")
 }
 
 pub fn node() -> Plan {
-    Plan::requiring(&[ROOT, PODMAN, SETCAP, GO, IP, IPTABLES, CURL, OPENSSL, PYTHON])
-        .tools(&[KUBERNETES_NODE, HELM])
-        .line("e2e/node/run.sh")
+    Plan::requiring(&[
+        ROOT, PODMAN, SETCAP, GO, IP, IPTABLES, CURL, OPENSSL, PYTHON,
+    ])
+    .tools(&[KUBERNETES_NODE, HELM])
+    .line("e2e/node/run.sh")
 }
 
 pub fn package() -> Plan {
@@ -56,7 +91,9 @@ pub fn package() -> Plan {
 }
 
 pub fn release() -> Plan {
-    Plan::requiring(&[ROOT, PODMAN, SETCAP, QEMU_ARM64, GO, DPKG, GIT, JQ, PYTHON, READELF])
-        .tools(&[APPS, HELM])
-        .line("e2e/release/run.sh")
+    Plan::requiring(&[
+        ROOT, PODMAN, SETCAP, QEMU_ARM64, GO, DPKG, GIT, JQ, PYTHON, READELF,
+    ])
+    .tools(&[APPS, HELM])
+    .line("e2e/release/run.sh")
 }

@@ -7,17 +7,33 @@ use crate::step::Step;
 
 pub fn menu() -> Menu {
     let pages = Plan::requiring(&[OPENSSL])
-        .step(updating("--lib").env("PORTCULLIS_UPDATE_DOCS", "1").env("PORTCULLIS_REGENERATE", "1"))
-        .step(updating("--test it -- gateway_api::the_documentation").env("PORTCULLIS_UPDATE_DOCS", "1"));
-    let golden = |selection| Plan::default().step(updating(selection).env("PORTCULLIS_UPDATE_GOLDEN", "1"));
+        .step(
+            updating("--lib")
+                .env("PORTCULLIS_UPDATE_DOCS", "1")
+                .env("PORTCULLIS_REGENERATE", "1"),
+        )
+        .step(
+            updating("--test it -- gateway_api::the_documentation")
+                .env("PORTCULLIS_UPDATE_DOCS", "1"),
+        );
+    let golden =
+        |selection| Plan::default().step(updating(selection).env("PORTCULLIS_UPDATE_GOLDEN", "1"));
     Menu::new("generate [NAME]")
-        .choice("version", "copies of the version in Cargo.toml", golden("--test it -- version::copies"))
+        .choice(
+            "version",
+            "copies of the version in Cargo.toml",
+            golden("--test it -- version::copies"),
+        )
         .choice(
             "copies",
             "files that config needs in two places",
             golden("--test it -- config_copies::copies"),
         )
-        .choice("pages", "reference pages in docs, protobuf code, and snapshots of unit tests", pages)
+        .choice(
+            "pages",
+            "reference pages in docs, protobuf code, and snapshots of unit tests",
+            pages,
+        )
         .choice(
             "outputs",
             "expected outputs of commands",

@@ -6,9 +6,18 @@ use crate::requirements::{DPKG, GIT, JQ, PODMAN, PYTHON, READELF};
 
 const ARGUMENTS: [(&str, &str); 4] = [
     ("amd64, arm64", "the architectures; the default is both"),
-    ("--images", "take the images that exist, instead of building them"),
-    ("--tag TAG", "check that the result can be published with this tag"),
-    ("--program FILE", "pack a program that is already built, without an image or the chart"),
+    (
+        "--images",
+        "take the images that exist, instead of building them",
+    ),
+    (
+        "--tag TAG",
+        "check that the result can be published with this tag",
+    ),
+    (
+        "--program FILE",
+        "pack a program that is already built, without an image or the chart",
+    ),
 ];
 
 pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
@@ -32,7 +41,9 @@ fn packing() -> Plan {
 fn are_for_images(arguments: &[&str]) -> bool {
     match arguments {
         [] => true,
-        ["amd64" | "arm64" | "--images", rest @ ..] | ["--tag", _, rest @ ..] => are_for_images(rest),
+        ["amd64" | "arm64" | "--images", rest @ ..] | ["--tag", _, rest @ ..] => {
+            are_for_images(rest)
+        }
         _ => false,
     }
 }

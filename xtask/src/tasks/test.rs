@@ -6,23 +6,39 @@
 use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
-    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT, NGINX, NODE, NPM,
-    OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, VAULT,
+    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT, NGINX,
+    NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, VAULT,
 };
 
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
     let mut menu = Menu::new("test NAME [FILTER] [ARGUMENT OF THE TEST HARNESS…]")
-        .choice("--all", "every test", Plan::of("cargo test --no-fail-fast").then(left_out_by_cargo_test()))
-        .choice("--ignored", "every test that `cargo test` does not run", left_out_by_cargo_test());
+        .choice(
+            "--all",
+            "every test",
+            Plan::of("cargo test --no-fail-fast").then(left_out_by_cargo_test()),
+        )
+        .choice(
+            "--ignored",
+            "every test that `cargo test` does not run",
+            left_out_by_cargo_test(),
+        );
     for (name, about, plan) in suites().into_iter().chain(outside_the_default_members()) {
         menu = menu.open_choice(name, about, plan);
     }
     for name in crates {
         let selection = format!("-p portcullis-{name} -p portcullis-features");
-        menu = menu.open_choice(name, "the crate", Plan::requiring(&[OPENSSL]).then(cargo_test(&selection)));
+        menu = menu.open_choice(
+            name,
+            "the crate",
+            Plan::requiring(&[OPENSSL]).then(cargo_test(&selection)),
+        );
     }
-    let has_filter = arguments.iter().skip(1).any(|argument| !argument.starts_with('-'));
-    menu.select(arguments).map(|plan| if has_filter { plan.lenient() } else { plan })
+    let has_filter = arguments
+        .iter()
+        .skip(1)
+        .any(|argument| !argument.starts_with('-'));
+    menu.select(arguments)
+        .map(|plan| if has_filter { plan.lenient() } else { plan })
 }
 
 /// A command of Cargo, with only the programs that the README names.
@@ -36,20 +52,30 @@ pub fn left_out_by_cargo_test() -> Plan {
     let others = outside_the_default_members().map(|(_, _, plan)| plan);
     // These start browsers and API servers, which keep a core busy.
     let ignored = Plan::of("cargo test --tests --no-fail-fast -- --ignored --test-threads=2");
-    requirements.into_iter().chain([ignored]).chain(others).fold(Plan::default(), Plan::then)
+    requirements
+        .into_iter()
+        .chain([ignored])
+        .chain(others)
+        .fold(Plan::default(), Plan::then)
 }
 
 type Suite = (&'static str, &'static str, Plan);
 
 fn suites() -> [Suite; 6] {
     [
-        ("unit", "unit tests of all crates", Plan::requiring(&[OPENSSL, ROOT]).then(cargo_test("--lib"))),
+        (
+            "unit",
+            "unit tests of all crates",
+            Plan::requiring(&[OPENSSL, ROOT]).then(cargo_test("--lib")),
+        ),
         (
             "it",
             "the program with folders of manifests",
-            Plan::requiring(&[OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, ROOT])
-                .tools(&[PEBBLE, VAULT, OAUTH2_PROXY, H2SPEC])
-                .then(cargo_test("--test it")),
+            Plan::requiring(&[
+                OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, ROOT,
+            ])
+            .tools(&[PEBBLE, VAULT, OAUTH2_PROXY, H2SPEC])
+            .then(cargo_test("--test it")),
         ),
         (
             "cluster",
@@ -61,7 +87,8 @@ fn suites() -> [Suite; 6] {
         (
             "clients",
             "real HTTP clients under load",
-            Plan::requiring(&[GO, NODE, JAVA, PYTHON, CURL, CHROMIUM]).then(cargo_test("--test clients")),
+            Plan::requiring(&[GO, NODE, JAVA, PYTHON, CURL, CHROMIUM])
+                .then(cargo_test("--test clients")),
         ),
         (
             "oracle",

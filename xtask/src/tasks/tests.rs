@@ -15,7 +15,10 @@ fn commands(line: &str) -> Vec<String> {
 /// The names that the help of a task lists.
 fn choices(task: &str) -> Vec<String> {
     let text = parse(&format!("{task} --help")).unwrap_err().text;
-    text.lines().skip(2).map(|line| line.split_whitespace().next().unwrap().to_owned()).collect()
+    text.lines()
+        .skip(2)
+        .map(|line| line.split_whitespace().next().unwrap().to_owned())
+        .collect()
 }
 
 #[test]
@@ -49,7 +52,10 @@ fn wrong_arguments_are_named() {
         ("test clutser", "unknown name `clutser`"),
         ("test --all acme", "`--all` takes no arguments"),
         ("ci now", "unknown name `now`"),
-        ("fuzz host", "expected the seconds for each target, found `host`"),
+        (
+            "fuzz host",
+            "expected the seconds for each target, found `host`",
+        ),
         ("fuzz 0", "expected the seconds for each target, found `0`"),
         ("fuzz 5 host hots", "unknown target `hots`"),
         ("release --program", "unexpected arguments `--program`"),
@@ -63,21 +69,31 @@ fn wrong_arguments_are_named() {
 fn a_suite_builds_its_tools_and_includes_ignored_tests() {
     assert_eq!(
         commands("test oracle random -- --nocapture"),
-        ["e2e/tools/nginx/build.sh", "cargo test --test oracle -- --include-ignored random --nocapture"]
+        [
+            "e2e/tools/nginx/build.sh",
+            "cargo test --test oracle -- --include-ignored random --nocapture"
+        ]
     );
 }
 
 #[test]
 fn a_crate_is_tested_with_the_features_of_the_workspace() {
     assert_eq!(
-        test::plan(&["compile".to_owned()], &["compile", "canary"]).unwrap().commands(),
+        test::plan(&["compile".to_owned()], &["compile", "canary"])
+            .unwrap()
+            .commands(),
         ["cargo test -p portcullis-compile -p portcullis-features -- --include-ignored canary"]
     );
 }
 
 #[test]
 fn a_filter_requires_only_what_builds_the_tools() {
-    assert!(parse("test it --nocapture").unwrap().required().contains(&ROOT));
+    assert!(
+        parse("test it --nocapture")
+            .unwrap()
+            .required()
+            .contains(&ROOT)
+    );
     assert_eq!(parse("test it acme").unwrap().required(), [GO, MICROMAMBA]);
 }
 
@@ -85,15 +101,33 @@ fn a_filter_requires_only_what_builds_the_tools() {
 fn arguments_reach_the_script() {
     assert_eq!(commands("fuzz 5 host path"), ["fuzz/run.sh 5 host path"]);
     assert_eq!(commands("release --program a"), [".ci/release --program a"]);
-    assert!(commands("bench scale --hosts 9").last().unwrap().ends_with(" --hosts 9"));
+    assert!(
+        commands("bench scale --hosts 9")
+            .last()
+            .unwrap()
+            .ends_with(" --hosts 9")
+    );
 }
 
 #[test]
 fn names_are_unique_and_their_scripts_exist() {
-    for task in ["check", "test", "generate", "e2e", "bench", "build", "ci", "ci --release"] {
+    for task in [
+        "check",
+        "test",
+        "generate",
+        "e2e",
+        "bench",
+        "build",
+        "ci",
+        "ci --release",
+    ] {
         let names = choices(task);
         for name in &names {
-            assert_eq!(names.iter().filter(|other| *other == name).count(), 1, "{task} {name}");
+            assert_eq!(
+                names.iter().filter(|other| *other == name).count(),
+                1,
+                "{task} {name}"
+            );
             for command in commands(&format!("{task} {name}")) {
                 let program = command.split(' ').find(|word| !word.contains('=')).unwrap();
                 assert!(
@@ -109,7 +143,10 @@ fn names_are_unique_and_their_scripts_exist() {
 fn each_suite_in_the_tests_folder_has_a_name() {
     let is_suite = |name: &String| root().join(format!("tests/{name}/main.rs")).exists();
     for suite in names_in("tests").into_iter().filter(is_suite) {
-        assert!(choices("test").contains(&suite), "add {suite} to xtask/src/tasks/test.rs");
+        assert!(
+            choices("test").contains(&suite),
+            "add {suite} to xtask/src/tasks/test.rs"
+        );
     }
 }
 
@@ -117,7 +154,11 @@ fn each_suite_in_the_tests_folder_has_a_name() {
 fn ci_repeats_no_command() {
     let all = commands("ci");
     for command in &all {
-        assert_eq!(all.iter().filter(|other| *other == command).count(), 1, "{command}");
+        assert_eq!(
+            all.iter().filter(|other| *other == command).count(),
+            1,
+            "{command}"
+        );
     }
 }
 
@@ -129,9 +170,13 @@ fn every_end_to_end_suite_runs_whole_before_a_release() {
         let script = format!("e2e/{suite}/run.sh");
         // The argument of a suite selects a part of it, unless it is the program.
         let runs_it = |command: &String| {
-            command.ends_with(&script) || (command.starts_with(&script) && command.ends_with("/portcullis"))
+            command.ends_with(&script)
+                || (command.starts_with(&script) && command.ends_with("/portcullis"))
         };
-        assert!(!root().join(&script).exists() || all.iter().any(runs_it), "{script}");
+        assert!(
+            !root().join(&script).exists() || all.iter().any(runs_it),
+            "{script}"
+        );
     }
 }
 
@@ -139,13 +184,21 @@ fn every_end_to_end_suite_runs_whole_before_a_release() {
 fn ci_runs_the_first_commands_of_the_readme() {
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
     let example = readme.split("```").nth(1).unwrap();
-    let lines: Vec<_> = example.lines().filter_map(|line| line.strip_prefix("cargo")).collect();
+    let lines: Vec<_> = example
+        .lines()
+        .filter_map(|line| line.strip_prefix("cargo"))
+        .collect();
     let stage = commands("ci readme");
 
     assert_eq!(lines.len(), stage.len());
     for (line, command) in lines.iter().zip(stage) {
         let arguments = line.split('#').next().unwrap().trim_end();
-        assert!(command.trim_end_matches(" --no-fail-fast").ends_with(arguments), "{line}");
+        assert!(
+            command
+                .trim_end_matches(" --no-fail-fast")
+                .ends_with(arguments),
+            "{line}"
+        );
     }
 }
 
@@ -156,7 +209,8 @@ fn the_ci_script_installs_what_ci_requires() {
         if let System::Debian(program, packages) = requirement {
             let has = |entry: String| script.contains(&entry);
             assert!(
-                has(format!("[{program}]={packages}")) || has(format!("[{program}]=\"{packages}\"")),
+                has(format!("[{program}]={packages}"))
+                    || has(format!("[{program}]=\"{packages}\"")),
                 "{program}"
             );
         }
@@ -166,7 +220,10 @@ fn the_ci_script_installs_what_ci_requires() {
 #[test]
 fn the_quick_run_is_a_part_of_ci_without_root() {
     let (quick, full) = (commands("ci --quick"), commands("ci"));
-    assert!(quick.starts_with(&commands("check")) && quick.last().unwrap().contains(" test"), "{quick:?}");
+    assert!(
+        quick.starts_with(&commands("check")) && quick.last().unwrap().contains(" test"),
+        "{quick:?}"
+    );
     assert!(quick.iter().all(|command| full.contains(command)));
     assert!(!parse("ci --quick").unwrap().required().contains(&ROOT));
 }

@@ -20,7 +20,9 @@ pub async fn serve(stream: TcpStream) -> Result<()> {
 }
 
 async fn echo(mut body: RecvStream, mut respond: SendResponse<Bytes>) -> Result<()> {
-    let response = Response::builder().header("content-type", "application/grpc").body(())?;
+    let response = Response::builder()
+        .header("content-type", "application/grpc")
+        .body(())?;
     let mut sender = respond.send_response(response, false)?;
     while let Some(chunk) = body.data().await.transpose()? {
         if !chunk.is_empty() {

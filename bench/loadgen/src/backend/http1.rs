@@ -15,7 +15,10 @@ static LARGE_RESPONSE: LazyLock<Vec<u8>> = LazyLock::new(|| response(BINARY, &LA
 static PAGE: LazyLock<Vec<u8>> = LazyLock::new(|| response(browser::RESPONSE_FIELDS, &SMALL));
 
 fn response(fields: &str, body: &[u8]) -> Vec<u8> {
-    let head = format!("HTTP/1.1 200 OK\r\nServer: b\r\n{fields}Content-Length: {}\r\n\r\n", body.len());
+    let head = format!(
+        "HTTP/1.1 200 OK\r\nServer: b\r\n{fields}Content-Length: {}\r\n\r\n",
+        body.len()
+    );
     [head.as_bytes(), body].concat()
 }
 

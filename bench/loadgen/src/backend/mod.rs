@@ -35,13 +35,20 @@ pub async fn run(options: Options) -> Result<()> {
         let handshake = acceptor.accept(stream);
         async { http1::serve(handshake.await?).await }
     })?;
-    println!("{}", serde_json::json!({ "http": http, "grpc": grpc, "tls": tls }));
+    println!(
+        "{}",
+        serde_json::json!({ "http": http, "grpc": grpc, "tls": tls })
+    );
     tokio::io::stdin().read_to_end(&mut Vec::new()).await?;
     Ok(())
 }
 
 /// An error of `serve` closes the connection, so that the client counts a failure.
-fn listen<F>(address: IpAddr, port: u16, serve: impl Fn(TcpStream) -> F + Send + 'static) -> Result<u16>
+fn listen<F>(
+    address: IpAddr,
+    port: u16,
+    serve: impl Fn(TcpStream) -> F + Send + 'static,
+) -> Result<u16>
 where
     F: Future<Output = Result<()>> + Send + 'static,
 {
@@ -52,7 +59,10 @@ where
     let listener = socket.listen(4096)?;
     let port = listener.local_addr()?.port();
     tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await.inspect_err(|error| eprintln!("backend: {error}"))
+        while let Ok((stream, _)) = listener
+            .accept()
+            .await
+            .inspect_err(|error| eprintln!("backend: {error}"))
         {
             tokio::spawn(serve(stream));
         }
@@ -63,5 +73,10 @@ where
 fn acceptor(pem: &Path) -> Result<TlsAcceptor> {
     let chain = CertificateDer::pem_file_iter(pem)?.collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_file(pem)?;
-    Ok(Arc::new(rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?).into())
+    Ok(Arc::new(
+        rustls::ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(chain, key)?,
+    )
+    .into())
 }

@@ -18,7 +18,12 @@ pub struct Grpc {
 
 impl Grpc {
     pub fn new(connection: Http2, messages_per_call: usize) -> Self {
-        Self { connection, messages_per_call, sent: 0, call: None }
+        Self {
+            connection,
+            messages_per_call,
+            sent: 0,
+            call: None,
+        }
     }
 }
 
@@ -43,7 +48,12 @@ impl Client for Grpc {
         if last {
             expect_end(&mut body).await?;
             let trailers = body.trailers().await?.context("no trailers")?;
-            ensure!(trailers.get("grpc-status").is_some_and(|status| status == "0"), "grpc-status not 0");
+            ensure!(
+                trailers
+                    .get("grpc-status")
+                    .is_some_and(|status| status == "0"),
+                "grpc-status not 0"
+            );
         } else {
             self.call = Some((sender, body));
         }

@@ -28,8 +28,12 @@ impl Request {
     }
 
     pub fn of_browser(host: &str) -> Self {
-        let fields = browser::FIELDS.into_iter().chain([("Cookie", browser::COOKIES.as_str())]);
-        let fields: String = fields.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let fields = browser::FIELDS
+            .into_iter()
+            .chain([("Cookie", browser::COOKIES.as_str())]);
+        let fields: String = fields
+            .map(|(name, value)| format!("{name}: {value}\r\n"))
+            .collect();
         Self::new(&format!("GET {}", browser::TARGET), host, &fields, &SMALL)
     }
 
@@ -38,15 +42,24 @@ impl Request {
     }
 
     pub fn upload(host: &str) -> Self {
-        let mut request =
-            Self::new("POST /upload", host, &format!("{AGENT}Content-Length: {}\r\n", LARGE.len()), &SMALL);
+        let mut request = Self::new(
+            "POST /upload",
+            host,
+            &format!("{AGENT}Content-Length: {}\r\n", LARGE.len()),
+            &SMALL,
+        );
         request.bytes.extend_from_slice(&LARGE);
         request
     }
 
     fn new(line: &str, host: &str, fields: &str, response_body: &'static [u8]) -> Self {
         let bytes = format!("{line} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n").into();
-        Self { host: host.to_owned(), bytes, response_body, response_head: Vec::new() }
+        Self {
+            host: host.to_owned(),
+            bytes,
+            response_body,
+            response_head: Vec::new(),
+        }
     }
 
     /// Returns whether the connection stays open.
@@ -57,9 +70,17 @@ impl Request {
         let mut fields = [httparse::EMPTY_HEADER; head::MAX_FIELDS];
         let mut response = httparse::Response::new(&mut fields);
         response.parse(&self.response_head)?;
-        ensure!(response.code == Some(200), "status {}", response.code.unwrap_or_default());
-        let length = head::field(response.headers, "content-length").and_then(|value| value.parse().ok());
-        ensure!(length == Some(self.response_body.len()), "wrong Content-Length");
+        ensure!(
+            response.code == Some(200),
+            "status {}",
+            response.code.unwrap_or_default()
+        );
+        let length =
+            head::field(response.headers, "content-length").and_then(|value| value.parse().ok());
+        ensure!(
+            length == Some(self.response_body.len()),
+            "wrong Content-Length"
+        );
         Expected(self.response_body).read(stream).await?;
         Ok(!head::closes(response.headers))
     }
@@ -73,12 +94,18 @@ pub struct KeepAlive {
 
 impl KeepAlive {
     pub fn new(connector: Connector, request: Request) -> Self {
-        Self { connector, request, stream: None }
+        Self {
+            connector,
+            request,
+            stream: None,
+        }
     }
 
     pub fn is_open(&mut self) -> bool {
         let mut context = task::Context::from_waker(Waker::noop());
-        self.stream.as_mut().is_some_and(|stream| Pin::new(stream).poll_fill_buf(&mut context).is_pending())
+        self.stream
+            .as_mut()
+            .is_some_and(|stream| Pin::new(stream).poll_fill_buf(&mut context).is_pending())
     }
 }
 
@@ -103,7 +130,12 @@ pub struct Handshakes {
 
 impl Handshakes {
     pub fn new(connector: Connector, hosts: usize, resume: bool) -> Self {
-        Self { connector, hosts, resume, expected: HandshakeKind::Full }
+        Self {
+            connector,
+            hosts,
+            resume,
+            expected: HandshakeKind::Full,
+        }
     }
 }
 
@@ -111,11 +143,19 @@ impl Client for Handshakes {
     async fn exchange(&mut self) -> Result<()> {
         let host = hostname(fastrand::usize(..self.hosts));
         let mut stream = self.connector.connect(&host).await?;
-        Request::new("GET /small", &host, &format!("{AGENT}Connection: close\r\n"), &SMALL)
-            .send(&mut stream)
-            .await?;
+        Request::new(
+            "GET /small",
+            &host,
+            &format!("{AGENT}Connection: close\r\n"),
+            &SMALL,
+        )
+        .send(&mut stream)
+        .await?;
         // The server closes first, so that no client port stays in TIME_WAIT. Some omit close_notify.
-        ensure!(stream.fill_buf().await.unwrap_or_default().is_empty(), "data after the response");
+        ensure!(
+            stream.fill_buf().await.unwrap_or_default().is_empty(),
+            "data after the response"
+        );
         ensure!(
             stream.get_ref().1.handshake_kind() == Some(self.expected),
             "handshake not {:?}",

@@ -30,7 +30,11 @@ impl Http2 {
             .await?;
         tokio::spawn(connection);
         let fields = HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_static("loadgen"))]);
-        Ok(Self { sender, uri: format!("https://{host}{path}").parse()?, fields })
+        Ok(Self {
+            sender,
+            uri: format!("https://{host}{path}").parse()?,
+            fields,
+        })
     }
 
     /// Like Chrome, sends each cookie in its own field.
@@ -42,7 +46,10 @@ impl Http2 {
         for cookie in browser::COOKIES.split("; ") {
             fields.append(COOKIE, cookie.parse()?);
         }
-        Ok(Self { fields, ..Self::connect(connector, host, browser::TARGET).await? })
+        Ok(Self {
+            fields,
+            ..Self::connect(connector, host, browser::TARGET).await?
+        })
     }
 
     pub async fn send(

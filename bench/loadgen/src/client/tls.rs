@@ -40,7 +40,11 @@ impl Connector {
             KeyExchange::X25519 | KeyExchange::Resumed => vec![kx_group::X25519],
         };
         provider.cipher_suites = vec![cipher_suite::TLS13_AES_128_GCM_SHA256];
-        let verifier = AnyCertificate(provider.signature_verification_algorithms.supported_schemes());
+        let verifier = AnyCertificate(
+            provider
+                .signature_verification_algorithms
+                .supported_schemes(),
+        );
         let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
@@ -65,7 +69,9 @@ impl Connector {
             socket.bind((source, 0).into())?;
         }
         let stream = BufReader::with_capacity(self.read_buffer, socket.connect(self.server).await?);
-        Ok(TlsConnector::from(self.config.clone()).connect(host.to_owned().try_into()?, stream).await?)
+        Ok(TlsConnector::from(self.config.clone())
+            .connect(host.to_owned().try_into()?, stream)
+            .await?)
     }
 }
 

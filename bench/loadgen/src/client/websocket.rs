@@ -21,7 +21,11 @@ impl WebSocket {
         stream.flush().await?;
         let mut response = Vec::new();
         head::read(&mut stream, &mut response).await?;
-        ensure!(response.starts_with(b"HTTP/1.1 101"), "upgrade refused: {}", response.escape_ascii());
+        ensure!(
+            response.starts_with(b"HTTP/1.1 101"),
+            "upgrade refused: {}",
+            response.escape_ascii()
+        );
         Ok(Self(stream))
     }
 }

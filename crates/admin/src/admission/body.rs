@@ -34,14 +34,23 @@ impl Bodies {
 
     /// Stops reading a large body until there is room for all of it.
     pub async fn read(&self, body: impl Body<Data = Bytes>) -> Result<ReadBody<'_>, BodyError> {
-        let declared = body.size_hint().upper().and_then(|size| usize::try_from(size).ok());
+        let declared = body
+            .size_hint()
+            .upper()
+            .and_then(|size| usize::try_from(size).ok());
         let limit = declared.map_or(MAX_SIZE, |size| size.min(MAX_SIZE));
-        let (mut body, mut bytes, mut share) = (pin!(body), Vec::with_capacity(limit.min(SMALL)), None);
+        let (mut body, mut bytes, mut share) =
+            (pin!(body), Vec::with_capacity(limit.min(SMALL)), None);
         loop {
             let data = match body.frame().await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
                 Some(Err(_)) => return Err(BodyError::Incomplete),
-                None => return Ok(ReadBody { bytes, _share: share }),
+                None => {
+                    return Ok(ReadBody {
+                        bytes,
+                        _share: share,
+                    });
+                }
             };
             let length = bytes.len() + data.len();
             if length > limit {
@@ -66,7 +75,11 @@ mod tests {
     #[test]
     fn large_bodies_share_one_limit_and_small_ones_never_wait() {
         let bodies = Bodies::new();
-        let read = |size: usize| bodies.read(Full::new(Bytes::from(vec![0; size]))).now_or_never();
+        let read = |size: usize| {
+            bodies
+                .read(Full::new(Bytes::from(vec![0; size])))
+                .now_or_never()
+        };
         let mut large: Vec<_> = (0..4).map(|_| read(MAX_SIZE).unwrap().unwrap()).collect();
         assert!(read(SMALL + 1).is_none());
         assert_eq!(read(SMALL).unwrap().unwrap().bytes.len(), SMALL);

@@ -42,7 +42,13 @@ impl CertificateFiles {
     pub fn new(settings: &Settings) -> Option<Self> {
         let certificate = settings.validating_webhook_certificate.clone()?;
         let key = settings.validating_webhook_key.clone()?;
-        Some(Self { certificate, key, known: Vec::new(), tls: None, logged: None })
+        Some(Self {
+            certificate,
+            key,
+            known: Vec::new(),
+            tls: None,
+            logged: None,
+        })
     }
 
     /// Waits until the files have a usable certificate.
@@ -72,7 +78,9 @@ impl CertificateFiles {
             Err(error) => {
                 let message = error.to_string();
                 if self.logged.as_ref() != Some(&message) {
-                    tracing::warn!("cannot load the certificate of the admission webhook: {message}");
+                    tracing::warn!(
+                        "cannot load the certificate of the admission webhook: {message}"
+                    );
                     self.logged = Some(message);
                 }
                 RETRY
@@ -87,8 +95,8 @@ impl CertificateFiles {
         }
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
         let chain = chain.ok().filter(|chain| !chain.is_empty());
-        let chain =
-            chain.ok_or_else(|| CertificateFilesError::Pem(self.certificate.clone(), "certificate"))?;
+        let chain = chain
+            .ok_or_else(|| CertificateFilesError::Pem(self.certificate.clone(), "certificate"))?;
         let key = Zeroizing::new(read(&self.key).await?);
         // The parser's error may quote a line of the key.
         let key = PrivateKeyDer::from_pem_slice(&key);
@@ -104,7 +112,9 @@ impl CertificateFiles {
 }
 
 async fn read(file: &Path) -> Result<Vec<u8>, CertificateFilesError> {
-    tokio::fs::read(file).await.map_err(|error| CertificateFilesError::Read(file.to_owned(), error))
+    tokio::fs::read(file)
+        .await
+        .map_err(|error| CertificateFilesError::Read(file.to_owned(), error))
 }
 
 #[cfg(test)]
@@ -126,7 +136,10 @@ mod tests {
             ..Settings::default()
         };
         let mut certificate_files = CertificateFiles::new(&settings).unwrap();
-        assert!(matches!(certificate_files.refresh().await, Err(CertificateFilesError::Read(..))));
+        assert!(matches!(
+            certificate_files.refresh().await,
+            Err(CertificateFilesError::Read(..))
+        ));
         write();
         let mut tls = certificate_files.first().await;
         assert_eq!(certificate_files.turn().await, REREAD);

@@ -13,7 +13,9 @@ use portcullis_compile::{Compiled, compile, is_served};
 use portcullis_settings::Settings;
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_store::ingress::translate;
-use portcullis_store::objects::{Decoded, Diagnostics, Element, Ingress, Kind, Object, Secret, entries};
+use portcullis_store::objects::{
+    Decoded, Diagnostics, Element, Ingress, Kind, Object, Secret, entries,
+};
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Changes, Store, shared_variables};
 
@@ -57,15 +59,28 @@ impl Candidate {
     /// Moves the objects out of `review`. `None` if there is nothing to judge.
     pub fn take(review: &mut Review<'_>, annotation_options: &AnnotationOptions) -> Option<Self> {
         if review.kind == Kind::Secret {
-            return secrets::decode(&review.candidate.take()?).map(|secret| Self::Secret(secret.into()));
+            return secrets::decode(&review.candidate.take()?)
+                .map(|secret| Self::Secret(secret.into()));
         }
-        let decoding_before = review.before.take().map(|before| decode(&before).1).unwrap_or_default();
+        let decoding_before = review
+            .before
+            .take()
+            .map(|before| decode(&before).1)
+            .unwrap_or_default();
         let (ingress, decoding) = decode(&review.candidate.take()?);
         // Without a decoded class, the Ingress could belong to another controller.
         let ingress = ingress?;
         let routes = translate(&ingress, annotation_options);
         let source = shared_variables::are_read_by(&ingress).then(|| ingress.into());
-        Some(Self::Ingress(IngressCandidate { routes, source, decoding, decoding_before }.into()))
+        Some(Self::Ingress(
+            IngressCandidate {
+                routes,
+                source,
+                decoding,
+                decoding_before,
+            }
+            .into(),
+        ))
     }
 }
 
@@ -88,13 +103,20 @@ pub fn judge(
 }
 
 fn judge_ingress(
-    IngressCandidate { routes, source, decoding, decoding_before }: IngressCandidate,
+    IngressCandidate {
+        routes,
+        source,
+        decoding,
+        decoding_before,
+    }: IngressCandidate,
     store: &mut Store,
     compiled: &Compiled,
     settings: &Arc<Settings>,
     now: i64,
 ) -> AdmissionDecision {
-    if !is_watched(store, settings, &routes.name().namespace) || !is_served(store, settings, &routes) {
+    if !is_watched(store, settings, &routes.name().namespace)
+        || !is_served(store, settings, &routes)
+    {
         return AdmissionDecision::default();
     }
     let routes = source.map_or(routes, |ingress| store.translate(&ingress));
@@ -105,13 +127,18 @@ fn judge_ingress(
 
     let introduced = next.report.new_since(&compiled.report);
     let is_ours = |diagnostic: &Diagnostic| diagnostic.object.as_ref() == Some(&about);
-    let conflicts = introduced.iter().copied().filter(|diagnostic| CONFLICTS.contains(&diagnostic.reason));
-    let invalid = introduced.iter().copied().filter(|diagnostic| {
-        is_ours(diagnostic) && diagnostic.severity == Severity::Error && INVALID.contains(&diagnostic.reason)
-    });
-    let undecodable = decoding
+    let conflicts = introduced
         .iter()
-        .filter(|diagnostic| diagnostic.severity == Severity::Error && !decoding_before.contains(diagnostic));
+        .copied()
+        .filter(|diagnostic| CONFLICTS.contains(&diagnostic.reason));
+    let invalid = introduced.iter().copied().filter(|diagnostic| {
+        is_ours(diagnostic)
+            && diagnostic.severity == Severity::Error
+            && INVALID.contains(&diagnostic.reason)
+    });
+    let undecodable = decoding.iter().filter(|diagnostic| {
+        diagnostic.severity == Severity::Error && !decoding_before.contains(diagnostic)
+    });
     let mut refused: Vec<&Diagnostic> = conflicts.chain(invalid).chain(undecodable).collect();
     refused.sort();
     refused.dedup();
@@ -119,21 +146,34 @@ fn judge_ingress(
     let known = decoding.iter().chain(next.report.all());
     let mut warned: Vec<&Diagnostic> = known
         .filter(|diagnostic| {
-            is_ours(diagnostic) && diagnostic.severity > Severity::Info && !refused.contains(diagnostic)
+            is_ours(diagnostic)
+                && diagnostic.severity > Severity::Info
+                && !refused.contains(diagnostic)
         })
         .collect();
     warned.sort();
     warned.dedup();
     AdmissionDecision {
-        refusals: refused.into_iter().map(|diagnostic| sentence(diagnostic, &about)).collect(),
-        warnings: warned.into_iter().map(|diagnostic| sentence(diagnostic, &about)).collect(),
+        refusals: refused
+            .into_iter()
+            .map(|diagnostic| sentence(diagnostic, &about))
+            .collect(),
+        warnings: warned
+            .into_iter()
+            .map(|diagnostic| sentence(diagnostic, &about))
+            .collect(),
     }
 }
 
 /// `None` if nothing in the Ingress is usable.
 fn decode(element: &Element<'_>) -> (Option<Ingress>, Vec<Diagnostic>) {
     let mut diagnostics = Diagnostics::new();
-    let ingress = match Object::decode(API_VERSION, Kind::Ingress.as_str(), element, &mut diagnostics) {
+    let ingress = match Object::decode(
+        API_VERSION,
+        Kind::Ingress.as_str(),
+        element,
+        &mut diagnostics,
+    ) {
         Decoded::Object(Object::Ingress(ingress)) => Some(ingress),
         _ => entries::excess(Kind::Ingress, element).and_then(|_| Ingress::without_rules(element)),
     };
@@ -152,7 +192,11 @@ fn sentence(diagnostic: &Diagnostic, about: &ObjectRef) -> String {
         "" => String::new(),
         field => format!("{field}: "),
     };
-    let end = if diagnostic.message.ends_with('.') { "" } else { "." };
+    let end = if diagnostic.message.ends_with('.') {
+        ""
+    } else {
+        "."
+    };
     match &diagnostic.object {
         Some(object) if object != about => {
             format!(

@@ -17,7 +17,10 @@ pub(super) const CONNECTIONS: usize = 64;
 /// Limits what the kernel holds of a body that waits to be read.
 const RECEIVE_BUFFER: usize = 128 << 10;
 const HANDSHAKE: Duration = Duration::from_secs(5);
-const TIMEOUTS: Timeouts = Timeouts { header: Duration::from_secs(90), lifetime: None };
+const TIMEOUTS: Timeouts = Timeouts {
+    header: Duration::from_secs(90),
+    lifetime: None,
+};
 
 /// Returns when the port has drained.
 pub async fn serve<F>(
@@ -28,7 +31,12 @@ pub async fn serve<F>(
 ) where
     F: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
-    let port = ControlPort { listener, name: "webhook", max_connections: CONNECTIONS, stop };
+    let port = ControlPort {
+        listener,
+        name: "webhook",
+        max_connections: CONNECTIONS,
+        stop,
+    };
     port.serve(|stream, stop| {
         let _ = rustix::net::sockopt::set_socket_recv_buffer_size(&stream, RECEIVE_BUFFER);
         let (tls, answer) = (tls.borrow().clone(), answer.clone());

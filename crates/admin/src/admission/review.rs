@@ -84,11 +84,15 @@ impl<'a> Review<'a> {
             namespace: String,
         }
         let namespace = serde_json::from_slice(text).map(|it: Envelope| it.request.namespace);
-        namespace.ok().filter(|namespace| namespace.len() <= MAX_NAME_LENGTH).unwrap_or_default()
+        namespace
+            .ok()
+            .filter(|namespace| namespace.len() <= MAX_NAME_LENGTH)
+            .unwrap_or_default()
     }
 
     pub fn parse(text: &'a [u8]) -> Result<Self, ReviewError> {
-        let envelope: Envelope = serde_json::from_slice(text).map_err(|_| ReviewError::Malformed)?;
+        let envelope: Envelope =
+            serde_json::from_slice(text).map_err(|_| ReviewError::Malformed)?;
         if (&*envelope.api_version, &*envelope.kind) != ("admission.k8s.io/v1", "AdmissionReview") {
             return Err(ReviewError::Version);
         }
@@ -96,15 +100,20 @@ impl<'a> Review<'a> {
         if request.uid.len() > MAX_NAME_LENGTH {
             return Err(ReviewError::Malformed);
         }
-        let GroupVersionKind { group, version, kind } = &request.kind;
+        let GroupVersionKind {
+            group,
+            version,
+            kind,
+        } = &request.kind;
         let kind = match (group.as_str(), version.as_str(), kind.as_str()) {
             ("networking.k8s.io", "v1", "Ingress") => Some(Kind::Ingress),
             ("", "v1", "Secret") => Some(Kind::Secret),
             _ => None,
         };
         let ours = kind.is_some() && matches!(&*request.operation, "CREATE" | "UPDATE");
-        let present =
-            |element: Option<Element<'a>>| element.filter(|element| ours && *element != Element::Null);
+        let present = |element: Option<Element<'a>>| {
+            element.filter(|element| ours && *element != Element::Null)
+        };
         Ok(Self {
             uid: request.uid,
             kind: kind.unwrap_or(Kind::Ingress),
@@ -120,15 +129,21 @@ impl<'a> Review<'a> {
             response["status"] = json!({ "code": 422, "reason": "Invalid", "message": message });
         }
         let warnings = decision.warnings.iter().take(MAX_WARNINGS);
-        let mut warnings: Vec<_> = warnings.map(|warning| shortened(warning, MAX_WARNING_LENGTH)).collect();
-        if let Some(more) = decision.warnings.len().checked_sub(MAX_WARNINGS).filter(|more| *more > 0) {
+        let mut warnings: Vec<_> = warnings
+            .map(|warning| shortened(warning, MAX_WARNING_LENGTH))
+            .collect();
+        if let Some(more) = decision
+            .warnings
+            .len()
+            .checked_sub(MAX_WARNINGS)
+            .filter(|more| *more > 0)
+        {
             warnings.push(format!("{more} more warnings are not shown"));
         }
         if !warnings.is_empty() {
             response["warnings"] = warnings.into_iter().map(Value::from).collect();
         }
-        let review =
-            json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response });
+        let review = json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response });
         review.to_string()
     }
 }
@@ -173,11 +188,14 @@ mod tests {
         assert_eq!(has_candidate(review("UPDATE", "Ingress")), Ok(true));
         assert_eq!(has_candidate(review("DELETE", "Ingress")), Ok(false));
         assert_eq!(has_candidate(review("CREATE", "Service")), Ok(false));
-        let old = review("CREATE", "Ingress")
-            .replace("k8s.io/v1\",\"kind\":\"Adm", "k8s.io/v1beta1\",\"kind\":\"Adm");
+        let old = review("CREATE", "Ingress").replace(
+            "k8s.io/v1\",\"kind\":\"Adm",
+            "k8s.io/v1beta1\",\"kind\":\"Adm",
+        );
         assert_eq!(has_candidate(old), Err(ReviewError::Version));
         assert_eq!(has_candidate("{".into()), Err(ReviewError::Malformed));
-        let long_uid = review("CREATE", "Ingress").replace("\"7\"", &format!("\"{}\"", "7".repeat(257)));
+        let long_uid =
+            review("CREATE", "Ingress").replace("\"7\"", &format!("\"{}\"", "7".repeat(257)));
         assert_eq!(has_candidate(long_uid), Err(ReviewError::Malformed));
         let empty = r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview"}"#;
         assert_eq!(has_candidate(empty.into()), Err(ReviewError::NoRequest));
@@ -187,7 +205,10 @@ mod tests {
     fn the_answer_carries_the_uid_and_says_why() {
         let fine = answered(&AdmissionDecision::default());
         assert_eq!(fine["response"], json!({ "uid": "7", "allowed": true }));
-        let decision = AdmissionDecision { refusals: vec!["No.".into()], warnings: vec!["Hm.".into()] };
+        let decision = AdmissionDecision {
+            refusals: vec!["No.".into()],
+            warnings: vec!["Hm.".into()],
+        };
         let refused = answered(&decision);
         assert_eq!(refused["response"]["allowed"], false);
         assert_eq!(refused["response"]["status"]["message"], "No.");
@@ -196,11 +217,17 @@ mod tests {
 
     #[test]
     fn warnings_keep_to_the_limits_of_the_api_server() {
-        let decision = AdmissionDecision { refusals: Vec::new(), warnings: vec!["ü".repeat(1000); 20] };
+        let decision = AdmissionDecision {
+            refusals: Vec::new(),
+            warnings: vec!["ü".repeat(1000); 20],
+        };
         let answer = answered(&decision);
         let warnings = answer["response"]["warnings"].as_array().unwrap();
         assert_eq!(warnings.len(), MAX_WARNINGS + 1);
-        assert_eq!(warnings[0].as_str().unwrap().chars().count(), MAX_WARNING_LENGTH);
+        assert_eq!(
+            warnings[0].as_str().unwrap().chars().count(),
+            MAX_WARNING_LENGTH
+        );
         assert_eq!(warnings[MAX_WARNINGS], "8 more warnings are not shown");
     }
 }

@@ -35,40 +35,64 @@ pub(super) struct Service {
 }
 
 impl Service {
-    pub fn new(annotation_options: AnnotationOptions, reviews: mpsc::Sender<ReviewRequest>) -> Self {
-        Self { annotation_options, bodies: Bodies::new(), turns: FairSlots::new(1, 1, MAX_WAITING), reviews }
+    pub fn new(
+        annotation_options: AnnotationOptions,
+        reviews: mpsc::Sender<ReviewRequest>,
+    ) -> Self {
+        Self {
+            annotation_options,
+            bodies: Bodies::new(),
+            turns: FairSlots::new(1, 1, MAX_WAITING),
+            reviews,
+        }
     }
 
     /// For any status other than 200, the failure policy of the API server applies.
     pub async fn answer(&self, request: Request<impl Body<Data = Bytes>>) -> Answer {
         if ![PATH, PATH_OF_SECRETS].contains(&request.uri().path()) {
-            return text(StatusCode::NOT_FOUND, format!("not found: the webhook is at {PATH}"));
+            return text(
+                StatusCode::NOT_FOUND,
+                format!("not found: the webhook is at {PATH}"),
+            );
         }
         if request.method() != Method::POST {
             let mut answer = text(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "method not allowed: send the AdmissionReview with POST",
             );
-            answer.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+            answer
+                .headers_mut()
+                .insert(ALLOW, HeaderValue::from_static("POST"));
             return answer;
         }
-        timeout(DEADLINE, self.review(request.into_body())).await.unwrap_or_else(|_| {
-            text(StatusCode::SERVICE_UNAVAILABLE, "timeout: the gateway did not finish the review within 5 s")
-        })
+        timeout(DEADLINE, self.review(request.into_body()))
+            .await
+            .unwrap_or_else(|_| {
+                text(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "timeout: the gateway did not finish the review within 5 s",
+                )
+            })
     }
 
     async fn review(&self, body: impl Body<Data = Bytes>) -> Answer {
         let body = match self.bodies.read(body).await {
             Ok(body) => body,
             Err(BodyError::TooLarge) => {
-                return text(StatusCode::PAYLOAD_TOO_LARGE, "the AdmissionReview is larger than 3 MiB");
+                return text(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    "the AdmissionReview is larger than 3 MiB",
+                );
             }
             Err(BodyError::Incomplete) => {
                 return text(StatusCode::BAD_REQUEST, "the request body is incomplete");
             }
         };
         let Some(turn) = self.turns.acquire(Review::namespace(&body.bytes)).await else {
-            return text(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent reviews");
+            return text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "too many concurrent reviews",
+            );
         };
         let mut review = match Review::parse(&body.bytes) {
             Ok(review) => review,
@@ -78,18 +102,38 @@ impl Service {
         if let Some(candidate) = Candidate::take(&mut review, &self.annotation_options) {
             let (sender, decided) = oneshot::channel();
             // If the control loop has ended, `sender` is dropped.
-            let _ = self.reviews.send(ReviewRequest { candidate, decision: sender, turn }).await;
+            let _ = self
+                .reviews
+                .send(ReviewRequest {
+                    candidate,
+                    decision: sender,
+                    turn,
+                })
+                .await;
             match decided.await {
                 Ok(decided) => decision = decided,
-                Err(_) => return text(StatusCode::SERVICE_UNAVAILABLE, "the gateway is shutting down"),
+                Err(_) => {
+                    return text(
+                        StatusCode::SERVICE_UNAVAILABLE,
+                        "the gateway is shutting down",
+                    );
+                }
             }
         }
-        response(StatusCode::OK, "application/json", Full::from(review.answer(&decision)))
+        response(
+            StatusCode::OK,
+            "application/json",
+            Full::from(review.answer(&decision)),
+        )
     }
 }
 
 fn text(status: StatusCode, message: impl Into<String>) -> Answer {
-    response(status, "text/plain; charset=utf-8", Full::from(message.into() + "\n"))
+    response(
+        status,
+        "text/plain; charset=utf-8",
+        Full::from(message.into() + "\n"),
+    )
 }
 
 #[cfg(test)]
@@ -106,8 +150,7 @@ mod tests {
             "kind": { "group": "networking.k8s.io", "version": "v1", "kind": "Ingress" },
             "object": { "metadata": { "namespace": namespace, "name": "web" }, "spec": { "rules": [{ "host": "a.test" }] } },
         });
-        let review =
-            json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
+        let review = json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
         review.to_string().into()
     }
 
@@ -116,21 +159,39 @@ mod tests {
         let (sender, mut reviews) = review_channel();
         let service = Service::new(AnnotationOptions::default(), sender);
         let namespaces = ["flood"; CONNECTIONS - 1].into_iter().chain(["shop"]);
-        let mut open: Vec<_> = namespaces.map(|it| Box::pin(service.review(body(it)))).collect();
+        let mut open: Vec<_> = namespaces
+            .map(|it| Box::pin(service.review(body(it))))
+            .collect();
         let (mut judged, mut statuses) = (Vec::new(), Vec::new());
         while !open.is_empty() {
-            open.retain_mut(|review| review.now_or_never().map(|it| statuses.push(it.status())).is_none());
+            open.retain_mut(|review| {
+                review
+                    .now_or_never()
+                    .map(|it| statuses.push(it.status()))
+                    .is_none()
+            });
             if let Ok(request) = reviews.try_recv() {
                 open.retain_mut(|review| {
-                    review.now_or_never().map(|it| statuses.push(it.status())).is_none()
+                    review
+                        .now_or_never()
+                        .map(|it| statuses.push(it.status()))
+                        .is_none()
                 });
                 assert!(reviews.is_empty());
-                let Candidate::Ingress(candidate) = &request.candidate else { panic!("no Ingress") };
+                let Candidate::Ingress(candidate) = &request.candidate else {
+                    panic!("no Ingress")
+                };
                 judged.push(candidate.routes.name().namespace.to_string());
                 request.decision.send(AdmissionDecision::default()).unwrap();
             }
         }
         assert_eq!(judged[..4], ["flood", "flood", "shop", "flood"]);
-        assert_eq!(statuses.iter().filter(|status| **status == StatusCode::OK).count(), 1 + MAX_WAITING);
+        assert_eq!(
+            statuses
+                .iter()
+                .filter(|status| **status == StatusCode::OK)
+                .count(),
+            1 + MAX_WAITING
+        );
     }
 }

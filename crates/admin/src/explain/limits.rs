@@ -6,18 +6,30 @@ use crate::monitor::problem::plural;
 
 /// One text for each rate that does more than count addresses on this replica.
 pub fn describe(limits: &Limits, has_server: bool) -> impl Iterator<Item = String> {
-    let rates = limits.rates().filter(|limit| limit.is_shared || *limit.key != LimitKey::Address);
-    rates.map(move |RateLimit { kind, key, is_shared, .. }| {
-        let effect = match limits.global.as_ref().filter(|_| kind == LimitKind::Global) {
-            Some(global) => format!(
-                "allows {} in {} s",
-                plural(global.requests.get() as usize, "request"),
-                global.window.as_secs_f64()
-            ),
-            None => "counts".into(),
-        };
-        let replicas =
-            if is_shared && has_server { "All replicas count together" } else { "Each replica counts alone" };
-        format!("{} {effect} for each {key}. {replicas}.", kind.annotation())
-    })
+    let rates = limits
+        .rates()
+        .filter(|limit| limit.is_shared || *limit.key != LimitKey::Address);
+    rates.map(
+        move |RateLimit {
+                  kind,
+                  key,
+                  is_shared,
+                  ..
+              }| {
+            let effect = match limits.global.as_ref().filter(|_| kind == LimitKind::Global) {
+                Some(global) => format!(
+                    "allows {} in {} s",
+                    plural(global.requests.get() as usize, "request"),
+                    global.window.as_secs_f64()
+                ),
+                None => "counts".into(),
+            };
+            let replicas = if is_shared && has_server {
+                "All replicas count together"
+            } else {
+                "Each replica counts alone"
+            };
+            format!("{} {effect} for each {key}. {replicas}.", kind.annotation())
+        },
+    )
 }

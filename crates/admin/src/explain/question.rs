@@ -29,27 +29,45 @@ pub struct Question {
 impl Question {
     pub fn new(query: &Query) -> Result<Self, Rejection> {
         let url = query.required("url")?;
-        let invalid = || Rejection::invalid("url", url, "a URL such as https://shop.example.com/cart");
+        let invalid =
+            || Rejection::invalid("url", url, "a URL such as https://shop.example.com/cart");
         let mut question = Self::of_url(url.trim()).ok_or_else(invalid)?;
-        question.client = query.parse("client", "an IP address")?.unwrap_or(question.client);
-        *question.request.method_mut() = query.parse("method", "a method such as POST")?.unwrap_or_default();
+        question.client = query
+            .parse("client", "an IP address")?
+            .unwrap_or(question.client);
+        *question.request.method_mut() = query
+            .parse("method", "a method such as POST")?
+            .unwrap_or_default();
         let headers = question.request.headers_mut();
         for line in query.all("header") {
             let (name, value) =
                 header(line).ok_or_else(|| Rejection::invalid("header", line, "NAME: VALUE"))?;
             headers.append(name, value);
         }
-        headers.entry(USER_AGENT).or_insert(HeaderValue::from_static("Mozilla/5.0"));
+        headers
+            .entry(USER_AGENT)
+            .or_insert(HeaderValue::from_static("Mozilla/5.0"));
         Ok(question)
     }
 
     fn of_url(url: &str) -> Option<Self> {
-        let has_scheme = url.split_once("://").is_some_and(|(scheme, _)| !scheme.contains(['/', '?', '#']));
+        let has_scheme = url
+            .split_once("://")
+            .is_some_and(|(scheme, _)| !scheme.contains(['/', '?', '#']));
         let scheme = if has_scheme { "" } else { "https://" };
-        let uri: Uri = format!("{scheme}{}", utf8_percent_encode(url, ENCODED)).parse().ok()?;
-        let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
-        let (is_tls, authority) = (scheme == "https", uri.authority()?.as_str().rsplit('@').next()?);
-        let target = uri.query().map_or(uri.path().to_owned(), |query| format!("{}?{query}", uri.path()));
+        let uri: Uri = format!("{scheme}{}", utf8_percent_encode(url, ENCODED))
+            .parse()
+            .ok()?;
+        let scheme = uri
+            .scheme_str()
+            .filter(|scheme| matches!(*scheme, "http" | "https"))?;
+        let (is_tls, authority) = (
+            scheme == "https",
+            uri.authority()?.as_str().rsplit('@').next()?,
+        );
+        let target = uri.query().map_or(uri.path().to_owned(), |query| {
+            format!("{}?{query}", uri.path())
+        });
         Some(Self {
             url: format!("{scheme}://{authority}{target}"),
             is_tls,
@@ -62,29 +80,38 @@ impl Question {
 
     /// Whether the port is the shared one of the other scheme, and no Gateway has it for this one.
     pub fn has_wrong_scheme(&self, snapshot: &Snapshot) -> bool {
-        let other = if self.is_tls { snapshot.settings.http_port } else { snapshot.settings.https_port };
+        let other = if self.is_tls {
+            snapshot.settings.http_port
+        } else {
+            snapshot.settings.https_port
+        };
         self.port == other && !matches!(self.site(snapshot), SiteKey::Own(_))
     }
 
     /// DNS decides which address a client connects to. Without it, the best guess is the site with the most specific
     /// host. The shared ports always count, because load balancers map other ports to them.
     pub fn site(&self, snapshot: &Snapshot) -> SiteKey {
-        let shared = if self.is_tls { SiteKey::Https } else { SiteKey::Http };
+        let shared = if self.is_tls {
+            SiteKey::Https
+        } else {
+            SiteKey::Http
+        };
         let own = snapshot.gateways.0.iter().filter_map(|(key, site)| {
             let has_port = matches!(key, SiteKey::Own(address) if address.port() == self.port);
             (has_port && site.is_tls == self.is_tls).then_some(*key)
         });
-        let rank = |site: &SiteKey| match (site, snapshot.host_pattern(*site, Some(self.host.as_str()))) {
-            (SiteKey::Own(address), _)
-                if self.host.as_str().trim_matches(['[', ']']).parse() == Ok(address.ip()) =>
-            {
-                0
-            }
-            (_, Some(HostPattern::Exact(_))) => 1,
-            (_, Some(HostPattern::Wildcard(_))) => 2,
-            (_, Some(HostPattern::Any)) => 3,
-            (_, None) => 4,
-        };
+        let rank =
+            |site: &SiteKey| match (site, snapshot.host_pattern(*site, Some(self.host.as_str()))) {
+                (SiteKey::Own(address), _)
+                    if self.host.as_str().trim_matches(['[', ']']).parse() == Ok(address.ip()) =>
+                {
+                    0
+                }
+                (_, Some(HostPattern::Exact(_))) => 1,
+                (_, Some(HostPattern::Wildcard(_))) => 2,
+                (_, Some(HostPattern::Any)) => 3,
+                (_, None) => 4,
+            };
         own.chain([shared]).min_by_key(rank).unwrap_or(shared)
     }
 }
@@ -104,12 +131,23 @@ mod tests {
     fn urls_are_read_as_browsers_read_them() {
         for (pasted, url) in [
             ("shop.example", Some("https://shop.example/")),
-            ("shop.example/a b?to=http://c#top", Some("https://shop.example/a%20b?to=http://c")),
-            ("HTTP://user:password@shop.example:8080?a", Some("http://shop.example:8080/?a")),
+            (
+                "shop.example/a b?to=http://c#top",
+                Some("https://shop.example/a%20b?to=http://c"),
+            ),
+            (
+                "HTTP://user:password@shop.example:8080?a",
+                Some("http://shop.example:8080/?a"),
+            ),
             ("ftp://shop.example", None),
             ("/cart", None),
         ] {
-            assert_eq!(Question::of_url(pasted).map(|question| question.url).as_deref(), url);
+            assert_eq!(
+                Question::of_url(pasted)
+                    .map(|question| question.url)
+                    .as_deref(),
+                url
+            );
         }
     }
 

@@ -75,17 +75,36 @@ impl<'a> Steps<'a> {
         host: Option<&HostPattern>,
         listener: Option<&'a Listener>,
     ) -> Self {
-        let (verdict, checks) =
-            (host.and_then(|host| survey.find(host)), Checks::new(&survey.configuration, survey.at));
-        Self { is_relayed: false, list: Vec::new(), question, survey, verdict, listener, checks }
+        let (verdict, checks) = (
+            host.and_then(|host| survey.find(host)),
+            Checks::new(&survey.configuration, survey.at),
+        );
+        Self {
+            is_relayed: false,
+            list: Vec::new(),
+            question,
+            survey,
+            verdict,
+            listener,
+            checks,
+        }
     }
 
     pub fn wrong_scheme(&mut self) -> Option<StatusCode> {
-        let (settings, host) = (&self.survey.configuration.snapshot.settings, &self.question.host);
+        let (settings, host) = (
+            &self.survey.configuration.snapshot.settings,
+            &self.question.host,
+        );
         let (cause, status) = if self.question.is_tls {
-            ("The handshake fails, because this port is for plain HTTP", None)
+            (
+                "The handshake fails, because this port is for plain HTTP",
+                None,
+            )
         } else {
-            ("400 Bad Request. This port is for HTTPS", Some(StatusCode::BAD_REQUEST))
+            (
+                "400 Bad Request. This port is for HTTPS",
+                Some(StatusCode::BAD_REQUEST),
+            )
         };
         self.add(
             Stage::Response,
@@ -99,29 +118,47 @@ impl<'a> Steps<'a> {
         let name = HostPattern::Exact(self.question.host.clone());
         match (error, self.listener) {
             (HandshakeError::UnrecognizedName, Some(_)) => {
-                self.add_problem(Stage::Tls, self.checks.certificate(&name, None, self.listener).problem);
+                self.add_problem(
+                    Stage::Tls,
+                    self.checks.certificate(&name, None, self.listener).problem,
+                );
             }
-            _ => self.add(Stage::Tls, State::Fails, format!("The gateway has no route for {name}.")),
+            _ => self.add(
+                Stage::Tls,
+                State::Fails,
+                format!("The gateway has no route for {name}."),
+            ),
         }
-        self.add(Stage::Response, State::Fails, "The gateway rejects the TLS handshake.");
+        self.add(
+            Stage::Response,
+            State::Fails,
+            "The gateway rejects the TLS handshake.",
+        );
     }
 
     pub fn handshake(&mut self, certificate: Option<&Arc<Certificate>>) {
         let Some(certificate) = certificate else {
             if self.question.is_tls {
-                self.add(Stage::Tls, State::Works, "The backend terminates TLS (passthrough).");
+                self.add(
+                    Stage::Tls,
+                    State::Works,
+                    "The backend terminates TLS (passthrough).",
+                );
             }
             return;
         };
         let name = HostPattern::Exact(self.question.host.clone());
-        let mut tls = self.checks.certificate(&name, Some(certificate), self.listener);
+        let mut tls = self
+            .checks
+            .certificate(&name, Some(certificate), self.listener);
         // Diagnostics belong to the configured host, which can be a wildcard.
         // A client with other key types can get another certificate.
         let is_worse = |host: TlsState| {
             tls.state == TlsState::Valid && matches!(host, TlsState::Revoked | TlsState::Expired)
         };
-        if let Some(verdict) =
-            self.verdict.filter(|it| it.tls == tls.state && it.tls != TlsState::Valid || is_worse(it.tls))
+        if let Some(verdict) = self
+            .verdict
+            .filter(|it| it.tls == tls.state && it.tls != TlsState::Valid || is_worse(it.tls))
         {
             tls = self.checks.tls(&verdict.host);
         }
@@ -136,10 +173,12 @@ impl<'a> Steps<'a> {
             }
             None => {
                 let pair = &certificate.pair;
-                let mut text = format!("The certificate is valid until {}.", date(pair.accepted_until));
+                let mut text = format!(
+                    "The certificate is valid until {}.",
+                    date(pair.accepted_until)
+                );
                 if pair.lineage.is_bare() && pair.issuer_url.is_some() {
-                    text +=
-                        " The chain is only the leaf: unless clients trust its issuer itself, append that.";
+                    text += " The chain is only the leaf: unless clients trust its issuer itself, append that.";
                 }
                 self.add_about(
                     Stage::Tls,
@@ -157,23 +196,39 @@ impl<'a> Steps<'a> {
     }
 
     fn stages(&mut self, routing: &Routing) -> Option<StatusCode> {
-        let Routing { of_gateway, listener_filters, route, admission, outcome, .. } = routing;
+        let Routing {
+            of_gateway,
+            listener_filters,
+            route,
+            admission,
+            outcome,
+            ..
+        } = routing;
         if let Some(status) = self.gateway(of_gateway.as_ref(), outcome.as_ref().err()) {
             return Some(status);
         }
-        if let Some(status) =
-            self.filters("listener", listener_filters.as_ref().and_then(|it| it.services.as_deref()), true)
-        {
+        if let Some(status) = self.filters(
+            "listener",
+            listener_filters
+                .as_ref()
+                .and_then(|it| it.services.as_deref()),
+            true,
+        ) {
             return Some(status);
         }
-        let shares = route.as_ref().map(|route| self.shares_of(route)).unwrap_or_default();
+        let shares = route
+            .as_ref()
+            .map(|route| self.shares_of(route))
+            .unwrap_or_default();
         match (shares.first(), outcome) {
             (Some(first), _) => {
                 self.route(first, &shares);
                 self.defaults(first);
             }
             (None, Ok(_)) => self.no_route(State::Degraded),
-            (None, Err(response)) if response.reason == Reason::NoRoute => self.no_route(State::Fails),
+            (None, Err(response)) if response.reason == Reason::NoRoute => {
+                self.no_route(State::Fails)
+            }
             (None, Err(_)) => {}
         }
         if let Some((route, admission)) = route.as_ref().zip(admission.as_ref())
@@ -181,11 +236,15 @@ impl<'a> Steps<'a> {
         {
             return Some(status);
         }
-        let refusal = admission.as_ref().and_then(|admission| admission.refusal.as_ref());
+        let refusal = admission
+            .as_ref()
+            .and_then(|admission| admission.refusal.as_ref());
         match (outcome, refusal) {
             (Ok(forwarding), None) => {
                 let is_checked = admission.as_ref().is_some_and(|it| it.authenticates)
-                    || route.as_ref().is_some_and(|route| route.policy.auth_filters.is_some());
+                    || route
+                        .as_ref()
+                        .is_some_and(|route| route.policy.auth_filters.is_some());
                 let failure = self.forwarded(&shares, forwarding);
                 self.backend_response(forwarding, failure, is_checked)
             }
@@ -204,18 +263,29 @@ impl<'a> Steps<'a> {
         response: Option<&LocalResponse>,
     ) -> Option<StatusCode> {
         let guards = self.listener?.guards.as_ref()?;
-        let (object, first) = (ObjectRef::new(guards.kind, &guards.owner).to_string(), self.list.len());
+        let (object, first) = (
+            ObjectRef::new(guards.kind, &guards.owner).to_string(),
+            self.list.len(),
+        );
         if let Some(cause) = guards.action.cause() {
-            let text =
-                format!("The annotation {} closes all routes. portcullis problems says why.", cause.name());
+            let text = format!(
+                "The annotation {} closes all routes. portcullis problems says why.",
+                cause.name()
+            );
             self.add(Stage::Access, State::Fails, text);
-        } else if admission.is_some() || response.is_some_and(|it| it.reason == Reason::SourceDenied) {
+        } else if admission.is_some()
+            || response.is_some_and(|it| it.reason == Reason::SourceDenied)
+        {
             self.access_rules(&guards.policy, admission.is_some_and(|it| it.authenticates));
         }
         for step in self.list.iter_mut().skip(first) {
             step.object = Some(object.clone());
         }
-        if admission?.providers.iter().any(|provider| self.checks.lacks_keys(provider)) {
+        if admission?
+            .providers
+            .iter()
+            .any(|provider| self.checks.lacks_keys(provider))
+        {
             return Some(self.fail(Reason::ProviderUnavailable));
         }
         Some(self.local_response(&[], admission?.refusal.as_ref()?))
@@ -223,12 +293,20 @@ impl<'a> Steps<'a> {
 
     /// Says where the options come from for which the Gateway has a default.
     fn defaults(&mut self, served: &ServedRoute) {
-        let Some(from) = &served.route.policy.from_gateway else { return };
-        for StatedDefault { annotation, value, is_overridden } in &from.defaults {
+        let Some(from) = &served.route.policy.from_gateway else {
+            return;
+        };
+        for StatedDefault {
+            annotation,
+            value,
+            is_overridden,
+        } in &from.defaults
+        {
             let (text, object) = match (is_overridden, Short(value)) {
-                (true, value) => {
-                    (format!("The route overrides {annotation}: {value} of its Gateway."), served.owner())
-                }
+                (true, value) => (
+                    format!("The route overrides {annotation}: {value} of its Gateway."),
+                    served.owner(),
+                ),
                 (false, value) => (
                     format!("{annotation}: {value} is a default of the Gateway."),
                     ObjectRef::new(Kind::Gateway, &from.gateway),
@@ -240,7 +318,10 @@ impl<'a> Steps<'a> {
 
     /// All backends of the rule that `route` belongs to.
     fn shares_of(&self, route: &Arc<Route>) -> Vec<&'a ServedRoute> {
-        let all = self.survey.find(&route.host).map_or(&[][..], |verdict| &verdict.host.routes);
+        let all = self
+            .survey
+            .find(&route.host)
+            .map_or(&[][..], |verdict| &verdict.host.routes);
         let found = all.iter().find(|served| served.stands_for(route));
         all.iter()
             .filter(|served| found.is_some_and(|found| Arc::ptr_eq(&found.rule, &served.rule)))
@@ -251,10 +332,20 @@ impl<'a> Steps<'a> {
         let mut conditions = vec![served.path_type().to_owned()];
         conditions.extend(served.conditions().into_iter().flat_map(condition_names));
         let Route { host, path, .. } = &*served.route;
-        let mut text = format!("The rule for {host}{path} ({}) matches.", conditions.join(", "));
+        let mut text = format!(
+            "The rule for {host}{path} ({}) matches.",
+            conditions.join(", ")
+        );
         if shares.len() > 1 {
-            let named: Vec<_> = shares.iter().take(NAMED_BACKENDS).map(|it| describe_share(it)).collect();
-            text += &format!(" It sends {}. The next steps follow one backend.", named.join(", "));
+            let named: Vec<_> = shares
+                .iter()
+                .take(NAMED_BACKENDS)
+                .map(|it| describe_share(it))
+                .collect();
+            text += &format!(
+                " It sends {}. The next steps follow one backend.",
+                named.join(", ")
+            );
         }
         self.add_about(Stage::Route, text, Some(served.owner().to_string()));
     }
@@ -263,12 +354,16 @@ impl<'a> Steps<'a> {
         let Question { host, request, .. } = self.question;
         let text = match self.verdict {
             Some(HostVerdict { host, .. }) if host.routes.is_empty() => {
-                format!("{} has no rules: add a path or a default backend.", host.pattern)
+                format!(
+                    "{} has no rules: add a path or a default backend.",
+                    host.pattern
+                )
             }
             Some(HostVerdict { host, .. }) => {
                 let rules = host.routes.iter().take(NAMED_PATHS);
-                let mut paths: Vec<_> =
-                    rules.map(|it| format!("{} ({})", it.route.path, it.path_type())).collect();
+                let mut paths: Vec<_> = rules
+                    .map(|it| format!("{} ({})", it.route.path, it.path_type()))
+                    .collect();
                 paths.dedup();
                 format!(
                     "No rule matches {}. Rules of {}: {}.",
@@ -296,31 +391,60 @@ impl<'a> Steps<'a> {
             return Some(status);
         }
         self.access_rules(policy, admission.authenticates);
-        served.into_iter().for_each(|served| self.rate_limits(served));
-        let outage = served.filter(|_| admission.authenticates).and_then(|it| self.checks.provider(it));
+        served
+            .into_iter()
+            .for_each(|served| self.rate_limits(served));
+        let outage = served
+            .filter(|_| admission.authenticates)
+            .and_then(|it| self.checks.provider(it));
         self.add_problem(Stage::Access, outage);
-        if admission.providers.iter().any(|provider| self.checks.lacks_keys(provider)) {
+        if admission
+            .providers
+            .iter()
+            .any(|provider| self.checks.lacks_keys(provider))
+        {
             return Some(self.fail(Reason::ProviderUnavailable));
         }
-        self.filters("rule", policy.auth_filters.as_deref(), admission.refusal.is_none())
+        self.filters(
+            "rule",
+            policy.auth_filters.as_deref(),
+            admission.refusal.is_none(),
+        )
     }
 
     fn fail(&mut self, reason: Reason) -> StatusCode {
-        self.local_response(&[], &LocalResponse { status: reason.status(), reason, location: None })
+        self.local_response(
+            &[],
+            &LocalResponse {
+                status: reason.status(),
+                reason,
+                location: None,
+            },
+        )
     }
 
     fn local_response(
         &mut self,
         shares: &[&ServedRoute],
-        LocalResponse { status, reason, location }: &LocalResponse,
+        LocalResponse {
+            status,
+            reason,
+            location,
+        }: &LocalResponse,
     ) -> StatusCode {
         match *reason {
             Reason::SourceDenied => {
-                let text = format!("An allowlist or denylist rejects the address {}.", self.question.client);
+                let text = format!(
+                    "An allowlist or denylist rejects the address {}.",
+                    self.question.client
+                );
                 self.add(Stage::Access, State::Fails, text);
             }
             Reason::UnsupportedProtection | Reason::ClientAuthUnavailable => {
-                let problem = self.checks.settings().or_else(|| self.checks.host(&self.verdict?.host));
+                let problem = self
+                    .checks
+                    .settings()
+                    .or_else(|| self.checks.host(&self.verdict?.host));
                 let problem = problem.or_else(|| self.checks.route(shares.first()?));
                 self.add_problem(Stage::Access, problem);
             }
@@ -331,23 +455,55 @@ impl<'a> Steps<'a> {
             _ => {}
         }
         if self.is_relayed {
-            self.add(Stage::Response, State::Fails, "The gateway closes the connection.");
+            self.add(
+                Stage::Response,
+                State::Fails,
+                "The gateway closes the connection.",
+            );
             return *status;
         }
-        let location = location.as_ref().and_then(|location| location.to_str().ok());
-        let location = location.map(|location| format!(" to {location}")).unwrap_or_default();
-        let is_intended =
-            status.as_u16() < 400 || *status == StatusCode::UNAUTHORIZED || *reason == Reason::FixedResponse;
-        let state = if is_intended { State::Works } else { State::Fails };
-        let repair = reason.repair().map(|repair| format!(" {repair}")).unwrap_or_default();
-        self.add(Stage::Response, state, format!("{status}{location}. {}{repair}", reason.description()));
+        let location = location
+            .as_ref()
+            .and_then(|location| location.to_str().ok());
+        let location = location
+            .map(|location| format!(" to {location}"))
+            .unwrap_or_default();
+        let is_intended = status.as_u16() < 400
+            || *status == StatusCode::UNAUTHORIZED
+            || *reason == Reason::FixedResponse;
+        let state = if is_intended {
+            State::Works
+        } else {
+            State::Fails
+        };
+        let repair = reason
+            .repair()
+            .map(|repair| format!(" {repair}"))
+            .unwrap_or_default();
+        self.add(
+            Stage::Response,
+            state,
+            format!("{status}{location}. {}{repair}", reason.description()),
+        );
         *status
     }
 
     /// Returns the status if no endpoint would get the request.
-    fn forwarded(&mut self, shares: &[&ServedRoute], forwarding: &Forwarding) -> Option<StatusCode> {
-        if let Some(target) = forwarding.target.as_ref().filter(|it| *it != self.question.request.uri()) {
-            self.add(Stage::Rewrite, State::Works, format!("The backend gets {target}"));
+    fn forwarded(
+        &mut self,
+        shares: &[&ServedRoute],
+        forwarding: &Forwarding,
+    ) -> Option<StatusCode> {
+        if let Some(target) = forwarding
+            .target
+            .as_ref()
+            .filter(|it| *it != self.question.request.uri())
+        {
+            self.add(
+                Stage::Rewrite,
+                State::Works,
+                format!("The backend gets {target}"),
+            );
         }
         self.backend(forwarding, shares)
     }
@@ -359,16 +515,32 @@ impl<'a> Steps<'a> {
         is_checked: bool,
     ) -> Option<StatusCode> {
         let (state, status, text) = match failure {
-            Some(_) if forwarding.target.is_none() => {
-                (State::Fails, None, "The gateway closes the connection.".into())
-            }
-            Some(status) => (State::Fails, failure, format!("{status}, until the backend is repaired.")),
-            None if self.list.first().is_some_and(|tls| tls.state == State::Fails) => (
-                State::Degraded,
+            Some(_) if forwarding.target.is_none() => (
+                State::Fails,
                 None,
-                "Only clients that ignore the certificate get as far as an endpoint.".into(),
+                "The gateway closes the connection.".into(),
             ),
-            None => (State::Works, None, describe_forwarding(forwarding, is_checked)),
+            Some(status) => (
+                State::Fails,
+                failure,
+                format!("{status}, until the backend is repaired."),
+            ),
+            None if self
+                .list
+                .first()
+                .is_some_and(|tls| tls.state == State::Fails) =>
+            {
+                (
+                    State::Degraded,
+                    None,
+                    "Only clients that ignore the certificate get as far as an endpoint.".into(),
+                )
+            }
+            None => (
+                State::Works,
+                None,
+                describe_forwarding(forwarding, is_checked),
+            ),
         };
         self.add(Stage::Response, state, text);
         status
@@ -377,9 +549,14 @@ impl<'a> Steps<'a> {
     /// Returns the status if the request states a length above the limit.
     fn body(&mut self, policy: &RoutePolicy) -> Option<StatusCode> {
         let (limit, request) = (policy.max_body?, &self.question.request);
-        let length =
-            request.headers().get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
-        let text = format!("A body above {} gets 413 (proxy-body-size).", plural(limit as usize, "byte"));
+        let length = request
+            .headers()
+            .get(CONTENT_LENGTH)
+            .and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
+        let text = format!(
+            "A body above {} gets 413 (proxy-body-size).",
+            plural(limit as usize, "byte")
+        );
         if length.is_none_or(|length| length <= limit) {
             if !request.method().is_safe() {
                 self.add(Stage::Access, State::Works, text);
@@ -395,19 +572,33 @@ impl<'a> Steps<'a> {
         let is_listed = policy.sources.as_ref().map(|sources| sources.admit(client));
         let is_choice = authenticates && policy.satisfy == Satisfy::Any;
         for (applies, text) in [
-            (is_choice, "One way to authenticate is enough (satisfy: any)."),
+            (
+                is_choice,
+                "One way to authenticate is enough (satisfy: any).",
+            ),
             (
                 is_listed == Some(false) && authenticates,
                 &*format!("The address {client} alone is not allowed."),
             ),
-            (is_listed == Some(true), &*format!("The address {client} is allowed.")),
-            (policy.limits.is_some(), "The client must be within its rate and connection limits."),
+            (
+                is_listed == Some(true),
+                &*format!("The address {client} is allowed."),
+            ),
+            (
+                policy.limits.is_some(),
+                "The client must be within its rate and connection limits.",
+            ),
         ] {
             if applies {
                 self.add(Stage::Access, State::Works, text);
             }
         }
-        for rule in policy.authentication.rules().iter().filter(|_| authenticates) {
+        for rule in policy
+            .authentication
+            .rules()
+            .iter()
+            .filter(|_| authenticates)
+        {
             let (more, object) = match rule {
                 AuthRule::ApiKey(auth) => (
                     format!(" The backend gets its name in {}.", auth.name_field),
@@ -421,11 +612,20 @@ impl<'a> Steps<'a> {
     }
 
     fn rate_limits(&mut self, served: &ServedRoute) {
-        let Some(stated) = &served.route.policy.limits else { return };
+        let Some(stated) = &served.route.policy.limits else {
+            return;
+        };
         let outage = self.checks.limit_server(served);
-        let has_server =
-            self.survey.configuration.snapshot.settings.rate_limit_server.is_some() && outage.is_none();
-        limits::describe(stated, has_server).for_each(|text| self.add(Stage::Access, State::Works, text));
+        let has_server = self
+            .survey
+            .configuration
+            .snapshot
+            .settings
+            .rate_limit_server
+            .is_some()
+            && outage.is_none();
+        limits::describe(stated, has_server)
+            .for_each(|text| self.add(Stage::Access, State::Works, text));
         self.add_problem(Stage::Access, outage);
     }
 
@@ -441,7 +641,11 @@ impl<'a> Steps<'a> {
             self.add_about(Stage::Access, text, Some(format!("Service {cluster}")));
             let known = self.survey.configuration.snapshot.clusters.get(cluster);
             if is_reached && known.is_none_or(|cluster| cluster.endpoints.is_empty()) {
-                self.add(Stage::Access, State::Fails, format!("Service {cluster} has no ready endpoint."));
+                self.add(
+                    Stage::Access,
+                    State::Fails,
+                    format!("Service {cluster} has no ready endpoint."),
+                );
                 return Some(self.fail(Reason::AuthFilterUnavailable));
             }
         }
@@ -454,7 +658,13 @@ impl<'a> Steps<'a> {
         for served in shares {
             let problem = self.checks.route(served);
             if served.backend() != Some(&cluster.key) {
-                self.add_problem(Stage::Backend, problem.map(|it| Problem { state: State::Degraded, ..it }));
+                self.add_problem(
+                    Stage::Backend,
+                    problem.map(|it| Problem {
+                        state: State::Degraded,
+                        ..it
+                    }),
+                );
             } else if cluster.endpoints.is_empty() {
                 self.add_problem(Stage::Backend, problem);
             }
@@ -463,31 +673,60 @@ impl<'a> Steps<'a> {
             return Some(StatusCode::SERVICE_UNAVAILABLE);
         }
         let denied = self.checks.denied(cluster, Some(self.question.client));
-        let is_denied = denied.as_ref().is_some_and(|problem| problem.state == State::Fails);
+        let is_denied = denied
+            .as_ref()
+            .is_some_and(|problem| problem.state == State::Fails);
         self.add_problem(Stage::Access, denied);
         if is_denied {
             return Some(StatusCode::FORBIDDEN);
         }
-        let problem = self.checks.unhealthy(cluster, forwarding.target.is_none().then_some(Transport::Tcp));
+        let problem = self.checks.unhealthy(
+            cluster,
+            forwarding.target.is_none().then_some(Transport::Tcp),
+        );
         let ready = match cluster.endpoints.first().map(|endpoint| &**endpoint) {
             Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
-            _ => format!("The backend has {}.", plural(cluster.endpoints.len(), "ready endpoint")),
+            _ => format!(
+                "The backend has {}.",
+                plural(cluster.endpoints.len(), "ready endpoint")
+            ),
         };
         let ready = problem.is_none().then_some(ready);
         self.add_problem(Stage::Backend, problem);
-        for text in [ready, describe_zones(cluster), describe_slow_start(cluster)].into_iter().flatten() {
-            self.add_about(Stage::Backend, text, Some(format!("Service {}", cluster.key)));
+        for text in [ready, describe_zones(cluster), describe_slow_start(cluster)]
+            .into_iter()
+            .flatten()
+        {
+            self.add_about(
+                Stage::Backend,
+                text,
+                Some(format!("Service {}", cluster.key)),
+            );
         }
-        let unreachable = cluster.failing().filter(|(_, failure)| failure.kind == FailureKind::Connect);
+        let unreachable = cluster
+            .failing()
+            .filter(|(_, failure)| failure.kind == FailureKind::Connect);
         (unreachable.count() == cluster.endpoints.len()).then_some(StatusCode::BAD_GATEWAY)
     }
 
     fn add(&mut self, stage: Stage, state: State, text: impl Into<String>) {
-        self.list.push(Step { stage, state, text: text.into(), object: None, repair: None });
+        self.list.push(Step {
+            stage,
+            state,
+            text: text.into(),
+            object: None,
+            repair: None,
+        });
     }
 
     fn add_about(&mut self, stage: Stage, text: String, object: Option<String>) {
-        self.list.push(Step { stage, state: State::Works, text, object, repair: None });
+        self.list.push(Step {
+            stage,
+            state: State::Works,
+            text,
+            object,
+            repair: None,
+        });
     }
 
     fn add_problem(&mut self, stage: Stage, problem: Option<Problem>) {
@@ -502,11 +741,20 @@ impl<'a> Steps<'a> {
 }
 
 fn describe_share(served: &ServedRoute) -> String {
-    let backend = served.backend().map_or("no backend".into(), ToString::to_string);
-    let weight = served.weight.map(|weight| weight.to_string()).unwrap_or_default();
+    let backend = served
+        .backend()
+        .map_or("no backend".into(), ToString::to_string);
+    let weight = served
+        .weight
+        .map(|weight| weight.to_string())
+        .unwrap_or_default();
     match (served.share, served.canary_selectors().join(" or ")) {
-        (Share::Canary, selectors) if selectors.is_empty() => format!("{weight} to the canary {backend}"),
-        (Share::Canary, selectors) => format!("{weight} to the canary {backend}, unless {selectors} decides"),
+        (Share::Canary, selectors) if selectors.is_empty() => {
+            format!("{weight} to the canary {backend}")
+        }
+        (Share::Canary, selectors) => {
+            format!("{weight} to the canary {backend}, unless {selectors} decides")
+        }
         _ => format!("{weight} to {backend}"),
     }
 }
@@ -538,7 +786,10 @@ fn describe_zones(cluster: &Cluster) -> Option<String> {
 }
 
 fn describe_slow_start(cluster: &Cluster) -> Option<String> {
-    let (seconds, starting) = (cluster.balancing.slow_start?.as_secs(), cluster.starting().count());
+    let (seconds, starting) = (
+        cluster.balancing.slow_start?.as_secs(),
+        cluster.starting().count(),
+    );
     Some(format!(
         "New endpoints reach their full share of requests in {seconds} s. In slow start: {starting}."
     ))

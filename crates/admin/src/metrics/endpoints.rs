@@ -21,17 +21,28 @@ fn state_of_hints(cluster: &Cluster) -> Option<&'static str> {
 
 pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
     // Several ports or names of one Service can have the same endpoints.
-    let (mut unhealthy, mut starting, mut hints) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut unhealthy, mut starting, mut hints) =
+        (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
     let (mut failures, mut cross_zone) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
-    for cluster in snapshot.clusters.0.values().chain(snapshot.mesh_services.clusters()) {
+    for cluster in snapshot
+        .clusters
+        .0
+        .values()
+        .chain(snapshot.mesh_services.clusters())
+    {
         let (service, cluster) = (&cluster.key.service, &*cluster.live());
         for (endpoint, failure) in cluster.failing() {
             unhealthy.insert((service, endpoint.to_string()), failure.kind.name());
         }
-        let new = cluster.starting().filter_map(|at| cluster.endpoints.get(at));
+        let new = cluster
+            .starting()
+            .filter_map(|at| cluster.endpoints.get(at));
         starting.extend(new.map(|endpoint| (service, endpoint.to_string())));
         hints.extend(state_of_hints(cluster).map(|state| (service, state)));
-        for (sums, counter) in [(&mut failures, &cluster.failures), (&mut cross_zone, &cluster.cross_zone)] {
+        for (sums, counter) in [
+            (&mut failures, &cluster.failures),
+            (&mut cross_zone, &cluster.cross_zone),
+        ] {
             if counter.get() > 0 {
                 *sums.entry(service).or_default() += counter.get();
             }
@@ -49,7 +60,10 @@ pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
     for (service, state) in hints {
         family.add(&[&service.namespace, &service.name, state], 1);
     }
-    for (family, sums) in [(&families::ENDPOINT_FAILURES, failures), (&families::CROSS_ZONE, cross_zone)] {
+    for (family, sums) in [
+        (&families::ENDPOINT_FAILURES, failures),
+        (&families::CROSS_ZONE, cross_zone),
+    ] {
         let mut family = out.family(family);
         for (service, count) in sums {
             family.add(&[&service.namespace, &service.name], count);

@@ -11,13 +11,26 @@ use crate::certificates::Served;
 use crate::expiry::others;
 
 pub(super) fn write(out: &mut Exposition, served: &[Served], snapshot: &Snapshot) {
-    let named = || served.iter().filter_map(|it| Some((it, it.certificate.secret.as_ref()?)));
-    let held = named().filter_map(|(it, secret)| Some([&*secret.namespace, &*secret.name, it.held?]));
+    let named = || {
+        served
+            .iter()
+            .filter_map(|it| Some((it, it.certificate.secret.as_ref()?)))
+    };
+    let held =
+        named().filter_map(|(it, secret)| Some([&*secret.namespace, &*secret.name, it.held?]));
     let mut family = out.family(&family::HELD);
-    BTreeSet::from_iter(held).iter().for_each(|labels| family.add(labels, 1));
+    BTreeSet::from_iter(held)
+        .iter()
+        .for_each(|labels| family.add(labels, 1));
 
     let leaves: Vec<_> = named()
-        .filter_map(|(it, secret)| Some((it, secret, Dated::of_certificate(it.certificate.pair.leaf())?)))
+        .filter_map(|(it, secret)| {
+            Some((
+                it,
+                secret,
+                Dated::of_certificate(it.certificate.pair.leaf())?,
+            ))
+        })
         .collect();
     let of_served = leaves.iter().map(|(it, secret, leaf)| {
         let labels = [
@@ -30,17 +43,25 @@ pub(super) fn write(out: &mut Exposition, served: &[Served], snapshot: &Snapshot
         (labels, (it.certificate.pair.accepted_until, None))
     });
     let of_others = others(snapshot).into_iter().map(|it| {
-        let labels =
-            [it.kind, &it.object.namespace, &it.object.name, it.subject.unwrap_or_default(), it.issuer];
+        let labels = [
+            it.kind,
+            &it.object.namespace,
+            &it.object.name,
+            it.subject.unwrap_or_default(),
+            it.issuer,
+        ];
         (labels, (it.expires.0, Some(it.warning_from.0)))
     });
     // Of those with equal labels, the first to expire counts.
     let mut rows = BTreeMap::new();
     for (labels, times) in of_served.chain(of_others) {
-        rows.entry(labels).and_modify(|known| *known = times.min(*known)).or_insert(times);
+        rows.entry(labels)
+            .and_modify(|known| *known = times.min(*known))
+            .or_insert(times);
     }
     let mut family = out.family(&family::EXPIRY);
-    rows.iter().for_each(|(labels, (expires, _))| family.add(labels, expires));
+    rows.iter()
+        .for_each(|(labels, (expires, _))| family.add(labels, expires));
     let mut family = out.family(&family::EXPIRY_WARNING);
     rows.iter()
         .filter_map(|(labels, (_, from))| Some((labels, (*from)?)))

@@ -39,8 +39,11 @@ pub struct Samples<'a> {
 impl Exposition {
     /// `constant` labels are added to all metrics that ingress-nginx also has.
     pub fn new(constant: &[(&str, &str)], send: impl FnMut(String) -> bool + 'static) -> Self {
-        let mut exposition =
-            Self { text: String::new(), send: Some(Box::new(send)), constant: String::new() };
+        let mut exposition = Self {
+            text: String::new(),
+            send: Some(Box::new(send)),
+            constant: String::new(),
+        };
         for (name, value) in constant {
             write_label(&mut exposition.constant, name, value);
         }
@@ -49,7 +52,11 @@ impl Exposition {
 
     /// Starts a family. It is omitted if it gets no sample.
     pub fn family(&mut self, family: &'static Family) -> Samples<'_> {
-        Samples { out: self, family, announced: false }
+        Samples {
+            out: self,
+            family,
+            announced: false,
+        }
     }
 
     /// The last piece.
@@ -95,7 +102,12 @@ impl Samples<'_> {
 
     /// Encodes labels, each followed by a comma.
     fn labels(&self, values: &[&str]) -> String {
-        debug_assert_eq!(values.len(), self.family.labels.len(), "{}", self.family.name);
+        debug_assert_eq!(
+            values.len(),
+            self.family.labels.len(),
+            "{}",
+            self.family.name
+        );
         let mut text = String::new();
         if self.family.is_of_ingress_nginx() {
             text.push_str(&self.out.constant);
@@ -120,7 +132,9 @@ impl Samples<'_> {
         text.push_str(suffix);
         // Writing to a string cannot fail.
         let _ = match (bound, labels.strip_suffix(',')) {
-            (Some(bound), _) if bound.is_finite() => writeln!(text, "{{{labels}le=\"{bound}\"}} {value}"),
+            (Some(bound), _) if bound.is_finite() => {
+                writeln!(text, "{{{labels}le=\"{bound}\"}} {value}")
+            }
             (Some(_), _) => writeln!(text, "{{{labels}le=\"+Inf\"}} {value}"),
             (None, Some(labels)) => writeln!(text, "{{{labels}}} {value}"),
             (None, None) => writeln!(text, " {value}"),
@@ -129,7 +143,9 @@ impl Samples<'_> {
 
     fn announce(&mut self) {
         if !std::mem::replace(&mut self.announced, true) {
-            let Family { name, help, kind, .. } = self.family;
+            let Family {
+                name, help, kind, ..
+            } = self.family;
             let kind = match kind {
                 MetricType::Counter => "counter",
                 MetricType::Gauge => "gauge",
@@ -162,7 +178,12 @@ fn write_label(text: &mut String, name: &str, value: &str) {
 mod tests {
     use super::*;
 
-    static PLAIN: Family = Family { name: "portcullis_x", kind: MetricType::Gauge, labels: &[], help: "X." };
+    static PLAIN: Family = Family {
+        name: "portcullis_x",
+        kind: MetricType::Gauge,
+        labels: &[],
+        help: "X.",
+    };
     static LABELLED: Family = Family {
         name: "nginx_ingress_controller_y",
         kind: MetricType::Histogram,
@@ -181,8 +202,12 @@ mod tests {
     fn writes_the_prometheus_text_format() {
         let mut out = Exposition::new(&[("controller_pod", "p")], |_| false);
         out.family(&PLAIN).add(&[], 1.5);
-        let distribution = Distribution { buckets: vec![(0.005, 1), (f64::INFINITY, 3)], sum: 2.25 };
-        out.family(&LABELLED).distribution(&["/a\"\\\nb"], &distribution);
+        let distribution = Distribution {
+            buckets: vec![(0.005, 1), (f64::INFINITY, 3)],
+            sum: 2.25,
+        };
+        out.family(&LABELLED)
+            .distribution(&["/a\"\\\nb"], &distribution);
         assert_eq!(
             out.into_text(),
             "# HELP portcullis_x X.\n\

@@ -17,25 +17,34 @@ pub fn process_metrics(started: i64) -> String {
 
 /// `as_nginx` adds the families of ingress-nginx.
 pub(super) fn process(out: &mut Exposition, started: i64, as_nginx: bool) {
-    if let Some(stat) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(Stat::parse) {
+    if let Some(stat) = fs::read_to_string("/proc/self/stat")
+        .ok()
+        .as_deref()
+        .and_then(Stat::parse)
+    {
         #[allow(clippy::cast_precision_loss)]
         let seconds = stat.ticks as f64 / rustix::param::clock_ticks_per_second() as f64;
         out.family(&family::PROCESS_CPU).add(&[], seconds);
-        let resident = stat.resident_pages.saturating_mul(rustix::param::page_size() as u64);
+        let resident = stat
+            .resident_pages
+            .saturating_mul(rustix::param::page_size() as u64);
         out.family(&family::PROCESS_RESIDENT).add(&[], resident);
-        out.family(&family::PROCESS_VIRTUAL).add(&[], stat.virtual_bytes);
+        out.family(&family::PROCESS_VIRTUAL)
+            .add(&[], stat.virtual_bytes);
         out.family(&family::PROCESS_THREADS).add(&[], stat.threads);
         if as_nginx {
             out.family(&family::NGINX_CPU).add(&[], seconds);
             out.family(&family::NGINX_RESIDENT).add(&[], resident);
-            out.family(&family::NGINX_VIRTUAL).add(&[], stat.virtual_bytes);
+            out.family(&family::NGINX_VIRTUAL)
+                .add(&[], stat.virtual_bytes);
             out.family(&family::NGINX_START).add(&[], started);
             out.family(&family::NGINX_PROCESSES).add(&[], 1);
         }
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         // Does not count the descriptor of the directory itself.
-        out.family(&family::PROCESS_FDS).add(&[], open.count().saturating_sub(1));
+        out.family(&family::PROCESS_FDS)
+            .add(&[], open.count().saturating_sub(1));
     }
     // `None` means unlimited.
     if let Some(limit) = getrlimit(Resource::Nofile).current {
@@ -76,7 +85,12 @@ mod tests {
     #[test]
     fn program_names_can_contain_parentheses() {
         let text = "7 (a) b (c) S 1 1 1 0 -1 4194560 10 0 0 0 14 15 0 0 20 0 4 0 99 2300 24 1844";
-        let expected = Stat { ticks: 29, threads: 4, virtual_bytes: 2300, resident_pages: 24 };
+        let expected = Stat {
+            ticks: 29,
+            threads: 4,
+            virtual_bytes: 2300,
+            resident_pages: 24,
+        };
         assert_eq!(Stat::parse(text), Some(expected));
         assert_eq!(Stat::parse("7 (a) S 1"), None);
         assert_eq!(Stat::parse(""), None);

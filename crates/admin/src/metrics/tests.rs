@@ -50,13 +50,23 @@ fn parse(text: &str) -> Vec<Sample> {
         if let Some(help) = line.strip_prefix("# HELP ") {
             let (name, help) = help.split_once(' ').unwrap();
             assert!(!help.is_empty());
-            assert!(announced.insert(name.to_owned()), "{name} is announced twice");
-            let kind = lines.next().unwrap().strip_prefix(&format!("# TYPE {name} ")).unwrap();
+            assert!(
+                announced.insert(name.to_owned()),
+                "{name} is announced twice"
+            );
+            let kind = lines
+                .next()
+                .unwrap()
+                .strip_prefix(&format!("# TYPE {name} "))
+                .unwrap();
             family = (name.to_owned(), kind.to_owned());
             continue;
         }
         let sample = parse_sample(line);
-        let suffix = sample.name.strip_prefix(&family.0).unwrap_or_else(|| panic!("{line} after {family:?}"));
+        let suffix = sample
+            .name
+            .strip_prefix(&family.0)
+            .unwrap_or_else(|| panic!("{line} after {family:?}"));
         match family.1.as_str() {
             "histogram" => assert!(["_bucket", "_sum", "_count"].contains(&suffix), "{line}"),
             "gauge" | "counter" => assert_eq!(suffix, "", "{line}"),
@@ -73,7 +83,11 @@ fn parse_sample(line: &str) -> Sample {
     let (series, value) = line.rsplit_once(' ').unwrap();
     let value = value.parse().unwrap();
     let Some((name, labels)) = series.split_once('{') else {
-        return Sample { name: series.into(), labels: BTreeMap::new(), value };
+        return Sample {
+            name: series.into(),
+            labels: BTreeMap::new(),
+            value,
+        };
     };
     let mut rest = labels.strip_suffix('}').unwrap();
     let mut labels = BTreeMap::new();
@@ -92,10 +106,17 @@ fn parse_sample(line: &str) -> Sample {
                 (_, plain) => text.push(plain),
             }
         };
-        assert!(labels.insert(label.to_owned(), text).is_none(), "{label} occurs twice: {line}");
+        assert!(
+            labels.insert(label.to_owned(), text).is_none(),
+            "{label} occurs twice: {line}"
+        );
         rest = quoted[end + 1..].trim_start_matches(',');
     }
-    Sample { name: name.into(), labels, value }
+    Sample {
+        name: name.into(),
+        labels,
+        value,
+    }
 }
 
 fn scrape(gateway: Gateway) -> Vec<Sample> {
@@ -105,21 +126,38 @@ fn scrape(gateway: Gateway) -> Vec<Sample> {
 fn value(samples: &[Sample], name: &str, labels: &[(&str, &str)]) -> Option<f64> {
     let fits = |sample: &&Sample| {
         sample.name == name
-            && labels.iter().all(|(label, value)| sample.labels.get(*label).is_some_and(|v| v == value))
+            && labels
+                .iter()
+                .all(|(label, value)| sample.labels.get(*label).is_some_and(|v| v == value))
     };
     let mut found = samples.iter().filter(fits);
     let first = found.next()?;
-    assert!(found.next().is_none(), "{name} {labels:?} is not one sample");
+    assert!(
+        found.next().is_none(),
+        "{name} {labels:?} is not one sample"
+    );
     Some(first.value)
 }
 
 #[test]
 fn metrics_of_routes_can_be_excluded() {
-    let names = |gateway| scrape(gateway).into_iter().map(|sample| sample.name).collect::<HashSet<_>>();
+    let names = |gateway| {
+        scrape(gateway)
+            .into_iter()
+            .map(|sample| sample.name)
+            .collect::<HashSet<_>>()
+    };
     let mut gateway = Gateway::sample();
-    Arc::make_mut(&mut gateway.snapshot.settings).exclude_socket_metrics =
-        vec!["nginx_ingress_controller_requests".into(), "request_size".into()];
-    let missing = ["requests", "request_size_bucket", "request_size_sum", "request_size_count"];
+    Arc::make_mut(&mut gateway.snapshot.settings).exclude_socket_metrics = vec![
+        "nginx_ingress_controller_requests".into(),
+        "request_size".into(),
+    ];
+    let missing = [
+        "requests",
+        "request_size_bucket",
+        "request_size_sum",
+        "request_size_count",
+    ];
     let missing = missing.map(|name| format!("nginx_ingress_controller_{name}"));
     assert_eq!(&names(Gateway::sample()) - &names(gateway), missing.into());
 }
@@ -145,35 +183,99 @@ fn metrics_of_ingress_nginx_are_available() {
         ("controller_pod", "portcullis-0"),
     ];
     assert_eq!(value(&samples, requests, &labels), Some(1.0));
-    assert_eq!(value(&samples, requests, &[("host", "_unknown"), ("status", "404")]), Some(1.0));
+    assert_eq!(
+        value(
+            &samples,
+            requests,
+            &[("host", "_unknown"), ("status", "404")]
+        ),
+        Some(1.0)
+    );
     let shop = [("host", "shop.example.com")];
     let duration = "nginx_ingress_controller_request_duration_seconds";
-    assert_eq!(value(&samples, &format!("{duration}_count"), &shop), Some(2.0));
-    assert_eq!(value(&samples, &format!("{duration}_sum"), &shop), Some(0.06));
+    assert_eq!(
+        value(&samples, &format!("{duration}_count"), &shop),
+        Some(2.0)
+    );
+    assert_eq!(
+        value(&samples, &format!("{duration}_sum"), &shop),
+        Some(0.06)
+    );
     for (bound, count) in [("0.025", 0.0), ("0.05", 2.0), ("+Inf", 2.0)] {
         let bucket = [("host", "shop.example.com"), ("le", bound)];
-        assert_eq!(value(&samples, &format!("{duration}_bucket"), &bucket), Some(count), "{bound}");
+        assert_eq!(
+            value(&samples, &format!("{duration}_bucket"), &bucket),
+            Some(count),
+            "{bound}"
+        );
     }
     let size = [("host", "shop.example.com"), ("le", "1000")];
-    assert_eq!(value(&samples, "nginx_ingress_controller_request_size_bucket", &size), Some(2.0));
-    assert_eq!(value(&samples, "nginx_ingress_controller_response_size_bucket", &size), Some(0.0));
+    assert_eq!(
+        value(
+            &samples,
+            "nginx_ingress_controller_request_size_bucket",
+            &size
+        ),
+        Some(2.0)
+    );
+    assert_eq!(
+        value(
+            &samples,
+            "nginx_ingress_controller_response_size_bucket",
+            &size
+        ),
+        Some(0.0)
+    );
 
-    let certificate = [("host", "*.shop.example.com"), ("namespace", "shop"), ("secret_name", "tls")];
-    let expires = value(&samples, "nginx_ingress_controller_ssl_expire_time_seconds", &certificate).unwrap();
+    let certificate = [
+        ("host", "*.shop.example.com"),
+        ("namespace", "shop"),
+        ("secret_name", "tls"),
+    ];
+    let expires = value(
+        &samples,
+        "nginx_ingress_controller_ssl_expire_time_seconds",
+        &certificate,
+    )
+    .unwrap();
     assert!(expires > 1_700_000_000.0);
     let info = [
         ("host", "blog.example.com"),
         ("issuer_common_name", "Example \"Issuing\" CA"),
         ("public_key_algorithm", "RSA"),
     ];
-    assert_eq!(value(&samples, "nginx_ingress_controller_ssl_certificate_info", &info), Some(1.0));
+    assert_eq!(
+        value(
+            &samples,
+            "nginx_ingress_controller_ssl_certificate_info",
+            &info
+        ),
+        Some(1.0)
+    );
     let default = [("host", "_"), ("secret_name", "")];
-    assert!(value(&samples, "nginx_ingress_controller_ssl_expire_time_seconds", &default).is_some());
+    assert!(
+        value(
+            &samples,
+            "nginx_ingress_controller_ssl_expire_time_seconds",
+            &default
+        )
+        .is_some()
+    );
 
-    let orphan = [("namespace", "blog"), ("ingress", "gone"), ("type", "no-endpoint")];
-    assert_eq!(value(&samples, "nginx_ingress_controller_orphan_ingress", &orphan), Some(1.0));
+    let orphan = [
+        ("namespace", "blog"),
+        ("ingress", "gone"),
+        ("type", "no-endpoint"),
+    ];
+    assert_eq!(
+        value(&samples, "nginx_ingress_controller_orphan_ingress", &orphan),
+        Some(1.0)
+    );
     for (name, expected) in [
-        ("nginx_ingress_controller_config_last_reload_successful", 1.0),
+        (
+            "nginx_ingress_controller_config_last_reload_successful",
+            1.0,
+        ),
         ("nginx_ingress_controller_leader_election_status", 1.0),
         ("nginx_ingress_controller_nginx_process_connections", 1.0),
         ("nginx_ingress_controller_build_info", 1.0),
@@ -184,13 +286,27 @@ fn metrics_of_ingress_nginx_are_available() {
         assert_eq!(value(&samples, name, &[]), Some(expected), "{name}");
     }
     for (class, expected) in [("dynamic", 5.0), ("restart", 1.0), ("rejected", 2.0)] {
-        let changes = value(&samples, "portcullis_config_changes_total", &[("class", class)]);
+        let changes = value(
+            &samples,
+            "portcullis_config_changes_total",
+            &[("class", class)],
+        );
         assert_eq!(changes, Some(expected), "{class}");
     }
     let diagnostic = [("severity", "error"), ("reason", "SecretNotFound")];
-    assert_eq!(value(&samples, "portcullis_diagnostics", &diagnostic), Some(1.0));
+    assert_eq!(
+        value(&samples, "portcullis_diagnostics", &diagnostic),
+        Some(1.0)
+    );
     let failure = [("reason", "not_tls")];
-    assert_eq!(value(&samples, "portcullis_tls_handshake_failures_total", &failure), Some(1.0));
+    assert_eq!(
+        value(
+            &samples,
+            "portcullis_tls_handshake_failures_total",
+            &failure
+        ),
+        Some(1.0)
+    );
 }
 
 #[test]
@@ -198,7 +314,14 @@ fn rejected_settings_set_the_reload_metric() {
     let mut gateway = Gateway::sample();
     gateway.view.settings.error = Some("settings.yaml:2: unknown setting".into());
     let samples = scrape(gateway);
-    assert_eq!(value(&samples, "nginx_ingress_controller_config_last_reload_successful", &[]), Some(0.0));
+    assert_eq!(
+        value(
+            &samples,
+            "nginx_ingress_controller_config_last_reload_successful",
+            &[]
+        ),
+        Some(0.0)
+    );
 }
 
 #[test]
@@ -211,8 +334,18 @@ fn routes_that_share_their_labels_are_one_series() {
     }
     let samples = scrape(gateway);
     let labels = [("host", "a.example.com"), ("path", "/x")];
-    assert_eq!(value(&samples, "nginx_ingress_controller_requests", &labels), Some(2.0));
-    assert_eq!(value(&samples, "nginx_ingress_controller_request_size_count", &labels), Some(2.0));
+    assert_eq!(
+        value(&samples, "nginx_ingress_controller_requests", &labels),
+        Some(2.0)
+    );
+    assert_eq!(
+        value(
+            &samples,
+            "nginx_ingress_controller_request_size_count",
+            &labels
+        ),
+        Some(2.0)
+    );
 }
 
 #[test]
@@ -220,7 +353,11 @@ fn routes_without_requests_have_no_series() {
     let mut gateway = Gateway::new(Settings::default());
     gateway.route("a.example.com", "/", "a/web");
     let samples = scrape(gateway);
-    assert!(samples.iter().all(|sample| !sample.labels.contains_key("path")));
+    assert!(
+        samples
+            .iter()
+            .all(|sample| !sample.labels.contains_key("path"))
+    );
 }
 
 /// Requests of unknown clients count as host `_unknown`, method `OTHER` and a status class.
@@ -240,15 +377,21 @@ fn clients_cannot_create_unlimited_series() {
             received: 0,
             sent: 0,
         });
-        worker
-            .handshakes_failed
-            .count(HandshakeCause::ALL[number as usize % HandshakeCause::ALL.len()], None);
+        worker.handshakes_failed.count(
+            HandshakeCause::ALL[number as usize % HandshakeCause::ALL.len()],
+            None,
+        );
     }
     let samples = scrape(gateway);
     assert!(samples.len() < 300, "{} series", samples.len());
-    let unknown = samples.iter().filter(|sample| sample.name == "nginx_ingress_controller_requests");
+    let unknown = samples
+        .iter()
+        .filter(|sample| sample.name == "nginx_ingress_controller_requests");
     assert_eq!(unknown.map(|sample| sample.value).sum::<f64>(), 200_000.0);
-    let methods: HashSet<_> = samples.iter().filter_map(|sample| sample.labels.get("method")).collect();
+    let methods: HashSet<_> = samples
+        .iter()
+        .filter_map(|sample| sample.labels.get("method"))
+        .collect();
     assert_eq!(methods, HashSet::from([&"OTHER".to_owned()]));
 }
 
@@ -261,9 +404,12 @@ fn with_hosts(hosts: usize) -> AdminState {
 /// The workers take turns.
 fn fail(state: &AdminState, hosts: std::ops::Range<usize>, cause: HandshakeCause) {
     for (number, worker) in hosts.zip(state.workers.iter().cycle()) {
-        worker
-            .handshakes_failed
-            .count(cause, HostPattern::parse(&format!("h{number}.example")).ok().as_ref());
+        worker.handshakes_failed.count(
+            cause,
+            HostPattern::parse(&format!("h{number}.example"))
+                .ok()
+                .as_ref(),
+        );
     }
 }
 
@@ -280,8 +426,17 @@ fn failures_by_host(state: &AdminState, now: i64) -> BTreeMap<String, f64> {
 #[test]
 fn failed_handshakes_of_hundreds_of_hosts_keep_their_host() {
     let state = with_hosts(300);
-    HandshakeCause::ALL.iter().rev().take(6).for_each(|cause| fail(&state, 0..300, *cause));
-    assert_eq!(failures_by_host(&state, 0).into_values().collect::<Vec<_>>(), [6.0; 300]);
+    HandshakeCause::ALL
+        .iter()
+        .rev()
+        .take(6)
+        .for_each(|cause| fail(&state, 0..300, *cause));
+    assert_eq!(
+        failures_by_host(&state, 0)
+            .into_values()
+            .collect::<Vec<_>>(),
+        [6.0; 300]
+    );
 }
 
 #[test]
@@ -291,11 +446,21 @@ fn failed_handshakes_beyond_the_limit_are_folded_until_series_are_idle() {
     let first = failures_by_host(&state, 0);
     assert_eq!((first.len(), first["_other"]), (MAX_SERIES + 1, 99.0));
     fail(&state, 0..MAX_SERIES + 99, HandshakeCause::Alpn);
-    let doubled = first.into_iter().map(|(host, count)| (host, 2.0 * count)).collect();
+    let doubled = first
+        .into_iter()
+        .map(|(host, count)| (host, 2.0 * count))
+        .collect();
     assert_eq!(failures_by_host(&state, 60), doubled);
 
-    fail(&state, MAX_SERIES + 99..MAX_SERIES + 100, HandshakeCause::Alpn);
-    let expected = [("_other".into(), 198.0), (format!("h{}.example", MAX_SERIES + 99), 1.0)];
+    fail(
+        &state,
+        MAX_SERIES + 99..MAX_SERIES + 100,
+        HandshakeCause::Alpn,
+    );
+    let expected = [
+        ("_other".into(), 198.0),
+        (format!("h{}.example", MAX_SERIES + 99), 1.0),
+    ];
     assert_eq!(failures_by_host(&state, 60 + 3600), expected.into());
 }
 
@@ -303,20 +468,38 @@ fn failed_handshakes_beyond_the_limit_are_folded_until_series_are_idle() {
 fn failed_handshakes_of_deleted_hosts_have_no_series() {
     let state = with_hosts(1);
     fail(&state, 0..2, HandshakeCause::Alpn);
-    assert_eq!(failures_by_host(&state, 0), [("h0.example".into(), 1.0)].into());
+    assert_eq!(
+        failures_by_host(&state, 0),
+        [("h0.example".into(), 1.0)].into()
+    );
 }
 
 #[test]
 fn failed_handshakes_keep_their_reasons() {
-    let expected = ["closed", "crowded_out", "failed", "no_trust", "not_tls", "timeout", "unrecognized_name"];
+    let expected = [
+        "closed",
+        "crowded_out",
+        "failed",
+        "no_trust",
+        "not_tls",
+        "timeout",
+        "unrecognized_name",
+    ];
     let samples = scrape(Gateway::new(Settings::default()));
     for reason in expected {
         assert_eq!(
-            value(&samples, "portcullis_tls_handshake_failures_total", &[("reason", reason)]),
+            value(
+                &samples,
+                "portcullis_tls_handshake_failures_total",
+                &[("reason", reason)]
+            ),
             Some(0.0)
         );
     }
-    let reasons: HashSet<_> = HandshakeCause::ALL.iter().map(|cause| cause.reason()).collect();
+    let reasons: HashSet<_> = HandshakeCause::ALL
+        .iter()
+        .map(|cause| cause.reason())
+        .collect();
     assert_eq!(reasons, expected.into());
 }
 
@@ -329,7 +512,9 @@ fn each_route_with_requests_adds_the_same_number_of_series() {
             observe(&stats, &Method::GET, 200);
         }
         let text = render(&gateway.state().0, 0);
-        text.lines().filter(|line| line.contains("path=\"/\"")).count()
+        text.lines()
+            .filter(|line| line.contains("path=\"/\""))
+            .count()
     };
     assert_eq!(count(1_000), 1_000 * count(1));
 }
@@ -339,18 +524,47 @@ fn missing_policies_and_dry_runs_are_counted() {
     let mut gateway = Gateway::new(Settings::default());
     let key = ObjectName::new("istio-system", STATIC_STRICT);
     let policies = Arc::new(PolicySet::default().workload("shop", &[key]));
-    let workload = Workload { pod: None, principal: None, host_network: false, hbone: false, policies };
-    gateway.snapshot.workloads.by_address.insert([10, 0, 0, 1].into(), [workload].into());
-    let tried = DryRunResult { policy: ObjectName::new("shop", "tried"), action: "DENY", matches: true };
+    let workload = Workload {
+        pod: None,
+        principal: None,
+        host_network: false,
+        hbone: false,
+        policies,
+    };
+    gateway
+        .snapshot
+        .workloads
+        .by_address
+        .insert([10, 0, 0, 1].into(), [workload].into());
+    let tried = DryRunResult {
+        policy: ObjectName::new("shop", "tried"),
+        action: "DENY",
+        matches: true,
+    };
     for worker in &gateway.workers {
-        worker.policies.add_dry_run([(tried.clone(), 3)].into_iter());
+        worker
+            .policies
+            .add_dry_run([(tried.clone(), 3)].into_iter());
     }
     gateway.workers[1].tunnels.denied.add_one();
     let samples = scrape(gateway);
-    assert_eq!(value(&samples, "portcullis_policy_dangling_keys", &[]), Some(1.0));
+    assert_eq!(
+        value(&samples, "portcullis_policy_dangling_keys", &[]),
+        Some(1.0)
+    );
     let labels = [("policy", "tried"), ("action", "DENY"), ("matched", "true")];
-    assert_eq!(value(&samples, "portcullis_policy_dry_run_total", &labels), Some(6.0));
-    assert_eq!(value(&samples, "portcullis_hbone_tunnels_total", &[("result", "denied")]), Some(1.0));
+    assert_eq!(
+        value(&samples, "portcullis_policy_dry_run_total", &labels),
+        Some(6.0)
+    );
+    assert_eq!(
+        value(
+            &samples,
+            "portcullis_hbone_tunnels_total",
+            &[("result", "denied")]
+        ),
+        Some(1.0)
+    );
 }
 
 #[test]
@@ -362,7 +576,10 @@ fn the_metrics_of_a_registry_are_appended() {
     let (mut state, _view) = Gateway::sample().state();
     state.registry = Some(Arc::new(registry));
     let samples = parse(&render(&state, 0));
-    assert_eq!(value(&samples, "portcullis_ca_signed_total", &[]), Some(1.0));
+    assert_eq!(
+        value(&samples, "portcullis_ca_signed_total", &[]),
+        Some(1.0)
+    );
 }
 
 #[test]
@@ -371,14 +588,23 @@ fn family_names_follow_prometheus_conventions() {
     for family in FAMILIES {
         let name = family.name;
         assert!(names.insert(name), "{name} is there twice");
-        assert!(["nginx_ingress_controller_", "portcullis_", "process_"].iter().any(|p| name.starts_with(p)));
-        assert!(!family.help.contains(['\\', '\n']) && family.help.ends_with('.'), "{name}");
+        assert!(
+            ["nginx_ingress_controller_", "portcullis_", "process_"]
+                .iter()
+                .any(|p| name.starts_with(p))
+        );
+        assert!(
+            !family.help.contains(['\\', '\n']) && family.help.ends_with('.'),
+            "{name}"
+        );
         // ingress-nginx does not follow the convention, and its names are kept.
-        let is_counter = family.kind == MetricType::Counter && !name.starts_with("nginx_ingress_controller_");
+        let is_counter =
+            family.kind == MetricType::Counter && !name.starts_with("nginx_ingress_controller_");
         assert_eq!(
             name.ends_with("_total"),
             is_counter
-                || name.starts_with("nginx_ingress_controller_nginx_process_") && name.ends_with("_total"),
+                || name.starts_with("nginx_ingress_controller_nginx_process_")
+                    && name.ends_with("_total"),
             "{name}"
         );
     }
@@ -448,7 +674,14 @@ fn handshake_causes() -> String {
          | `cause` | `reason` | meaning |\n|---|---|---|\n"
     );
     for cause in HandshakeCause::ALL {
-        writeln!(text, "| `{}` | `{}` | {} |", cause.name(), cause.reason(), cause.description()).unwrap();
+        writeln!(
+            text,
+            "| `{}` | `{}` | {} |",
+            cause.name(),
+            cause.reason(),
+            cause.description()
+        )
+        .unwrap();
     }
     text
 }
@@ -466,7 +699,11 @@ fn markdown() -> String {
     let mut page = format!("{INTRODUCTION}\n{}\n## All metrics\n\n", handshake_causes());
     for family in FAMILIES {
         let kind = format!("{:?}", family.kind).to_lowercase();
-        let labels: Vec<_> = family.labels.iter().map(|label| format!("`{label}`")).collect();
+        let labels: Vec<_> = family
+            .labels
+            .iter()
+            .map(|label| format!("`{label}`"))
+            .collect();
         writeln!(page, "- `{}`, {kind}: {}", family.name, family.help).unwrap();
         if !labels.is_empty() {
             writeln!(page, "  - Labels: {}", labels.join(", ")).unwrap();

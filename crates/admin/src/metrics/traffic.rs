@@ -52,18 +52,35 @@ impl<'a> RouteLabels<'a> {
             RouteAction::Forward(cluster) => cluster.upstream_name(),
             _ => String::new(),
         };
-        Self { canary, ..Self::of(route) }
+        Self {
+            canary,
+            ..Self::of(route)
+        }
     }
 
     /// Requests that match no route.
     fn unrouted() -> Self {
         let host = "_unknown".into();
-        Self { host, path: "", namespace: "", ingress: "", service: "", canary: String::new() }
+        Self {
+            host,
+            path: "",
+            namespace: "",
+            ingress: "",
+            service: "",
+            canary: String::new(),
+        }
     }
 
     /// In the order of the family's labels.
     fn values(&self) -> [&str; 6] {
-        [self.path, self.namespace, self.ingress, self.service, &self.canary, &self.host]
+        [
+            self.path,
+            self.namespace,
+            self.ingress,
+            self.service,
+            &self.canary,
+            &self.host,
+        ]
     }
 }
 
@@ -80,7 +97,13 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
         let canary = route.canary.as_ref().map(|canary| &*canary.route);
         let labels = canary.map(|canary| {
             let service = RouteLabels::of(if as_nginx { route } else { canary }).service;
-            (canary, RouteLabels { service, ..RouteLabels::of_canary(canary) })
+            (
+                canary,
+                RouteLabels {
+                    service,
+                    ..RouteLabels::of_canary(canary)
+                },
+            )
         });
         std::iter::once((route, RouteLabels::of(route))).chain(labels)
     });
@@ -95,7 +118,10 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
             }
         }
     }
-    let unrouted: Vec<_> = workers.iter().flat_map(|worker| worker.unrouted.counters()).collect();
+    let unrouted: Vec<_> = workers
+        .iter()
+        .flat_map(|worker| worker.unrouted.counters())
+        .collect();
     if !unrouted.is_empty() && (!as_nginx || settings.metrics_per_undefined_host) {
         traffic.insert(RouteLabels::unrouted(), unrouted);
     }
@@ -103,7 +129,9 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
     let excluded = &settings.exclude_socket_metrics;
     let is_wanted = |family: &Family| {
         let short = family.name.strip_prefix("nginx_ingress_controller_");
-        !excluded.iter().any(|name| name == family.name || Some(name.as_str()) == short)
+        !excluded
+            .iter()
+            .any(|name| name == family.name || Some(name.as_str()) == short)
     };
     let by_class = as_nginx && settings.report_status_classes;
     if is_wanted(&family::REQUESTS) {
@@ -113,13 +141,21 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
         connect_durations(out, &traffic);
     }
     if as_nginx {
-        let wanted = NGINX_HISTOGRAMS.into_iter().filter(|(family, ..)| is_wanted(family));
+        let wanted = NGINX_HISTOGRAMS
+            .into_iter()
+            .filter(|(family, ..)| is_wanted(family));
         return wanted.for_each(|histogram| nginx_histograms(out, histogram, &traffic, by_class));
     }
     let all: [(&Family, f64, Pick); 5] = [
-        (&family::REQUEST_DURATION, MICROSECONDS, |c| &c.request_duration),
-        (&family::RESPONSE_DURATION, MICROSECONDS, |c| &c.response_duration),
-        (&family::HEADER_DURATION, MICROSECONDS, |c| &c.response_duration),
+        (&family::REQUEST_DURATION, MICROSECONDS, |c| {
+            &c.request_duration
+        }),
+        (&family::RESPONSE_DURATION, MICROSECONDS, |c| {
+            &c.response_duration
+        }),
+        (&family::HEADER_DURATION, MICROSECONDS, |c| {
+            &c.response_duration
+        }),
         (&family::REQUEST_SIZE, BYTES, |c| &c.request_size),
         (&family::RESPONSE_SIZE, BYTES, |c| &c.response_size),
     ];
@@ -132,9 +168,21 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
 type NginxHistogram = (&'static Family, f64, Measure);
 
 static NGINX_HISTOGRAMS: [NginxHistogram; 6] = [
-    (&family::REQUEST_DURATION, MICROSECONDS, Measure::RequestDuration),
-    (&family::RESPONSE_DURATION, MICROSECONDS, Measure::ResponseDuration),
-    (&family::HEADER_DURATION, MICROSECONDS, Measure::HeaderDuration),
+    (
+        &family::REQUEST_DURATION,
+        MICROSECONDS,
+        Measure::RequestDuration,
+    ),
+    (
+        &family::RESPONSE_DURATION,
+        MICROSECONDS,
+        Measure::ResponseDuration,
+    ),
+    (
+        &family::HEADER_DURATION,
+        MICROSECONDS,
+        Measure::HeaderDuration,
+    ),
     (&family::REQUEST_SIZE, BYTES, Measure::RequestSize),
     (&family::RESPONSE_SIZE, BYTES, Measure::ResponseSize),
     (&family::BYTES_SENT, BYTES, Measure::BytesSent),
@@ -150,7 +198,9 @@ fn nginx_histograms(
     for (labels, counters) in traffic {
         let mut all: BTreeMap<_, Vec<&Series>> = BTreeMap::new();
         for (method, status, series) in counters.iter().flat_map(|counters| counters.series()) {
-            all.entry((method, status_label(status, by_class))).or_default().push(series);
+            all.entry((method, status_label(status, by_class)))
+                .or_default()
+                .push(series);
         }
         for ((method, status), series) in all {
             let distribution = total(series.iter().map(|series| series.read(measure)), per);
@@ -170,11 +220,17 @@ fn counts(out: &mut Exposition, traffic: &Traffic<'_>, by_class: bool) {
     let mut family = out.family(&family::REQUESTS);
     for (labels, counters) in traffic {
         let all = counters.iter().flat_map(|counters| counters.requests());
-        let counts =
-            sum_by_key(all.map(|(method, status, count)| ((method, status_label(status, by_class)), count)));
+        let counts = sum_by_key(
+            all.map(|(method, status, count)| ((method, status_label(status, by_class)), count)),
+        );
         let [path, namespace, ingress, service, canary, host] = labels.values();
         for ((method, status), count) in counts {
-            family.add(&[&status, method, path, namespace, ingress, service, canary, host], count);
+            family.add(
+                &[
+                    &status, method, path, namespace, ingress, service, canary, host,
+                ],
+                count,
+            );
         }
     }
 }
@@ -183,10 +239,18 @@ fn counts(out: &mut Exposition, traffic: &Traffic<'_>, by_class: bool) {
 fn connect_durations(out: &mut Exposition, traffic: &Traffic<'_>) {
     let mut family = out.family(&family::CONNECT_DURATION);
     for (labels, counters) in traffic {
-        let mut distribution =
-            add_up(counters.iter().map(|counters| &counters.connect_duration), MICROSECONDS);
-        let reused: u64 = counters.iter().map(|counters| counters.reused_connections()).sum();
-        distribution.buckets.iter_mut().for_each(|(_, count)| *count += reused);
+        let mut distribution = add_up(
+            counters.iter().map(|counters| &counters.connect_duration),
+            MICROSECONDS,
+        );
+        let reused: u64 = counters
+            .iter()
+            .map(|counters| counters.reused_connections())
+            .sum();
+        distribution
+            .buckets
+            .iter_mut()
+            .for_each(|(_, count)| *count += reused);
         family.distribution(&labels.values(), &distribution);
     }
 }
@@ -195,7 +259,13 @@ fn connect_durations(out: &mut Exposition, traffic: &Traffic<'_>) {
 pub(super) const MICROSECONDS: f64 = 1e6;
 const BYTES: f64 = 1.0;
 
-fn histograms(out: &mut Exposition, family: &'static Family, traffic: &Traffic<'_>, per: f64, pick: Pick) {
+fn histograms(
+    out: &mut Exposition,
+    family: &'static Family,
+    traffic: &Traffic<'_>,
+    per: f64,
+    pick: Pick,
+) {
     let mut family = out.family(family);
     for (labels, counters) in traffic {
         let distribution = add_up(counters.iter().map(|counters| pick(counters)), per);
@@ -203,12 +273,21 @@ fn histograms(out: &mut Exposition, family: &'static Family, traffic: &Traffic<'
     }
 }
 
-pub(super) fn add_up<'a>(histograms: impl Iterator<Item = &'a Histogram>, per: f64) -> Distribution {
-    total(histograms.map(|histogram| (histogram.sum(), histogram.cumulative())), per)
+pub(super) fn add_up<'a>(
+    histograms: impl Iterator<Item = &'a Histogram>,
+    per: f64,
+) -> Distribution {
+    total(
+        histograms.map(|histogram| (histogram.sum(), histogram.cumulative())),
+        per,
+    )
 }
 
 /// Adds up histograms with the same bounds, each as its sum and its cumulative counts.
-#[allow(clippy::cast_precision_loss, reason = "rounding above 2^53 does not matter for metrics")]
+#[allow(
+    clippy::cast_precision_loss,
+    reason = "rounding above 2^53 does not matter for metrics"
+)]
 fn total(
     histograms: impl Iterator<Item = (u64, impl Iterator<Item = (Option<u64>, u64)>)>,
     per: f64,
@@ -222,7 +301,11 @@ fn total(
         if total.buckets.is_empty() {
             total.buckets = buckets.collect()
         } else {
-            total.buckets.iter_mut().zip(buckets).for_each(|(sum, (_, count))| sum.1 += count)
+            total
+                .buckets
+                .iter_mut()
+                .zip(buckets)
+                .for_each(|(sum, (_, count))| sum.1 += count)
         }
         total.sum += sum as f64 / per;
     }
@@ -230,51 +313,77 @@ fn total(
 }
 
 pub(super) fn workers(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
-    let counter = |pick: fn(&WorkerStats) -> &Counter| workers.iter().map(|w| pick(w).get()).sum::<u64>();
-    let gauge = |pick: fn(&WorkerStats) -> &Gauge| workers.iter().map(|w| pick(w).get()).sum::<u64>();
+    let counter =
+        |pick: fn(&WorkerStats) -> &Counter| workers.iter().map(|w| pick(w).get()).sum::<u64>();
+    let gauge =
+        |pick: fn(&WorkerStats) -> &Gauge| workers.iter().map(|w| pick(w).get()).sum::<u64>();
 
-    out.family(&family::CONNECTIONS).add(&["active"], gauge(|w| &w.connections));
-    out.family(&family::CONNECTIONS_TOTAL).add(&["accepted"], counter(|w| &w.accepted));
+    out.family(&family::CONNECTIONS)
+        .add(&["active"], gauge(|w| &w.connections));
+    out.family(&family::CONNECTIONS_TOTAL)
+        .add(&["accepted"], counter(|w| &w.accepted));
     let mut family = out.family(&family::WORKER_CONNECTIONS);
     for (index, worker) in workers.iter().enumerate() {
         family.add(&[&index.to_string()], worker.connections.get());
     }
 
-    out.family(&family::CONNECTIONS_EVICTED).add(&[], counter(|w| &w.evicted));
+    out.family(&family::CONNECTIONS_EVICTED)
+        .add(&[], counter(|w| &w.evicted));
     overload(out, workers);
     let mut family = out.family(&family::HTTP2_CLOSED);
     family.add(&["http2_flood"], counter(|w| &w.http2_closed.flood));
     family.add(&["http2_resets"], counter(|w| &w.http2_closed.resets));
-    family.add(&["http2_header_timeout"], counter(|w| &w.http2_closed.header_timeout));
-    family.add(&["http2_protocol_error"], counter(|w| &w.http2_closed.protocol_error));
+    family.add(
+        &["http2_header_timeout"],
+        counter(|w| &w.http2_closed.header_timeout),
+    );
+    family.add(
+        &["http2_protocol_error"],
+        counter(|w| &w.http2_closed.protocol_error),
+    );
 
-    out.family(&family::HTTP3_CONNECTIONS).add(&[], counter(|w| &w.quic.established));
+    out.family(&family::HTTP3_CONNECTIONS)
+        .add(&[], counter(|w| &w.quic.established));
     let mut family = out.family(&family::HTTP3_CLOSED);
     family.add(&["http3_flood"], counter(|w| &w.quic.closed_for_flood));
     family.add(&["http3_resets"], counter(|w| &w.quic.closed_for_resets));
-    family.add(&["http3_protocol_error"], counter(|w| &w.quic.closed_for_protocol_error));
-    out.family(&family::QUIC_RETRIES).add(&[], counter(|w| &w.quic.retries));
+    family.add(
+        &["http3_protocol_error"],
+        counter(|w| &w.quic.closed_for_protocol_error),
+    );
+    out.family(&family::QUIC_RETRIES)
+        .add(&[], counter(|w| &w.quic.retries));
     let mut family = out.family(&family::QUIC_DROPPED);
     family.add(&["buffer_full"], counter(|w| &w.quic.dropped));
     family.add(&["misrouted"], counter(|w| &w.quic.misrouted));
 
-    out.family(&family::REQUESTS_TOTAL).add(&[], counter(|w| &w.requests));
-    out.family(&family::REQUESTS_IN_FLIGHT).add(&[], gauge(|w| &w.requests_in_flight));
+    out.family(&family::REQUESTS_TOTAL)
+        .add(&[], counter(|w| &w.requests));
+    out.family(&family::REQUESTS_IN_FLIGHT)
+        .add(&[], gauge(|w| &w.requests_in_flight));
 
-    let failures = workers.iter().flat_map(|worker| worker.handshakes_failed.iter());
+    let failures = workers
+        .iter()
+        .flat_map(|worker| worker.handshakes_failed.iter());
     let mut family = out.family(&family::HANDSHAKES);
     family.add(&["full"], counter(|w| &w.handshakes_full));
     family.add(&["resumed"], counter(|w| &w.handshakes_resumed));
     family.add(&["failed"], failures.map(|(_, count)| count).sum::<u64>());
-    out.family(&family::SNI_NO_MATCH).add(&[], counter(|w| &w.sni_no_match));
+    out.family(&family::SNI_NO_MATCH)
+        .add(&[], counter(|w| &w.sni_no_match));
     let mut family = out.family(&family::DEFAULT_CERTIFICATE);
     family.add(&["true"], counter(|w| &w.default_for_host));
     family.add(&["false"], counter(|w| &w.default_for_others));
-    out.family(&family::HANDSHAKES_STAPLED).add(&[], counter(|w| &w.handshakes_stapled));
-    out.family(&family::HANDSHAKES_UNSTAPLED).add(&[], counter(|w| &w.handshakes_unstapled));
-    out.family(&family::MUST_STAPLE_UNSTAPLED).add(&[], counter(|w| &w.must_staple_unstapled));
-    out.family(&family::HANDSHAKES_IN_FLIGHT).add(&[], gauge(|w| &w.handshakes));
-    out.family(&family::TUNNELS_OPEN).add(&[], gauge(|w| &w.tunnels.open));
+    out.family(&family::HANDSHAKES_STAPLED)
+        .add(&[], counter(|w| &w.handshakes_stapled));
+    out.family(&family::HANDSHAKES_UNSTAPLED)
+        .add(&[], counter(|w| &w.handshakes_unstapled));
+    out.family(&family::MUST_STAPLE_UNSTAPLED)
+        .add(&[], counter(|w| &w.must_staple_unstapled));
+    out.family(&family::HANDSHAKES_IN_FLIGHT)
+        .add(&[], gauge(|w| &w.handshakes));
+    out.family(&family::TUNNELS_OPEN)
+        .add(&[], gauge(|w| &w.tunnels.open));
     let mut family = out.family(&family::TUNNELS);
     family.add(&["opened"], counter(|w| &w.tunnels.opened));
     family.add(&["denied"], counter(|w| &w.tunnels.denied));
@@ -288,29 +397,47 @@ pub(super) fn workers(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
     ];
     let mut family = out.family(&family::RELAYED_OPEN);
     for (protocol, pick) in relayed {
-        family.add(&[protocol], workers.iter().map(|w| pick(w).open.get()).sum::<u64>());
+        family.add(
+            &[protocol],
+            workers.iter().map(|w| pick(w).open.get()).sum::<u64>(),
+        );
     }
     let mut family = out.family(&family::RELAYED);
     for (protocol, pick) in relayed {
-        let sum =
-            |result: fn(&Relayed) -> &Counter| workers.iter().map(|w| result(pick(w)).get()).sum::<u64>();
+        let sum = |result: fn(&Relayed) -> &Counter| {
+            workers.iter().map(|w| result(pick(w)).get()).sum::<u64>()
+        };
         family.add(&[protocol, "opened"], sum(|relayed| &relayed.opened));
         family.add(&[protocol, "denied"], sum(|relayed| &relayed.denied));
-        family.add(&[protocol, "unavailable"], sum(|relayed| &relayed.unavailable));
+        family.add(
+            &[protocol, "unavailable"],
+            sum(|relayed| &relayed.unavailable),
+        );
     }
     let mut family = out.family(&family::UDP_DROPPED);
     family.add(&["buffer_full"], counter(|w| &w.udp_dropped.buffer_full));
     family.add(&["queue_full"], counter(|w| &w.udp_dropped.queue_full));
-    family.add(&["connection_limit"], counter(|w| &w.udp_dropped.connection_limit));
-    family.add(&["session_closed"], counter(|w| &w.udp_dropped.session_closed));
+    family.add(
+        &["connection_limit"],
+        counter(|w| &w.udp_dropped.connection_limit),
+    );
+    family.add(
+        &["session_closed"],
+        counter(|w| &w.udp_dropped.session_closed),
+    );
     family.add(&["send_failed"], counter(|w| &w.udp_dropped.send_failed));
-    out.family(&family::UPSTREAM_IDLE).add(&[], gauge(|w| &w.upstream_idle));
-    out.family(&family::PROXY_HEADERS_REFUSED).add(&[], counter(|w| &w.proxy_headers_refused));
-    out.family(&family::RESPONSES_BROKEN).add(&[], counter(|w| &w.responses_broken));
+    out.family(&family::UPSTREAM_IDLE)
+        .add(&[], gauge(|w| &w.upstream_idle));
+    out.family(&family::PROXY_HEADERS_REFUSED)
+        .add(&[], counter(|w| &w.proxy_headers_refused));
+    out.family(&family::RESPONSES_BROKEN)
+        .add(&[], counter(|w| &w.responses_broken));
     out.family(&family::PANICS).add(&[], counter(|w| &w.panics));
     let spans = workers.first().and_then(|worker| worker.spans.get());
-    out.family(&family::SPANS_EXPORTED).add(&[], spans.map_or(0, |spans| spans.exported.get()));
-    out.family(&family::SPANS_DROPPED).add(&[], spans.map_or(0, |spans| spans.dropped.get()));
+    out.family(&family::SPANS_EXPORTED)
+        .add(&[], spans.map_or(0, |spans| spans.exported.get()));
+    out.family(&family::SPANS_DROPPED)
+        .add(&[], spans.map_or(0, |spans| spans.dropped.get()));
 }
 
 pub(super) fn handshake_failures(out: &mut Exposition, series: &BTreeMap<FailureKey, u64>) {
@@ -323,10 +450,21 @@ pub(super) fn handshake_failures(out: &mut Exposition, series: &BTreeMap<Failure
 fn overload(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
     let mut family = out.family(&family::LOAD_SHED);
     for action in Shedding::ALL {
-        family.add(&[action.name()], workers.iter().map(|worker| worker.overload.total(action)).sum::<u64>());
+        family.add(
+            &[action.name()],
+            workers
+                .iter()
+                .map(|worker| worker.overload.total(action))
+                .sum::<u64>(),
+        );
     }
-    let memory = workers.first().and_then(|worker| worker.overload.memory.get()).cloned().unwrap_or_default();
-    out.family(&family::MEMORY_LIMIT).add(&[], memory.limit.get());
+    let memory = workers
+        .first()
+        .and_then(|worker| worker.overload.memory.get())
+        .cloned()
+        .unwrap_or_default();
+    out.family(&family::MEMORY_LIMIT)
+        .add(&[], memory.limit.get());
     let mut family = out.family(&family::MEMORY_USED);
     family.add(&["resident"], memory.resident.get());
     family.add(&["sockets"], memory.sockets.get());

@@ -32,9 +32,13 @@ impl Affected {
     pub fn by(store: &Store, changes: &Changes, before: &Snapshot, compiled: &Compiled) -> Self {
         let after = &compiled.snapshot;
         let is_replaced = |key: &&ClusterKey| {
-            [false, true].map(|by_service| key.reached(by_service)).iter().any(|key| {
-                before.clusters.get(key).map(Arc::as_ptr) != after.clusters.get(key).map(Arc::as_ptr)
-            })
+            [false, true]
+                .map(|by_service| key.reached(by_service))
+                .iter()
+                .any(|key| {
+                    before.clusters.get(key).map(Arc::as_ptr)
+                        != after.clusters.get(key).map(Arc::as_ptr)
+                })
         };
         let mut clusters = changes.clusters.iter().filter(is_replaced);
         // Without a change of objects, the settings changed or a time has come.
@@ -42,7 +46,8 @@ impl Affected {
             || changes.all_hosts
             || changes.policies
             || !changes.staples.is_empty()
-            || !(changes.pods.is_empty() && changes.services.is_empty() || after.workloads.is_empty())
+            || !(changes.pods.is_empty() && changes.services.is_empty()
+                || after.workloads.is_empty())
             || !Arc::ptr_eq(&before.settings, &after.settings)
             || !before.gateways.0.keys().eq(after.gateways.0.keys())
             || !Arc::ptr_eq(&before.udp_listeners, &after.udp_listeners)
@@ -50,13 +55,28 @@ impl Affected {
         if is_general || clusters.any(|key| store.gateways().uses(key)) {
             return Self::All;
         }
-        let sets = changes.clusters.iter().filter(is_replaced).flat_map(|key| store.routes_to(key));
+        let sets = changes
+            .clusters
+            .iter()
+            .filter(is_replaced)
+            .flat_map(|key| store.routes_to(key));
         let of_clusters = sets.flat_map(|set| &set.hosts).map(|rules| &rules.host);
         let mut affected = Self::default();
-        affected.extend(changes.hosts.iter().chain(&changes.certificates).chain(of_clusters).cloned());
+        affected.extend(
+            changes
+                .hosts
+                .iter()
+                .chain(&changes.certificates)
+                .chain(of_clusters)
+                .cloned(),
+        );
         for (site, hostname) in &*compiled.replaced_listeners {
-            let versions = [before, after].map(|it| it.gateways.site(*site)?.listeners.get(hostname));
-            let routed = versions.into_iter().flatten().flat_map(|listener| hosts_of(listener));
+            let versions =
+                [before, after].map(|it| it.gateways.site(*site)?.listeners.get(hostname));
+            let routed = versions
+                .into_iter()
+                .flatten()
+                .flat_map(|listener| hosts_of(listener));
             affected.extend(once(hostname).chain(routed).cloned());
         }
         affected
@@ -90,6 +110,13 @@ impl Affected {
 }
 
 pub fn hosts_of(listener: &Listener) -> impl Iterator<Item = &HostPattern> {
-    let relayed = listener.backends.values().map(|backend| &backend.route.host);
-    listener.hosts.values().map(|host| &host.pattern).chain(relayed)
+    let relayed = listener
+        .backends
+        .values()
+        .map(|backend| &backend.route.host);
+    listener
+        .hosts
+        .values()
+        .map(|host| &host.pattern)
+        .chain(relayed)
 }

@@ -50,7 +50,10 @@ pub struct Change {
 impl Change {
     /// Empty without a namespaced object.
     fn namespace(&self) -> &str {
-        let name = self.object.split_once(' ').and_then(|(_, name)| name.split_once('/'));
+        let name = self
+            .object
+            .split_once(' ')
+            .and_then(|(_, name)| name.split_once('/'));
         name.map_or("", |(namespace, _)| namespace)
     }
 
@@ -59,7 +62,11 @@ impl Change {
         const MAX_VALUE_LENGTH: usize = 12;
         let (old, new) = (display(&change.old), display(&change.new));
         let is_short = old.len().max(new.len()) <= MAX_VALUE_LENGTH;
-        let detail = if is_short { format!("{new:?}, was {old:?}") } else { String::new() };
+        let detail = if is_short {
+            format!("{new:?}, was {old:?}")
+        } else {
+            String::new()
+        };
         let text = match change.class {
             Class::Dynamic => "Setting changed",
             Class::Restart(_) => "Setting changed, requires a restart",
@@ -101,7 +108,12 @@ impl ChangeLog {
         let kind = change.kind;
         self.0.push_front(Arc::new(change));
         let mut namespaces = HashMap::<&str, (usize, usize)>::default();
-        for (place, known) in self.0.iter().enumerate().filter(|(_, known)| known.kind == kind) {
+        for (place, known) in self
+            .0
+            .iter()
+            .enumerate()
+            .filter(|(_, known)| known.kind == kind)
+        {
             let (count, oldest) = namespaces.entry(known.namespace()).or_default();
             (*count, *oldest) = (*count + 1, place);
         }
@@ -125,15 +137,33 @@ mod tests {
     #[test]
     fn frequent_changes_displace_only_their_own_kind() {
         let mut log = ChangeLog::default();
-        log.push(Change { kind: ChangeKind::Certificate, ..Change::default() });
-        (1..=1000).for_each(|at| log.push(Change { at, kind: ChangeKind::Endpoint, ..Change::default() }));
-        assert!(log.iter().map(|change| change.at).eq((801..=1000).rev().chain([0])));
+        log.push(Change {
+            kind: ChangeKind::Certificate,
+            ..Change::default()
+        });
+        (1..=1000).for_each(|at| {
+            log.push(Change {
+                at,
+                kind: ChangeKind::Endpoint,
+                ..Change::default()
+            })
+        });
+        assert!(
+            log.iter()
+                .map(|change| change.at)
+                .eq((801..=1000).rev().chain([0]))
+        );
     }
 
     #[test]
     fn changes_of_another_version_are_read() {
-        let log: ChangeLog = serde_json::from_str(r#"[{"at": 7, "kind": "new", "new": 1}]"#).unwrap();
-        assert!(log.iter().map(|change| (change.at, change.kind)).eq([(7, ChangeKind::Other)]));
+        let log: ChangeLog =
+            serde_json::from_str(r#"[{"at": 7, "kind": "new", "new": 1}]"#).unwrap();
+        assert!(
+            log.iter()
+                .map(|change| (change.at, change.kind))
+                .eq([(7, ChangeKind::Other)])
+        );
     }
 
     #[test]
@@ -147,15 +177,30 @@ mod tests {
             };
             Change::of_setting(&change, 0).detail
         };
-        assert_eq!([detail("5m"), detail("https://user:password@auth.example")], [r#""5m", was "1m""#, ""]);
+        assert_eq!(
+            [detail("5m"), detail("https://user:password@auth.example")],
+            [r#""5m", was "1m""#, ""]
+        );
     }
 
     #[test]
     fn frequent_changes_displace_only_their_own_namespace() {
         let mut log = ChangeLog::default();
-        log.push(Change { object: "Service quiet/web".into(), ..Change::default() });
-        (1..=1000)
-            .for_each(|at| log.push(Change { at, object: "Service busy/web".into(), ..Change::default() }));
-        assert!(log.iter().map(|change| change.at).eq((802..=1000).rev().chain([0])));
+        log.push(Change {
+            object: "Service quiet/web".into(),
+            ..Change::default()
+        });
+        (1..=1000).for_each(|at| {
+            log.push(Change {
+                at,
+                object: "Service busy/web".into(),
+                ..Change::default()
+            })
+        });
+        assert!(
+            log.iter()
+                .map(|change| change.at)
+                .eq((802..=1000).rev().chain([0]))
+        );
     }
 }

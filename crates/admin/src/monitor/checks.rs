@@ -36,7 +36,12 @@ pub struct Checks<'a> {
 
 impl<'a> Checks<'a> {
     pub fn new(configuration: &'a Configuration, now: i64) -> Self {
-        Self { configuration, repairs: Repairs(configuration), now, backends: HashMap::default() }
+        Self {
+            configuration,
+            repairs: Repairs(configuration),
+            now,
+            backends: HashMap::default(),
+        }
     }
 
     /// Problems that clients meet after the handshake.
@@ -48,23 +53,44 @@ impl<'a> Checks<'a> {
             problems.extend(shares.first().and_then(|served| self.limit_server(served)));
             problems.extend(shares.iter().find_map(|served| self.dns_outage(served)));
             // The paths of an object often have the same backend, and so the same problem.
-            if let [ServedRoute { route, share: Share::Main, .. }] = shares {
-                let causes =
-                    (route.kind, &route.owner, &route.action, &route.fallback, &route.policy.auth_filters);
+            if let [
+                ServedRoute {
+                    route,
+                    share: Share::Main,
+                    ..
+                },
+            ] = shares
+            {
+                let causes = (
+                    route.kind,
+                    &route.owner,
+                    &route.action,
+                    &route.fallback,
+                    &route.policy.auth_filters,
+                );
                 if previous.replace(causes) == Some(causes) {
                     continue;
                 }
             }
-            let found: Vec<_> = shares.iter().filter_map(|it| Some((it.share, self.route(it)?))).collect();
+            let found: Vec<_> = shares
+                .iter()
+                .filter_map(|it| Some((it.share, self.route(it)?)))
+                .collect();
             let is_relayed = shares.iter().any(|served| host.relays(served));
-            let failing = found.iter().filter(|(_, problem)| problem.state == State::Fails).count();
+            let failing = found
+                .iter()
+                .filter(|(_, problem)| problem.state == State::Fails)
+                .count();
             problems.extend(found.into_iter().map(|(share, problem)| match share {
-                Share::Canary | Share::Weighted(_) if failing < shares.len() => {
-                    Problem { state: State::Degraded, symptom: "Backend lost", ..problem }
-                }
-                _ if problem.state == State::Fails && is_relayed => {
-                    Problem { symptom: CLOSED_CONNECTION, ..problem }
-                }
+                Share::Canary | Share::Weighted(_) if failing < shares.len() => Problem {
+                    state: State::Degraded,
+                    symptom: "Backend lost",
+                    ..problem
+                },
+                _ if problem.state == State::Fails && is_relayed => Problem {
+                    symptom: CLOSED_CONNECTION,
+                    ..problem
+                },
                 _ => problem,
             }));
         }
@@ -73,7 +99,9 @@ impl<'a> Checks<'a> {
 
     pub fn route(&mut self, served: &ServedRoute) -> Option<Problem> {
         match &served.route.action {
-            RouteAction::Forward(key) => self.auth_services(served).or_else(|| self.backend(served, key)),
+            RouteAction::Forward(key) => self
+                .auth_services(served)
+                .or_else(|| self.backend(served, key)),
             RouteAction::Refuse(closure) => Some(self.closed(closure)),
             RouteAction::Fail => Some(self.without_backend(&served.owner(), "500 response")),
             RouteAction::NotFound => Some(self.without_backend(&served.owner(), "404 response")),
@@ -82,7 +110,12 @@ impl<'a> Checks<'a> {
     }
 
     pub fn settings(&self) -> Option<Problem> {
-        let key = self.configuration.snapshot.settings.unenforced_restrictions.first()?;
+        let key = self
+            .configuration
+            .snapshot
+            .settings
+            .unenforced_restrictions
+            .first()?;
         Some(Problem {
             state: State::Fails,
             reason: Reason::UnenforcedRestriction,
@@ -99,17 +132,34 @@ impl<'a> Checks<'a> {
     /// Problems of all routes of a host.
     pub fn host(&self, host: &ServedHost) -> Option<Problem> {
         let (configuration, route) = (self.configuration, host.routes.first()?);
-        if let Some(closure) = host.passthrough.as_ref().and_then(|it| it.closed_by.as_ref()) {
-            return Some(Problem { symptom: CLOSED_CONNECTION, ..self.closed(closure) });
+        if let Some(closure) = host
+            .passthrough
+            .as_ref()
+            .and_then(|it| it.closed_by.as_ref())
+        {
+            return Some(Problem {
+                symptom: CLOSED_CONNECTION,
+                ..self.closed(closure)
+            });
         }
         let auth = host.client_auth.as_ref()?;
-        let listeners = host.tls_listeners.iter().filter_map(|it| configuration.inventory.listener(&it.id));
+        let listeners = host
+            .tls_listeners
+            .iter()
+            .filter_map(|it| configuration.inventory.listener(&it.id));
         let of_listeners = listeners.flat_map(|listener| configuration.about(&listener.owner));
-        let of_host = configuration.report.about(&Subject::Host(host.pattern.clone()));
-        let mut all = of_host.iter().chain(configuration.about(&route.owner())).chain(of_listeners);
+        let of_host = configuration
+            .report
+            .about(&Subject::Host(host.pattern.clone()));
+        let mut all = of_host
+            .iter()
+            .chain(configuration.about(&route.owner()))
+            .chain(of_listeners);
         let error = all.find(|it| {
             is_error(it)
-                && (it.annotation().is_some_and(|name| name.starts_with("auth-tls-"))
+                && (it
+                    .annotation()
+                    .is_some_and(|name| name.starts_with("auth-tls-"))
                     || [
                         Reason::InvalidCACertificateRef,
                         Reason::InvalidCACertificateKind,
@@ -117,29 +167,47 @@ impl<'a> Checks<'a> {
                     ]
                     .contains(&it.reason))
         });
-        let fallback = (Reason::ClientCaMissing, "Client certificates cannot be verified.".into());
+        let fallback = (
+            Reason::ClientCaMissing,
+            "Client certificates cannot be verified.".into(),
+        );
         let action = "Provide a valid CA for client certificates, or correct the reference to it";
-        let problem = || self.of_object(&route.owner(), "Rejected clients", error, fallback, action);
+        let problem =
+            || self.of_object(&route.owner(), "Rejected clients", error, fallback, action);
         match auth.check() {
             None => Some(problem()),
-            Some(_) => error.map(|_| Problem { state: State::Degraded, ..problem() }),
+            Some(_) => error.map(|_| Problem {
+                state: State::Degraded,
+                ..problem()
+            }),
         }
     }
 
     fn closed(&self, Closure { cause, object }: &Closure) -> Problem {
-        let error = self.configuration.about(object).find(|it| cause.is_explained_by(it));
+        let error = self
+            .configuration
+            .about(object)
+            .find(|it| cause.is_explained_by(it));
         let action = match cause {
             Cause::Object => "Correct the refused object".into(),
             Cause::RequiresHttp(name) => format!("Remove {name}"),
-            Cause::Annotation(name) if name.ends_with('*') => "Correct the name of the annotation".into(),
+            Cause::Annotation(name) if name.ends_with('*') => {
+                "Correct the name of the annotation".into()
+            }
             Cause::Path | Cause::Annotation(_) | Cause::Setting(_) => {
                 format!("Correct or remove {}", cause.name())
             }
         };
-        let fallback = (Reason::RouteClosed, format!("The route is closed, because {cause}."));
+        let fallback = (
+            Reason::RouteClosed,
+            format!("The route is closed, because {cause}."),
+        );
         let problem = self.of_object(object, "503 response", error, fallback, &action);
         if let Cause::Setting(key) = cause {
-            Problem { repair: self.repairs.setting(key), ..problem }
+            Problem {
+                repair: self.repairs.setting(key),
+                ..problem
+            }
         } else {
             problem
         }
@@ -147,7 +215,10 @@ impl<'a> Checks<'a> {
 
     fn without_backend(&self, owner: &ObjectRef, symptom: &'static str) -> Problem {
         let error = self.configuration.about(owner).find(|it| is_error(it));
-        let fallback = (Reason::InvalidBackend, "A rule has no valid backend.".into());
+        let fallback = (
+            Reason::InvalidBackend,
+            "A rule has no valid backend.".into(),
+        );
         self.of_object(owner, symptom, error, fallback, "Correct the backend")
     }
 
@@ -160,8 +231,11 @@ impl<'a> Checks<'a> {
         fallback: (Reason, String),
         action: &str,
     ) -> Problem {
-        let object = diagnostic.and_then(|it| it.object.clone()).unwrap_or_else(|| owner.clone());
-        let (reason, message) = diagnostic.map_or(fallback, |it| (it.reason, sentence(&it.message)));
+        let object = diagnostic
+            .and_then(|it| it.object.clone())
+            .unwrap_or_else(|| owner.clone());
+        let (reason, message) =
+            diagnostic.map_or(fallback, |it| (it.reason, sentence(&it.message)));
         Problem {
             state: State::Fails,
             reason,

@@ -49,17 +49,26 @@ impl Configuration {
     pub fn at_startup(snapshot: Arc<Snapshot>) -> Self {
         Self {
             is_served: false,
-            ..Self::new(snapshot, Report::default(), Inventory::default(), DiagnosticSet::default())
+            ..Self::new(
+                snapshot,
+                Report::default(),
+                Inventory::default(),
+                DiagnosticSet::default(),
+            )
         }
     }
 
     /// The most severe first. Checks search them for each route, so their number is limited.
-    pub fn about<'a>(&'a self, object: &ObjectRef) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
+    pub fn about<'a>(
+        &'a self,
+        object: &ObjectRef,
+    ) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
         self.diagnostics.about(object).take(MAX_SEARCHED)
     }
 
     pub fn listener_error(&self, id: &str) -> Option<&Diagnostic> {
         let source = self.inventory.listener(id)?;
-        self.about(&source.owner).find(|it| it.field == source.field && it.severity == Severity::Error)
+        self.about(&source.owner)
+            .find(|it| it.field == source.field && it.severity == Severity::Error)
     }
 }

@@ -45,30 +45,50 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
         endpoints: BTreeMap::new(),
         equal_policies: BTreeMap::new(),
     };
-    let is_reconfigured =
-        before.is_partial || !Arc::ptr_eq(&before.configuration.snapshot, &after.configuration.snapshot);
+    let is_reconfigured = before.is_partial
+        || !Arc::ptr_eq(
+            &before.configuration.snapshot,
+            &after.configuration.snapshot,
+        );
     let (mut earlier, mut later) = (before.in_order(), after.in_order());
     for new in &after.verdicts {
         let (host, old) = (&new.host.pattern, earlier(&new.host.pattern));
         differences.state(old, new);
         if is_reconfigured {
-            differences.routes(host, old.map_or(&[], |old| &old.host.routes), &new.host.routes);
+            differences.routes(
+                host,
+                old.map_or(&[], |old| &old.host.routes),
+                &new.host.routes,
+            );
             differences.endpoints(new);
             if let Some(old) = old {
                 differences.certificate(old, new);
             }
         }
     }
-    for old in before.verdicts.iter().filter(|old| later(&old.host.pattern).is_none()) {
+    for old in before
+        .verdicts
+        .iter()
+        .filter(|old| later(&old.host.pattern).is_none())
+    {
         differences.routes(&old.host.pattern, &old.host.routes, &[]);
     }
     let mut changes = differences.into_changes();
-    changes.extend(after.relays.iter().filter_map(|new| of_relay(before, new, after.at)).take(MAX_AT_ONCE));
+    changes.extend(
+        after
+            .relays
+            .iter()
+            .filter_map(|new| of_relay(before, new, after.at))
+            .take(MAX_AT_ONCE),
+    );
     changes
 }
 
 fn of_relay(before: &Survey, new: &Relay, at: i64) -> Option<Change> {
-    let position = before.relays.binary_search_by_key(&new.port, |old| old.port).ok();
+    let position = before
+        .relays
+        .binary_search_by_key(&new.port, |old| old.port)
+        .ok();
     let old = position.and_then(|position| before.relays.get(position));
     let text = match new.state() {
         state if state == old.map_or(State::Works, Relay::state) => return None,
@@ -81,7 +101,11 @@ fn of_relay(before: &Survey, new: &Relay, at: i64) -> Option<Change> {
         kind: ChangeKind::State,
         text: text.into(),
         object: new.port.to_string(),
-        detail: new.problems.first().map_or("", |problem| problem.symptom).into(),
+        detail: new
+            .problems
+            .first()
+            .map_or("", |problem| problem.symptom)
+            .into(),
         effect: Some(new.state()),
         ..Change::default()
     })
@@ -89,21 +113,41 @@ fn of_relay(before: &Survey, new: &Relay, at: i64) -> Option<Change> {
 
 impl<'a> Differences<'a> {
     fn add(&mut self, key: Key, host: &'a HostPattern, detail: String) -> &mut Change {
-        let (change, hosts) = self.found.entry(key).or_insert_with_key(|(kind, text, object)| {
-            let (at, object) = (self.after.at, object.as_ref().map(ToString::to_string).unwrap_or_default());
-            (
-                Change { at, kind: *kind, text: (*text).into(), object, detail, ..Change::default() },
-                BTreeSet::new(),
-            )
-        });
+        let (change, hosts) = self
+            .found
+            .entry(key)
+            .or_insert_with_key(|(kind, text, object)| {
+                let (at, object) = (
+                    self.after.at,
+                    object.as_ref().map(ToString::to_string).unwrap_or_default(),
+                );
+                (
+                    Change {
+                        at,
+                        kind: *kind,
+                        text: (*text).into(),
+                        object,
+                        detail,
+                        ..Change::default()
+                    },
+                    BTreeSet::new(),
+                )
+            });
         hosts.insert(host);
         change
     }
 
     fn state(&mut self, old: Option<&HostVerdict>, new: &'a HostVerdict) {
-        let (text, problem, detail) = match (old.and_then(|old| old.problems.first()), new.problems.first()) {
+        let (text, problem, detail) = match (
+            old.and_then(|old| old.problems.first()),
+            new.problems.first(),
+        ) {
             (None, None) => return,
-            (Some(a), Some(b)) if (a.state, a.reason, &a.object) == (b.state, b.reason, &b.object) => return,
+            (Some(a), Some(b))
+                if (a.state, a.reason, &a.object) == (b.state, b.reason, &b.object) =>
+            {
+                return;
+            }
             (Some(old), None) => ("Host works again", old, ""),
             (_, Some(new)) if new.state == State::Fails => ("Host fails", new, new.symptom),
             (_, Some(new)) => ("Host degraded", new, new.symptom),
@@ -114,18 +158,28 @@ impl<'a> Differences<'a> {
 
     fn certificate(&mut self, old: &HostVerdict, new: &'a HostVerdict) {
         let pair = |verdict: &HostVerdict| {
-            let own = verdict.certificate.as_ref().filter(|certificate| certificate.secret.is_some());
+            let own = verdict
+                .certificate
+                .as_ref()
+                .filter(|certificate| certificate.secret.is_some());
             own.map(|certificate| (certificate.pair.digest, certificate.pair.accepted_until))
         };
         let (text, detail) = match (pair(old), pair(new)) {
-            (Some(old), Some(new)) if old != new => {
-                ("Certificate replaced", format!("valid until {}, was {}", date(new.1), date(old.1)))
+            (Some(old), Some(new)) if old != new => (
+                "Certificate replaced",
+                format!("valid until {}, was {}", date(new.1), date(old.1)),
+            ),
+            (None, Some((_, until))) => {
+                ("Certificate added", format!("valid until {}", date(until)))
             }
-            (None, Some((_, until))) => ("Certificate added", format!("valid until {}", date(until))),
             (Some(_), None) => ("Certificate removed", String::new()),
             _ => return,
         };
-        self.add((ChangeKind::Certificate, text, new.secret().or(old.secret())), &new.host.pattern, detail);
+        self.add(
+            (ChangeKind::Certificate, text, new.secret().or(old.secret())),
+            &new.host.pattern,
+            detail,
+        );
     }
 
     fn routes(&mut self, host: &'a HostPattern, old: &[ServedRoute], new: &[ServedRoute]) {
@@ -134,22 +188,36 @@ impl<'a> Differences<'a> {
             return;
         }
         // A changed default alters the options of all routes, and is listed as a setting.
-        let [before, after] = [self.before, self.after].map(|survey| &survey.configuration.snapshot.settings);
+        let [before, after] =
+            [self.before, self.after].map(|survey| &survey.configuration.snapshot.settings);
         let has_same_defaults = Arc::ptr_eq(before, after);
         let mut equal = std::mem::take(&mut self.equal_policies);
         let mut add = |text, route: &ServedRoute, rest: &str| {
-            let detail = format!("{} to {}{rest}", Short(&route.route.path), destination(route));
+            let detail = format!(
+                "{} to {}{rest}",
+                Short(&route.route.path),
+                destination(route)
+            );
             self.add((ChangeKind::Route, text, Some(route.owner())), host, detail);
         };
         for (route, position) in new.iter().zip(positions(new, old)) {
             match position.and_then(|position| old.get(position)) {
                 None => add("Route added", route, ""),
                 Some(old) if destination(old) != destination(route) => {
-                    add("Route changed", route, &format!(", was {}", destination(old)));
+                    add(
+                        "Route changed",
+                        route,
+                        &format!(", was {}", destination(old)),
+                    );
                 }
                 Some(old) if old.weight != route.weight => {
-                    let share = |it: &ServedRoute| it.weight.map_or("100%".into(), |it| it.to_string());
-                    add("Route changed", route, &format!(" gets {}, was {}", share(route), share(old)));
+                    let share =
+                        |it: &ServedRoute| it.weight.map_or("100%".into(), |it| it.to_string());
+                    add(
+                        "Route changed",
+                        route,
+                        &format!(" gets {}, was {}", share(route), share(old)),
+                    );
                 }
                 Some(old) if has_same_defaults && !has_same_options(old, route, &mut equal) => {
                     add("Route changed", route, " has new options");
@@ -157,22 +225,37 @@ impl<'a> Differences<'a> {
                 Some(_) => {}
             }
         }
-        for (route, _) in old.iter().zip(positions(old, new)).filter(|(_, position)| position.is_none()) {
+        for (route, _) in old
+            .iter()
+            .zip(positions(old, new))
+            .filter(|(_, position)| position.is_none())
+        {
             add("Route removed", route, "");
         }
         self.equal_policies = equal;
     }
 
     fn endpoints(&mut self, verdict: &'a HostVerdict) {
-        let [before, after] = [self.before, self.after].map(|survey| &survey.configuration.snapshot.clusters);
+        let [before, after] =
+            [self.before, self.after].map(|survey| &survey.configuration.snapshot.clusters);
         for key in verdict.host.backends() {
-            let both = before.get(key).zip(after.get(key)).filter(|(old, new)| !Arc::ptr_eq(old, new));
+            let both = before
+                .get(key)
+                .zip(after.get(key))
+                .filter(|(old, new)| !Arc::ptr_eq(old, new));
             let Some((old, new)) = both else { continue };
-            if let Some((text, detail)) =
-                self.endpoints.entry(key).or_insert_with(|| compare(old, new)).clone()
+            if let Some((text, detail)) = self
+                .endpoints
+                .entry(key)
+                .or_insert_with(|| compare(old, new))
+                .clone()
             {
                 let service = ObjectRef::new(Kind::Service, &key.service);
-                self.add((ChangeKind::Endpoint, text, Some(service)), &verdict.host.pattern, detail);
+                self.add(
+                    (ChangeKind::Endpoint, text, Some(service)),
+                    &verdict.host.pattern,
+                    detail,
+                );
             }
         }
     }
@@ -183,12 +266,23 @@ impl<'a> Differences<'a> {
         for same_kind in all.chunk_by(|(a, _), (b, _)| a.kind == b.kind) {
             if let Some((Change { at, kind, .. }, _)) = same_kind.get(MAX_AT_ONCE) {
                 let text = plural(same_kind.len() - MAX_AT_ONCE, "more change");
-                changes.push(Change { at: *at, kind: *kind, text, ..Change::default() });
+                changes.push(Change {
+                    at: *at,
+                    kind: *kind,
+                    text,
+                    ..Change::default()
+                });
             }
-            changes.extend(same_kind.iter().take(MAX_AT_ONCE).map(|(change, hosts)| Change {
-                hosts: hosts.iter().take(NAMED_HOSTS).map(ToString::to_string).collect(),
-                more_hosts: hosts.len().saturating_sub(NAMED_HOSTS),
-                ..change.clone()
+            changes.extend(same_kind.iter().take(MAX_AT_ONCE).map(|(change, hosts)| {
+                Change {
+                    hosts: hosts
+                        .iter()
+                        .take(NAMED_HOSTS)
+                        .map(ToString::to_string)
+                        .collect(),
+                    more_hosts: hosts.len().saturating_sub(NAMED_HOSTS),
+                    ..change.clone()
+                }
             }));
         }
         changes
@@ -205,9 +299,17 @@ fn destination(route: &ServedRoute) -> String {
 }
 
 fn has_same_options(old: &ServedRoute, new: &ServedRoute, equal: &mut EqualPolicies) -> bool {
-    let canary = |route: &ServedRoute| route.rule.canary.as_ref().map(|canary| canary.rules.clone());
+    let canary = |route: &ServedRoute| {
+        route
+            .rule
+            .canary
+            .as_ref()
+            .map(|canary| canary.rules.clone())
+    };
     let (a, b) = (&old.route, &new.route);
-    *equal.entry([&a.policy, &b.policy].map(Arc::as_ptr)).or_insert_with(|| a.policy == b.policy)
+    *equal
+        .entry([&a.policy, &b.policy].map(Arc::as_ptr))
+        .or_insert_with(|| a.policy == b.policy)
         && (&a.action, &a.rewrite) == (&b.action, &b.rewrite)
         && canary(old) == canary(new)
 }
@@ -215,12 +317,22 @@ fn has_same_options(old: &ServedRoute, new: &ServedRoute, equal: &mut EqualPolic
 fn compare(old: &Cluster, new: &Cluster) -> Option<(&'static str, String)> {
     let first_missing = |from: &Cluster, other: &Cluster| {
         let others: HashSet<_> = other.endpoints.iter().collect();
-        from.endpoints.iter().find(|endpoint| !others.contains(endpoint)).cloned()
+        from.endpoints
+            .iter()
+            .find(|endpoint| !others.contains(endpoint))
+            .cloned()
     };
     let (text, endpoint) = match (first_missing(old, new), first_missing(new, old)) {
         (Some(lost), None) => ("Endpoint lost", lost),
         (Some(lost), Some(_)) => ("Endpoint replaced", lost),
         (None, added) => ("Endpoint added", added?),
     };
-    Some((text, format!("{endpoint}; {} ready, was {}", new.endpoints.len(), old.endpoints.len())))
+    Some((
+        text,
+        format!(
+            "{endpoint}; {} ready, was {}",
+            new.endpoints.len(),
+            old.endpoints.len()
+        ),
+    ))
 }

@@ -31,22 +31,38 @@ impl RecentErrors {
     }
 
     pub fn all(&self) -> impl Iterator<Item = (&HostPattern, &ErrorCount)> {
-        self.0.iter().flat_map(|(host, errors)| errors.iter().map(move |error| (host, error)))
+        self.0
+            .iter()
+            .flat_map(|(host, errors)| errors.iter().map(move |error| (host, error)))
     }
 
-    pub fn add(&mut self, errors: impl IntoIterator<Item = ((HostPattern, HostError), u64)>, now: i64) {
+    pub fn add(
+        &mut self,
+        errors: impl IntoIterator<Item = ((HostPattern, HostError), u64)>,
+        now: i64,
+    ) {
         for ((host, mut error), count) in errors {
             let network = error.network.take();
             let list = self.0.entry(host).or_default();
             let known = list.extract_if(.., |known| known.error == error).next();
-            let mut entry =
-                known.unwrap_or(ErrorCount { error, count: 0, first: now, last: now, networks: Vec::new() });
+            let mut entry = known.unwrap_or(ErrorCount {
+                error,
+                count: 0,
+                first: now,
+                last: now,
+                networks: Vec::new(),
+            });
             entry.count += count;
             entry.last = now;
             if let Some(network) = network {
-                let known = entry.networks.extract_if(.., |(known, _)| *known == network).next();
+                let known = entry
+                    .networks
+                    .extract_if(.., |(known, _)| *known == network)
+                    .next();
                 entry.networks.truncate(NETWORKS_PER_ERROR - 1);
-                entry.networks.insert(0, (network, count + known.map_or(0, |(_, count)| count)));
+                entry
+                    .networks
+                    .insert(0, (network, count + known.map_or(0, |(_, count)| count)));
             }
             list.truncate(ERRORS_PER_HOST - 1);
             list.insert(0, entry);
@@ -77,10 +93,25 @@ mod tests {
         errors.add((0..10).map(|network| ((host(0), denied(network)), 1)), 3);
         errors.add([((host(0), denied(8)), 5)], 4);
 
-        assert_eq!((errors.0.len(), errors.of(&host(0)).len()), (HOSTS, ERRORS_PER_HOST));
+        assert_eq!(
+            (errors.0.len(), errors.of(&host(0)).len()),
+            (HOSTS, ERRORS_PER_HOST)
+        );
         let latest = &errors.of(&host(0))[0];
         assert_eq!((latest.count, latest.first, latest.last), (15, 3, 4));
-        let networks: Vec<_> = latest.networks.iter().map(|(it, count)| format!("{it} {count}")).collect();
-        assert_eq!(networks, ["10.0.8.0/24 6", "10.0.9.0/24 1", "10.0.7.0/24 1", "10.0.6.0/24 1"]);
+        let networks: Vec<_> = latest
+            .networks
+            .iter()
+            .map(|(it, count)| format!("{it} {count}"))
+            .collect();
+        assert_eq!(
+            networks,
+            [
+                "10.0.8.0/24 6",
+                "10.0.9.0/24 1",
+                "10.0.7.0/24 1",
+                "10.0.6.0/24 1"
+            ]
+        );
     }
 }

@@ -35,31 +35,50 @@ impl FailureSeries {
         now: i64,
     ) -> BTreeMap<FailureKey, u64> {
         if self.0.len() >= MAX_SERIES {
-            self.0.retain(|(host, _), it| !matches!(host, FailedHost::Configured(_)) || now - it.last < IDLE);
+            self.0.retain(|(host, _), it| {
+                !matches!(host, FailedHost::Configured(_)) || now - it.last < IDLE
+            });
         }
-        for (key, count) in workers.iter().flat_map(|worker| worker.handshakes_failed.take_unread()) {
+        for (key, count) in workers
+            .iter()
+            .flat_map(|worker| worker.handshakes_failed.take_unread())
+        {
             let failures = bounded_entry(&mut self.0, key);
-            *failures = Failures { count: failures.count + count, last: now };
+            *failures = Failures {
+                count: failures.count + count,
+                last: now,
+            };
         }
         self.remove_deleted_hosts(snapshot);
         // Each reason has a series from the start, so that queries for it have a result.
-        let of_reasons = HandshakeCause::ALL.iter().filter(|it| it.reason() == it.name());
-        let zeros =
-            of_reasons.chain([&HandshakeCause::Other]).map(|cause| ((FailedHost::Unknown, *cause), 0));
+        let of_reasons = HandshakeCause::ALL
+            .iter()
+            .filter(|it| it.reason() == it.name());
+        let zeros = of_reasons
+            .chain([&HandshakeCause::Other])
+            .map(|cause| ((FailedHost::Unknown, *cause), 0));
         let mut all: BTreeMap<_, _> = zeros.collect();
-        all.extend(self.0.iter().map(|(key, failures)| (key.clone(), failures.count)));
+        all.extend(
+            self.0
+                .iter()
+                .map(|(key, failures)| (key.clone(), failures.count)),
+        );
         all
     }
 
     fn remove_deleted_hosts(&mut self, snapshot: &Snapshot) {
         let without_ingress = self.0.keys().filter_map(|(host, _)| match host {
-            FailedHost::Configured(host) if snapshot.hosts.get(host).is_none() => Some(host.clone()),
+            FailedHost::Configured(host) if snapshot.hosts.get(host).is_none() => {
+                Some(host.clone())
+            }
             _ => None,
         });
         let mut deleted: BTreeSet<_> = without_ingress.collect();
         for served in served_hosts_among(snapshot, &Affected::Hosts(deleted.clone())) {
             deleted.remove(&served.pattern);
         }
-        self.0.retain(|(host, _), _| !matches!(host, FailedHost::Configured(host) if deleted.contains(host)));
+        self.0.retain(
+            |(host, _), _| !matches!(host, FailedHost::Configured(host) if deleted.contains(host)),
+        );
     }
 }

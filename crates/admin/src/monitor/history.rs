@@ -45,7 +45,10 @@ const _: () = assert!(size_of::<(HostPattern, HostHistory)>() + size_of::<Series
 
 impl History {
     pub fn new(now: i64) -> Self {
-        Self { end: now, ..Self::default() }
+        Self {
+            end: now,
+            ..Self::default()
+        }
     }
 
     /// `None` without traffic in the last 15 minutes.
@@ -53,17 +56,30 @@ impl History {
         self.hosts.get(host)?.series.as_deref()
     }
 
-    pub fn of_certificate(&self, host: &HostPattern, id: CertificateId) -> Option<&CertificateTraffic> {
+    pub fn of_certificate(
+        &self,
+        host: &HostPattern,
+        id: CertificateId,
+    ) -> Option<&CertificateTraffic> {
         let host = self.hosts.get(host)?;
-        host.certificates.get(host.position(id).ok()?).map(|(_, traffic)| traffic)
+        host.certificates
+            .get(host.position(id).ok()?)
+            .map(|(_, traffic)| traffic)
     }
 
     /// Hosts with server errors or failed handshakes in the last minute, or with failed handshakes since.
     pub(super) fn hosts_with_errors(&self) -> impl Iterator<Item = &HostPattern> {
         let has_errors = |host: &HostHistory| {
-            host.handshakes.failed > 0 || host.series.as_ref().is_some_and(|it| it.last_minute().errors() > 0)
+            host.handshakes.failed > 0
+                || host
+                    .series
+                    .as_ref()
+                    .is_some_and(|it| it.last_minute().errors() > 0)
         };
-        self.hosts.iter().filter(move |(_, host)| has_errors(host)).map(|(pattern, _)| pattern)
+        self.hosts
+            .iter()
+            .filter(move |(_, host)| has_errors(host))
+            .map(|(pattern, _)| pattern)
     }
 
     /// Rate of a count of the last minute, which is shorter just after the start.
@@ -76,7 +92,10 @@ impl History {
         for events in workers.iter().map(|worker| worker.host_events.take()) {
             self.errors.add(events.errors, now);
             for ((host, certificate), handshakes) in events.handshakes {
-                self.hosts.entry(host).or_default().add_handshakes(certificate, handshakes);
+                self.hosts
+                    .entry(host)
+                    .or_default()
+                    .add_handshakes(certificate, handshakes);
             }
         }
     }
@@ -92,19 +111,29 @@ impl History {
         for host in hosts {
             let totals = Totals::of(host.counters());
             if totals != Totals::default() || self.hosts.contains_key(&host.pattern) {
-                requests.add(self.hosts.entry(host.pattern.clone()).or_default().sample(totals));
+                requests.add(
+                    self.hosts
+                        .entry(host.pattern.clone())
+                        .or_default()
+                        .sample(totals),
+                );
             }
         }
-        self.hosts.retain(|_, host| std::mem::take(&mut host.is_configured));
+        self.hosts
+            .retain(|_, host| std::mem::take(&mut host.is_configured));
 
         let before = std::mem::replace(&mut self.handshakes, handshakes_of(workers));
         let completed = self.handshakes.completed.wrapping_sub(before.completed);
         let failed = self.handshakes.failed.wrapping_sub(before.failed);
-        self.gateway.push(Sample::new(&requests, HandshakeCounts { completed, failed }));
+        self.gateway.push(Sample::new(
+            &requests,
+            HandshakeCounts { completed, failed },
+        ));
         if self.connections.len() == SAMPLES {
             self.connections.pop_front();
         }
-        self.connections.push_back(workers.iter().map(|worker| worker.connections.get()).sum());
+        self.connections
+            .push_back(workers.iter().map(|worker| worker.connections.get()).sum());
         self.end = now;
     }
 }
@@ -120,7 +149,8 @@ impl HostHistory {
         let position = self.position(id).unwrap_or_else(|position| {
             // Most hosts have one certificate.
             self.certificates.reserve_exact(1);
-            self.certificates.insert(position, (id, CertificateTraffic::default()));
+            self.certificates
+                .insert(position, (id, CertificateTraffic::default()));
             position
         });
         if let Some((_, traffic)) = self.certificates.get_mut(position) {
@@ -136,7 +166,8 @@ impl HostHistory {
             self.series.get_or_insert_default().push(sample);
             self.series.take_if(|series| series.is_idle());
         }
-        self.certificates.retain_mut(|(_, traffic)| traffic.end_step());
+        self.certificates
+            .retain_mut(|(_, traffic)| traffic.end_step());
         self.is_configured = true;
         requests
     }
@@ -144,9 +175,17 @@ impl HostHistory {
 
 /// Leaves out connections that close before a ClientHello, such as the health checks of load balancers.
 fn handshakes_of(workers: &[Arc<WorkerStats>]) -> HandshakeCounts {
-    let completed =
-        workers.iter().map(|worker| worker.handshakes_full.get() + worker.handshakes_resumed.get());
-    let failures = workers.iter().flat_map(|worker| worker.handshakes_failed.iter());
-    let failed = failures.filter(|(cause, _)| *cause != HandshakeCause::Closed).map(|(_, count)| count);
-    HandshakeCounts { completed: completed.sum::<u64>() as u32, failed: failed.sum::<u64>() as u32 }
+    let completed = workers
+        .iter()
+        .map(|worker| worker.handshakes_full.get() + worker.handshakes_resumed.get());
+    let failures = workers
+        .iter()
+        .flat_map(|worker| worker.handshakes_failed.iter());
+    let failed = failures
+        .filter(|(cause, _)| *cause != HandshakeCause::Closed)
+        .map(|(_, count)| count);
+    HandshakeCounts {
+        completed: completed.sum::<u64>() as u32,
+        failed: failed.sum::<u64>() as u32,
+    }
 }

@@ -90,31 +90,56 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
     }
     let ingresses = &snapshot.hosts;
     let mut of_ingresses: Vec<_> = match wanted {
-        Affected::All => {
-            ingresses.exact.values().chain(ingresses.wildcard.values()).chain(&ingresses.any).collect()
-        }
-        Affected::Hosts(hosts) => hosts.iter().filter_map(|host| ingresses.get(host)).collect(),
+        Affected::All => ingresses
+            .exact
+            .values()
+            .chain(ingresses.wildcard.values())
+            .chain(&ingresses.any)
+            .collect(),
+        Affected::Hosts(hosts) => hosts
+            .iter()
+            .filter_map(|host| ingresses.get(host))
+            .collect(),
     };
     of_ingresses.retain(|host| !host.is_refused() && !is_replaced(snapshot, &host.pattern));
     of_ingresses.sort_unstable_by_key(|host| &host.pattern);
     let of_ingress = |host: &Arc<Host>| {
-        let mut served = ServedHost { ingress: Some(host.clone()), ..ServedHost::new(&host.pattern) };
+        let mut served = ServedHost {
+            ingress: Some(host.clone()),
+            ..ServedHost::new(&host.pattern)
+        };
         served.add_host(host);
         served
     };
-    let mut all =
-        HostList { sorted: of_ingresses.into_iter().map(of_ingress).collect(), added: BTreeMap::new() };
+    let mut all = HostList {
+        sorted: of_ingresses.into_iter().map(of_ingress).collect(),
+        added: BTreeMap::new(),
+    };
     for site in snapshot.gateways.0.values() {
         for listener in site.listeners.values() {
-            for host in listener.hosts.values().filter(|host| wanted.contains(&host.pattern)) {
+            for host in listener
+                .hosts
+                .values()
+                .filter(|host| wanted.contains(&host.pattern))
+            {
                 let served = all.entry(&host.pattern);
-                let listeners =
-                    if site.is_tls { &mut served.tls_listeners } else { &mut served.plain_listeners };
+                let listeners = if site.is_tls {
+                    &mut served.tls_listeners
+                } else {
+                    &mut served.plain_listeners
+                };
                 listeners.push(listener.clone());
                 served.add_host(host);
             }
-            if matches!(listener.mode, ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate) {
-                for backend in listener.backends.values().filter(|it| wanted.contains(&it.route.host)) {
+            if matches!(
+                listener.mode,
+                ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate
+            ) {
+                for backend in listener
+                    .backends
+                    .values()
+                    .filter(|it| wanted.contains(&it.route.host))
+                {
                     let served = all.entry(&backend.route.host);
                     served.tls_listeners.push(listener.clone());
                     served.add_passthrough(Some(backend));
@@ -137,22 +162,35 @@ struct HostList {
 
 impl HostList {
     fn entry(&mut self, pattern: &HostPattern) -> &mut ServedHost {
-        let position = self.sorted.binary_search_by(|host| host.pattern.cmp(pattern)).ok();
+        let position = self
+            .sorted
+            .binary_search_by(|host| host.pattern.cmp(pattern))
+            .ok();
         let known = position.and_then(|position| self.sorted.get_mut(position));
-        known.unwrap_or_else(|| self.added.entry(pattern.clone()).or_insert_with(|| ServedHost::new(pattern)))
+        known.unwrap_or_else(|| {
+            self.added
+                .entry(pattern.clone())
+                .or_insert_with(|| ServedHost::new(pattern))
+        })
     }
 }
 
 /// Whether Gateways serve the host of an Ingress on both ports.
 fn is_replaced(snapshot: &Snapshot, pattern: &HostPattern) -> bool {
-    let has_listener = |site| snapshot.listener(site, Some(&pattern.to_string())).is_some();
+    let has_listener = |site| {
+        snapshot
+            .listener(site, Some(&pattern.to_string()))
+            .is_some()
+    };
     !snapshot.gateways.0.is_empty() && has_listener(SiteKey::Http) && has_listener(SiteKey::Https)
 }
 
 /// Includes those that share a path and differ in their conditions.
 pub fn rules_of(host: &Host) -> impl Iterator<Item = (PathMatch, &Arc<Route>)> {
     host.routes.entries().flat_map(|(path_match, _, first)| {
-        let chain = successors(Some(first), |rule| rule.conditional.as_ref()?.otherwise.as_ref());
+        let chain = successors(Some(first), |rule| {
+            rule.conditional.as_ref()?.otherwise.as_ref()
+        });
         chain.map(move |rule| (path_match, rule))
     })
 }
@@ -164,15 +202,22 @@ pub(super) fn shares_of(path_match: PathMatch, rule: &Arc<Route>) -> Vec<ServedR
         rule: rule.clone(),
         path_match,
         share,
-        weight: weight.map(|(weight, total_weight)| Weight { weight, total_weight }),
+        weight: weight.map(|(weight, total_weight)| Weight {
+            weight,
+            total_weight,
+        }),
         copies: Vec::new(),
     };
     match (&rule.action, &rule.canary) {
         (RouteAction::Split(split), _) => {
-            let (total, legs) =
-                (split.weights().sum::<u64>(), split.routes().zip(split.weights()).enumerate());
-            legs.map(|(at, (route, weight))| served(Share::Weighted(at), route, Some((weight, total))))
-                .collect()
+            let (total, legs) = (
+                split.weights().sum::<u64>(),
+                split.routes().zip(split.weights()).enumerate(),
+            );
+            legs.map(|(at, (route, weight))| {
+                served(Share::Weighted(at), route, Some((weight, total)))
+            })
+            .collect()
         }
         (_, Some(canary)) => {
             let total = u64::from(canary.rules.total.max(1));
@@ -204,14 +249,21 @@ impl ServedHost {
     fn add_host(&mut self, host: &Host) {
         let both = self.client_auth.iter().chain(&host.client_auth);
         self.client_auth = both.min_by_key(|auth| auth.check().is_some()).cloned();
-        self.has_snippet |= host.snippet.as_ref().is_some_and(|snippet| !snippet.is_passive());
+        self.has_snippet |= host
+            .snippet
+            .as_ref()
+            .is_some_and(|snippet| !snippet.is_passive());
         self.add_passthrough(host.passthrough.as_ref());
         self.add(rules_of(host));
     }
 
     fn add_passthrough(&mut self, added: Option<&Arc<Passthrough>>) {
-        self.passthrough =
-            self.passthrough.iter().chain(added).min_by_key(|it| it.closed_by.is_none()).cloned();
+        self.passthrough = self
+            .passthrough
+            .iter()
+            .chain(added)
+            .min_by_key(|it| it.closed_by.is_none())
+            .cloned();
     }
 
     pub fn listeners(&self) -> impl Iterator<Item = &Arc<Listener>> {
@@ -221,7 +273,10 @@ impl ServedHost {
     /// Whether the gateway relays TLS connections to the backend of `served`, without reading requests.
     pub fn relays(&self, served: &ServedRoute) -> bool {
         served.route.kind == Kind::TlsRoute
-            || self.passthrough.as_ref().is_some_and(|it| Arc::ptr_eq(&it.route, &served.rule))
+            || self
+                .passthrough
+                .as_ref()
+                .is_some_and(|it| Arc::ptr_eq(&it.route, &served.rule))
     }
 
     /// A rule that another listener has contributed is listed once.
@@ -246,7 +301,11 @@ impl ServedHost {
 
     /// Without duplicates.
     pub fn backends(&self) -> Vec<&Arc<ClusterKey>> {
-        let mut keys: Vec<_> = self.routes.iter().filter_map(ServedRoute::backend).collect();
+        let mut keys: Vec<_> = self
+            .routes
+            .iter()
+            .filter_map(ServedRoute::backend)
+            .collect();
         keys.sort();
         keys.dedup();
         keys
@@ -273,27 +332,53 @@ impl ServedRoute {
     pub(super) fn needs_external_server(&self) -> bool {
         self.policies().any(|policy| {
             policy.authentication.providers().next().is_some()
-                || policy.limits.as_ref().is_some_and(|limits| limits.has_shared_rate())
+                || policy
+                    .limits
+                    .as_ref()
+                    .is_some_and(|limits| limits.has_shared_rate())
         })
     }
 
     /// That with the guards of its Gateway, and its own.
     pub fn policies(&self) -> impl Iterator<Item = &RoutePolicy> {
         let own = &*self.route.policy;
-        own.of_gateway().map(|(_, guards)| guards).into_iter().chain([own])
+        own.of_gateway()
+            .map(|(_, guards)| guards)
+            .into_iter()
+            .chain([own])
     }
 
     pub fn conditions(&self) -> Option<&Conditions> {
-        self.rule.conditional.as_ref().map(|conditional| &conditional.conditions)
+        self.rule
+            .conditional
+            .as_ref()
+            .map(|conditional| &conditional.conditions)
     }
 
     /// What selects a canary regardless of its weight. Without values, which some users treat as passwords.
     pub fn canary_selectors(&self) -> Vec<String> {
-        let Some(canary) = self.rule.canary.as_ref().filter(|_| self.share == Share::Canary) else {
+        let Some(canary) = self
+            .rule
+            .canary
+            .as_ref()
+            .filter(|_| self.share == Share::Canary)
+        else {
             return Vec::new();
         };
-        let header = canary.rules.header.iter().map(|rule| format!("header {}", Short(rule.name.as_str())));
-        header.chain(canary.rules.cookie.iter().map(|name| format!("cookie {}", Short(name)))).collect()
+        let header = canary
+            .rules
+            .header
+            .iter()
+            .map(|rule| format!("header {}", Short(rule.name.as_str())));
+        header
+            .chain(
+                canary
+                    .rules
+                    .cookie
+                    .iter()
+                    .map(|name| format!("cookie {}", Short(name))),
+            )
+            .collect()
     }
 
     pub fn path_type(&self) -> &'static str {
@@ -307,8 +392,17 @@ impl ServedRoute {
 
     /// Equal for routes that come from the same object and get the same requests.
     fn place(&self) -> impl Eq + Hash {
-        let Route { path, kind, owner, .. } = &*self.route;
-        (path, self.path_match, self.share, kind, owner, self.conditions())
+        let Route {
+            path, kind, owner, ..
+        } = &*self.route;
+        (
+            path,
+            self.path_match,
+            self.share,
+            kind,
+            owner,
+            self.conditions(),
+        )
     }
 
     /// Whether `matched` is this route or its rule, on any listener.
@@ -330,9 +424,16 @@ impl ServedRoute {
 
 /// For each of `routes`, the position of the first one in `others` from the same object and for the same requests.
 pub fn positions(routes: &[ServedRoute], others: &[ServedRoute]) -> Vec<Option<usize>> {
-    let by_place: HashMap<_, _> =
-        others.iter().enumerate().rev().map(|(position, other)| (other.place(), position)).collect();
-    routes.iter().map(|route| by_place.get(&route.place()).copied()).collect()
+    let by_place: HashMap<_, _> = others
+        .iter()
+        .enumerate()
+        .rev()
+        .map(|(position, other)| (other.place(), position))
+        .collect();
+    routes
+        .iter()
+        .map(|route| by_place.get(&route.place()).copied())
+        .collect()
 }
 
 /// The listeners and backends of a rule may share their counters.

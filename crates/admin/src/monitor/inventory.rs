@@ -43,12 +43,20 @@ impl Inventory {
             if addresses.is_empty() {
                 self.not_ready.remove(key);
             } else {
-                self.not_ready.insert(key.clone(), addresses.into_iter().collect());
+                self.not_ready
+                    .insert(key.clone(), addresses.into_iter().collect());
             }
         }
         let all = changes.all_hosts.then(|| store.hosts());
-        for host in changes.hosts.iter().chain(&changes.certificates).chain(all.iter().flatten()) {
-            let has_problem = !report.about(&Subject::Certificates(host.clone())).is_empty();
+        for host in changes
+            .hosts
+            .iter()
+            .chain(&changes.certificates)
+            .chain(all.iter().flatten())
+        {
+            let has_problem = !report
+                .about(&Subject::Certificates(host.clone()))
+                .is_empty();
             match has_problem.then(|| secret_for(store, host)).flatten() {
                 Some(secret) => self.secrets.insert(host.clone(), secret.clone()),
                 None => self.secrets.remove(host),
@@ -59,14 +67,23 @@ impl Inventory {
         }
         for name in &changes.listener_sets {
             let set = store.gateways().listener_set(name);
-            self.set_listeners(ObjectRef::new(Kind::ListenerSet, name), set.map_or(&[], |it| &it.listeners));
+            self.set_listeners(
+                ObjectRef::new(Kind::ListenerSet, name),
+                set.map_or(&[], |it| &it.listeners),
+            );
         }
     }
 
     fn update_gateways(&mut self, store: &Store) {
         let objects = store.gateways();
-        let sets = objects.gateways().into_iter().flat_map(|it| objects.sets_of(&it.metadata.name));
-        let gateways = objects.gateways().into_iter().map(|it| (Kind::Gateway, &it.metadata, &it.listeners));
+        let sets = objects
+            .gateways()
+            .into_iter()
+            .flat_map(|it| objects.sets_of(&it.metadata.name));
+        let gateways = objects
+            .gateways()
+            .into_iter()
+            .map(|it| (Kind::Gateway, &it.metadata, &it.listeners));
         let sets = sets.map(|it| (Kind::ListenerSet, &it.metadata, &it.listeners));
         (self.listeners, self.ids) = Default::default();
         for (kind, metadata, listeners) in gateways.chain(sets) {
@@ -78,9 +95,15 @@ impl Inventory {
         for id in self.ids.remove(&owner).unwrap_or_default().iter() {
             self.listeners.remove(id);
         }
-        let ids: Arc<[Arc<str>]> = listeners.iter().map(|it| format!("{owner}/{}", it.name).into()).collect();
+        let ids: Arc<[Arc<str>]> = listeners
+            .iter()
+            .map(|it| format!("{owner}/{}", it.name).into())
+            .collect();
         for (index, (listener, id)) in listeners.iter().zip(ids.iter()).enumerate() {
-            let secret = listener.tls.as_ref().and_then(|tls| Some(tls.certificates.first()?.name.clone()));
+            let secret = listener
+                .tls
+                .as_ref()
+                .and_then(|tls| Some(tls.certificates.first()?.name.clone()));
             let source = ListenerSource {
                 owner: owner.clone(),
                 field: format!("spec.listeners[{index}]"),
@@ -115,7 +138,9 @@ fn secret_for<'a>(store: &'a Store, host: &HostPattern) -> Option<&'a ObjectName
     let implied = || {
         sets.iter().find_map(|set| {
             let names = wildcard.iter().chain([&HostPattern::Any]);
-            names.filter_map(|name| set.tls.naming(name).next()).min_by_key(|entry| entry.index)
+            names
+                .filter_map(|name| set.tls.naming(name).next())
+                .min_by_key(|entry| entry.index)
         })
     };
     named.or_else(implied)?.secret.name()

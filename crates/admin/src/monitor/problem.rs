@@ -51,8 +51,10 @@ impl Problem {
 /// Adds a capital letter and a full stop, which some messages of diagnostics lack.
 pub fn sentence(message: &str) -> String {
     let mut text = message.trim_end_matches('.').to_owned() + ".";
-    let starts_with_word =
-        message.split(' ').next().is_some_and(|word| word.chars().all(char::is_alphabetic));
+    let starts_with_word = message
+        .split(' ')
+        .next()
+        .is_some_and(|word| word.chars().all(char::is_alphabetic));
     if let Some(first) = text.get_mut(..1).filter(|_| starts_with_word) {
         first.make_ascii_uppercase();
     }
@@ -63,7 +65,8 @@ pub fn sentence(message: &str) -> String {
 pub fn date(seconds: i64) -> String {
     let format = format_description!("[year]-[month]-[day] [hour]:[minute] UTC");
     let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
-    time.and_then(|time| time.format(format).ok()).unwrap_or_else(|| seconds.to_string())
+    time.and_then(|time| time.format(format).ok())
+        .unwrap_or_else(|| seconds.to_string())
 }
 
 /// Such as `1 host` or `10,000 hosts`.
@@ -88,6 +91,9 @@ mod tests {
     #[test]
     fn counts_have_separators() {
         let texts = [1, 999, 1000, 1_234_567].map(|count| plural(count, "host"));
-        assert_eq!(texts, ["1 host", "999 hosts", "1,000 hosts", "1,234,567 hosts"]);
+        assert_eq!(
+            texts,
+            ["1 host", "999 hosts", "1,000 hosts", "1,234,567 hosts"]
+        );
     }
 }

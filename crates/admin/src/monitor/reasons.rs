@@ -17,13 +17,23 @@ fn describe_failure(name: &str) -> &'static str {
         "backend_limit" => Reason::BackendLimit.description(),
         "body_too_large" => Reason::BodyTooLarge.description(),
         "client_host" => "The request is invalid.",
-        "client_body" => "The request body was incomplete or invalid, or paused for client-body-timeout.",
+        "client_body" => {
+            "The request body was incomplete or invalid, or paused for client-body-timeout."
+        }
         "memory_limit" => Reason::MemoryLimit.description(),
-        "policy_changed" | "policy_denied" => "An authorization policy of the backend denies the client.",
-        "upstream_address_refused" => "The name of the backend leads to a local address or the API server.",
-        "upstream_body_truncated" | "upstream_closed" => "The endpoint closed the connection too early.",
+        "policy_changed" | "policy_denied" => {
+            "An authorization policy of the backend denies the client."
+        }
+        "upstream_address_refused" => {
+            "The name of the backend leads to a local address or the API server."
+        }
+        "upstream_body_truncated" | "upstream_closed" => {
+            "The endpoint closed the connection too early."
+        }
         "upstream_connect_failed" => "The endpoint is unreachable.",
-        "upstream_connect_timeout" => "The endpoint accepted no connection within proxy-connect-timeout.",
+        "upstream_connect_timeout" => {
+            "The endpoint accepted no connection within proxy-connect-timeout."
+        }
         "upstream_connect_refused" => "The endpoint refused the connection.",
         "upstream_invalid_response" => {
             "The response of the endpoint is not valid HTTP: check backend-protocol."
@@ -31,11 +41,15 @@ fn describe_failure(name: &str) -> &'static str {
         "upstream_name_not_found" => "The DNS name of the backend does not resolve.",
         "upstream_no_endpoint" => "The Service has no ready endpoint.",
         "upstream_response_head_too_large" => "The response headers of the endpoint are too large.",
-        "upstream_send_timeout" => "The endpoint did not read the request within proxy-send-timeout.",
+        "upstream_send_timeout" => {
+            "The endpoint did not read the request within proxy-send-timeout."
+        }
         "upstream_timeout" => {
             "The endpoint did not respond within proxy-read-timeout, or the timeouts of the HTTPRoute."
         }
-        "upstream_cert_expired" => "A certificate of the endpoint has expired, or is not valid yet.",
+        "upstream_cert_expired" => {
+            "A certificate of the endpoint has expired, or is not valid yet."
+        }
         "upstream_cert_invalid" => "The certificate of the endpoint failed verification.",
         "upstream_cert_unknown_ca" => "The certificate of the endpoint is not from a trusted CA.",
         "upstream_cert_wrong_name" => "The certificate of the endpoint lacks the expected name.",

@@ -49,8 +49,16 @@ impl CertificateTraffic {
         self.steps.rotate_left(1);
         self.age = (self.age + 1) % SAMPLES as u8;
         if self.age == 0 {
-            let Baseline { accepted, rejected, peak } = self.baseline;
-            self.baseline = Baseline { accepted: accepted / 2, rejected: rejected / 2, peak: peak / 2 };
+            let Baseline {
+                accepted,
+                rejected,
+                peak,
+            } = self.baseline;
+            self.baseline = Baseline {
+                accepted: accepted / 2,
+                rejected: rejected / 2,
+                peak: peak / 2,
+            };
         }
         self.baseline != Baseline::default()
     }
@@ -67,7 +75,12 @@ impl Baseline {
     pub fn is_exceeded_by(self, HandshakeCounts { completed, failed }: HandshakeCounts) -> bool {
         let is_unanimous = completed == 0 && self.accepted > 0;
         let total = u64::from(completed) + u64::from(failed);
-        failed >= if is_unanimous { MIN_UNANIMOUS_REJECTIONS } else { MIN_REJECTIONS }
+        failed
+            >= if is_unanimous {
+                MIN_UNANIMOUS_REJECTIONS
+            } else {
+                MIN_REJECTIONS
+            }
             && failed > self.peak
             && u64::from(failed) * 100 >= total * MIN_PERCENT.max(2 * self.percent())
     }
@@ -76,7 +89,11 @@ impl Baseline {
     /// used says nothing about the usual traffic.
     #[must_use]
     pub fn followed_by(self, next: Self) -> Self {
-        if next.total() < MIN_REJECTIONS.into() || next.percent() > self.percent() { self } else { next }
+        if next.total() < MIN_REJECTIONS.into() || next.percent() > self.percent() {
+            self
+        } else {
+            next
+        }
     }
 
     /// Share of rejections. The divisor has a minimum, so that a single scanner on an idle host is not 100 %.
@@ -110,12 +127,24 @@ mod tests {
             ("a few scanners on an idle host", (0, 0), (0, 9), false),
             ("no traffic before", (0, 0), (0, 10), true),
             ("one scanner before", (0, 1), (0, 10), true),
-            ("the same scanners while clients pause", (100, 20), (0, 20), false),
-            ("more traffic with the same share", (100, 20), (500, 100), false),
+            (
+                "the same scanners while clients pause",
+                (100, 20),
+                (0, 20),
+                false,
+            ),
+            (
+                "more traffic with the same share",
+                (100, 20),
+                (500, 100),
+                false,
+            ),
             ("clients join the scanners", (100, 20), (0, 120), true),
             ("never trusted", (0, 10), (0, 500), false),
         ] {
-            let is_exceeded = traffic(before).baseline.is_exceeded_by(traffic(after).last_minute());
+            let is_exceeded = traffic(before)
+                .baseline
+                .is_exceeded_by(traffic(after).last_minute());
             assert_eq!(is_exceeded, expected, "{case}");
         }
     }
@@ -123,6 +152,9 @@ mod tests {
     #[test]
     fn an_unused_certificate_is_forgotten() {
         let mut traffic = traffic((2, 2));
-        assert_eq!((0..1000).position(|_| !traffic.end_step()), Some(2 * SAMPLES - 1));
+        assert_eq!(
+            (0..1000).position(|_| !traffic.end_step()),
+            Some(2 * SAMPLES - 1)
+        );
     }
 }

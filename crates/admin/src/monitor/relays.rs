@@ -60,21 +60,33 @@ impl Port {
             SiteKey::Https => (snapshot.settings.https_port, None),
             SiteKey::Own(address) => (address.port(), Some(address.ip())),
         };
-        Self { number, transport: Transport::Tcp, address }
+        Self {
+            number,
+            transport: Transport::Tcp,
+            address,
+        }
     }
 }
 
 impl fmt::Display for Port {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let transport = if self.transport == Transport::Tcp { "TCP" } else { "UDP" };
+        let transport = if self.transport == Transport::Tcp {
+            "TCP"
+        } else {
+            "UDP"
+        };
         write!(f, "{transport} port {}", self.number)?;
-        self.address.filter(|it| !it.is_unspecified()).map_or(Ok(()), |address| write!(f, " of {address}"))
+        self.address
+            .filter(|it| !it.is_unspecified())
+            .map_or(Ok(()), |address| write!(f, " of {address}"))
     }
 }
 
 impl Relay {
     pub fn state(&self) -> State {
-        self.problems.first().map_or(State::Works, |problem| problem.state)
+        self.problems
+            .first()
+            .map_or(State::Works, |problem| problem.state)
     }
 
     fn of_service(
@@ -84,11 +96,19 @@ impl Relay {
         cluster: Option<&Arc<Cluster>>,
     ) -> Self {
         Self {
-            port: Port { number, transport, address: None },
+            port: Port {
+                number,
+                transport,
+                address: None,
+            },
             owner: config_map.map(|name| ObjectRef::new(Kind::ConfigMap, name)),
             listener: None,
             route: None,
-            backends: vec![RelayBackend { key: Some(key.clone()), cluster: cluster.cloned(), weight: None }],
+            backends: vec![RelayBackend {
+                key: Some(key.clone()),
+                cluster: cluster.cloned(),
+                weight: None,
+            }],
             problems: Box::default(),
         }
     }
@@ -99,7 +119,9 @@ impl Relay {
         route: Option<&Arc<Passthrough>>,
         clusters: &ClusterMap,
     ) -> Self {
-        let shares = route.into_iter().flat_map(|it| shares_of(PathMatch::Prefix, &it.route));
+        let shares = route
+            .into_iter()
+            .flat_map(|it| shares_of(PathMatch::Prefix, &it.route));
         let backends = shares.map(|served| RelayBackend {
             key: served.backend().cloned(),
             cluster: served.backend().and_then(|key| clusters.get(key)).cloned(),
@@ -118,25 +140,57 @@ impl Relay {
 
 /// Sorted by port, and without their problems.
 pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
-    let Snapshot { settings, streams, clusters, .. } = snapshot;
+    let Snapshot {
+        settings,
+        streams,
+        clusters,
+        ..
+    } = snapshot;
     let mut all = Vec::new();
     for (number, service) in &streams.tcp {
         let (config_map, key) = (settings.tcp_services_configmap.as_ref(), &service.cluster);
-        all.push(Relay::of_service((*number, Transport::Tcp), config_map, key, clusters.get(key)));
+        all.push(Relay::of_service(
+            (*number, Transport::Tcp),
+            config_map,
+            key,
+            clusters.get(key),
+        ));
     }
     for (number, cluster) in &streams.udp {
         let config_map = settings.udp_services_configmap.as_ref();
-        all.push(Relay::of_service((*number, Transport::Udp), config_map, &cluster.key, Some(cluster)));
+        all.push(Relay::of_service(
+            (*number, Transport::Udp),
+            config_map,
+            &cluster.key,
+            Some(cluster),
+        ));
     }
     for (key, site) in &snapshot.gateways.0 {
-        if let Some(listener) = site.listener(None).filter(|listener| listener.mode == ListenerMode::Tcp) {
+        if let Some(listener) = site
+            .listener(None)
+            .filter(|listener| listener.mode == ListenerMode::Tcp)
+        {
             let route = listener.backends.covering(None).next();
-            all.push(Relay::of_listener(Port::of_site(*key, snapshot), &listener.id, route, clusters));
+            all.push(Relay::of_listener(
+                Port::of_site(*key, snapshot),
+                &listener.id,
+                route,
+                clusters,
+            ));
         }
     }
     for (address, listener) in &snapshot.udp_listeners.0 {
-        let port = Port { number: address.port(), transport: Transport::Udp, address: Some(address.ip()) };
-        all.push(Relay::of_listener(port, &listener.id, listener.route.as_ref(), &listener.clusters));
+        let port = Port {
+            number: address.port(),
+            transport: Transport::Udp,
+            address: Some(address.ip()),
+        };
+        all.push(Relay::of_listener(
+            port,
+            &listener.id,
+            listener.route.as_ref(),
+            &listener.clusters,
+        ));
     }
     all.sort_by_key(|relay| relay.port);
     all

@@ -33,14 +33,18 @@ impl<'a> Repairs<'a> {
         let (namespace, name) = (quote(&service.namespace), quote(&service.name));
         if self.is_cluster() {
             return Repair {
-                text: format!("Start pods for Service {service}, or find out why they are not ready"),
+                text: format!(
+                    "Start pods for Service {service}, or find out why they are not ready"
+                ),
                 code: format!(
                     "kubectl -n {namespace} describe service {name}\nkubectl -n {namespace} get pods -o wide"
                 ),
             };
         }
         Repair {
-            text: format!("Give Service {service} a ready endpoint, with the port name of the Service"),
+            text: format!(
+                "Give Service {service} a ready endpoint, with the port name of the Service"
+            ),
             code: format!(
                 "apiVersion: v1\nkind: Endpoints\nmetadata: {{ name: {name}, namespace: {namespace} }}\n\
                  subsets: [{{ addresses: [{{ ip: ADDRESS }}], ports: [{{ name: NAME, port: PORT }}] }}]"
@@ -49,7 +53,12 @@ impl<'a> Repairs<'a> {
     }
 
     /// `relayed` is `None` for HTTP.
-    pub fn backend(self, service: &ObjectName, endpoint: &Endpoint, relayed: Option<Transport>) -> Repair {
+    pub fn backend(
+        self,
+        service: &ObjectName,
+        endpoint: &Endpoint,
+        relayed: Option<Transport>,
+    ) -> Repair {
         let address = endpoint.to_string();
         let code = match (endpoint, relayed.zip(address.rsplit_once(':'))) {
             (Endpoint::Unix(path), _) => {
@@ -58,39 +67,64 @@ impl<'a> Repairs<'a> {
                         "Start the backend at {endpoint}, and let the user of the gateway write to that socket. \
                          To check it"
                     ),
-                    code: format!("curl --verbose --unix-socket {} http://localhost/", quote(path)),
+                    code: format!(
+                        "curl --verbose --unix-socket {} http://localhost/",
+                        quote(path)
+                    ),
                 };
             }
             (Endpoint::Address(address), _) if self.is_cluster() => {
                 let (namespace, ip) = (quote(&service.namespace), address.ip());
-                format!("kubectl -n {namespace} get pods -o wide --field-selector status.podIP={ip}")
+                format!(
+                    "kubectl -n {namespace} get pods -o wide --field-selector status.podIP={ip}"
+                )
             }
             (_, Some((transport, (host, port)))) => {
-                let flags = if transport == Transport::Udp { "-vzu" } else { "-vz" };
-                format!("nc {flags} -- {} {}", quote(host.trim_matches(['[', ']'])), quote(port))
+                let flags = if transport == Transport::Udp {
+                    "-vzu"
+                } else {
+                    "-vz"
+                };
+                format!(
+                    "nc {flags} -- {} {}",
+                    quote(host.trim_matches(['[', ']'])),
+                    quote(port)
+                )
             }
             _ => format!("curl --verbose {}", quote(&format!("http://{endpoint}/"))),
         };
-        let place = if self.mode() == Mode::Proxy { "the target of portcullis proxy" } else { "its port" };
-        Repair { text: format!("Start the backend at {endpoint}, or correct {place}. To check it"), code }
+        let place = if self.mode() == Mode::Proxy {
+            "the target of portcullis proxy"
+        } else {
+            "its port"
+        };
+        Repair {
+            text: format!("Start the backend at {endpoint}, or correct {place}. To check it"),
+            code,
+        }
     }
 
     pub fn name(self, name: &str) -> Repair {
         if self.is_cluster() {
             return Repair {
-                text: "Correct the name, or repair the DNS server of the cluster. To read its log".into(),
+                text: "Correct the name, or repair the DNS server of the cluster. To read its log"
+                    .into(),
                 code: "kubectl -n kube-system logs -l k8s-app=kube-dns".into(),
             };
         }
         Repair {
-            text: "Correct the name, or repair the servers in /etc/resolv.conf. To check them".into(),
+            text: "Correct the name, or repair the servers in /etc/resolv.conf. To check them"
+                .into(),
             code: format!("getent ahosts -- {}", quote(name)),
         }
     }
 
     pub fn ejected(self, service: &ObjectName, endpoint: &Endpoint) -> Repair {
         let text = format!("Read the log of the backend at {endpoint}, or restart it. To check it");
-        Repair { text, ..self.backend(service, endpoint, None) }
+        Repair {
+            text,
+            ..self.backend(service, endpoint, None)
+        }
     }
 
     /// `action` is the start of a sentence, such as `Correct the backend`.
@@ -105,13 +139,19 @@ impl<'a> Repairs<'a> {
         }
         let (namespace, name) = (quote(&object.namespace), quote(&object.name));
         let code = if self.is_cluster() {
-            format!("kubectl -n {namespace} edit {} {name}", object.kind.as_str().to_lowercase())
+            format!(
+                "kubectl -n {namespace} edit {} {name}",
+                object.kind.as_str().to_lowercase()
+            )
         } else if let Some(file) = self.file_of(object) {
             format!("${{EDITOR:-vi}} {}", quote(&file))
         } else {
             self.find_in_manifests(&object.name)
         };
-        Repair { text: format!("{action} in {object}"), code }
+        Repair {
+            text: format!("{action} in {object}"),
+            code,
+        }
     }
 
     pub fn policies(self) -> Repair {
@@ -120,7 +160,10 @@ impl<'a> Repairs<'a> {
         } else {
             self.find_in_manifests("security.istio.io")
         };
-        Repair { text: "Allow clients without a mesh identity in the policies of the backend".into(), code }
+        Repair {
+            text: "Allow clients without a mesh identity in the policies of the backend".into(),
+            code,
+        }
     }
 
     pub fn setting(self, key: &str) -> Repair {
@@ -129,20 +172,42 @@ impl<'a> Repairs<'a> {
 
     /// `action` is a sentence about the setting `key`, without its full stop.
     pub fn in_settings(self, action: &str, key: &str) -> Repair {
-        let about_key = self.0.diagnostics.iter().take(MAX_SEARCHED).filter(|it| it.field == key);
+        let about_key = self
+            .0
+            .diagnostics
+            .iter()
+            .take(MAX_SEARCHED)
+            .filter(|it| it.field == key);
         let file = about_key.filter_map(|it| it.file.as_ref()).next();
-        let code = match (self.settings().configmap.as_ref().filter(|_| self.is_cluster()), file) {
+        let code = match (
+            self.settings()
+                .configmap
+                .as_ref()
+                .filter(|_| self.is_cluster()),
+            file,
+        ) {
             (Some(name), _) => {
-                format!("kubectl -n {} edit configmap {}", quote(&name.namespace), quote(&name.name))
+                format!(
+                    "kubectl -n {} edit configmap {}",
+                    quote(&name.namespace),
+                    quote(&name.name)
+                )
             }
             (None, Some(file)) => format!("${{EDITOR:-vi}} {}", quote(&file.to_string_lossy())),
             (None, None) => {
-                let text =
-                    format!("{action}, in the settings file, the flags or the environment. For details");
-                return Repair { text, code: self.command("problems") };
+                let text = format!(
+                    "{action}, in the settings file, the flags or the environment. For details"
+                );
+                return Repair {
+                    text,
+                    code: self.command("problems"),
+                };
             }
         };
-        Repair { text: action.into(), code }
+        Repair {
+            text: action.into(),
+            code,
+        }
     }
 
     pub fn responses(self, host: &HostPattern, service: Option<&ObjectName>) -> Repair {
@@ -176,7 +241,10 @@ impl<'a> Repairs<'a> {
 
     /// A command that reads the admin port of this gateway.
     fn command(self, words: &str) -> String {
-        let admin = reachable(self.settings().admin_bind_address, self.settings().admin_port);
+        let admin = reachable(
+            self.settings().admin_bind_address,
+            self.settings().admin_port,
+        );
         if self.is_cluster() {
             let port = admin.port();
             format!("kubectl -n NAMESPACE port-forward POD 10254:{port} &\nportcullis {words}")
@@ -189,7 +257,9 @@ impl<'a> Repairs<'a> {
 
     /// Known for objects with a diagnostic.
     fn file_of(self, object: &ObjectRef) -> Option<String> {
-        self.0.about(object).find_map(|diagnostic| Some(diagnostic.file.as_ref()?.display().to_string()))
+        self.0
+            .about(object)
+            .find_map(|diagnostic| Some(diagnostic.file.as_ref()?.display().to_string()))
     }
 
     fn find_in_manifests(self, text: &str) -> String {
@@ -197,15 +267,28 @@ impl<'a> Repairs<'a> {
     }
 
     fn folders(self) -> String {
-        let folders = self.settings().manifests.iter().filter_map(|folder| std::path::absolute(folder).ok());
-        let folders: Vec<_> = folders.map(|folder| quote(&folder.to_string_lossy()).into_owned()).collect();
+        let folders = self
+            .settings()
+            .manifests
+            .iter()
+            .filter_map(|folder| std::path::absolute(folder).ok());
+        let folders: Vec<_> = folders
+            .map(|folder| quote(&folder.to_string_lossy()).into_owned())
+            .collect();
         folders.join(" ")
     }
 }
 
 /// Where a client on this machine reaches a port that is bound to `address`.
 fn reachable(address: IpAddr, port: u16) -> SocketAddr {
-    SocketAddr::new(if address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address }, port)
+    SocketAddr::new(
+        if address.is_unspecified() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            address
+        },
+        port,
+    )
 }
 
 fn example_name(host: &HostPattern) -> String {
@@ -218,5 +301,9 @@ fn quote(text: &str) -> Cow<'_, str> {
     if !text.is_empty() && text.bytes().all(is_plain) {
         return text.into();
     }
-    format!("'{}'", text.replace(char::is_control, "?").replace('\'', r"'\''")).into()
+    format!(
+        "'{}'",
+        text.replace(char::is_control, "?").replace('\'', r"'\''")
+    )
+    .into()
 }

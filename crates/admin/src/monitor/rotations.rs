@@ -62,18 +62,30 @@ impl Rotations {
         for added in new.iter().filter(|it| !has(old, id(it))) {
             let removed = old.iter().filter(|it| !has(new, id(it)));
             let likeness = |it: &&Arc<Certificate>| {
-                (it.secret == added.secret, it.pair.algorithm == added.pair.algorithm)
+                (
+                    it.secret == added.secret,
+                    it.pair.algorithm == added.pair.algorithm,
+                )
             };
-            let Some(replaced) = removed.max_by_key(likeness) else { return };
+            let Some(replaced) = removed.max_by_key(likeness) else {
+                return;
+            };
             let rotations = &mut self.0.entry(host.to_string()).or_default().rotations;
-            let usual = history.of_certificate(host, id(replaced)).map(|it| it.baseline).unwrap_or_default();
+            let usual = history
+                .of_certificate(host, id(replaced))
+                .map(|it| it.baseline)
+                .unwrap_or_default();
             let previous = rotations.iter().find(|it| it.certificate == id(replaced));
             let baseline = previous.map_or(usual, |previous| previous.baseline.followed_by(usual));
             rotations.retain(|it| it.certificate != id(added));
             rotations.push(Rotation {
                 at: now,
                 certificate: id(added),
-                old_secret: replaced.secret.as_ref().map(ToString::to_string).unwrap_or_default(),
+                old_secret: replaced
+                    .secret
+                    .as_ref()
+                    .map(ToString::to_string)
+                    .unwrap_or_default(),
                 old_serial: replaced.pair.serial.to_string(),
                 baseline,
             });
@@ -121,9 +133,18 @@ mod tests {
 
     #[test]
     fn hosts_with_rejections_and_the_latest_rotations_are_kept() {
-        let watched =
-            |at| WatchedHost { rotations: vec![Rotation { at, ..Rotation::default() }], rejected_at: 0 };
-        let mut rotations = Rotations((0..2000).map(|at| (format!("{at}.example"), watched(at))).collect());
+        let watched = |at| WatchedHost {
+            rotations: vec![Rotation {
+                at,
+                ..Rotation::default()
+            }],
+            rejected_at: 0,
+        };
+        let mut rotations = Rotations(
+            (0..2000)
+                .map(|at| (format!("{at}.example"), watched(at)))
+                .collect(),
+        );
         let host = |number| HostPattern::parse(&format!("{number}.example")).unwrap();
         rotations.set_rejected(&host(0), 1);
         assert!(rotations.needs_pruning(2000));

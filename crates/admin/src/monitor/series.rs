@@ -23,22 +23,36 @@ impl Totals {
         let mut totals = Self::default();
         for counters in all {
             let [upgraded, ok, redirected, rejected, failed] = counters.by_class();
-            let durations = counters.request_duration.cumulative().map(|(_, count)| count);
-            let counts = [upgraded + ok, redirected, rejected, failed].into_iter().chain(durations);
-            totals.values().zip(counts).for_each(|(sum, count)| *sum = sum.wrapping_add(count as u32));
+            let durations = counters
+                .request_duration
+                .cumulative()
+                .map(|(_, count)| count);
+            let counts = [upgraded + ok, redirected, rejected, failed]
+                .into_iter()
+                .chain(durations);
+            totals
+                .values()
+                .zip(counts)
+                .for_each(|(sum, count)| *sum = sum.wrapping_add(count as u32));
         }
         totals
     }
 
     pub fn add(&mut self, mut other: Self) {
-        self.values().zip(other.values()).for_each(|(sum, count)| *sum = sum.wrapping_add(*count));
+        self.values()
+            .zip(other.values())
+            .for_each(|(sum, count)| *sum = sum.wrapping_add(*count));
     }
 
     /// Moves on to `now` and returns the increase. A sum decreases when a route is removed, which counts as 0.
     pub fn advance(&mut self, now: Self) -> Self {
         let mut increase = now;
         for (count, before) in increase.values().zip(self.values()) {
-            *count = count.wrapping_sub(*before).cast_signed().max(0).cast_unsigned();
+            *count = count
+                .wrapping_sub(*before)
+                .cast_signed()
+                .max(0)
+                .cast_unsigned();
         }
         *self = now;
         increase
@@ -56,7 +70,10 @@ impl Totals {
         }
         let rank = f64::from(all) * share;
         let (mut lower, mut below) = (0.0, 0.0);
-        for (bound, count) in DURATION_BOUNDS.into_iter().zip(self.durations.map(f64::from)) {
+        for (bound, count) in DURATION_BOUNDS
+            .into_iter()
+            .zip(self.durations.map(f64::from))
+        {
             let upper = bound as f64 / 1000.0;
             if count >= rank {
                 return Latency::new(lower + (upper - lower) * (rank - below) / (count - below));
@@ -97,7 +114,11 @@ impl Latency {
     }
 
     pub fn milliseconds(self) -> f64 {
-        if self.0 == 0 { 0.0 } else { (f64::from(self.0) / Self::PER_DOUBLING).exp2() }
+        if self.0 == 0 {
+            0.0
+        } else {
+            (f64::from(self.0) / Self::PER_DOUBLING).exp2()
+        }
     }
 }
 
@@ -159,7 +180,10 @@ impl Series {
     }
 
     pub fn is_idle(&self) -> bool {
-        self.0.iter().rev().all(|sample| *sample == Sample::default())
+        self.0
+            .iter()
+            .rev()
+            .all(|sample| *sample == Sample::default())
     }
 
     pub fn minutes(&self) -> impl DoubleEndedIterator<Item = Minute> {
@@ -201,8 +225,14 @@ mod tests {
 
     #[test]
     fn an_overflow_is_an_increase_and_a_removed_route_is_none() {
-        let mut totals = Totals { classes: [u32::MAX, 500, 0, 0], ..Totals::default() };
-        let increase = totals.advance(Totals { classes: [4, 100, 7, 0], ..Totals::default() });
+        let mut totals = Totals {
+            classes: [u32::MAX, 500, 0, 0],
+            ..Totals::default()
+        };
+        let increase = totals.advance(Totals {
+            classes: [4, 100, 7, 0],
+            ..Totals::default()
+        });
         assert_eq!(increase.classes, [5, 0, 7, 0]);
     }
 }

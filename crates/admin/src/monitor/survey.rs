@@ -58,7 +58,13 @@ pub struct HostVerdict {
 
 impl Survey {
     pub fn empty(configuration: Arc<Configuration>) -> Self {
-        Self { at: 0, configuration, verdicts: Vec::new(), relays: Vec::new(), is_partial: false }
+        Self {
+            at: 0,
+            configuration,
+            verdicts: Vec::new(),
+            relays: Vec::new(),
+            is_partial: false,
+        }
     }
 
     pub(super) fn is_complete_for(&self, configuration: &Arc<Configuration>) -> bool {
@@ -72,13 +78,26 @@ impl Survey {
         let failing: HashSet<&ClusterKey> = failing.map(|(key, _)| &**key).collect();
         let is_unsteady = |verdict: &&HostVerdict| {
             let mut backends = verdict.host.routes.iter().filter_map(ServedRoute::backend);
-            now > verdict.steady_until || !failing.is_empty() && backends.any(|key| failing.contains(&**key))
+            now > verdict.steady_until
+                || !failing.is_empty() && backends.any(|key| failing.contains(&**key))
         };
-        let hosts = self.verdicts.iter().filter(is_unsteady).map(|verdict| &verdict.host.pattern);
+        let hosts = self
+            .verdicts
+            .iter()
+            .filter(is_unsteady)
+            .map(|verdict| &verdict.host.pattern);
         let hosts: Vec<_> = hosts.chain(history.hosts_with_errors()).collect();
         // If the clock was set back, any certificate may not be valid yet. Only a full survey checks relays.
-        let has_outage = self.configuration.last_addresses.as_ref().is_some_and(|it| it.has_outage(now));
-        if now < self.at || has_outage || !self.relays.is_empty() || 2 * hosts.len() >= self.verdicts.len() {
+        let has_outage = self
+            .configuration
+            .last_addresses
+            .as_ref()
+            .is_some_and(|it| it.has_outage(now));
+        if now < self.at
+            || has_outage
+            || !self.relays.is_empty()
+            || 2 * hosts.len() >= self.verdicts.len()
+        {
             return Affected::All;
         }
         Affected::Hosts(hosts.into_iter().cloned().collect())
@@ -89,19 +108,37 @@ impl Survey {
         let verdicts = match hosts {
             Affected::All => mem::take(&mut self.verdicts),
             // Copied, because removing them would move all later ones.
-            Affected::Hosts(hosts) => hosts.iter().filter_map(|host| self.find(host)).cloned().collect(),
+            Affected::Hosts(hosts) => hosts
+                .iter()
+                .filter_map(|host| self.find(host))
+                .cloned()
+                .collect(),
         };
-        let relays = if *hosts == Affected::All { mem::take(&mut self.relays) } else { Vec::new() };
-        Self { verdicts, relays, configuration: self.configuration.clone(), ..*self }
+        let relays = if *hosts == Affected::All {
+            mem::take(&mut self.relays)
+        } else {
+            Vec::new()
+        };
+        Self {
+            verdicts,
+            relays,
+            configuration: self.configuration.clone(),
+            ..*self
+        }
     }
 
     /// Replaces the verdicts of `hosts` with those in `newer`.
     pub(super) fn merge(&mut self, newer: Self, hosts: &Affected) {
-        let Affected::Hosts(hosts) = hosts else { return *self = newer };
+        let Affected::Hosts(hosts) = hosts else {
+            return *self = newer;
+        };
         (self.at, self.configuration, self.is_partial) = (newer.at, newer.configuration, true);
         let mut newer = newer.verdicts.into_iter().peekable();
         for host in hosts {
-            match (self.position(host), newer.next_if(|verdict| verdict.host.pattern == *host)) {
+            match (
+                self.position(host),
+                newer.next_if(|verdict| verdict.host.pattern == *host),
+            ) {
                 (Ok(position), Some(verdict)) => self.verdicts[position] = verdict,
                 (Ok(position), None) => drop(self.verdicts.remove(position)),
                 (Err(position), Some(verdict)) => self.verdicts.insert(position, verdict),
@@ -122,9 +159,16 @@ impl Survey {
         now: i64,
     ) -> Self {
         let mut checks = Checks::new(&configuration, now);
-        let mut relays = if *hosts == Affected::All { relays(&configuration.snapshot) } else { Vec::new() };
+        let mut relays = if *hosts == Affected::All {
+            relays(&configuration.snapshot)
+        } else {
+            Vec::new()
+        };
         let hosts = if !self.verdicts.is_empty() && self.is_complete_for(&configuration) {
-            self.verdicts.iter().map(|verdict| verdict.host.clone()).collect()
+            self.verdicts
+                .iter()
+                .map(|verdict| verdict.host.clone())
+                .collect()
         } else {
             served_hosts_among(&configuration.snapshot, hosts)
         };
@@ -132,8 +176,14 @@ impl Survey {
         let mut known = HashMap::default();
         let mut shared = |problem: Problem| {
             let with_onset = |problem: &Problem| {
-                let since = onsets.get(&onset_key(problem)).copied().unwrap_or(problem.since);
-                Arc::new(Problem { since, ..problem.clone() })
+                let since = onsets
+                    .get(&onset_key(problem))
+                    .copied()
+                    .unwrap_or(problem.since);
+                Arc::new(Problem {
+                    since,
+                    ..problem.clone()
+                })
             };
             known.entry(problem).or_insert_with_key(with_onset).clone()
         };
@@ -141,29 +191,50 @@ impl Survey {
             relay.problems = by_cause(checks.relay(relay)).map(&mut shared).collect();
         }
         let verdicts = hosts.into_iter().map(|host| {
-            let Tls { state: tls, certificate, problem, valid_until } = checks.tls(&host);
+            let Tls {
+                state: tls,
+                certificate,
+                problem,
+                valid_until,
+            } = checks.tls(&host);
             let presented = checks.presented(&host);
             // What clients do comes before what the gate suspects.
-            let rejections =
-                presented.iter().filter_map(|it| checks.rotation(&host.pattern, it, history, rotations));
+            let rejections = presented
+                .iter()
+                .filter_map(|it| checks.rotation(&host.pattern, it, history, rotations));
             let mut problems: Vec<_> = rejections.chain(problem).collect();
             problems.extend(checks.requests(&host));
-            let mut explained_until = earlier(&host.pattern).map_or(0, |verdict| verdict.explained_until);
+            let mut explained_until =
+                earlier(&host.pattern).map_or(0, |verdict| verdict.explained_until);
             if problems.iter().any(|problem| problem.state == State::Fails) {
                 explained_until = now + SETTLING;
             } else if now >= explained_until {
                 let is_explained = || {
-                    problems.iter().any(|problem| problem.reason == Reason::CertificateRejected)
-                        || rotations.of(&host.pattern).is_some_and(|it| now < it.rejected_at + SETTLING)
+                    problems
+                        .iter()
+                        .any(|problem| problem.reason == Reason::CertificateRejected)
+                        || rotations
+                            .of(&host.pattern)
+                            .is_some_and(|it| now < it.rejected_at + SETTLING)
                 };
-                let handshakes = checks.handshakes(&host, history).filter(|_| !is_explained());
+                let handshakes = checks
+                    .handshakes(&host, history)
+                    .filter(|_| !is_explained());
                 problems.extend(checks.server_errors(&host, history).or(handshakes));
             }
             let is_steady =
                 problems.is_empty() && !host.routes.iter().any(ServedRoute::needs_external_server);
             let steady_until = if is_steady { valid_until } else { i64::MIN };
             let problems = by_cause(problems).map(&mut shared).collect();
-            HostVerdict { host, tls, certificate, presented, problems, explained_until, steady_until }
+            HostVerdict {
+                host,
+                tls,
+                certificate,
+                presented,
+                problems,
+                explained_until,
+                steady_until,
+            }
         });
         Self {
             at: now,
@@ -176,16 +247,32 @@ impl Survey {
 
     /// Records the rotations since `before`, and the hosts whose clients reject a new certificate. Copies `rotations`
     /// only if there are any.
-    pub(super) fn update_rotations(&self, before: &Self, history: &History, rotations: &mut Arc<Rotations>) {
+    pub(super) fn update_rotations(
+        &self,
+        before: &Self,
+        history: &History,
+        rotations: &mut Arc<Rotations>,
+    ) {
         let mut earlier = before.in_order();
-        for HostVerdict { host, presented, problems, .. } in &self.verdicts {
+        for HostVerdict {
+            host,
+            presented,
+            problems,
+            ..
+        } in &self.verdicts
+        {
             let old = earlier(&host.pattern).map(|old| &*old.presented);
-            if let Some(old) =
-                old.filter(|old| old.iter().map(|it| id(it)).ne(presented.iter().map(|it| id(it))))
-            {
+            if let Some(old) = old.filter(|old| {
+                old.iter()
+                    .map(|it| id(it))
+                    .ne(presented.iter().map(|it| id(it)))
+            }) {
                 Arc::make_mut(rotations).record(&host.pattern, [old, presented], history, self.at);
             }
-            if problems.iter().any(|problem| problem.reason == Reason::CertificateRejected) {
+            if problems
+                .iter()
+                .any(|problem| problem.reason == Reason::CertificateRejected)
+            {
                 Arc::make_mut(rotations).set_rejected(&host.pattern, self.at);
             }
         }
@@ -199,18 +286,24 @@ impl Survey {
     }
 
     fn position(&self, host: &HostPattern) -> Result<usize, usize> {
-        self.verdicts.binary_search_by(|verdict| verdict.host.pattern.cmp(host))
+        self.verdicts
+            .binary_search_by(|verdict| verdict.host.pattern.cmp(host))
     }
 
     pub(super) fn has_problems(&self) -> bool {
-        self.verdicts.iter().any(|verdict| !verdict.problems.is_empty())
+        self.verdicts
+            .iter()
+            .any(|verdict| !verdict.problems.is_empty())
     }
 
     /// A faster [`find`](Self::find) for hosts in ascending order.
     pub fn in_order<'a>(&'a self) -> impl FnMut(&HostPattern) -> Option<&'a HostVerdict> {
         let mut rest = self.verdicts.iter().peekable();
         move |host| {
-            while rest.next_if(|verdict| verdict.host.pattern < *host).is_some() {}
+            while rest
+                .next_if(|verdict| verdict.host.pattern < *host)
+                .is_some()
+            {}
             rest.next_if(|verdict| verdict.host.pattern == *host)
         }
     }
@@ -220,7 +313,9 @@ impl Survey {
         let problems = problems.chain(self.relays.iter().flat_map(|relay| &relay.problems));
         let mut seen = HashSet::default();
         let distinct = problems.filter(|problem| seen.insert(Arc::as_ptr(problem)));
-        distinct.map(|problem| (onset_key(problem), problem.since)).collect()
+        distinct
+            .map(|problem| (onset_key(problem), problem.since))
+            .collect()
     }
 }
 
@@ -233,29 +328,45 @@ fn by_cause(mut problems: Vec<Problem>) -> impl Iterator<Item = Problem> {
 }
 
 fn onset_key(problem: &Problem) -> String {
-    format!("{} {}", u8::from(problem.state == State::Fails), problem.cause())
+    format!(
+        "{} {}",
+        u8::from(problem.state == State::Fails),
+        problem.cause()
+    )
 }
 
 impl HostVerdict {
     pub fn state(&self) -> State {
-        self.problems.first().map_or(State::Works, |problem| problem.state)
+        self.problems
+            .first()
+            .map_or(State::Works, |problem| problem.state)
     }
 
     pub fn secret(&self) -> Option<ObjectRef> {
-        Some(ObjectRef::new(Kind::Secret, self.certificate.as_ref()?.secret.as_ref()?))
+        Some(ObjectRef::new(
+            Kind::Secret,
+            self.certificate.as_ref()?.secret.as_ref()?,
+        ))
     }
 
     /// The objects that the host depends on.
     pub fn objects(&self, configuration: &Configuration) -> BTreeSet<ObjectRef> {
         let routes = self.host.routes.iter();
         let backends = routes.clone().filter_map(ServedRoute::backend);
-        let listeners =
-            self.host.tls_listeners.iter().filter_map(|it| configuration.inventory.listener(&it.id));
+        let listeners = self
+            .host
+            .tls_listeners
+            .iter()
+            .filter_map(|it| configuration.inventory.listener(&it.id));
         routes
             .map(ServedRoute::owner)
             .chain(backends.map(|key| ObjectRef::new(Kind::Service, &key.service)))
             .chain(listeners.map(|listener| listener.owner.clone()))
-            .chain(self.problems.iter().filter_map(|problem| problem.object.clone()))
+            .chain(
+                self.problems
+                    .iter()
+                    .filter_map(|problem| problem.object.clone()),
+            )
             .chain(self.secret())
             .collect()
     }
@@ -265,9 +376,16 @@ impl HostVerdict {
         &'a self,
         configuration: &'a Configuration,
     ) -> impl Iterator<Item = &'a Diagnostic> {
-        let all = self.objects(configuration).into_iter().flat_map(|object| configuration.about(&object));
+        let all = self
+            .objects(configuration)
+            .into_iter()
+            .flat_map(|object| configuration.about(&object));
         all.filter(|it| {
-            it.severity > Severity::Info && self.problems.iter().all(|problem| problem.reason != it.reason)
+            it.severity > Severity::Info
+                && self
+                    .problems
+                    .iter()
+                    .all(|problem| problem.reason != it.reason)
         })
     }
 }

@@ -32,10 +32,20 @@ impl Gateway {
         let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
         let compiled = Compiled::empty(&settings, &tickets, now).unwrap();
         let monitor = || {
-            Monitor::new(Configuration::at_startup(Arc::new(compiled.snapshot.clone())), vec![Arc::default()])
+            Monitor::new(
+                Configuration::at_startup(Arc::new(compiled.snapshot.clone())),
+                vec![Arc::default()],
+            )
         };
         let (partial, complete) = (monitor(), monitor());
-        Self { store: Store::new(), compiled, inventory: Inventory::default(), partial, complete, now }
+        Self {
+            store: Store::new(),
+            compiled,
+            inventory: Inventory::default(),
+            partial,
+            complete,
+            now,
+        }
     }
 
     /// Returns the affected hosts, after comparing the results of both monitors.
@@ -43,15 +53,29 @@ impl Gateway {
         self.now += 1;
         events.into_iter().for_each(|event| self.store.apply(event));
         let (changes, before) = (self.store.take_changes(), self.compiled.clone());
-        self.compiled = compile(&self.store, &changes, &before.snapshot.settings, &before, self.now);
-        let Compiled { snapshot, report, .. } = &self.compiled;
+        self.compiled = compile(
+            &self.store,
+            &changes,
+            &before.snapshot.settings,
+            &before,
+            self.now,
+        );
+        let Compiled {
+            snapshot, report, ..
+        } = &self.compiled;
         self.inventory.update(&self.store, &changes, report);
         let affected = || Affected::by(&self.store, &changes, &before.snapshot, &self.compiled);
-        let found =
-            [(&self.partial, affected()), (&self.complete, Affected::All)].map(|(monitor, affected)| {
-                let (snapshot, diagnostics) = (Arc::new(snapshot.clone()), report.all().cloned().collect());
+        let found = [(&self.partial, affected()), (&self.complete, Affected::All)].map(
+            |(monitor, affected)| {
+                let (snapshot, diagnostics) =
+                    (Arc::new(snapshot.clone()), report.all().cloned().collect());
                 monitor.configure(
-                    Configuration::new(snapshot, report.clone(), self.inventory.clone(), diagnostics),
+                    Configuration::new(
+                        snapshot,
+                        report.clone(),
+                        self.inventory.clone(),
+                        diagnostics,
+                    ),
                     affected,
                 );
                 let observed = monitor.survey(Affected::default(), self.now);
@@ -60,10 +84,15 @@ impl Gateway {
                     .map(|it| format!("{} {:?} {:?}", it.host.pattern, it.tls, it.problems))
                     .collect();
                 json!({ "verdicts": verdicts, "saved": monitor.save_state() })
-            });
+            },
+        );
         assert_eq!(found[0], found[1]);
         match affected() {
-            Affected::Hosts(hosts) => hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+            Affected::Hosts(hosts) => hosts
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(" "),
             Affected::All => "all".into(),
         }
     }
@@ -72,7 +101,12 @@ impl Gateway {
 fn apply(api_version: &str, kind: &str, name: &str, mut document: Value) -> Event {
     document["metadata"]["name"] = name.into();
     let text = document.to_string();
-    match Object::decode(api_version, kind, &serde_json::from_str(&text).unwrap(), &mut Diagnostics::new()) {
+    match Object::decode(
+        api_version,
+        kind,
+        &serde_json::from_str(&text).unwrap(),
+        &mut Diagnostics::new(),
+    ) {
         Decoded::Object(object) => Event::Apply(object),
         _ => panic!("invalid: {text}"),
     }
@@ -81,9 +115,16 @@ fn apply(api_version: &str, kind: &str, name: &str, mut document: Value) -> Even
 fn ingress(name: &str, host: &str, service: &str) -> Event {
     let backend = json!({ "service": { "name": service, "port": { "number": 80 } } });
     let paths = json!([{ "path": "/", "pathType": "Prefix", "backend": backend }]);
-    let (tls, rule) =
-        (json!({ "hosts": [host], "secretName": name }), json!({ "host": host, "http": { "paths": paths } }));
-    apply("networking.k8s.io/v1", "Ingress", name, json!({ "spec": { "tls": [tls], "rules": [rule] } }))
+    let (tls, rule) = (
+        json!({ "hosts": [host], "secretName": name }),
+        json!({ "host": host, "http": { "paths": paths } }),
+    );
+    apply(
+        "networking.k8s.io/v1",
+        "Ingress",
+        name,
+        json!({ "spec": { "tls": [tls], "rules": [rule] } }),
+    )
 }
 
 static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("test"));
@@ -91,7 +132,12 @@ static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("test"))
 fn secret(name: &str, host: &str) -> Event {
     let pair = AUTHORITY.leaf(&[host]).issue();
     let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
-    apply("v1", "Secret", name, json!({ "type": "kubernetes.io/tls", "stringData": data }))
+    apply(
+        "v1",
+        "Secret",
+        name,
+        json!({ "type": "kubernetes.io/tls", "stringData": data }),
+    )
 }
 
 fn service(name: &str, addresses: &[&str]) -> [Event; 2] {
@@ -101,51 +147,111 @@ fn service(name: &str, addresses: &[&str]) -> [Event; 2] {
         "ports": [{ "port": 80 }],
         "endpoints": addresses.iter().map(|address| json!({ "addresses": [address] })).collect::<Vec<_>>(),
     });
-    let service = apply("v1", "Service", name, json!({ "spec": { "ports": [{ "port": 80 }] } }));
-    [service, apply("discovery.k8s.io/v1", "EndpointSlice", name, slice)]
+    let service = apply(
+        "v1",
+        "Service",
+        name,
+        json!({ "spec": { "ports": [{ "port": 80 }] } }),
+    );
+    [
+        service,
+        apply("discovery.k8s.io/v1", "EndpointSlice", name, slice),
+    ]
 }
 
 #[test]
 fn a_change_checks_only_its_hosts_and_finds_the_same() {
     let delete = |kind, name| Event::Delete(kind, ObjectName::new("default", name));
     let mut gateway = Gateway::new();
-    gateway.change(["web", "api"].into_iter().flat_map(|name| service(name, &["192.0.2.1"])));
-    assert_eq!(gateway.change([ingress("c", "c.example", "web"), secret("c", "c.example")]), "c.example");
+    gateway.change(
+        ["web", "api"]
+            .into_iter()
+            .flat_map(|name| service(name, &["192.0.2.1"])),
+    );
     assert_eq!(
-        gateway.change([ingress("a", "a.example", "web"), ingress("d", "d.example", "api")]),
+        gateway.change([ingress("c", "c.example", "web"), secret("c", "c.example")]),
+        "c.example"
+    );
+    assert_eq!(
+        gateway.change([
+            ingress("a", "a.example", "web"),
+            ingress("d", "d.example", "api")
+        ]),
         "a.example d.example"
     );
     assert_eq!(gateway.change([secret("a", "a.example")]), "a.example");
     assert_eq!(gateway.change([secret("a", "a.example")]), "a.example");
     assert_eq!(gateway.change(service("web", &[])), "a.example c.example");
-    assert_eq!(gateway.change(service("web", &["192.0.2.2"])), "a.example c.example");
-    assert_eq!(gateway.change(service("web", &[])), "a.example c.example");
-    assert_eq!(gateway.change([ingress("c", "b.example", "api")]), "b.example c.example");
-    assert_eq!(gateway.change([delete(Kind::Ingress, "a")]), "a.example");
-    assert_eq!(gateway.change([ingress("any", "*.example", "api"), secret("any", "*.example")]), "all");
     assert_eq!(
-        gateway.change((0..101).map(|it| ingress(&format!("h{it}"), &format!("h{it}.test"), "api"))),
+        gateway.change(service("web", &["192.0.2.2"])),
+        "a.example c.example"
+    );
+    assert_eq!(gateway.change(service("web", &[])), "a.example c.example");
+    assert_eq!(
+        gateway.change([ingress("c", "b.example", "api")]),
+        "b.example c.example"
+    );
+    assert_eq!(gateway.change([delete(Kind::Ingress, "a")]), "a.example");
+    assert_eq!(
+        gateway.change([
+            ingress("any", "*.example", "api"),
+            secret("any", "*.example")
+        ]),
         "all"
     );
-    let texts: Vec<_> = gateway.partial.changes().iter().map(|change| change.text.clone()).collect();
-    for expected in ["Certificate replaced", "Endpoint lost", "Host works again", "Route removed"] {
-        assert!(texts.iter().any(|text| text == expected), "{expected}: {texts:?}");
+    assert_eq!(
+        gateway.change((0..101).map(|it| ingress(
+            &format!("h{it}"),
+            &format!("h{it}.test"),
+            "api"
+        ))),
+        "all"
+    );
+    let texts: Vec<_> = gateway
+        .partial
+        .changes()
+        .iter()
+        .map(|change| change.text.clone())
+        .collect();
+    for expected in [
+        "Certificate replaced",
+        "Endpoint lost",
+        "Host works again",
+        "Route removed",
+    ] {
+        assert!(
+            texts.iter().any(|text| text == expected),
+            "{expected}: {texts:?}"
+        );
     }
 }
 
 #[test]
 fn a_listener_for_one_host_checks_only_that_host() {
-    let object =
-        |kind, name, spec| apply("gateway.networking.k8s.io/v1", kind, name, json!({ "spec": spec }));
+    let object = |kind, name, spec| {
+        apply(
+            "gateway.networking.k8s.io/v1",
+            kind,
+            name,
+            json!({ "spec": spec }),
+        )
+    };
     let set = |name, host| {
         let tls = json!({ "certificateRefs": [{ "name": name }] });
-        let listener =
-            json!({ "name": "tls", "port": 443, "protocol": "HTTPS", "hostname": host, "tls": tls });
+        let listener = json!({ "name": "tls", "port": 443, "protocol": "HTTPS", "hostname": host, "tls": tls });
         let parent = json!({ "kind": "ListenerSet", "name": name });
         let rule = json!({ "backendRefs": [{ "name": "web", "port": 80 }] });
         [
-            object("ListenerSet", name, json!({ "parentRef": { "name": "edge" }, "listeners": [listener] })),
-            object("HTTPRoute", name, json!({ "parentRefs": [parent], "rules": [rule] })),
+            object(
+                "ListenerSet",
+                name,
+                json!({ "parentRef": { "name": "edge" }, "listeners": [listener] }),
+            ),
+            object(
+                "HTTPRoute",
+                name,
+                json!({ "parentRefs": [parent], "rules": [rule] }),
+            ),
             secret(name, host),
         ]
     };
@@ -156,14 +262,24 @@ fn a_listener_for_one_host_checks_only_that_host() {
     });
     let class = json!({ "controllerName": "portcullis.dev/gateway-controller" });
     let mut gateway = Gateway::new();
-    gateway.change([object("GatewayClass", "own", class), object("Gateway", "edge", edge)]);
-    gateway.change(service("web", &["192.0.2.1"]).into_iter().chain([ingress("b", "b.example", "web")]));
+    gateway.change([
+        object("GatewayClass", "own", class),
+        object("Gateway", "edge", edge),
+    ]);
+    gateway.change(service("web", &["192.0.2.1"]).into_iter().chain([ingress(
+        "b",
+        "b.example",
+        "web",
+    )]));
     assert_eq!(gateway.change(set("a", "a.example")), "all");
     assert_eq!(gateway.change(set("b", "b.example")), "b.example");
     assert_eq!(gateway.change(set("b", "c.example")), "b.example c.example");
     assert_eq!(gateway.change([secret("a", "other.example")]), "a.example");
     assert_eq!(
-        gateway.change([Event::Delete(Kind::ListenerSet, ObjectName::new("default", "b"))]),
+        gateway.change([Event::Delete(
+            Kind::ListenerSet,
+            ObjectName::new("default", "b")
+        )]),
         "c.example"
     );
     assert_eq!(gateway.change(set("any", "*.example")), "all");
@@ -176,25 +292,60 @@ fn the_admin_port_finds_what_a_partial_survey_has_missed() {
     let empty = gateway.partial.configuration();
     gateway.change([ingress("a", "a.example", "web")]);
     let (snapshot, diagnostics) = (empty.snapshot.clone(), empty.diagnostics.clone());
-    let configuration = Configuration::new(snapshot, empty.report.clone(), Inventory::default(), diagnostics);
-    gateway.partial.configure(configuration, Affected::default());
-    assert_eq!(gateway.partial.survey(Affected::default(), gateway.now).survey.verdicts.len(), 1);
-    assert_eq!(gateway.partial.observe(gateway.now).survey.verdicts.len(), 0);
-    assert_eq!(gateway.partial.changes().iter().next().unwrap().text, "Route removed");
+    let configuration = Configuration::new(
+        snapshot,
+        empty.report.clone(),
+        Inventory::default(),
+        diagnostics,
+    );
+    gateway
+        .partial
+        .configure(configuration, Affected::default());
+    assert_eq!(
+        gateway
+            .partial
+            .survey(Affected::default(), gateway.now)
+            .survey
+            .verdicts
+            .len(),
+        1
+    );
+    assert_eq!(
+        gateway.partial.observe(gateway.now).survey.verdicts.len(),
+        0
+    );
+    assert_eq!(
+        gateway.partial.changes().iter().next().unwrap().text,
+        "Route removed"
+    );
 }
 
 /// Ten working hosts, of which `h0.example` has a backend of its own and a certificate that expires in 1,000 s.
 fn steady_gateway() -> Gateway {
     let mut gateway = Gateway::new();
-    let pair = AUTHORITY.leaf(&["h0.example"]).valid(gateway.now - 1000, gateway.now + 1000).issue();
+    let pair = AUTHORITY
+        .leaf(&["h0.example"])
+        .valid(gateway.now - 1000, gateway.now + 1000)
+        .issue();
     let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
-    let expiring = apply("v1", "Secret", "h0", json!({ "type": "kubernetes.io/tls", "stringData": data }));
+    let expiring = apply(
+        "v1",
+        "Secret",
+        "h0",
+        json!({ "type": "kubernetes.io/tls", "stringData": data }),
+    );
     let others = (1..10).flat_map(|it| {
         let (name, host) = (format!("h{it}"), format!("h{it}.example"));
         [ingress(&name, &host, "web"), secret(&name, &host)]
     });
-    let services = ["web", "own"].into_iter().flat_map(|name| service(name, &["192.0.2.1"]));
-    gateway.change(services.chain(others).chain([ingress("h0", "h0.example", "own"), expiring]));
+    let services = ["web", "own"]
+        .into_iter()
+        .flat_map(|name| service(name, &["192.0.2.1"]));
+    gateway.change(
+        services
+            .chain(others)
+            .chain([ingress("h0", "h0.example", "own"), expiring]),
+    );
     gateway
 }
 
@@ -213,7 +364,9 @@ impl Gateway {
         assert!(observed.survey.verdicts.len() == 10 && !observed.survey.is_partial);
         let verdicts = observed.survey.verdicts.iter();
         let problems = verdicts.flat_map(|it| {
-            it.problems.iter().map(|problem| format!("{} {}", it.host.pattern, problem.reason.as_str()))
+            it.problems
+                .iter()
+                .map(|problem| format!("{} {}", it.host.pattern, problem.reason.as_str()))
         });
         (checked, problems.collect())
     }
@@ -223,7 +376,10 @@ impl Gateway {
 fn an_idle_survey_checks_only_hosts_whose_certificate_has_expired() {
     let mut gateway = steady_gateway();
     assert_eq!(gateway.idle(999), (Some(0), vec![]));
-    assert_eq!(gateway.idle(1), (Some(1), vec!["h0.example CertificateExpired".into()]));
+    assert_eq!(
+        gateway.idle(1),
+        (Some(1), vec!["h0.example CertificateExpired".into()])
+    );
     assert_eq!(gateway.idle(-500), (None, vec![]), "the clock was set back");
 }
 
@@ -231,9 +387,16 @@ fn an_idle_survey_checks_only_hosts_whose_certificate_has_expired() {
 fn an_idle_survey_checks_only_hosts_whose_endpoints_fail_or_recover() {
     let mut gateway = steady_gateway();
     let clusters = gateway.compiled.snapshot.clusters.clone();
-    let own = clusters.0.values().find(|cluster| &*cluster.key.service.name == "own").unwrap();
+    let own = clusters
+        .0
+        .values()
+        .find(|cluster| &*cluster.key.service.name == "own")
+        .unwrap();
     own.health(0).unwrap().check_failed(gateway.now);
-    assert_eq!(gateway.idle(15), (Some(1), vec!["h0.example EndpointUnhealthy".into()]));
+    assert_eq!(
+        gateway.idle(15),
+        (Some(1), vec!["h0.example EndpointUnhealthy".into()])
+    );
     own.health(0).unwrap().check_passed();
     assert_eq!(gateway.idle(15), (Some(1), vec![]));
     assert_eq!(gateway.idle(15), (Some(0), vec![]));
@@ -242,30 +405,69 @@ fn an_idle_survey_checks_only_hosts_whose_endpoints_fail_or_recover() {
 #[test]
 fn an_idle_survey_checks_only_hosts_with_errors_in_their_traffic() {
     let mut gateway = steady_gateway();
-    for (host, status) in
-        [("h1.example", http::StatusCode::BAD_GATEWAY), ("h2.example", http::StatusCode::OK)]
-    {
-        let route = gateway.compiled.snapshot.hosts.find(host).unwrap().routes.find("/").unwrap();
+    for (host, status) in [
+        ("h1.example", http::StatusCode::BAD_GATEWAY),
+        ("h2.example", http::StatusCode::OK),
+    ] {
+        let route = gateway
+            .compiled
+            .snapshot
+            .hosts
+            .find(host)
+            .unwrap()
+            .routes
+            .find("/")
+            .unwrap();
         let (method, duration) = (&http::Method::GET, Duration::ZERO);
-        let request = Observation { method, status, duration, upstream: None, received: 0, sent: 0 };
+        let request = Observation {
+            method,
+            status,
+            duration,
+            upstream: None,
+            received: 0,
+            sent: 0,
+        };
         (0..10).for_each(|_| route.stats.observe(&request));
     }
     gateway.complete.sample(gateway.now);
-    assert_eq!(gateway.idle(15), (Some(1), vec!["h1.example ServerErrors".into()]));
+    assert_eq!(
+        gateway.idle(15),
+        (Some(1), vec!["h1.example ServerErrors".into()])
+    );
 }
 
 #[test]
 fn an_idle_survey_checks_tcp_services() {
     let mut gateway = steady_gateway();
     let name = Some(ObjectName::new("default", "tcp"));
-    Arc::make_mut(&mut gateway.compiled.snapshot.settings).tcp_services_configmap.clone_from(&name);
+    Arc::make_mut(&mut gateway.compiled.snapshot.settings)
+        .tcp_services_configmap
+        .clone_from(&name);
     gateway.store = mem::take(&mut gateway.store).with_services(name, None);
-    let services = apply("v1", "ConfigMap", "tcp", json!({ "data": { "9000": "default/db:80" } }));
+    let services = apply(
+        "v1",
+        "ConfigMap",
+        "tcp",
+        json!({ "data": { "9000": "default/db:80" } }),
+    );
     gateway.change(service("db", &["192.0.2.2"]).into_iter().chain([services]));
     let clusters = gateway.compiled.snapshot.clusters.clone();
-    let db = clusters.0.values().find(|cluster| &*cluster.key.service.name == "db").unwrap();
+    let db = clusters
+        .0
+        .values()
+        .find(|cluster| &*cluster.key.service.name == "db")
+        .unwrap();
     db.health(0).unwrap().check_failed(gateway.now);
     let observed = gateway.complete.observe(gateway.now + 15);
-    let problems = observed.survey.relays.iter().flat_map(|relay| relay.problems.iter());
-    assert_eq!(problems.map(|problem| problem.reason.as_str()).collect::<Vec<_>>(), ["EndpointUnhealthy"]);
+    let problems = observed
+        .survey
+        .relays
+        .iter()
+        .flat_map(|relay| relay.problems.iter());
+    assert_eq!(
+        problems
+            .map(|problem| problem.reason.as_str())
+            .collect::<Vec<_>>(),
+        ["EndpointUnhealthy"]
+    );
 }

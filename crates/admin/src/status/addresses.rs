@@ -45,7 +45,10 @@ enum Origin {
 
 impl Addresses {
     pub fn new(replicas: Replicas) -> Self {
-        Self { replicas, read: None }
+        Self {
+            replicas,
+            read: None,
+        }
     }
 
     /// Sorted, without duplicates. Empty if nothing is published or the addresses are unknown.
@@ -58,7 +61,9 @@ impl Addresses {
         }
         let of = match &settings.publish_service {
             Some(name) => Origin::Service(name.clone()),
-            None => Origin::Nodes { internal: settings.report_node_internal_ip_address },
+            None => Origin::Nodes {
+                internal: settings.report_node_internal_ip_address,
+            },
         };
         // The last result is used until it can be read again.
         self.read.take_if(|read| read.of != of);
@@ -76,14 +81,22 @@ impl Addresses {
                 before.map(|read| read.addresses).unwrap_or_default()
             }
         };
-        self.read = Some(Read { of, at: Instant::now(), addresses: addresses.clone(), refusal });
+        self.read = Some(Read {
+            of,
+            at: Instant::now(),
+            addresses: addresses.clone(),
+            refusal,
+        });
         addresses
     }
 
     /// Why no address is published, if one should be.
     pub fn diagnostic(&self, settings: &Settings) -> Option<Diagnostic> {
         let is_read = settings.update_status && settings.publish_status_address.is_none();
-        let read = self.read.as_ref().filter(|read| is_read && read.addresses.is_empty())?;
+        let read = self
+            .read
+            .as_ref()
+            .filter(|read| is_read && read.addresses.is_empty())?;
         let why = match (&read.of, &read.refusal) {
             (Origin::Service(name), Some(refusal)) => format!(
                 "Service {name} of publish-service cannot be read: {refusal}. Correct that, or remove the setting to \
@@ -98,7 +111,10 @@ impl Addresses {
             }
             (Origin::Nodes { .. }, None) => return None,
         };
-        Some(general(Reason::AddressNotPublished, format!("Ingresses get no address, because {why}.")))
+        Some(general(
+            Reason::AddressNotPublished,
+            format!("Ingresses get no address, because {why}."),
+        ))
     }
 
     async fn read(&self, client: &Client, of: &Origin) -> Result<Vec<Address>, Error> {
@@ -109,7 +125,9 @@ impl Addresses {
             }
             Origin::Nodes { internal } => {
                 let found = self.replicas.node_addresses(client, *internal).await?;
-                Ok(in_order(found.iter().map(|address| parse(address)).collect()))
+                Ok(in_order(
+                    found.iter().map(|address| parse(address)).collect(),
+                ))
             }
         }
     }
@@ -117,7 +135,13 @@ impl Addresses {
 
 /// Parses the comma-separated setting.
 fn parse_list(text: &str) -> Vec<Address> {
-    in_order(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(parse).collect())
+    in_order(
+        text.split(',')
+            .map(str::trim)
+            .filter(|part| !part.is_empty())
+            .map(parse)
+            .collect(),
+    )
 }
 
 fn parse(text: &str) -> Address {
@@ -135,13 +159,24 @@ fn in_order(mut addresses: Vec<Address>) -> Vec<Address> {
 
 /// Returns the external addresses of a Service, or its cluster IP if it has none.
 pub(super) fn addresses_of(service: &Service) -> Vec<Address> {
-    let Some(spec) = &service.spec else { return Vec::new() };
+    let Some(spec) = &service.spec else {
+        return Vec::new();
+    };
     let kind = spec.type_.as_deref().unwrap_or("ClusterIP");
     if kind == "ExternalName" {
-        return spec.external_name.iter().map(|name| Address::Hostname(name.clone())).collect();
+        return spec
+            .external_name
+            .iter()
+            .map(|name| Address::Hostname(name.clone()))
+            .collect();
     }
-    let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
-    let ingress = balancer.and_then(|balancer| balancer.ingress.as_deref()).unwrap_or_default();
+    let balancer = service
+        .status
+        .as_ref()
+        .and_then(|status| status.load_balancer.as_ref());
+    let ingress = balancer
+        .and_then(|balancer| balancer.ingress.as_deref())
+        .unwrap_or_default();
     let mut addresses: Vec<_> = ingress
         .iter()
         .filter_map(|point| {
@@ -152,7 +187,10 @@ pub(super) fn addresses_of(service: &Service) -> Vec<Address> {
     addresses.extend(spec.external_ips.iter().flatten().map(|ip| parse(ip)));
     // A load balancer that is being created has no address yet, and the cluster IP would be wrong.
     if addresses.is_empty() && kind != "LoadBalancer" {
-        let cluster = spec.cluster_ip.as_deref().filter(|ip| !ip.is_empty() && *ip != "None");
+        let cluster = spec
+            .cluster_ip
+            .as_deref()
+            .filter(|ip| !ip.is_empty() && *ip != "None");
         addresses.extend(cluster.map(parse));
     }
     in_order(addresses)
@@ -187,16 +225,21 @@ mod tests {
     fn a_load_balancer_publishes_only_its_own_addresses() {
         let spec = json!({"type": "LoadBalancer", "clusterIP": "10.96.0.9"});
         assert!(of(json!({"spec": spec})).is_empty());
-        let ingress = json!([{"hostname": "b.example.com"}, {"ip": "203.0.113.7"}, {"ip": "203.0.113.1"}]);
+        let ingress =
+            json!([{"hostname": "b.example.com"}, {"ip": "203.0.113.7"}, {"ip": "203.0.113.1"}]);
         let service = json!({"spec": spec, "status": {"loadBalancer": {"ingress": ingress}}});
         assert_eq!(of(service), ["203.0.113.1", "203.0.113.7", "b.example.com"]);
     }
 
     #[test]
     fn other_services_publish_external_or_cluster_addresses() {
-        let external = json!({"type": "NodePort", "clusterIP": "10.96.0.9", "externalIPs": ["198.51.100.4"]});
+        let external =
+            json!({"type": "NodePort", "clusterIP": "10.96.0.9", "externalIPs": ["198.51.100.4"]});
         assert_eq!(of(json!({"spec": external})), ["198.51.100.4"]);
-        assert_eq!(of(json!({"spec": {"type": "NodePort", "clusterIP": "10.96.0.9"}})), ["10.96.0.9"]);
+        assert_eq!(
+            of(json!({"spec": {"type": "NodePort", "clusterIP": "10.96.0.9"}})),
+            ["10.96.0.9"]
+        );
         assert_eq!(
             of(json!({"spec": {"externalName": "a.example.com", "type": "ExternalName"}})),
             ["a.example.com"]

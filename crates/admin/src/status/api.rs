@@ -13,7 +13,11 @@ pub(super) const REQUEST: Duration = Duration::from_secs(5);
 
 /// Untyped access to the objects in `namespace`, which is empty for cluster-scoped kinds. The deserializers of
 /// `k8s-openapi` take long to compile.
-pub(super) fn objects(client: &Client, resource: &ApiResource, namespace: &str) -> Api<DynamicObject> {
+pub(super) fn objects(
+    client: &Client,
+    resource: &ApiResource,
+    namespace: &str,
+) -> Api<DynamicObject> {
     match namespace {
         "" => Api::all_with(client.clone(), resource),
         namespace => Api::namespaced_with(client.clone(), namespace, resource),
@@ -22,7 +26,10 @@ pub(super) fn objects(client: &Client, resource: &ApiResource, namespace: &str) 
 
 pub(super) fn api_resource(kind: Kind, api_version: &str) -> ApiResource {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind.as_str()), kind.plural())
+    ApiResource::from_gvk_with_plural(
+        &GroupVersionKind::gvk(group, version, kind.as_str()),
+        kind.plural(),
+    )
 }
 
 #[cfg(test)]
@@ -32,9 +39,18 @@ mod tests {
     #[test]
     fn returns_group_and_version() {
         let policy = api_resource(Kind::AuthorizationPolicy, "security.istio.io/v1");
-        assert_eq!((&*policy.group, &*policy.version), ("security.istio.io", "v1"));
-        assert_eq!((&*policy.kind, &*policy.plural), ("AuthorizationPolicy", "authorizationpolicies"));
+        assert_eq!(
+            (&*policy.group, &*policy.version),
+            ("security.istio.io", "v1")
+        );
+        assert_eq!(
+            (&*policy.kind, &*policy.plural),
+            ("AuthorizationPolicy", "authorizationpolicies")
+        );
         let secret = api_resource(Kind::Secret, "v1");
-        assert_eq!((&*secret.group, &*secret.version, &*secret.api_version), ("", "v1", "v1"));
+        assert_eq!(
+            (&*secret.group, &*secret.version, &*secret.api_version),
+            ("", "v1", "v1")
+        );
     }
 }

@@ -49,12 +49,20 @@ impl Hash for StatusCondition {
 
 impl StatusCondition {
     fn content(&self) -> (Option<bool>, &str, &str, i64) {
-        (self.holds, &self.reason, &self.message, self.observed_generation)
+        (
+            self.holds,
+            &self.reason,
+            &self.message,
+            self.observed_generation,
+        )
     }
 
     /// Returns the condition of type `name`.
     pub fn find(conditions: &Value, name: &'static str) -> Option<Self> {
-        let found = conditions.as_array()?.iter().find(|condition| condition["type"] == name)?;
+        let found = conditions
+            .as_array()?
+            .iter()
+            .find(|condition| condition["type"] == name)?;
         let text = |key| found[key].as_str().unwrap_or_default();
         Some(Self {
             holds: match found["status"].as_str() {
@@ -63,7 +71,11 @@ impl StatusCondition {
                 _ => None,
             },
             // Most reasons repeat the type.
-            reason: if text("reason") == name { name.into() } else { text("reason").to_owned().into() },
+            reason: if text("reason") == name {
+                name.into()
+            } else {
+                text("reason").to_owned().into()
+            },
             message: text("message").into(),
             observed_generation: found["observedGeneration"].as_i64().unwrap_or_default(),
             since: text("lastTransitionTime").parse().ok(),
@@ -95,7 +107,12 @@ pub(super) struct StatusConditions(Box<[(&'static str, StatusCondition)]>);
 
 impl StatusConditions {
     pub fn read(list: &Value) -> Self {
-        Self(TYPES.into_iter().filter_map(|name| Some((name, StatusCondition::find(list, name)?))).collect())
+        Self(
+            TYPES
+                .into_iter()
+                .filter_map(|name| Some((name, StatusCondition::find(list, name)?)))
+                .collect(),
+        )
     }
 
     pub fn new(conditions: &[assessments::Condition], observed_generation: i64) -> Self {
@@ -104,7 +121,13 @@ impl StatusConditions {
             let (reason, message) = (it.reason_name().into(), it.message.as_str().into());
             Some((
                 name,
-                StatusCondition { holds: Some(it.holds), reason, message, observed_generation, since: None },
+                StatusCondition {
+                    holds: Some(it.holds),
+                    reason,
+                    message,
+                    observed_generation,
+                    since: None,
+                },
             ))
         };
         Self(TYPES.into_iter().filter_map(condition).collect())
@@ -113,20 +136,36 @@ impl StatusConditions {
     /// The defaults of the CRDs, for an object that no controller has assessed.
     pub fn pending(observed_generation: i64) -> Self {
         let (reason, message) = ("Pending".into(), "Waiting for controller".into());
-        let condition = StatusCondition { holds: None, reason, message, observed_generation, since: None };
+        let condition = StatusCondition {
+            holds: None,
+            reason,
+            message,
+            observed_generation,
+            since: None,
+        };
         Self([(ACCEPTED, condition.clone()), (PROGRAMMED, condition)].into())
     }
 
     pub fn to_json(&self, before: &Self) -> Value {
-        let before =
-            |name: &str| before.0.iter().find(|(known, _)| *known == name).map(|(_, condition)| condition);
-        self.0.iter().map(|(name, condition)| condition.to_json(name, before(name))).collect()
+        let before = |name: &str| {
+            before
+                .0
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, condition)| condition)
+        };
+        self.0
+            .iter()
+            .map(|(name, condition)| condition.to_json(name, before(name)))
+            .collect()
     }
 }
 
 /// The entries of a list whose types other controllers write.
 pub(super) fn foreign(list: &Value) -> impl Iterator<Item = &Value> {
-    items(list).iter().filter(|condition| TYPES.iter().all(|name| condition["type"] != *name))
+    items(list)
+        .iter()
+        .filter(|condition| TYPES.iter().all(|name| condition["type"] != *name))
 }
 
 pub(super) fn items(list: &Value) -> &[Value] {
@@ -139,18 +178,28 @@ mod tests {
 
     fn condition(holds: Option<bool>, observed_generation: i64) -> StatusCondition {
         let (reason, message) = ("Accepted".into(), "attached".into());
-        StatusCondition { holds, reason, message, observed_generation, since: None }
+        StatusCondition {
+            holds,
+            reason,
+            message,
+            observed_generation,
+            since: None,
+        }
     }
 
     #[test]
     fn the_transition_time_changes_only_with_the_status() {
         let mut written = condition(Some(true), 1).to_json("Accepted", None);
         written["lastTransitionTime"] = "2026-01-02T03:04:05Z".into();
-        let before = StatusCondition::find(&json!([{ "type": "Other" }, written]), "Accepted").unwrap();
+        let before =
+            StatusCondition::find(&json!([{ "type": "Other" }, written]), "Accepted").unwrap();
         assert_eq!(before, condition(Some(true), 1));
         let newer = condition(Some(true), 2);
         assert_ne!(before, newer, "another version of the spec");
-        assert_eq!(newer.to_json("Accepted", Some(&before))["lastTransitionTime"], "2026-01-02T03:04:05Z");
+        assert_eq!(
+            newer.to_json("Accepted", Some(&before))["lastTransitionTime"],
+            "2026-01-02T03:04:05Z"
+        );
         for other in [Some(false), None] {
             let other = condition(other, 2).to_json("Accepted", Some(&before));
             assert_ne!(other["lastTransitionTime"], "2026-01-02T03:04:05Z");

@@ -28,7 +28,13 @@ struct Departure {
 
 impl Departures {
     pub fn add(&mut self, name: ObjectName, addresses: Arc<[Address]>) {
-        self.0.insert(name, Departure { addresses, at: Instant::now() });
+        self.0.insert(
+            name,
+            Departure {
+                addresses,
+                at: Instant::now(),
+            },
+        );
     }
 
     pub fn contains<S>(&self, record: &Record<S>) -> bool {
@@ -36,9 +42,15 @@ impl Departures {
     }
 
     /// Drops the objects that are served again, or whose status is no longer ours.
-    pub fn check<S: Addressed>(&mut self, records: &Records<S>, is_served: impl Fn(&ObjectName) -> bool) {
+    pub fn check<S: Addressed>(
+        &mut self,
+        records: &Records<S>,
+        is_served: impl Fn(&ObjectName) -> bool,
+    ) {
         self.0.retain(|name, departure| {
-            let current = records.get(name).map_or(&[][..], |record| record.status.addresses());
+            let current = records
+                .get(name)
+                .map_or(&[][..], |record| record.status.addresses());
             !is_served(name)
                 && !current.is_empty()
                 && current.iter().all(|it| departure.addresses.contains(it))
@@ -47,6 +59,7 @@ impl Departures {
 
     /// Drops the objects whose status `writer` has cleared.
     pub fn settle<S: Status>(&mut self, writer: &StatusWriter<S>) {
-        self.0.retain(|name, departure| !writer.has_written(name, departure.at));
+        self.0
+            .retain(|name, departure| !writer.has_written(name, departure.at));
     }
 }

@@ -94,7 +94,13 @@ impl EventWriter {
             self.diagnostics.remove(diagnostic);
         }
         for diagnostic in new.into_iter().filter(|it| needs_event(it)) {
-            self.diagnostics.insert(diagnostic.clone(), Tracked { since, announced: None });
+            self.diagnostics.insert(
+                diagnostic.clone(),
+                Tracked {
+                    since,
+                    announced: None,
+                },
+            );
         }
     }
 
@@ -106,21 +112,35 @@ impl EventWriter {
         leader: &watch::Receiver<bool>,
     ) -> bool {
         let now = clock::seconds();
-        let pending = self.diagnostics.iter_mut().filter_map(|(diagnostic, tracked)| {
-            let about = diagnostic.object.as_ref()?;
-            let announced = Announced { period: period(diagnostic, now), of: known_uid(about) };
-            let is_pending = tracked.announced.as_ref() != Some(&announced);
-            is_pending.then(|| (namespace_of(about), about, diagnostic, tracked, announced))
-        });
+        let pending = self
+            .diagnostics
+            .iter_mut()
+            .filter_map(|(diagnostic, tracked)| {
+                let about = diagnostic.object.as_ref()?;
+                let announced = Announced {
+                    period: period(diagnostic, now),
+                    of: known_uid(about),
+                };
+                let is_pending = tracked.announced.as_ref() != Some(&announced);
+                is_pending.then(|| (namespace_of(about), about, diagnostic, tracked, announced))
+            });
         let mut pending: Vec<_> = pending.collect();
-        let open: BTreeSet<_> = pending.iter().map(|(namespace, ..)| namespace.clone()).collect();
-        self.last_turns.retain(|namespace, _| open.contains(namespace));
+        let open: BTreeSet<_> = pending
+            .iter()
+            .map(|(namespace, ..)| namespace.clone())
+            .collect();
+        self.last_turns
+            .retain(|namespace, _| open.contains(namespace));
         pending.retain(|(namespace, ..)| !self.missing.holds(namespace, Instant::now()));
         let waiting = pending.len();
-        pending.retain(|(_, _, diagnostic, tracked, _)| tracked.since.elapsed() >= lasting(diagnostic));
+        pending.retain(|(_, _, diagnostic, tracked, _)| {
+            tracked.since.elapsed() >= lasting(diagnostic)
+        });
         let mut left = pending.len() < waiting;
         pending.sort_by_cached_key(|(namespace, ..)| self.last_turns.get(namespace).copied());
-        for (namespace, about, diagnostic, tracked, announced) in in_turns(pending, |it| it.0.clone()) {
+        for (namespace, about, diagnostic, tracked, announced) in
+            in_turns(pending, |it| it.0.clone())
+        {
             if self.missing.holds(&namespace, Instant::now()) {
                 continue;
             }
@@ -130,8 +150,11 @@ impl EventWriter {
             }
             self.last_turns.insert(namespace.clone(), Instant::now());
             let uid = uid_of(client, about, announced.of.clone()).await;
-            let outcome =
-                create(client, event(diagnostic, about, announced.period, uid, &self.instance)).await;
+            let outcome = create(
+                client,
+                event(diagnostic, about, announced.period, uid, &self.instance),
+            )
+            .await;
             match outcome {
                 Outcome::Forbidden(message) => {
                     self.missing.refused(&namespace, message, Instant::now());
@@ -159,7 +182,13 @@ impl EventWriter {
                 break;
             }
             let uid = uid_of(client, &key.0, known_uid(&key.0)).await;
-            let event = event(&notice, &key.0, clock::seconds() / ROTATION_PERIOD, uid, &self.instance);
+            let event = event(
+                &notice,
+                &key.0,
+                clock::seconds() / ROTATION_PERIOD,
+                uid,
+                &self.instance,
+            );
             match create(client, event).await {
                 Outcome::Done | Outcome::Forbidden(_) => self.rotations.remove(&key),
                 Outcome::Failed => break,
@@ -196,7 +225,10 @@ async fn uid_of(client: &Client, about: &ObjectRef, known: Option<Arc<str>>) -> 
     let objects = objects(client, &resource, &about.namespace);
     // The gateway may list objects, but not get them.
     let named = ListParams::default().fields(&format!("metadata.name={}", about.name));
-    let found = timeout(REQUEST, objects.list_metadata(&named)).await.ok()?.ok()?;
+    let found = timeout(REQUEST, objects.list_metadata(&named))
+        .await
+        .ok()?
+        .ok()?;
     found.items.into_iter().next()?.metadata.uid
 }
 
@@ -230,7 +262,9 @@ async fn create(client: &Client, event: Event) -> Outcome {
 /// No objects can be created in a namespace that is being deleted, which also results in 403.
 fn is_terminating(status: &Status) -> bool {
     let causes = status.details.iter().flat_map(|details| &details.causes);
-    causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating")
+    causes
+        .into_iter()
+        .any(|cause| cause.reason == "NamespaceTerminating")
 }
 
 fn event(
@@ -243,27 +277,48 @@ fn event(
     let hash = hash_of(&(hash_of(diagnostic), period, &uid));
     let short: String = about.name.chars().take(200).collect();
     let metadata = ObjectMeta {
-        name: Some(format!("{}.{hash:016x}", short.trim_end_matches(['.', '-']))),
+        name: Some(format!(
+            "{}.{hash:016x}",
+            short.trim_end_matches(['.', '-'])
+        )),
         namespace: Some(namespace_of(about).to_string()),
         ..ObjectMeta::default()
     };
     Event {
         metadata,
         event_time: Some(MicroTime(Timestamp::now())),
-        action: Some(if about.kind == Kind::ConfigMap { "Configure" } else { "Compile" }.into()),
+        action: Some(
+            if about.kind == Kind::ConfigMap {
+                "Configure"
+            } else {
+                "Compile"
+            }
+            .into(),
+        ),
         reason: Some(diagnostic.reason.to_string()),
         note: Some(note(diagnostic)),
         regarding: Some(reference(about, uid)),
         reporting_controller: Some(MANAGER.into()),
         reporting_instance: Some(cut(instance, MAX_INSTANCE_LENGTH).to_owned()),
-        type_: Some(if diagnostic.severity == Severity::Info { "Normal" } else { "Warning" }.into()),
+        type_: Some(
+            if diagnostic.severity == Severity::Info {
+                "Normal"
+            } else {
+                "Warning"
+            }
+            .into(),
+        ),
         ..Event::default()
     }
 }
 
 /// Events of cluster-scoped objects are in the namespace `default`.
 fn namespace_of(about: &ObjectRef) -> Arc<str> {
-    if about.namespace.is_empty() { "default".into() } else { about.namespace.clone() }
+    if about.namespace.is_empty() {
+        "default".into()
+    } else {
+        about.namespace.clone()
+    }
 }
 
 fn note(diagnostic: &Diagnostic) -> String {
@@ -280,12 +335,18 @@ fn note(diagnostic: &Diagnostic) -> String {
 /// Shortens `text` to at most `limit` bytes of whole characters.
 fn cut(text: &str, limit: usize) -> &str {
     let ends = (0..=limit.min(text.len())).rev();
-    ends.filter_map(|end| text.get(..end)).next().unwrap_or_default()
+    ends.filter_map(|end| text.get(..end))
+        .next()
+        .unwrap_or_default()
 }
 
 fn reference(about: &ObjectRef, uid: Option<String>) -> ObjectReference {
     ObjectReference {
-        api_version: about.kind.api_versions().first().map(|&version| version.to_owned()),
+        api_version: about
+            .kind
+            .api_versions()
+            .first()
+            .map(|&version| version.to_owned()),
         kind: Some(about.kind.to_string()),
         namespace: Some(about.namespace.to_string()).filter(|namespace| !namespace.is_empty()),
         name: Some(about.name.to_string()),
@@ -302,7 +363,10 @@ struct Bucket {
 
 impl Bucket {
     fn new(now: Instant) -> Self {
-        Self { tokens: BURST, filled: now }
+        Self {
+            tokens: BURST,
+            filled: now,
+        }
     }
 
     fn take(&mut self, now: Instant) -> bool {
@@ -327,7 +391,13 @@ mod tests {
 
     fn problem(reason: Reason, severity: Severity) -> Diagnostic {
         let about = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));
-        Diagnostic::new(severity, about, "spec.tls[0].secretName", reason, "There is no Secret shop/tls.")
+        Diagnostic::new(
+            severity,
+            about,
+            "spec.tls[0].secretName",
+            reason,
+            "There is no Secret shop/tls.",
+        )
     }
 
     fn made(diagnostic: &Diagnostic) -> Event {
@@ -339,19 +409,34 @@ mod tests {
     }
 
     fn made_of(diagnostic: &Diagnostic, period: u64, uid: &str) -> Event {
-        event(diagnostic, diagnostic.object.as_ref().unwrap(), period, Some(uid.to_owned()), "pod-1")
+        event(
+            diagnostic,
+            diagnostic.object.as_ref().unwrap(),
+            period,
+            Some(uid.to_owned()),
+            "pod-1",
+        )
     }
 
     #[test]
     fn events_contain_the_diagnostic_and_refer_to_the_object() {
         let event = made(&problem(Reason::SecretNotFound, Severity::Error));
         let regarding = event.regarding.unwrap();
-        assert_eq!(regarding.api_version.as_deref(), Some("networking.k8s.io/v1"));
-        assert_eq!((regarding.kind.as_deref(), regarding.name.as_deref()), (Some("Ingress"), Some("web")));
+        assert_eq!(
+            regarding.api_version.as_deref(),
+            Some("networking.k8s.io/v1")
+        );
+        assert_eq!(
+            (regarding.kind.as_deref(), regarding.name.as_deref()),
+            (Some("Ingress"), Some("web"))
+        );
         assert_eq!(regarding.uid.as_deref(), Some("1234"));
         assert_eq!(event.metadata.namespace.as_deref(), Some("shop"));
         assert_eq!(event.reason.as_deref(), Some("SecretNotFound"));
-        assert_eq!(event.note.as_deref(), Some("spec.tls[0].secretName: There is no Secret shop/tls."));
+        assert_eq!(
+            event.note.as_deref(),
+            Some("spec.tls[0].secretName: There is no Secret shop/tls.")
+        );
     }
 
     #[test]
@@ -362,7 +447,11 @@ mod tests {
             made(&diagnostic).note.unwrap()
         };
         assert_eq!(note("ü".repeat(512)), "ü".repeat(512), "exactly 1024 bytes");
-        assert_eq!(note("ü".repeat(513)), "ü".repeat(510) + "…", "1023 bytes: an ü has two");
+        assert_eq!(
+            note("ü".repeat(513)),
+            "ü".repeat(510) + "…",
+            "1023 bytes: an ü has two"
+        );
         let reported = event(
             &problem(Reason::SecretNotFound, Severity::Error),
             &ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web")),
@@ -375,35 +464,62 @@ mod tests {
 
     #[test]
     fn names_depend_on_the_diagnostic_and_the_object() {
-        let name = |reason| made(&problem(reason, Severity::Error)).metadata.name.unwrap();
+        let name = |reason| {
+            made(&problem(reason, Severity::Error))
+                .metadata
+                .name
+                .unwrap()
+        };
         assert_eq!(name(Reason::SecretNotFound), name(Reason::SecretNotFound));
         assert_ne!(name(Reason::SecretNotFound), name(Reason::KeyMismatch));
         let recreated = made_of(&problem(Reason::SecretNotFound, Severity::Error), 7, "5678");
-        assert_ne!(name(Reason::SecretNotFound), recreated.metadata.name.unwrap(), "of a re-created object");
+        assert_ne!(
+            name(Reason::SecretNotFound),
+            recreated.metadata.name.unwrap(),
+            "of a re-created object"
+        );
     }
 
     #[test]
     fn lasting_diagnostics_are_reported_every_50_minutes() {
         let diagnostic = problem(Reason::SecretNotFound, Severity::Error);
-        let name = |now| made_in(&diagnostic, period(&diagnostic, now)).metadata.name.unwrap();
+        let name = |now| {
+            made_in(&diagnostic, period(&diagnostic, now))
+                .metadata
+                .name
+                .unwrap()
+        };
         let names: std::collections::BTreeSet<_> = (0..24 * 3600).step_by(60).map(name).collect();
-        assert!((28..=30).contains(&names.len()), "{} Events a day", names.len());
+        assert!(
+            (28..=30).contains(&names.len()),
+            "{} Events a day",
+            names.len()
+        );
         assert_ne!(name(0), name(3600));
     }
 
     #[test]
     fn reports_a_diagnostic_again_only_after_it_was_resolved() {
-        let mut writer =
-            EventWriter::new("pod-1".into(), PendingRotations::new(tokio::sync::mpsc::unbounded_channel().1));
+        let mut writer = EventWriter::new(
+            "pod-1".into(),
+            PendingRotations::new(tokio::sync::mpsc::unbounded_channel().1),
+        );
         let diagnostic = problem(Reason::SecretNotFound, Severity::Error);
         writer.observe(&DiagnosticSet::from_iter([diagnostic.clone()]));
-        let announced = Some(Announced { period: 7, of: None });
+        let announced = Some(Announced {
+            period: 7,
+            of: None,
+        });
         writer.diagnostics.get_mut(&diagnostic).unwrap().announced = announced.clone();
         writer.observe(&DiagnosticSet::from_iter([
             diagnostic.clone(),
             problem(Reason::NoIngressClass, Severity::Info),
         ]));
-        assert_eq!(writer.diagnostics.len(), 1, "no Event for informative diagnostics");
+        assert_eq!(
+            writer.diagnostics.len(),
+            1,
+            "no Event for informative diagnostics"
+        );
         assert_eq!(writer.diagnostics[&diagnostic].announced, announced);
         writer.observe(&DiagnosticSet::default());
         writer.observe(&DiagnosticSet::from_iter([diagnostic.clone()]));
@@ -419,7 +535,10 @@ mod tests {
         assert!(bucket.take(start + REFILL));
         assert!(!bucket.take(start + REFILL));
         let later = start + REFILL * 1000;
-        assert_eq!((0..100).filter(|_| bucket.take(later)).count(), BURST as usize);
+        assert_eq!(
+            (0..100).filter(|_| bucket.take(later)).count(),
+            BURST as usize
+        );
     }
 
     #[test]
@@ -427,27 +546,46 @@ mod tests {
         let written = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
         let namespaces = written.clone();
         let answer = move |event: serde_json::Value| {
-            namespaces.borrow_mut().push(event["metadata"]["namespace"].as_str().unwrap().to_owned());
+            namespaces
+                .borrow_mut()
+                .push(event["metadata"]["namespace"].as_str().unwrap().to_owned());
             (201, event)
         };
         super::super::records::tests::with_server(answer, async |client, _, leader| {
             let problem = |namespace: &str, number: usize| {
                 let about = ObjectRef::new(Kind::ConfigMap, &ObjectName::new(namespace, "map"));
-                Diagnostic::new(Severity::Error, about, "", Reason::InvalidValue, number.to_string())
+                Diagnostic::new(
+                    Severity::Error,
+                    about,
+                    "",
+                    Reason::InvalidValue,
+                    number.to_string(),
+                )
             };
             let many = (0..3000).map(|number| problem("many", number));
-            let few = ["a", "b"].into_iter().flat_map(|it| (0..9).map(move |number| problem(it, number)));
+            let few = ["a", "b"]
+                .into_iter()
+                .flat_map(|it| (0..9).map(move |number| problem(it, number)));
             let mut writer = EventWriter::new(
                 "pod-1".into(),
                 PendingRotations::new(tokio::sync::mpsc::unbounded_channel().1),
             );
             writer.observe(&DiagnosticSet::from_iter(many.chain(few)));
             for _ in 0..9 {
-                writer.bucket = Bucket { tokens: 1, filled: Instant::now() + REFILL * 1000 };
+                writer.bucket = Bucket {
+                    tokens: 1,
+                    filled: Instant::now() + REFILL * 1000,
+                };
                 assert!(writer.write(&client, |_| Some("uid".into()), &leader).await);
             }
         });
-        let count = |namespace| written.borrow().iter().filter(|it| *it == namespace).count();
+        let count = |namespace| {
+            written
+                .borrow()
+                .iter()
+                .filter(|it| *it == namespace)
+                .count()
+        };
         assert_eq!(["many", "a", "b"].map(count), [3, 3, 3]);
     }
 }

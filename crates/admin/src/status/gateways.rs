@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use portcullis_compile::gateways::assessments::{self, Assessments, ListenerAssessment, PROGRAMMED};
+use portcullis_compile::gateways::assessments::{
+    self, Assessments, ListenerAssessment, PROGRAMMED,
+};
 use portcullis_store::routes::gateway::GROUP;
 use serde_json::{Value, json};
 
@@ -25,8 +27,9 @@ impl Status for ClassStatus {
     const WHAT: &'static str = "the status of GatewayClasses";
 
     fn read(status: &Value) -> Self {
-        let features =
-            items(&status["supportedFeatures"]).iter().filter_map(|feature| feature["name"].as_str());
+        let features = items(&status["supportedFeatures"])
+            .iter()
+            .filter_map(|feature| feature["name"].as_str());
         Self {
             conditions: StatusConditions::read(&status["conditions"]),
             features: features.map(str::to_owned).collect(),
@@ -36,8 +39,14 @@ impl Status for ClassStatus {
     /// The conditions are first written alone, in case that the CRD rejects `supportedFeatures`.
     fn to_apply(&self, before: &Self) -> Value {
         let mut status = json!({ "conditions": self.conditions.to_json(&before.conditions) });
-        if !self.features.is_empty() && (self.conditions == before.conditions || before.has_features()) {
-            status["supportedFeatures"] = self.features.iter().map(|name| json!({ "name": name })).collect();
+        if !self.features.is_empty()
+            && (self.conditions == before.conditions || before.has_features())
+        {
+            status["supportedFeatures"] = self
+                .features
+                .iter()
+                .map(|name| json!({ "name": name }))
+                .collect();
         }
         status
     }
@@ -58,7 +67,12 @@ impl ClassStatus {
         let conditions = StatusConditions::new(&assessment.conditions, assessment.generation);
         Some(Cow::Owned(Self {
             conditions,
-            features: assessment.features.iter().filter(|_| with_features).map(ToString::to_string).collect(),
+            features: assessment
+                .features
+                .iter()
+                .filter(|_| with_features)
+                .map(ToString::to_string)
+                .collect(),
         }))
     }
 }
@@ -93,10 +107,16 @@ impl Status for GatewayStatus {
     fn read(status: &Value) -> Self {
         let address = |address: &Value| {
             let value = address["value"].as_str()?.to_owned();
-            Some(if address["type"] == "Hostname" { Address::Hostname(value) } else { Address::Ip(value) })
+            Some(if address["type"] == "Hostname" {
+                Address::Hostname(value)
+            } else {
+                Address::Ip(value)
+            })
         };
         let listener = |listener: &Value| {
-            let kinds = items(&listener["supportedKinds"]).iter().filter_map(|kind| kind["kind"].as_str());
+            let kinds = items(&listener["supportedKinds"])
+                .iter()
+                .filter_map(|kind| kind["kind"].as_str());
             let status = ListenerStatus {
                 kinds: kinds.map(str::to_owned).collect(),
                 attached: count(&listener["attachedRoutes"]),
@@ -106,8 +126,16 @@ impl Status for GatewayStatus {
         };
         Self {
             conditions: StatusConditions::read(&status["conditions"]),
-            addresses: items(&status["addresses"]).iter().filter_map(address).collect(),
-            listeners: sorted(items(&status["listeners"]).iter().filter_map(listener).collect()),
+            addresses: items(&status["addresses"])
+                .iter()
+                .filter_map(address)
+                .collect(),
+            listeners: sorted(
+                items(&status["listeners"])
+                    .iter()
+                    .filter_map(listener)
+                    .collect(),
+            ),
             sets: count(&status["attachedListenerSets"]),
         }
     }
@@ -118,8 +146,12 @@ impl Status for GatewayStatus {
             Address::Hostname(value) => json!({ "type": "Hostname", "value": value }),
         };
         let listener = |(name, listener): &(String, ListenerStatus)| {
-            let before =
-                before.listeners.iter().find(|it| it.0 == *name).map(|it| it.1.clone()).unwrap_or_default();
+            let before = before
+                .listeners
+                .iter()
+                .find(|it| it.0 == *name)
+                .map(|it| it.1.clone())
+                .unwrap_or_default();
             let kind = |kind: &String| json!({ "group": GROUP, "kind": kind });
             json!({
                 "name": name,
@@ -160,7 +192,10 @@ impl Status for SetStatus {
 
 impl SetStatus {
     pub fn wanted(assessments: &Assessments, record: &Record<Self>) -> Option<Cow<'static, Self>> {
-        let assessment = assessments.sets.get(&record.name).filter(|assessment| assessment.is_final)?;
+        let assessment = assessments
+            .sets
+            .get(&record.name)
+            .filter(|assessment| assessment.is_final)?;
         Some(Cow::Owned(Self(GatewayStatus {
             conditions: StatusConditions::new(&assessment.conditions, assessment.generation),
             listeners: listeners(&assessment.listeners, assessment.generation),
@@ -190,7 +225,10 @@ impl Addressed for GatewayStatus {
 impl GatewayStatus {
     /// For a Gateway that is no longer served.
     pub fn released(record: &Record<Self>) -> Self {
-        Self { conditions: StatusConditions::pending(record.generation), ..Self::default() }
+        Self {
+            conditions: StatusConditions::pending(record.generation),
+            ..Self::default()
+        }
     }
 
     /// `shared` are the addresses that Ingresses have.
@@ -200,17 +238,27 @@ impl GatewayStatus {
         shared: &[Address],
         services: &Services,
     ) -> Option<Cow<'static, Self>> {
-        let assessment = assessments.gateways.get(&record.name).filter(|assessment| assessment.is_final)?;
+        let assessment = assessments
+            .gateways
+            .get(&record.name)
+            .filter(|assessment| assessment.is_final)?;
         let generation = assessment.generation;
         let mut conditions = assessment.conditions.clone();
         let mut addresses: Vec<_> = match (&assessment.addresses, &assessment.service) {
-            (Some(own), _) => own.iter().map(|address| Address::Ip(address.to_string())).collect(),
+            (Some(own), _) => own
+                .iter()
+                .map(|address| Address::Ip(address.to_string()))
+                .collect(),
             (None, None) => shared.to_vec(),
-            (None, Some(service)) => services.addresses(service)?.unwrap_or_else(|(reason, message)| {
-                conditions.retain(|condition| condition.name != PROGRAMMED);
-                conditions.push(assessments::Condition::fails(PROGRAMMED, reason, message));
-                Vec::new()
-            }),
+            (None, Some(service)) => {
+                services
+                    .addresses(service)?
+                    .unwrap_or_else(|(reason, message)| {
+                        conditions.retain(|condition| condition.name != PROGRAMMED);
+                        conditions.push(assessments::Condition::fails(PROGRAMMED, reason, message));
+                        Vec::new()
+                    })
+            }
         };
         addresses.truncate(MAX_ADDRESSES);
         Some(Cow::Owned(Self {
@@ -223,7 +271,10 @@ impl GatewayStatus {
 }
 
 fn count(number: &Value) -> usize {
-    number.as_u64().and_then(|number| number.try_into().ok()).unwrap_or(0)
+    number
+        .as_u64()
+        .and_then(|number| number.try_into().ok())
+        .unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -240,10 +291,16 @@ mod tests {
         };
         let status = GatewayStatus {
             conditions: StatusConditions::new(&accepted, 3),
-            addresses: vec![Address::Ip("192.0.2.1".into()), Address::Hostname("lb.example".into())],
+            addresses: vec![
+                Address::Ip("192.0.2.1".into()),
+                Address::Hostname("lb.example".into()),
+            ],
             listeners: [("web".into(), listener)].into(),
             sets: 2,
         };
-        assert_eq!(GatewayStatus::read(&status.to_apply(&GatewayStatus::default())), status);
+        assert_eq!(
+            GatewayStatus::read(&status.to_apply(&GatewayStatus::default())),
+            status
+        );
     }
 }

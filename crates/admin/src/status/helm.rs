@@ -25,15 +25,30 @@ pub(super) struct Adoption {
 
 impl Adoption {
     pub async fn reconcile(&mut self, client: &Client, wanted: &DesiredStatus) {
-        let Some(release) = &wanted.settings.helm_release else { return };
-        let ours = wanted.gateway_assessments.classes.keys().filter_map(|name| wanted.classes.get(name));
-        for class in
-            ours.filter(|it| wanted.settings.helm_gateway_classes.iter().any(|name| **name == *it.name.name))
-        {
+        let Some(release) = &wanted.settings.helm_release else {
+            return;
+        };
+        let ours = wanted
+            .gateway_assessments
+            .classes
+            .keys()
+            .filter_map(|name| wanted.classes.get(name));
+        for class in ours.filter(|it| {
+            wanted
+                .settings
+                .helm_gateway_classes
+                .iter()
+                .any(|name| **name == *it.name.name)
+        }) {
             if self.done.contains(&class.uid) {
                 continue;
             }
-            match timeout(REQUEST, adopt(client, class.api_version, &class.name.name, release)).await {
+            match timeout(
+                REQUEST,
+                adopt(client, class.api_version, &class.name.name, release),
+            )
+            .await
+            {
                 Ok(Ok(())) => {}
                 Ok(Err(Error::Api(status))) if status.code == 403 => {
                     tracing::warn!(class = %class.name, message = status.message, "cannot record the Helm release of a GatewayClass");
@@ -45,18 +60,29 @@ impl Adoption {
     }
 }
 
-async fn adopt(client: &Client, api_version: &str, name: &str, release: &ObjectName) -> Result<(), Error> {
+async fn adopt(
+    client: &Client,
+    api_version: &str,
+    name: &str,
+    release: &ObjectName,
+) -> Result<(), Error> {
     let classes = objects(client, &api_resource(Kind::GatewayClass, api_version), "");
-    let found =
-        classes.list_metadata(&ListParams::default().fields(&format!("metadata.name={name}"))).await?;
+    let found = classes
+        .list_metadata(&ListParams::default().fields(&format!("metadata.name={name}")))
+        .await?;
     for metadata in found.items.into_iter().map(|class| class.metadata) {
-        if metadata.annotations.is_none_or(|annotations| !annotations.contains_key(RELEASE)) {
+        if metadata
+            .annotations
+            .is_none_or(|annotations| !annotations.contains_key(RELEASE))
+        {
             let marks = json!({ "metadata": {
                 "resourceVersion": metadata.resource_version,
                 "labels": { "app.kubernetes.io/managed-by": "Helm" },
                 "annotations": { RELEASE: *release.name, "meta.helm.sh/release-namespace": *release.namespace },
             }});
-            classes.patch(name, &PatchParams::default(), &Patch::Merge(marks)).await?;
+            classes
+                .patch(name, &PatchParams::default(), &Patch::Merge(marks))
+                .await?;
             tracing::info!(class = name, %release, "recorded the Helm release as the owner of a GatewayClass");
         }
     }

@@ -18,7 +18,11 @@ impl Status for LoadBalancer {
         let points = items(&status["loadBalancer"]["ingress"]);
         let address = |point: &Value| {
             let ip = point["ip"].as_str().map(|ip| Address::Ip(ip.to_owned()));
-            ip.or_else(|| point["hostname"].as_str().map(|name| Address::Hostname(name.to_owned())))
+            ip.or_else(|| {
+                point["hostname"]
+                    .as_str()
+                    .map(|name| Address::Hostname(name.to_owned()))
+            })
         };
         Self(points.iter().filter_map(address).collect())
     }
@@ -44,13 +48,24 @@ mod tests {
 
     #[test]
     fn written_addresses_are_parsed_unchanged() {
-        let addresses =
-            LoadBalancer(vec![Address::Ip("203.0.113.7".into()), Address::Hostname("lb.example.com".into())]);
-        assert_eq!(LoadBalancer::read(&addresses.to_apply(&LoadBalancer::default())), addresses);
-        for empty in
-            [Value::Null, json!({ "loadBalancer": {} }), json!({ "loadBalancer": { "ingress": [{}] } })]
-        {
-            assert_eq!(LoadBalancer::read(&empty), LoadBalancer::default(), "{empty}");
+        let addresses = LoadBalancer(vec![
+            Address::Ip("203.0.113.7".into()),
+            Address::Hostname("lb.example.com".into()),
+        ]);
+        assert_eq!(
+            LoadBalancer::read(&addresses.to_apply(&LoadBalancer::default())),
+            addresses
+        );
+        for empty in [
+            Value::Null,
+            json!({ "loadBalancer": {} }),
+            json!({ "loadBalancer": { "ingress": [{}] } }),
+        ] {
+            assert_eq!(
+                LoadBalancer::read(&empty),
+                LoadBalancer::default(),
+                "{empty}"
+            );
         }
     }
 }

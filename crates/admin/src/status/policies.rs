@@ -29,8 +29,14 @@ impl Status for PolicyStatus {
     }
 
     fn to_apply(&self, before: &Self) -> Value {
-        let condition = self.0.as_ref().map(|condition| condition.to_json(ACCEPTED, before.0.as_ref()));
-        condition.map_or(Value::Null, |condition| json!({ "conditions": [condition] }))
+        let condition = self
+            .0
+            .as_ref()
+            .map(|condition| condition.to_json(ACCEPTED, before.0.as_ref()));
+        condition.map_or(
+            Value::Null,
+            |condition| json!({ "conditions": [condition] }),
+        )
     }
 }
 
@@ -50,7 +56,11 @@ impl PolicyAssessments {
         policies: &Arc<Policies>,
         outdated: impl FnOnce() -> OrdSet<ObjectName>,
     ) -> bool {
-        if self.policies.as_ref().is_some_and(|known| Arc::ptr_eq(known, policies)) {
+        if self
+            .policies
+            .as_ref()
+            .is_some_and(|known| Arc::ptr_eq(known, policies))
+        {
             return false;
         }
         (self.policies, self.outdated) = (Some(policies.clone()), outdated());
@@ -71,7 +81,13 @@ impl PolicyAssessments {
                 )
             };
             let (holds, reason, message) = (Some(holds), reason.into(), message.into());
-            StatusCondition { holds, reason, message, observed_generation: policy.generation, since: None }
+            StatusCondition {
+                holds,
+                reason,
+                message,
+                observed_generation: policy.generation,
+                since: None,
+            }
         });
         Some(Cow::Owned(PolicyStatus(condition)))
     }

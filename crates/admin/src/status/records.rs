@@ -70,9 +70,25 @@ pub(super) struct Record<S> {
 
 impl<S: Status> From<ObjectStatus> for Record<S> {
     fn from(seen: ObjectStatus) -> Self {
-        let ObjectStatus { kind, name, uid, api_version, version, generation, status } = seen;
+        let ObjectStatus {
+            kind,
+            name,
+            uid,
+            api_version,
+            version,
+            generation,
+            status,
+        } = seen;
         let status = S::read(&serde_json::from_str(&status).unwrap_or_default());
-        Self { kind, name, uid, api_version, version, generation, status }
+        Self {
+            kind,
+            name,
+            uid,
+            api_version,
+            version,
+            generation,
+            status,
+        }
     }
 }
 
@@ -119,7 +135,11 @@ impl WriteOutcome {
 
 impl<S> Default for StatusWriter<S> {
     fn default() -> Self {
-        Self { attempts: HashMap::new(), missing: MissingPermissions::default(), status: PhantomData }
+        Self {
+            attempts: HashMap::new(),
+            missing: MissingPermissions::default(),
+            status: PhantomData,
+        }
     }
 }
 
@@ -142,13 +162,21 @@ impl<S: Status> StatusWriter<S> {
             }
         }
         self.attempts.retain(|name, attempt| {
-            let is_ours = || records.get(name).is_some_and(|record| wanted(record).is_some());
+            let is_ours = || {
+                records
+                    .get(name)
+                    .is_some_and(|record| wanted(record).is_some())
+            };
             open.binary_search(&name).is_ok()
-                || attempt.outcome == WriteOutcome::Written && attempt.at.elapsed() < FORGET && is_ours()
+                || attempt.outcome == WriteOutcome::Written
+                    && attempt.at.elapsed() < FORGET
+                    && is_ours()
         });
-        self.missing.only(&open.iter().map(|name| name.namespace.clone()).collect());
+        self.missing
+            .only(&open.iter().map(|name| name.namespace.clone()).collect());
 
-        let (due, has_more) = one_pass(due, WRITES_PER_PASS, |record| record.name.namespace.clone());
+        let (due, has_more) =
+            one_pass(due, WRITES_PER_PASS, |record| record.name.namespace.clone());
         // After a 403, further writes would probably fail too. Other namespaces follow in the next pass.
         let forbidden = &Cell::new(false);
         let wanted = &wanted;
@@ -172,7 +200,9 @@ impl<S: Status> StatusWriter<S> {
 
     /// Whether the last write for an object succeeded after `since`.
     pub fn has_written(&self, name: &ObjectName, since: Instant) -> bool {
-        self.attempts.get(name).is_some_and(|last| last.outcome == WriteOutcome::Written && last.at > since)
+        self.attempts
+            .get(name)
+            .is_some_and(|last| last.outcome == WriteOutcome::Written && last.at > since)
     }
 
     fn is_due(&self, record: &Record<S>, wanted: &S, now: Instant) -> bool {
@@ -180,7 +210,10 @@ impl<S: Status> StatusWriter<S> {
             return false;
         }
         // An object that was deleted and created again has the same name.
-        let last = self.attempts.get(&record.name).filter(|last| last.uid == record.uid);
+        let last = self
+            .attempts
+            .get(&record.name)
+            .filter(|last| last.uid == record.uid);
         let Some(last) = last else { return true };
         if last.outcome.is_final() && last.wanted != hash_of(wanted) {
             return true;
@@ -203,11 +236,25 @@ impl<S: Status> StatusWriter<S> {
             return;
         }
         self.missing.given(&name.namespace);
-        let last = self.attempts.get(name).filter(|last| now < last.at + FORGET);
+        let last = self
+            .attempts
+            .get(name)
+            .filter(|last| now < last.at + FORGET);
         let again = last.filter(|last| !last.outcome.is_final() || last.wanted == wanted);
         let count = again.map_or(1, |last| last.count.saturating_add(1));
         let (kind, uid, version) = (before.kind, before.uid.clone(), before.version.clone());
-        self.attempts.insert(name.clone(), Attempt { kind, uid, version, wanted, outcome, at: now, count });
+        self.attempts.insert(
+            name.clone(),
+            Attempt {
+                kind,
+                uid,
+                version,
+                wanted,
+                outcome,
+                at: now,
+                count,
+            },
+        );
     }
 
     /// Returns one diagnostic for each cause of an outdated status.
@@ -215,7 +262,10 @@ impl<S: Status> StatusWriter<S> {
         let missing = self.missing.diagnostic(S::FORBIDDEN, S::WHAT);
         let mut diagnostics: Vec<_> = missing.into_iter().collect();
         let first = |is: fn(&Attempt) -> bool| {
-            self.attempts.iter().filter(|(_, attempt)| is(attempt)).min_by_key(|(name, _)| *name)
+            self.attempts
+                .iter()
+                .filter(|(_, attempt)| is(attempt))
+                .min_by_key(|(name, _)| *name)
         };
         let contested = first(|attempt| {
             attempt.outcome == WriteOutcome::Written
@@ -230,7 +280,15 @@ impl<S: Status> StatusWriter<S> {
             diagnostics.push(general(Reason::StatusContested, message));
         }
         let refused = first(|attempt| matches!(attempt.outcome, WriteOutcome::Refused(_)));
-        if let Some((name, Attempt { outcome: WriteOutcome::Refused(message), kind, .. })) = refused {
+        if let Some((
+            name,
+            Attempt {
+                outcome: WriteOutcome::Refused(message),
+                kind,
+                ..
+            },
+        )) = refused
+        {
             let message = format!("The API server rejects the status of {kind} {name}: {message}.");
             diagnostics.push(general(Reason::StatusRefused, message));
         }
@@ -252,7 +310,17 @@ async fn apply<S: Status>(
     version: Option<&str>,
 ) -> WriteOutcome {
     let status = wanted.to_apply(&record.status);
-    match patch(client, record.kind, record.api_version, &record.name, version, status, S::FORCE).await {
+    match patch(
+        client,
+        record.kind,
+        record.api_version,
+        &record.name,
+        version,
+        status,
+        S::FORCE,
+    )
+    .await
+    {
         // Fields that remain after they were omitted belong to another field manager.
         Ok(written) if S::read(&written["status"]) != *wanted => WriteOutcome::Conflict,
         Ok(_) => WriteOutcome::Written,
@@ -271,7 +339,8 @@ async fn patch(
     force: bool,
 ) -> Result<Value, WriteOutcome> {
     let objects = objects(client, &api_resource(kind, api_version), &name.namespace);
-    let mut document = json!({ "apiVersion": api_version, "kind": kind, "metadata": { "name": *name.name } });
+    let mut document =
+        json!({ "apiVersion": api_version, "kind": kind, "metadata": { "name": *name.name } });
     if !kind.is_cluster_scoped() {
         document["metadata"]["namespace"] = (*name.namespace).into();
     }
@@ -281,35 +350,45 @@ async fn patch(
     if !status.is_null() {
         document["status"] = status;
     }
-    let params = PatchParams { force, ..PatchParams::apply(MANAGER) };
-    Err(match timeout(REQUEST, objects.patch_status(&name.name, &params, &Patch::Apply(document))).await {
-        Ok(Ok(written)) => return Ok(written.data),
-        Ok(Err(Error::Api(status))) => match status.code {
-            404 | 409 => {
-                tracing::info!(%kind, object = %name, message = status.message, "status left as it is");
-                WriteOutcome::Conflict
-            }
-            403 | 422 => {
-                tracing::warn!(%kind, object = %name, message = status.message, "status refused");
-                match status.code {
-                    403 => WriteOutcome::Forbidden(status.message),
-                    _ => WriteOutcome::Refused(status.message),
+    let params = PatchParams {
+        force,
+        ..PatchParams::apply(MANAGER)
+    };
+    Err(
+        match timeout(
+            REQUEST,
+            objects.patch_status(&name.name, &params, &Patch::Apply(document)),
+        )
+        .await
+        {
+            Ok(Ok(written)) => return Ok(written.data),
+            Ok(Err(Error::Api(status))) => match status.code {
+                404 | 409 => {
+                    tracing::info!(%kind, object = %name, message = status.message, "status left as it is");
+                    WriteOutcome::Conflict
                 }
+                403 | 422 => {
+                    tracing::warn!(%kind, object = %name, message = status.message, "status refused");
+                    match status.code {
+                        403 => WriteOutcome::Forbidden(status.message),
+                        _ => WriteOutcome::Refused(status.message),
+                    }
+                }
+                _ => {
+                    tracing::warn!(%kind, object = %name, message = status.message, "status not written");
+                    WriteOutcome::Failed
+                }
+            },
+            Ok(Err(error)) => {
+                tracing::warn!(%kind, object = %name, %error, "status not written");
+                WriteOutcome::Failed
             }
-            _ => {
-                tracing::warn!(%kind, object = %name, message = status.message, "status not written");
+            Err(_) => {
+                tracing::warn!(%kind, object = %name, "status not written: the API server did not answer in time");
                 WriteOutcome::Failed
             }
         },
-        Ok(Err(error)) => {
-            tracing::warn!(%kind, object = %name, %error, "status not written");
-            WriteOutcome::Failed
-        }
-        Err(_) => {
-            tracing::warn!(%kind, object = %name, "status not written: the API server did not answer in time");
-            WriteOutcome::Failed
-        }
-    })
+    )
 }
 
 /// Applies `wanted` to all `records` that have another status, regardless of their version. Returns their number.
@@ -319,9 +398,13 @@ pub(super) async fn overwrite<S: Status>(
     wanted: &S,
 ) -> usize {
     let others = records.filter(|record| record.status != *wanted);
-    let writes = futures_util::stream::iter(others).map(|record| apply(client, record, wanted, None));
+    let writes =
+        futures_util::stream::iter(others).map(|record| apply(client, record, wanted, None));
     let outcomes: Vec<_> = writes.buffer_unordered(CONCURRENT).collect().await;
-    outcomes.iter().filter(|outcome| **outcome == WriteOutcome::Written).count()
+    outcomes
+        .iter()
+        .filter(|outcome| **outcome == WriteOutcome::Written)
+        .count()
 }
 
 #[cfg(test)]

@@ -35,16 +35,23 @@ impl Replicas {
         let Some(own) = &self.own else { return Ok(0) };
         let pods = self.pods(client).await?;
         let is_other = |pod: &&DynamicObject| {
-            pod.metadata.name.as_deref() != Some(&*own.name) && pod.metadata.deletion_timestamp.is_none()
+            pod.metadata.name.as_deref() != Some(&*own.name)
+                && pod.metadata.deletion_timestamp.is_none()
         };
         Ok(pods.iter().filter(is_other).count())
     }
 
     /// Returns one address for each node with a pod.
-    pub async fn node_addresses(&self, client: &Client, internal: bool) -> Result<BTreeSet<String>, Error> {
+    pub async fn node_addresses(
+        &self,
+        client: &Client,
+        internal: bool,
+    ) -> Result<BTreeSet<String>, Error> {
         let pods = self.pods(client).await?;
-        let names: BTreeSet<_> =
-            pods.iter().filter_map(|pod| pod.data["spec"]["nodeName"].as_str()).collect();
+        let names: BTreeSet<_> = pods
+            .iter()
+            .filter_map(|pod| pod.data["spec"]["nodeName"].as_str())
+            .collect();
         let nodes = objects(client, &ApiResource::erase::<Node>(&()), "");
         let mut addresses = BTreeSet::new();
         for name in names {
@@ -55,15 +62,22 @@ impl Replicas {
 
     /// Returns the running pods, or none outside a cluster.
     async fn pods(&self, client: &Client) -> Result<Vec<DynamicObject>, Error> {
-        let Some(own) = &self.own else { return Ok(Vec::new()) };
+        let Some(own) = &self.own else {
+            return Ok(Vec::new());
+        };
         let pods = objects(client, &ApiResource::erase::<Pod>(&()), &own.namespace);
         let by_name = ListParams::default().fields(&format!("metadata.name={}", own.name));
-        let Some(pod) = pods.list(&by_name).await?.items.into_iter().next() else { return Ok(Vec::new()) };
+        let Some(pod) = pods.list(&by_name).await?.items.into_iter().next() else {
+            return Ok(Vec::new());
+        };
         let selector = selector(&pod.metadata.labels.clone().unwrap_or_default());
         if selector.is_empty() {
             return Ok(vec![pod]);
         }
-        let mut found = pods.list(&ListParams::default().labels(&selector)).await?.items;
+        let mut found = pods
+            .list(&ListParams::default().labels(&selector))
+            .await?
+            .items;
         found.retain(|pod| pod.data["status"]["phase"] == "Running");
         Ok(found)
     }
@@ -71,17 +85,29 @@ impl Replicas {
 
 /// Returns a selector with the common labels of all pods.
 fn selector(labels: &BTreeMap<String, String>) -> String {
-    let common = labels.iter().filter(|(key, _)| !OF_ONE_POD.contains(&key.as_str()));
-    common.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
+    let common = labels
+        .iter()
+        .filter(|(key, _)| !OF_ONE_POD.contains(&key.as_str()));
+    common
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Returns the external address. Returns the internal one if there is no other or `internal` is set.
 fn address_of(node: &Value, internal: bool) -> Option<String> {
     let of = |kind: &str| {
-        let entries = items(&node["status"]["addresses"]).iter().filter(|entry| entry["type"] == kind);
-        entries.filter_map(|entry| entry["address"].as_str()).find(|it| !it.is_empty()).map(str::to_owned)
+        let entries = items(&node["status"]["addresses"])
+            .iter()
+            .filter(|entry| entry["type"] == kind);
+        entries
+            .filter_map(|entry| entry["address"].as_str())
+            .find(|it| !it.is_empty())
+            .map(str::to_owned)
     };
-    of("ExternalIP").filter(|_| !internal).or_else(|| of("InternalIP"))
+    of("ExternalIP")
+        .filter(|_| !internal)
+        .or_else(|| of("InternalIP"))
 }
 
 #[cfg(test)]
@@ -106,14 +132,25 @@ mod tests {
         let internal = json!([{"type": "InternalIP", "address": "10.0.0.1"}]);
         assert_eq!(address(internal, false).as_deref(), Some("10.0.0.1"));
         let external = json!([{"type": "ExternalIP", "address": "203.0.113.1"}]);
-        assert_eq!(address(external, true), None, "the internal address was requested");
+        assert_eq!(
+            address(external, true),
+            None,
+            "the internal address was requested"
+        );
         assert_eq!(address(json!([]), false), None);
     }
 
     #[test]
     fn the_selector_contains_only_common_labels() {
-        let labels = [("app", "portcullis"), ("pod-template-hash", "5d4f"), ("tier", "edge")];
+        let labels = [
+            ("app", "portcullis"),
+            ("pod-template-hash", "5d4f"),
+            ("tier", "edge"),
+        ];
         let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        assert_eq!(selector(&BTreeMap::from(labels)), "app=portcullis,tier=edge");
+        assert_eq!(
+            selector(&BTreeMap::from(labels)),
+            "app=portcullis,tier=edge"
+        );
     }
 }

@@ -28,14 +28,23 @@ struct Refusal {
 impl MissingPermissions {
     /// Whether the next attempt is not due yet.
     pub fn holds(&self, namespace: &str, now: Instant) -> bool {
-        self.0.get(namespace).is_some_and(|it| now < it.at + pause(it.count))
+        self.0
+            .get(namespace)
+            .is_some_and(|it| now < it.at + pause(it.count))
     }
 
     /// Records a forbidden write. Concurrent ones count once.
     pub fn refused(&mut self, namespace: &Arc<str>, message: String, now: Instant) {
         let before = self.0.get(namespace);
         let count = before.map_or(1, |it| it.count.saturating_add(u32::from(it.at != now)));
-        self.0.insert(namespace.clone(), Refusal { message, at: now, count });
+        self.0.insert(
+            namespace.clone(),
+            Refusal {
+                message,
+                at: now,
+                count,
+            },
+        );
     }
 
     /// Records a successful write.

@@ -32,23 +32,30 @@ pub(super) type Key = (ObjectRef, ObjectName);
 
 impl PendingRotations {
     pub fn new(new: UnboundedReceiver<Vec<Rotation>>) -> Self {
-        Self { new, waiting: BTreeMap::new() }
+        Self {
+            new,
+            waiting: BTreeMap::new(),
+        }
     }
 
     pub fn receive(&mut self, is_leader: bool) {
         while let Ok(rotations) = self.new.try_recv() {
             for rotation in rotations {
                 let notice = notice(&rotation);
-                self.waiting.insert((rotation.object, rotation.secret), (Instant::now(), notice));
+                self.waiting
+                    .insert((rotation.object, rotation.secret), (Instant::now(), notice));
             }
         }
-        self.waiting.retain(|_, (since, _)| is_leader || since.elapsed() < KEPT);
+        self.waiting
+            .retain(|_, (since, _)| is_leader || since.elapsed() < KEPT);
     }
 
     /// At most `count`. Namespaces take turns.
     pub fn first(&self, count: usize) -> Vec<(Key, Diagnostic)> {
         let all = in_turns(&self.waiting, |((object, _), _)| object.namespace.clone());
-        all.take(count).map(|(key, (_, notice))| (key.clone(), notice.clone())).collect()
+        all.take(count)
+            .map(|(key, (_, notice))| (key.clone(), notice.clone()))
+            .collect()
     }
 
     pub fn remove(&mut self, key: &Key) {
@@ -60,10 +67,22 @@ impl PendingRotations {
     }
 }
 
-fn notice(Rotation { secret, serial, not_after, previous, .. }: &Rotation) -> Diagnostic {
-    let message = format!("Serving certificate {serial} of Secret {secret}, valid until {not_after}");
+fn notice(
+    Rotation {
+        secret,
+        serial,
+        not_after,
+        previous,
+        ..
+    }: &Rotation,
+) -> Diagnostic {
+    let message =
+        format!("Serving certificate {serial} of Secret {secret}, valid until {not_after}");
     let (reason, message) = match previous {
-        Some(old) => (Reason::CertificateRotated, format!("{message}, in place of {old}.")),
+        Some(old) => (
+            Reason::CertificateRotated,
+            format!("{message}, in place of {old}."),
+        ),
         None => (Reason::CertificateLoaded, format!("{message}.")),
     };
     Diagnostic::general(Severity::Info, "", reason, message)

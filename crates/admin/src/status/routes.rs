@@ -63,15 +63,21 @@ impl Entry {
 /// Ignores the order, so that controllers do not reorder the list in turns.
 impl PartialEq for RouteStatus {
     fn eq(&self, other: &Self) -> bool {
-        let is_in_other =
-            |entry: &Entry| other.find(entry).is_some_and(|it| it.conditions == entry.conditions);
+        let is_in_other = |entry: &Entry| {
+            other
+                .find(entry)
+                .is_some_and(|it| it.conditions == entry.conditions)
+        };
         self.entries.len() == other.entries.len() && self.entries.iter().all(is_in_other)
     }
 }
 
 impl Hash for RouteStatus {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let hashes = self.entries.iter().map(|it| hash_of(&(&it.controller, &it.parent, &it.conditions)));
+        let hashes = self
+            .entries
+            .iter()
+            .map(|it| hash_of(&(&it.controller, &it.parent, &it.conditions)));
         state.write_u64(hashes.fold(0, u64::wrapping_add));
     }
 }
@@ -83,12 +89,18 @@ impl Status for RouteStatus {
         let is_policy = status.get("ancestors").is_some();
         let (list, reference) = keys(is_policy);
         let entry = |entry| Entry::read(entry, reference);
-        Self { is_policy, entries: items(&status[list]).iter().map(entry).collect() }
+        Self {
+            is_policy,
+            entries: items(&status[list]).iter().map(entry).collect(),
+        }
     }
 
     fn to_apply(&self, before: &Self) -> Value {
         let (list, reference) = keys(self.is_policy);
-        let entries = self.entries.iter().map(|it| it.to_json(reference, before.find(it).unwrap_or(it)));
+        let entries = self
+            .entries
+            .iter()
+            .map(|it| it.to_json(reference, before.find(it).unwrap_or(it)));
         json!({ list: entries.collect::<Value>() })
     }
 }
@@ -100,10 +112,20 @@ impl RouteStatus {
         record: &Record<Self>,
         controller: &str,
     ) -> Option<Cow<'static, Self>> {
-        let others = record.status.entries.iter().filter(|entry| *entry.controller != *controller).cloned();
+        let others = record
+            .status
+            .entries
+            .iter()
+            .filter(|entry| *entry.controller != *controller)
+            .cloned();
         let entry = |parent, conditions: &[_], generation| {
             let conditions = StatusConditions::new(conditions, generation);
-            Entry { controller: controller.into(), parent, conditions, written: Box::default() }
+            Entry {
+                controller: controller.into(),
+                parent,
+                conditions,
+                written: Box::default(),
+            }
         };
         let is_policy = kind == Kind::BackendTlsPolicy;
         let entries = if is_policy {
@@ -125,13 +147,19 @@ impl RouteStatus {
     }
 
     fn find(&self, like: &Entry) -> Option<&Entry> {
-        self.entries.iter().find(|it| it.controller == like.controller && it.parent == like.parent)
+        self.entries
+            .iter()
+            .find(|it| it.controller == like.controller && it.parent == like.parent)
     }
 }
 
 /// Names of the list and of the reference in its entries.
 fn keys(is_policy: bool) -> (&'static str, &'static str) {
-    if is_policy { ("ancestors", "ancestorRef") } else { ("parents", "parentRef") }
+    if is_policy {
+        ("ancestors", "ancestorRef")
+    } else {
+        ("parents", "parentRef")
+    }
 }
 
 fn ancestor(gateway: &ObjectName) -> ParentRef {
@@ -152,11 +180,16 @@ mod tests {
 
     #[test]
     fn entries_of_other_controllers_are_preserved_in_any_order() {
-        let foreign =
-            json!({ "controllerName": "other", "parentRef": { "name": "a" }, "conditions": [{ "x": 1 }] });
+        let foreign = json!({ "controllerName": "other", "parentRef": { "name": "a" }, "conditions": [{ "x": 1 }] });
         let before = RouteStatus::read(&json!({ "parents": [foreign] }));
-        let own = Entry { controller: "ours".into(), ..Entry::default() };
-        let wanted = RouteStatus { is_policy: false, entries: [before.entries[0].clone(), own].into() };
+        let own = Entry {
+            controller: "ours".into(),
+            ..Entry::default()
+        };
+        let wanted = RouteStatus {
+            is_policy: false,
+            entries: [before.entries[0].clone(), own].into(),
+        };
         assert_ne!(wanted, before);
         let mut written = wanted.to_apply(&before);
         assert_eq!(written["parents"][0], foreign);
@@ -167,13 +200,22 @@ mod tests {
 
     #[test]
     fn foreign_conditions_in_our_entry_are_preserved_up_to_the_limit() {
-        let foreign: Vec<_> =
-            (0..MAX_CONDITIONS).map(|at| json!({ "type": format!("example.com/{at}") })).collect();
-        let entry = json!({ "controllerName": "ours", "parentRef": { "name": "" }, "conditions": foreign });
+        let foreign: Vec<_> = (0..MAX_CONDITIONS)
+            .map(|at| json!({ "type": format!("example.com/{at}") }))
+            .collect();
+        let entry =
+            json!({ "controllerName": "ours", "parentRef": { "name": "" }, "conditions": foreign });
         let before = RouteStatus::read(&json!({ "parents": [entry] }));
         let conditions = StatusConditions::new(&[Condition::holds("Accepted")], 1);
-        let own = Entry { controller: "ours".into(), conditions, ..Entry::default() };
-        let wanted = RouteStatus { is_policy: false, entries: [own].into() };
+        let own = Entry {
+            controller: "ours".into(),
+            conditions,
+            ..Entry::default()
+        };
+        let wanted = RouteStatus {
+            is_policy: false,
+            entries: [own].into(),
+        };
         let written = wanted.to_apply(&before);
         let conditions = items(&written["parents"][0]["conditions"]);
         assert_eq!(conditions[0]["type"], "Accepted");
@@ -183,13 +225,15 @@ mod tests {
 
     #[test]
     fn the_text_of_an_entry_is_only_kept_if_it_cannot_be_reproduced() {
-        for (time, is_kept) in [("2026-01-02T03:04:05Z", false), ("2026-01-02T03:04:05+01:00", true)] {
+        for (time, is_kept) in [
+            ("2026-01-02T03:04:05Z", false),
+            ("2026-01-02T03:04:05+01:00", true),
+        ] {
             let conditions = json!([{
                 "type": "Accepted", "status": "True", "reason": "Accepted", "message": "",
                 "observedGeneration": 1, "lastTransitionTime": time,
             }]);
-            let entry =
-                json!({ "controllerName": "a", "parentRef": { "name": "b" }, "conditions": conditions });
+            let entry = json!({ "controllerName": "a", "parentRef": { "name": "b" }, "conditions": conditions });
             let status = RouteStatus::read(&json!({ "parents": [entry] }));
             assert_eq!(!status.entries[0].written.is_empty(), is_kept, "{time}");
             assert_eq!(status.to_apply(&status)["parents"][0], entry);

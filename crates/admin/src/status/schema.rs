@@ -41,9 +41,14 @@ impl ClassSchema {
         if let Some((has_features, _)) = self.last.filter(|(_, at)| at.elapsed() < REREAD) {
             return has_features;
         }
-        let Some(Document { components }) = read(client).await else { return true };
+        let Some(Document { components }) = read(client).await else {
+            return true;
+        };
         // Before 1.2, the experimental channel has a list of strings.
-        let items = components.schemas.class.pointer("/properties/status/properties/supportedFeatures/items");
+        let items = components
+            .schemas
+            .class
+            .pointer("/properties/status/properties/supportedFeatures/items");
         let has_features = items.is_some_and(|items| items["type"] == "object");
         self.last = Some((has_features, Instant::now()));
         has_features
@@ -51,7 +56,15 @@ impl ClassSchema {
 }
 
 async fn read(client: &Client) -> Option<Document> {
-    let request =
-        http::Request::get(PATH).header(http::header::ACCEPT, "application/json").body(Vec::new()).ok()?;
-    serde_json::from_str(&timeout(REQUEST, client.request_text(request)).await.ok()?.ok()?).ok()
+    let request = http::Request::get(PATH)
+        .header(http::header::ACCEPT, "application/json")
+        .body(Vec::new())
+        .ok()?;
+    serde_json::from_str(
+        &timeout(REQUEST, client.request_text(request))
+            .await
+            .ok()?
+            .ok()?,
+    )
+    .ok()
 }

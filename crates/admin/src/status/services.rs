@@ -59,16 +59,27 @@ impl Services {
         settings: &Settings,
         assessments: &Assessments,
     ) -> bool {
-        let is_used = settings.gateway_addresses == GatewayAddresses::Service || !self.states.is_empty();
+        let is_used =
+            settings.gateway_addresses == GatewayAddresses::Service || !self.states.is_empty();
         // Without a class, the permission to read the Gateway API may be missing.
-        let Some(published) =
-            settings.publish_service.as_ref().filter(|_| is_used && !assessments.classes.is_empty())
+        let Some(published) = settings
+            .publish_service
+            .as_ref()
+            .filter(|_| is_used && !assessments.classes.is_empty())
         else {
             self.error = None;
             return false;
         };
-        let wanted: Vec<_> = assessments.gateways.values().filter_map(|it| it.service.clone()).collect();
-        if self.last.as_ref().is_some_and(|(last, at)| *last == wanted && at.elapsed() < REREAD) {
+        let wanted: Vec<_> = assessments
+            .gateways
+            .values()
+            .filter_map(|it| it.service.clone())
+            .collect();
+        if self
+            .last
+            .as_ref()
+            .is_some_and(|(last, at)| *last == wanted && at.elapsed() < REREAD)
+        {
             return false;
         }
         let api = Api::namespaced(client.clone(), &published.namespace);
@@ -88,9 +99,15 @@ impl Services {
         let template = request(api.get(&published.name)).await?;
         let ours = ListParams::default().labels(&format!("{SERVICE_LABEL}={}", published.name));
         let existing = request(api.list(&ours)).await?.items;
-        let mut taken = existing.iter().flat_map(ports).filter_map(target_port).collect();
-        let mut existing: BTreeMap<_, _> =
-            existing.into_iter().filter_map(|it| Some((it.metadata.name.clone()?, it))).collect();
+        let mut taken = existing
+            .iter()
+            .flat_map(ports)
+            .filter_map(target_port)
+            .collect();
+        let mut existing: BTreeMap<_, _> = existing
+            .into_iter()
+            .filter_map(|it| Some((it.metadata.name.clone()?, it)))
+            .collect();
         let namespace = |service: &&GatewayService| service.gateway.metadata.name.namespace.clone();
         let (mut writes, mut has_more) = (BTreeMap::<_, usize>::new(), false);
         for service in in_turns(wanted, namespace) {
@@ -106,41 +123,68 @@ impl Services {
                 continue;
             }
             let params = PatchParams::apply(MANAGER).force();
-            *state = match request(api.patch(&service.name.name, &params, &Patch::Apply(&desired))).await {
-                Ok(written) => ServiceState { applied: Some(desired), observed: Some(written), error: None },
-                Err(error) => ServiceState { applied: None, observed, error: Some(error) },
+            *state = match request(api.patch(&service.name.name, &params, &Patch::Apply(&desired)))
+                .await
+            {
+                Ok(written) => ServiceState {
+                    applied: Some(desired),
+                    observed: Some(written),
+                    error: None,
+                },
+                Err(error) => ServiceState {
+                    applied: None,
+                    observed,
+                    error: Some(error),
+                },
             };
             *writes += usize::from(state.error.is_none());
         }
         for name in existing.keys() {
             request(api.delete(name, &DeleteParams::default())).await?;
         }
-        self.states.retain(|name, _| wanted.iter().any(|service| service.name == *name));
+        self.states
+            .retain(|name, _| wanted.iter().any(|service| service.name == *name));
         Ok(has_more)
     }
 
     /// `None` until the Service has been read.
     pub fn addresses(&self, service: &GatewayService) -> Option<Result<Vec<Address>, Unassigned>> {
         let (name, state) = (&service.name, self.states.get(&service.name)?);
-        let addresses = state.observed.as_ref().map(addresses_of).unwrap_or_default();
-        let missing =
-            service.gateway.requested_addresses().find(|it| !addresses.contains(&Address::Ip((*it).into())));
+        let addresses = state
+            .observed
+            .as_ref()
+            .map(addresses_of)
+            .unwrap_or_default();
+        let missing = service
+            .gateway
+            .requested_addresses()
+            .find(|it| !addresses.contains(&Address::Ip((*it).into())));
         Some(match (&addresses[..], &state.error, missing) {
-            ([], Some(error), _) => {
-                Err((Reason::AddressNotAssigned, format!("Cannot write Service {name}: {error}.")))
-            }
-            ([], None, _) => Err((Reason::AddressNotAssigned, format!("Service {name} has no address yet."))),
-            (.., Some(address)) => {
-                Err((Reason::AddressNotUsable, format!("Service {name} did not get the address {address}.")))
-            }
+            ([], Some(error), _) => Err((
+                Reason::AddressNotAssigned,
+                format!("Cannot write Service {name}: {error}."),
+            )),
+            ([], None, _) => Err((
+                Reason::AddressNotAssigned,
+                format!("Service {name} has no address yet."),
+            )),
+            (.., Some(address)) => Err((
+                Reason::AddressNotUsable,
+                format!("Service {name} did not get the address {address}."),
+            )),
             _ => Ok(addresses),
         })
     }
 
     pub fn diagnostic(&self) -> Option<Diagnostic> {
-        let error =
-            self.error.as_ref().or_else(|| self.states.values().find_map(|state| state.error.as_ref()))?;
-        Some(general(Reason::ServiceNotWritten, format!("Cannot update the Services of Gateways: {error}.")))
+        let error = self
+            .error
+            .as_ref()
+            .or_else(|| self.states.values().find_map(|state| state.error.as_ref()))?;
+        Some(general(
+            Reason::ServiceNotWritten,
+            format!("Cannot update the Services of Gateways: {error}."),
+        ))
     }
 }
 
@@ -154,7 +198,10 @@ async fn request<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T,
 }
 
 fn ports(service: &Service) -> impl Iterator<Item = &ServicePort> {
-    service.spec.iter().flat_map(|spec| spec.ports.iter().flatten())
+    service
+        .spec
+        .iter()
+        .flat_map(|spec| spec.ports.iter().flatten())
 }
 
 fn target_port(port: &ServicePort) -> Option<i32> {
@@ -166,7 +213,9 @@ fn target_port(port: &ServicePort) -> Option<i32> {
 
 /// Random, so that a load balancer that is being deleted is unlikely to reach the next Gateway.
 fn allocate(taken: &mut BTreeSet<i32>) -> Option<i32> {
-    (fastrand::i32(TARGET_PORTS)..TARGET_PORTS.end).chain(TARGET_PORTS).find(|port| taken.insert(*port))
+    (fastrand::i32(TARGET_PORTS)..TARGET_PORTS.end)
+        .chain(TARGET_PORTS)
+        .find(|port| taken.insert(*port))
 }
 
 fn desired(
@@ -176,9 +225,17 @@ fn desired(
     taken: &mut BTreeSet<i32>,
 ) -> Service {
     let port = |(protocol, number): &(PortProtocol, u16)| {
-        let protocol = if *protocol == PortProtocol::Udp { "UDP" } else { "TCP" };
+        let protocol = if *protocol == PortProtocol::Udp {
+            "UDP"
+        } else {
+            "TCP"
+        };
         let name = Some(format!("{}-{number}", protocol.to_lowercase()));
-        let assigned = observed.into_iter().flat_map(ports).find(|it| it.name == name).and_then(target_port);
+        let assigned = observed
+            .into_iter()
+            .flat_map(ports)
+            .find(|it| it.name == name)
+            .and_then(target_port);
         let target_port = Some(IntOrString::Int(assigned.or_else(|| allocate(taken))?));
         Some(ServicePort {
             name,
@@ -189,8 +246,14 @@ fn desired(
         })
     };
     let gateway = &service.gateway;
-    let (mut labels, mut annotations) = (gateway.service_labels.clone(), gateway.service_annotations.clone());
-    labels.insert(SERVICE_LABEL.into(), template.metadata.name.clone().unwrap_or_default());
+    let (mut labels, mut annotations) = (
+        gateway.service_labels.clone(),
+        gateway.service_annotations.clone(),
+    );
+    labels.insert(
+        SERVICE_LABEL.into(),
+        template.metadata.name.clone().unwrap_or_default(),
+    );
     annotations.insert(GATEWAY.into(), gateway.metadata.name.to_string());
     let metadata = ObjectMeta {
         name: Some(service.name.name.to_string()),
@@ -211,5 +274,9 @@ fn desired(
         load_balancer_source_ranges: template.load_balancer_source_ranges,
         ..ServiceSpec::default()
     };
-    Service { metadata, spec: Some(spec), status: None }
+    Service {
+        metadata,
+        spec: Some(spec),
+        status: None,
+    }
 }

@@ -41,7 +41,10 @@ pub(super) struct DesiredStatus {
 
 impl DesiredStatus {
     pub fn new(settings: Arc<Settings>) -> Self {
-        Self { settings, ..Self::default() }
+        Self {
+            settings,
+            ..Self::default()
+        }
     }
 
     pub fn observe(&mut self, seen: ObjectStatus) {
@@ -52,7 +55,12 @@ impl DesiredStatus {
             Kind::GatewayClass => drop(self.classes.insert(name, Arc::new(seen.into()))),
             Kind::Gateway => drop(self.gateways.insert(name, Arc::new(seen.into()))),
             Kind::ListenerSet => drop(self.sets.insert(name, Arc::new(seen.into()))),
-            kind => drop(self.routes.entry(kind).or_default().insert(name, Arc::new(seen.into()))),
+            kind => drop(
+                self.routes
+                    .entry(kind)
+                    .or_default()
+                    .insert(name, Arc::new(seen.into())),
+            ),
         }
     }
 
@@ -64,13 +72,18 @@ impl DesiredStatus {
             Kind::GatewayClass => self.classes.remove(name).is_some(),
             Kind::Gateway => self.gateways.remove(name).is_some(),
             Kind::ListenerSet => self.sets.remove(name).is_some(),
-            kind => self.routes.get_mut(&kind).is_some_and(|routes| routes.remove(name).is_some()),
+            kind => self
+                .routes
+                .get_mut(&kind)
+                .is_some_and(|routes| routes.remove(name).is_some()),
         }
     }
 
     /// The Ingresses that are served.
     pub fn served(&self) -> impl Iterator<Item = &Arc<Record<LoadBalancer>>> {
-        self.ingresses.values().filter(|ingress| self.served.contains(&ingress.name))
+        self.ingresses
+            .values()
+            .filter(|ingress| self.served.contains(&ingress.name))
     }
 
     /// The uid of an object whose status is observed.
@@ -118,7 +131,10 @@ impl DesiredStatus {
             changes.ingresses.iter().cloned().collect()
         };
         for name in &names {
-            if store.routes_of(name).is_some_and(|routes| is_served(store, settings, routes)) {
+            if store
+                .routes_of(name)
+                .is_some_and(|routes| is_served(store, settings, routes))
+            {
                 self.served.insert(name.clone());
             } else {
                 self.served.remove(name);

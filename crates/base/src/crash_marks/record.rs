@@ -52,7 +52,10 @@ const CONVICTED: usize = 5;
 
 impl Slot<'_> {
     pub fn version(self) -> Version {
-        Version { id: self.0[ID].load(Relaxed), digest: self.0[DIGEST].load(Relaxed) }
+        Version {
+            id: self.0[ID].load(Relaxed),
+            digest: self.0[DIGEST].load(Relaxed),
+        }
     }
 
     pub fn is_partial(self) -> bool {
@@ -103,11 +106,19 @@ impl<'a> Record<'a> {
     }
 
     pub(super) fn slots(self) -> impl Iterator<Item = Slot<'a>> {
-        self.0[SLOT_WORDS..FIRST_REFUSAL].as_chunks().0.iter().map(Slot)
+        self.0[SLOT_WORDS..FIRST_REFUSAL]
+            .as_chunks()
+            .0
+            .iter()
+            .map(Slot)
     }
 
     pub(super) fn claim_slot(self) -> Option<Slot<'a>> {
-        self.slots().find(|slot| slot.0[ID].compare_exchange(0, NO_OBJECT, Acquire, Relaxed).is_ok())
+        self.slots().find(|slot| {
+            slot.0[ID]
+                .compare_exchange(0, NO_OBJECT, Acquire, Relaxed)
+                .is_ok()
+        })
     }
 
     /// Removes all marks, and sets the refusals.
@@ -122,12 +133,21 @@ impl<'a> Record<'a> {
     }
 
     pub(super) fn set_refusals(self, refusals: &[Refusal]) {
-        let words =
-            |it: &Refusal| [it.version.id, it.version.digest, it.retry_at.unwrap_or(0).cast_unsigned()];
-        for (row, words) in
-            self.rows().iter().zip(refusals.iter().map(words).chain(std::iter::repeat([0; 3])))
+        let words = |it: &Refusal| {
+            [
+                it.version.id,
+                it.version.digest,
+                it.retry_at.unwrap_or(0).cast_unsigned(),
+            ]
+        };
+        for (row, words) in self
+            .rows()
+            .iter()
+            .zip(refusals.iter().map(words).chain(std::iter::repeat([0; 3])))
         {
-            row.iter().zip(words).for_each(|(place, word)| place.store(word, Relaxed));
+            row.iter()
+                .zip(words)
+                .for_each(|(place, word)| place.store(word, Relaxed));
         }
     }
 
@@ -137,23 +157,35 @@ impl<'a> Record<'a> {
         if self.0[0].load(Relaxed) != FORMAT {
             return Vec::new();
         }
-        let rows = self.rows().iter().map(|row| row.each_ref().map(|word| word.load(Relaxed)));
+        let rows = self
+            .rows()
+            .iter()
+            .map(|row| row.each_ref().map(|word| word.load(Relaxed)));
         let refusal = |[id, digest, retry_at]: [u64; 3]| Refusal {
             version: Version { id, digest },
             // The clock may have been set back.
-            retry_at: (retry_at != 0)
-                .then(|| retry_at.cast_signed().min(now + PROBATION + STAGGER * SLOTS as i64)),
+            retry_at: (retry_at != 0).then(|| {
+                retry_at
+                    .cast_signed()
+                    .min(now + PROBATION + STAGGER * SLOTS as i64)
+            }),
         };
         let mut refusals: Vec<_> = rows.filter(|[id, ..]| *id != 0).map(refusal).collect();
-        let mut suspects: Vec<_> =
-            self.slots().filter(|it| exit != Exit::Intended && it.version().id != 0).collect();
+        let mut suspects: Vec<_> = self
+            .slots()
+            .filter(|it| exit != Exit::Intended && it.version().id != 0)
+            .collect();
         for evidence in [CONVICTED, GREW] {
             if suspects.iter().any(|slot| slot.has(evidence)) {
                 suspects.retain(|slot| slot.has(evidence));
             }
         }
         let is_sole = suspects.len() == 1;
-        for (slot, place) in suspects.into_iter().filter(|slot| slot.version().id != NO_OBJECT).zip(0..) {
+        for (slot, place) in suspects
+            .into_iter()
+            .filter(|slot| slot.version().id != NO_OBJECT)
+            .zip(0..)
+        {
             let version = slot.version();
             let is_repeated = refusals.iter().any(|known| known.version == version);
             let is_proven = !slot.is_partial() && (slot.has(CONVICTED) || exit == Exit::Fault);
@@ -168,8 +200,13 @@ impl<'a> Record<'a> {
 /// Adds refusals. Of two for the same version, the longer one stays.
 pub fn merge(refusals: &mut Vec<Refusal>, others: impl IntoIterator<Item = Refusal>) {
     for other in others {
-        match refusals.iter_mut().find(|known| known.version == other.version) {
-            Some(known) => known.retry_at = known.retry_at.zip(other.retry_at).map(|(a, b)| a.max(b)),
+        match refusals
+            .iter_mut()
+            .find(|known| known.version == other.version)
+        {
+            Some(known) => {
+                known.retry_at = known.retry_at.zip(other.retry_at).map(|(a, b)| a.max(b))
+            }
             None => refusals.push(other),
         }
     }
@@ -186,7 +223,12 @@ pub(super) mod tests {
     pub fn marked(refusals: &[Refusal], ids: &[u64]) -> Record<'static> {
         let record = Record::new(Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS])));
         record.reset(refusals);
-        ids.iter().for_each(|id| record.claim_slot().unwrap().set(Version { id: *id, digest: 7 }, false));
+        ids.iter().for_each(|id| {
+            record
+                .claim_slot()
+                .unwrap()
+                .set(Version { id: *id, digest: 7 }, false)
+        });
         record
     }
 
@@ -206,21 +248,33 @@ pub(super) mod tests {
         assert_eq!(after(marked(&[], &[1]), Exit::Intended), []);
         assert_eq!(after(marked(&[], &[1]), Exit::Fault), [(1, None)]);
         assert_eq!(after(marked(&[], &[1]), Exit::Killed), [(1, Some(30))]);
-        assert_eq!(after(marked(&[], &[1, 2]), Exit::Fault), [(1, Some(30)), (2, Some(35))]);
+        assert_eq!(
+            after(marked(&[], &[1, 2]), Exit::Fault),
+            [(1, Some(30)), (2, Some(35))]
+        );
         let partial = marked(&[], &[]);
-        partial.claim_slot().unwrap().set(Version { id: 1, digest: 7 }, true);
+        partial
+            .claim_slot()
+            .unwrap()
+            .set(Version { id: 1, digest: 7 }, true);
         assert_eq!(after(partial, Exit::Fault), [(1, Some(30))]);
     }
 
     #[test]
     fn a_second_crash_is_certain_and_refusals_are_inherited() {
         let first = marked(&[], &[1, 2]).refusals_after(Exit::Killed, NOW);
-        assert_eq!(after(marked(&first, &[2]), Exit::Killed), [(1, Some(30)), (2, None)]);
+        assert_eq!(
+            after(marked(&first, &[2]), Exit::Killed),
+            [(1, Some(30)), (2, None)]
+        );
     }
 
     #[test]
     fn the_oldest_refusals_end_beyond_the_limit() {
-        let refusal = |id| Refusal { version: Version { id, digest: 7 }, retry_at: None };
+        let refusal = |id| Refusal {
+            version: Version { id, digest: 7 },
+            retry_at: None,
+        };
         let full: Vec<_> = (1..=256).map(refusal).collect();
         let refusals = marked(&full, &[257]).refusals_after(Exit::Fault, NOW);
         assert!(refusals.into_iter().eq((2..=257).map(refusal)));

@@ -54,7 +54,10 @@ impl MarkWatch {
     pub fn new() -> Option<Self> {
         let marks = MARKS.get()?;
         marks.watcher.get_or_init(std::thread::current);
-        Some(Self { record: marks.record, seen: [Seen::default(); SLOTS] })
+        Some(Self {
+            record: marks.record,
+            seen: [Seen::default(); SLOTS],
+        })
     }
 
     /// Blocks until the next sample is due.
@@ -77,13 +80,27 @@ impl MarkWatch {
             let is_same = std::mem::replace(&mut seen.id, id) == id;
             // A slot has its id before it counts the first step.
             let is_stuck = id != 0 && is_same && !has_progressed;
-            seen.without_progress = if is_stuck { seen.without_progress + elapsed } else { Duration::ZERO };
+            seen.without_progress = if is_stuck {
+                seen.without_progress + elapsed
+            } else {
+                Duration::ZERO
+            };
             if id == 0 {
                 slot.set_evidence(id, false, false);
-                activity = if has_progressed { Activity::Applying } else { activity };
+                activity = if has_progressed {
+                    Activity::Applying
+                } else {
+                    activity
+                };
                 continue;
             }
-            if seen.without_progress >= if slot.is_partial() { PARTIAL_HANG } else { HANG } {
+            if seen.without_progress
+                >= if slot.is_partial() {
+                    PARTIAL_HANG
+                } else {
+                    HANG
+                }
+            {
                 slot.convict();
                 return Activity::Hangs;
             }
@@ -111,11 +128,17 @@ mod tests {
     use super::*;
 
     fn watch(record: Record<'static>) -> MarkWatch {
-        MarkWatch { record, seen: [Seen::default(); SLOTS] }
+        MarkWatch {
+            record,
+            seen: [Seen::default(); SLOTS],
+        }
     }
 
     fn using(mebibytes: u64, limit: Option<u64>) -> impl Fn() -> MemoryUse {
-        move || MemoryUse { used: mebibytes << 20, limit: limit.map(|limit| limit << 20) }
+        move || MemoryUse {
+            used: mebibytes << 20,
+            limit: limit.map(|limit| limit << 20),
+        }
     }
 
     #[test]
@@ -150,8 +173,14 @@ mod tests {
         ] {
             let record = marked(&[], &[1]);
             let mut watch = watch(record);
-            [from, to].into_iter().for_each(|used| _ = watch.sample(BUSY, using(used, limit)));
-            assert_eq!(after(record, Exit::Killed), [(1, retry)], "{from} to {to} MiB");
+            [from, to]
+                .into_iter()
+                .for_each(|used| _ = watch.sample(BUSY, using(used, limit)));
+            assert_eq!(
+                after(record, Exit::Killed),
+                [(1, retry)],
+                "{from} to {to} MiB"
+            );
         }
     }
 
@@ -160,7 +189,11 @@ mod tests {
         let record = marked(&[], &[1, 2]);
         let mut watch = watch(record);
         watch.sample(BUSY, using(20, None));
-        record.slots().next().unwrap().set(super::super::Version { id: 3, digest: 7 }, false);
+        record
+            .slots()
+            .next()
+            .unwrap()
+            .set(super::super::Version { id: 3, digest: 7 }, false);
         watch.sample(BUSY, using(40, None));
         assert_eq!(after(record, Exit::Fault), [(2, None)]);
     }

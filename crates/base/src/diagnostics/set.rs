@@ -55,7 +55,10 @@ impl DiagnosticSet {
     }
 
     /// The most severe first.
-    pub fn about<'a>(&'a self, object: &ObjectRef) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
+    pub fn about<'a>(
+        &'a self,
+        object: &ObjectRef,
+    ) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
         let object = object.clone();
         let from = self.by_object.range((object.clone(), None)..);
         from.take_while(move |(other, _)| *other == object)
@@ -63,7 +66,10 @@ impl DiagnosticSet {
     }
 
     /// The new and the resolved diagnostics, the most severe first.
-    pub fn changes_since<'a>(&'a self, before: &'a Self) -> (Vec<&'a Diagnostic>, Vec<&'a Diagnostic>) {
+    pub fn changes_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> (Vec<&'a Diagnostic>, Vec<&'a Diagnostic>) {
         let (mut new, mut resolved) = (Vec::new(), Vec::new());
         for difference in before.counts.diff(&self.counts) {
             match difference {
@@ -84,7 +90,9 @@ impl DiagnosticSet {
 impl FromIterator<Diagnostic> for DiagnosticSet {
     fn from_iter<I: IntoIterator<Item = Diagnostic>>(diagnostics: I) -> Self {
         let mut set = Self::default();
-        diagnostics.into_iter().for_each(|diagnostic| set.insert(Arc::new(diagnostic)));
+        diagnostics
+            .into_iter()
+            .for_each(|diagnostic| set.insert(Arc::new(diagnostic)));
         set
     }
 }
@@ -100,12 +108,21 @@ mod tests {
     use crate::names::object::ObjectName;
 
     fn object(number: usize) -> ObjectRef {
-        ObjectRef::new(Kind::Secret, &ObjectName::new("shop", (number % 7).to_string()))
+        ObjectRef::new(
+            Kind::Secret,
+            &ObjectName::new("shop", (number % 7).to_string()),
+        )
     }
 
     fn diagnostic(number: usize) -> Diagnostic {
         let severity = [Severity::Info, Severity::Warning, Severity::Error][number % 3];
-        Diagnostic::new(severity, object(number), "", Reason::InvalidValue, number.to_string())
+        Diagnostic::new(
+            severity,
+            object(number),
+            "",
+            Reason::InvalidValue,
+            number.to_string(),
+        )
     }
 
     fn sorted(numbers: &[usize]) -> Vec<Diagnostic> {

@@ -25,7 +25,12 @@ pub struct Slot<K: Clone + Eq + Hash>(Option<(FairSlots<K>, K)>);
 impl<K: Clone + Eq + Hash> FairSlots<K> {
     /// One key holds at most `per_key` of the `slots`. At most `waiters` wait, of all keys together.
     pub fn new(slots: usize, per_key: usize, waiters: usize) -> Self {
-        let state = State { free: slots, per_key, busy: HashMap::new(), waiting: FairQueue::new(waiters) };
+        let state = State {
+            free: slots,
+            per_key,
+            busy: HashMap::new(),
+            waiting: FairQueue::new(waiters),
+        };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -33,7 +38,12 @@ impl<K: Clone + Eq + Hash> FairSlots<K> {
     pub async fn acquire(&self, key: K) -> Option<Slot<K>> {
         let granted = {
             let mut state = self.lock();
-            if state.free > 0 && state.busy.get(&key).is_none_or(|busy| *busy < state.per_key) {
+            if state.free > 0
+                && state
+                    .busy
+                    .get(&key)
+                    .is_none_or(|busy| *busy < state.per_key)
+            {
                 state.occupy(&key);
                 return Some(Slot(Some((self.clone(), key))));
             }
@@ -53,9 +63,13 @@ impl<K: Clone + Eq + Hash> FairSlots<K> {
 
     fn release(&self, mut key: K) {
         loop {
-            let Some((next, waiter)) = self.lock().pass_on(&key) else { return };
+            let Some((next, waiter)) = self.lock().pass_on(&key) else {
+                return;
+            };
             // Without the lock: a waiter that is cancelled now drops its slot in this call.
-            let Err(mut unused) = waiter.send(Slot(Some((self.clone(), next.clone())))) else { return };
+            let Err(mut unused) = waiter.send(Slot(Some((self.clone(), next.clone())))) else {
+                return;
+            };
             // A loop instead of `drop`, which would recurse once for each cancelled waiter.
             unused.0 = None;
             key = next;
@@ -76,8 +90,9 @@ impl<K: Clone + Eq + Hash> State<K> {
             Some(busy) if *busy > 1 => *busy -= 1,
             _ => drop(self.busy.remove(key)),
         }
-        let next =
-            self.waiting.pop_where(|key| self.busy.get(key).is_none_or(|busy| *busy < self.per_key))?;
+        let next = self
+            .waiting
+            .pop_where(|key| self.busy.get(key).is_none_or(|busy| *busy < self.per_key))?;
         self.occupy(&next.0);
         Some(next)
     }
@@ -101,7 +116,9 @@ mod tests {
     type Waiter<'a> = Pin<Box<dyn Future<Output = Option<Slot<char>>> + 'a>>;
 
     fn poll(waiter: &mut Waiter<'_>) -> Poll<Option<Slot<char>>> {
-        waiter.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+        waiter
+            .as_mut()
+            .poll(&mut Context::from_waker(Waker::noop()))
     }
 
     fn waiting(slots: &FairSlots<char>, key: char) -> Waiter<'_> {
@@ -111,7 +128,9 @@ mod tests {
     }
 
     fn granted<'a>(waiter: impl Future<Output = Option<Slot<char>>> + 'a) -> Slot<char> {
-        let Poll::Ready(Some(slot)) = poll(&mut (Box::pin(waiter) as Waiter<'a>)) else { panic!("no slot") };
+        let Poll::Ready(Some(slot)) = poll(&mut (Box::pin(waiter) as Waiter<'a>)) else {
+            panic!("no slot")
+        };
         slot
     }
 

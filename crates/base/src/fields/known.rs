@@ -33,7 +33,10 @@ const BY_HASH: [u8; 1 << HASH_BITS] = {
     let (mut numbers, mut number) = ([u8::MAX; 1 << HASH_BITS], 0);
     while number < TEXTS.len() {
         let place = hash(TEXTS[number].as_bytes()) as usize;
-        assert!(numbers[place] == u8::MAX, "two names have the same hash: choose another FACTOR");
+        assert!(
+            numbers[place] == u8::MAX,
+            "two names have the same hash: choose another FACTOR"
+        );
         numbers[place] = number as u8;
         number += 1;
     }
@@ -43,8 +46,15 @@ const BY_HASH: [u8; 1 << HASH_BITS] = {
 /// Ignores case. Inlined, because the compiler computes it for a constant name.
 #[inline(always)]
 pub const fn hash(name: &[u8]) -> u16 {
-    let (Some(first), Some(last)) = (name.first(), name.last()) else { return 0 };
-    let sample = [*first, name[name.len() / 2], name[name.len().saturating_sub(2)], *last];
+    let (Some(first), Some(last)) = (name.first(), name.last()) else {
+        return 0;
+    };
+    let sample = [
+        *first,
+        name[name.len() / 2],
+        name[name.len().saturating_sub(2)],
+        *last,
+    ];
     let key = (u32::from_le_bytes(sample) | 0x2020_2020).wrapping_add(name.len() as u32);
     (key.wrapping_mul(FACTOR) >> (32 - HASH_BITS)) as u16
 }
@@ -67,8 +77,16 @@ pub fn number(token: &[u8], hash: u16) -> Option<u32> {
 #[inline]
 fn are_alike<const N: usize>(token: &[u8], known: &[u8]) -> bool {
     let is_alike = |(a, b): (&[u8; N], &[u8; N])| word(a) | word(&[0x20; N]) == word(b);
-    token.as_chunks().0.iter().zip(known.as_chunks().0).all(is_alike)
-        && token.last_chunk().zip(known.last_chunk()).is_some_and(is_alike)
+    token
+        .as_chunks()
+        .0
+        .iter()
+        .zip(known.as_chunks().0)
+        .all(is_alike)
+        && token
+            .last_chunk()
+            .zip(known.last_chunk())
+            .is_some_and(is_alike)
 }
 
 #[inline]
@@ -89,11 +107,14 @@ mod tests {
     #[test]
     fn a_name_with_one_changed_byte_is_found_only_if_it_differs_in_case() {
         for name in &NAMES {
-            for (place, byte) in (0..name.as_str().len()).flat_map(|at| (b' '..=255).map(move |it| (at, it)))
+            for (place, byte) in
+                (0..name.as_str().len()).flat_map(|at| (b' '..=255).map(move |it| (at, it)))
             {
                 let mut token = name.as_str().as_bytes().to_vec();
                 token[place] = byte;
-                let expected = NAMES.iter().find(|it| token.eq_ignore_ascii_case(it.as_ref()));
+                let expected = NAMES
+                    .iter()
+                    .find(|it| token.eq_ignore_ascii_case(it.as_ref()));
                 assert_eq!(find(&token), expected, "{}", token.escape_ascii());
             }
         }

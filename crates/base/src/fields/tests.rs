@@ -8,14 +8,20 @@ const NAMES: [&str; 5] = ["cookie", "user-agent", "uxer-agent", "uyer-agent", "x
 
 fn parse(head: &[u8]) -> Option<Fields> {
     let mut lines = [httparse::EMPTY_HEADER; 16];
-    let (_, parsed) = httparse::parse_headers(head, &mut lines).ok().filter(|it| it.is_complete())?.unwrap();
+    let (_, parsed) = httparse::parse_headers(head, &mut lines)
+        .ok()
+        .filter(|it| it.is_complete())?
+        .unwrap();
     Fields::parsed(head, parsed)
 }
 
 #[test]
 fn lines_keep_their_order_and_names_lose_their_case() {
     let fields = parse(b"Accept: a\r\nX-Own:\tb c \r\nACCEPT:\r\n\r\n").unwrap();
-    assert_eq!(format!("{fields:?}"), r#"{"accept": "a", "x-own": "b c", "accept": ""}"#);
+    assert_eq!(
+        format!("{fields:?}"),
+        r#"{"accept": "a", "x-own": "b c", "accept": ""}"#
+    );
 }
 
 #[test]
@@ -25,7 +31,11 @@ fn values_have_the_bytes_that_a_header_map_allows() {
         for length in [0, 40] {
             let value = [&b"a".repeat(length + 1)[..], &[byte, b'a']].concat();
             assert_eq!(Value::new(&value).is_some(), is_valid, "{byte}");
-            assert_eq!(parse(&[b"a: ", &value[..], b"\r\n\r\n"].concat()).is_some(), is_valid, "{byte}");
+            assert_eq!(
+                parse(&[b"a: ", &value[..], b"\r\n\r\n"].concat()).is_some(),
+                is_valid,
+                "{byte}"
+            );
         }
     }
 }
@@ -36,13 +46,19 @@ fn replacing_a_value_again_and_again_takes_no_more_memory() {
     for _ in 0..1_000 {
         fields.insert(http::header::COOKIE, Value::new(&value).unwrap());
     }
-    assert!(fields.text.capacity() < 4 * value.len(), "{}", fields.text.capacity());
+    assert!(
+        fields.text.capacity() < 4 * value.len(),
+        "{}",
+        fields.text.capacity()
+    );
 }
 
 #[test]
 fn a_lookup_costs_more_among_names_with_its_hash() {
     let cost = |name| {
-        let fields: Fields = [(HeaderName::from_static(name), HeaderValue::from(1))].into_iter().collect();
+        let fields: Fields = [(HeaderName::from_static(name), HeaderValue::from(1))]
+            .into_iter()
+            .collect();
         fields.lookup_cost(&http::header::USER_AGENT)
     };
     assert!(cost("cookie") == 0 && cost("uxer-agent") > 0);

@@ -21,8 +21,13 @@ impl<'a> Value<'a> {
     pub fn new(bytes: &'a [u8]) -> Option<Self> {
         // Without an early exit, the compiler checks 16 bytes at a time.
         let is_control = |byte: &u8| (*byte < b' ') & (*byte != b'\t') | (*byte == 0x7f);
-        let has_control = bytes.iter().fold(false, |found, byte| found | is_control(byte));
-        (!has_control).then_some(Self { bytes, is_sensitive: false })
+        let has_control = bytes
+            .iter()
+            .fold(false, |found, byte| found | is_control(byte));
+        (!has_control).then_some(Self {
+            bytes,
+            is_sensitive: false,
+        })
     }
 
     #[inline]
@@ -32,7 +37,10 @@ impl<'a> Value<'a> {
 
     #[inline]
     pub fn to_str(self) -> Result<&'a str, NotAscii> {
-        str::from_utf8(self.bytes).ok().filter(|text| text.is_ascii()).ok_or(NotAscii)
+        str::from_utf8(self.bytes)
+            .ok()
+            .filter(|text| text.is_ascii())
+            .ok_or(NotAscii)
     }
 
     #[inline]
@@ -74,7 +82,10 @@ impl AsValue for Value<'_> {
 impl AsValue for HeaderValue {
     #[inline]
     fn as_value(&self) -> Value<'_> {
-        Value { bytes: self.as_bytes(), is_sensitive: self.is_sensitive() }
+        Value {
+            bytes: self.as_bytes(),
+            is_sensitive: self.is_sensitive(),
+        }
     }
 }
 

@@ -18,7 +18,8 @@ pub const PRIVATE_DOMAINS: [&str; 9] = [
 /// Whether `host` is `domain` or a name below it.
 #[inline]
 pub fn is_within(host: &str, domain: &str) -> bool {
-    host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    host.strip_suffix(domain)
+        .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 #[inline]

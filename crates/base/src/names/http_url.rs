@@ -69,7 +69,10 @@ impl HttpUrl {
         if url.len() > MAX_URL {
             return Err(UrlError::TooLong);
         }
-        if !url.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\') {
+        if !url
+            .bytes()
+            .all(|byte| byte.is_ascii_graphic() && byte != b'\\')
+        {
             return Err(UrlError::Characters);
         }
         let (scheme, rest) = url.split_once("://").ok_or(UrlError::Scheme)?;
@@ -85,7 +88,12 @@ impl HttpUrl {
         let (authority, path) = rest.split_at(authority_ends);
         let (host, port) = split_authority(authority)?;
         let port = port.map_or(Ok(if https { 443 } else { 80 }), parse_port)?;
-        Ok(Self { https, host: parse_host(host)?, port, path: parse_path(path)? })
+        Ok(Self {
+            https,
+            host: parse_host(host)?,
+            port,
+            path: parse_path(path)?,
+        })
     }
 
     /// Without brackets, for DNS and TLS.
@@ -99,7 +107,11 @@ impl HttpUrl {
     /// For URLs and the Host header: IPv6 in brackets, no default port.
     pub fn authority(&self) -> String {
         let usual = if self.https { 443 } else { 80 };
-        if self.port == usual { self.bracketed_host() } else { self.host_and_port() }
+        if self.port == usual {
+            self.bracketed_host()
+        } else {
+            self.host_and_port()
+        }
     }
 
     /// For CONNECT, which has no default port.
@@ -116,7 +128,11 @@ impl HttpUrl {
 
     /// URLs with the same origin have the same responder.
     pub fn origin(&self) -> String {
-        format!("{}://{}", if self.https { "https" } else { "http" }, self.authority())
+        format!(
+            "{}://{}",
+            if self.https { "https" } else { "http" },
+            self.authority()
+        )
     }
 }
 
@@ -149,11 +165,17 @@ fn split_authority(authority: &str) -> Result<(&str, Option<&str>), UrlError> {
 fn parse_port(text: &str) -> Result<u16, UrlError> {
     // `u16::from_str` accepts a plus sign.
     let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|port| digits && *port != 0).ok_or(UrlError::PortNumber)
+    text.parse()
+        .ok()
+        .filter(|port| digits && *port != 0)
+        .ok_or(UrlError::PortNumber)
 }
 
 fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
-    if let Some(inner) = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')) {
+    if let Some(inner) = text
+        .strip_prefix('[')
+        .and_then(|text| text.strip_suffix(']'))
+    {
         let address: Ipv6Addr = inner.parse().map_err(|_| UrlError::Host)?;
         return Ok(ResponderHost::Address(address.into()));
     }
@@ -163,7 +185,9 @@ fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
-            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+            && label
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
     };
     if name.len() > 253 || !name.split('.').all(is_label) {
         return Err(UrlError::Host);
@@ -176,7 +200,11 @@ fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
 }
 
 fn parse_path(text: &str) -> Result<String, UrlError> {
-    let path = if text.starts_with('/') { text.to_owned() } else { format!("/{text}") };
+    let path = if text.starts_with('/') {
+        text.to_owned()
+    } else {
+        format!("/{text}")
+    };
     PathAndQuery::try_from(path.as_str()).map_err(|_| UrlError::Path)?;
     Ok(path)
 }
@@ -191,10 +219,19 @@ mod tests {
     fn common_urls_are_accepted() {
         for (url, canonical) in [
             ("http://ocsp.example.com", "http://ocsp.example.com/"),
-            ("HTTP://OCSP.Example.Com./a/b", "http://ocsp.example.com/a/b"),
+            (
+                "HTTP://OCSP.Example.Com./a/b",
+                "http://ocsp.example.com/a/b",
+            ),
             ("https://ocsp.example.com:443/", "https://ocsp.example.com/"),
-            ("http://ocsp.example.com:2560/x?y=1", "http://ocsp.example.com:2560/x?y=1"),
-            ("http://ocsp.example.com?y=1", "http://ocsp.example.com/?y=1"),
+            (
+                "http://ocsp.example.com:2560/x?y=1",
+                "http://ocsp.example.com:2560/x?y=1",
+            ),
+            (
+                "http://ocsp.example.com?y=1",
+                "http://ocsp.example.com/?y=1",
+            ),
             ("http://192.0.2.1:8080", "http://192.0.2.1:8080/"),
             ("http://[2001:db8::1]/o", "http://[2001:db8::1]/o"),
             ("https://[::1]:8443/o", "https://[::1]:8443/o"),
@@ -249,7 +286,10 @@ mod tests {
 
     #[test]
     fn the_operator_may_use_any_port() {
-        assert_eq!(HttpUrl::parse_trusted("https://ca.test:444/").map(|url| url.port), Ok(444));
+        assert_eq!(
+            HttpUrl::parse_trusted("https://ca.test:444/").map(|url| url.port),
+            Ok(444)
+        );
     }
 
     proptest! {

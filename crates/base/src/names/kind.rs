@@ -10,9 +10,15 @@ const NETWORKING: &[&str] = &["networking.k8s.io/v1"];
 /// Both versions have the same fields.
 const ISTIO: &[&str] = &["security.istio.io/v1", "security.istio.io/v1beta1"];
 const GATEWAY: &[&str] = &["gateway.networking.k8s.io/v1"];
-const GATEWAY_OR_ALPHA: &[&str] = &["gateway.networking.k8s.io/v1", "gateway.networking.k8s.io/v1alpha2"];
+const GATEWAY_OR_ALPHA: &[&str] = &[
+    "gateway.networking.k8s.io/v1",
+    "gateway.networking.k8s.io/v1alpha2",
+];
 /// All releases serve v1beta1.
-const GATEWAY_BETA: &[&str] = &["gateway.networking.k8s.io/v1beta1", "gateway.networking.k8s.io/v1"];
+const GATEWAY_BETA: &[&str] = &[
+    "gateway.networking.k8s.io/v1beta1",
+    "gateway.networking.k8s.io/v1",
+];
 
 #[derive(PartialEq)]
 enum Scope {
@@ -113,7 +119,10 @@ with_kinds!(kinds);
 impl Kind {
     /// The kinds that an API server can have.
     pub fn with_api() -> impl Iterator<Item = Self> {
-        Self::ALL.iter().copied().filter(|kind| !kind.api_versions().is_empty())
+        Self::ALL
+            .iter()
+            .copied()
+            .filter(|kind| !kind.api_versions().is_empty())
     }
 
     pub fn routes() -> impl DoubleEndedIterator<Item = Self> {

@@ -19,7 +19,10 @@ pub struct NameParts {
 
 impl ObjectName {
     pub fn new(namespace: impl Into<Arc<str>>, name: impl Into<Arc<str>>) -> Self {
-        Self(Arc::new(NameParts { namespace: namespace.into(), name: name.into() }))
+        Self(Arc::new(NameParts {
+            namespace: namespace.into(),
+            name: name.into(),
+        }))
     }
 }
 
@@ -33,7 +36,10 @@ impl Deref for ObjectName {
 
 impl fmt::Debug for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ObjectName").field("namespace", &self.namespace).field("name", &self.name).finish()
+        f.debug_struct("ObjectName")
+            .field("namespace", &self.namespace)
+            .field("name", &self.name)
+            .finish()
     }
 }
 
@@ -49,7 +55,11 @@ impl fmt::Display for ObjectName {
 
 /// Escapes control characters: names in references are not validated before they are reported.
 fn write_plain(f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
-    if name.contains(char::is_control) { write!(f, "{}", name.escape_debug()) } else { f.write_str(name) }
+    if name.contains(char::is_control) {
+        write!(f, "{}", name.escape_debug())
+    } else {
+        f.write_str(name)
+    }
 }
 
 /// The protocol of a Service port.
@@ -92,7 +102,10 @@ pub fn is_label(text: &str) -> bool {
 pub fn is_subdomain(text: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let part = |part: &str| {
-        !part.is_empty() && part.bytes().all(inner) && !part.starts_with('-') && !part.ends_with('-')
+        !part.is_empty()
+            && part.bytes().all(inner)
+            && !part.starts_with('-')
+            && !part.ends_with('-')
     };
     text.len() <= 253 && text.split('.').all(part)
 }

@@ -57,6 +57,9 @@ mod tests {
             let (first, second) = (shared_name(&name), shared_name(&name));
             assert!(*first == *name && Arc::ptr_eq(&first, &second));
         }
-        assert_eq!(Arc::strong_count(&shared_name(&"a".repeat(MAX_LENGTH + 1))), 1);
+        assert_eq!(
+            Arc::strong_count(&shared_name(&"a".repeat(MAX_LENGTH + 1))),
+            1
+        );
     }
 }

@@ -48,7 +48,9 @@ pub fn is_permitted(address: IpAddr, allowed: &[IpNet]) -> bool {
 
 /// Extracts the IPv4 address from an IPv4-mapped or NAT64 address.
 fn embedded_v4(address: IpAddr) -> IpAddr {
-    let IpAddr::V6(v6) = address else { return address };
+    let IpAddr::V6(v6) = address else {
+        return address;
+    };
     if let Some(v4) = v6.to_ipv4_mapped() {
         return v4.into();
     }
@@ -81,15 +83,23 @@ mod tests {
     use super::*;
 
     fn permitted(address: &str, allowed: &[&str]) -> bool {
-        let allowed: Vec<IpNet> = allowed.iter().map(|network| network.parse().unwrap()).collect();
+        let allowed: Vec<IpNet> = allowed
+            .iter()
+            .map(|network| network.parse().unwrap())
+            .collect();
         is_permitted(address.parse().unwrap(), &allowed)
     }
 
     #[test]
     fn public_addresses_are_permitted() {
-        for address in
-            ["1.1.1.1", "23.45.67.89", "172.32.0.1", "100.128.0.1", "2606:4700::6810:1", "2a00:1450::1"]
-        {
+        for address in [
+            "1.1.1.1",
+            "23.45.67.89",
+            "172.32.0.1",
+            "100.128.0.1",
+            "2606:4700::6810:1",
+            "2a00:1450::1",
+        ] {
             assert!(permitted(address, &[]), "{address}");
         }
     }

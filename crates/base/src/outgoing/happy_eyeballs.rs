@@ -54,5 +54,9 @@ fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
         })
         .collect();
     ranked.sort_unstable();
-    ranked.into_iter().take(MAX_ATTEMPTS).map(|(.., address)| address).collect()
+    ranked
+        .into_iter()
+        .take(MAX_ATTEMPTS)
+        .map(|(.., address)| address)
+        .collect()
 }

@@ -9,28 +9,54 @@ use crate::names::domains::is_within;
 
 /// `127.0.0.1`, and `::1` if the machine has it.
 pub fn loopback_addresses() -> &'static [IpAddr] {
-    static BOTH: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
-    static HAS_IPV6: LazyLock<bool> = LazyLock::new(|| UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok());
+    static BOTH: [IpAddr; 2] = [
+        IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V6(Ipv6Addr::LOCALHOST),
+    ];
+    static HAS_IPV6: LazyLock<bool> =
+        LazyLock::new(|| UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok());
     if *HAS_IPV6 { &BOTH } else { &BOTH[..1] }
 }
 
 pub async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    completed(host, port, tokio::net::lookup_host((host, port)).await.map(Iterator::collect))
+    completed(
+        host,
+        port,
+        tokio::net::lookup_host((host, port))
+            .await
+            .map(Iterator::collect),
+    )
 }
 
 pub fn addresses_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    completed(host, port, (host, port).to_socket_addrs().map(Iterator::collect))
+    completed(
+        host,
+        port,
+        (host, port).to_socket_addrs().map(Iterator::collect),
+    )
 }
 
-fn completed(host: &str, port: u16, found: io::Result<Vec<SocketAddr>>) -> io::Result<Vec<SocketAddr>> {
-    if !is_within(&host.trim_end_matches('.').to_ascii_lowercase(), "localhost") {
+fn completed(
+    host: &str,
+    port: u16,
+    found: io::Result<Vec<SocketAddr>>,
+) -> io::Result<Vec<SocketAddr>> {
+    if !is_within(
+        &host.trim_end_matches('.').to_ascii_lowercase(),
+        "localhost",
+    ) {
         return found;
     }
     let mut found = found.unwrap_or_default();
     // Another address is deliberate, such as that of a container with this name.
-    if found.iter().all(|address| address.ip() == Ipv4Addr::LOCALHOST || address.ip() == Ipv6Addr::LOCALHOST)
+    if found
+        .iter()
+        .all(|address| address.ip() == Ipv4Addr::LOCALHOST || address.ip() == Ipv6Addr::LOCALHOST)
     {
-        for address in loopback_addresses().iter().map(|address| SocketAddr::new(*address, port)) {
+        for address in loopback_addresses()
+            .iter()
+            .map(|address| SocketAddr::new(*address, port))
+        {
             if !found.contains(&address) {
                 found.push(address);
             }
@@ -68,11 +94,26 @@ mod tests {
             let all = completed(host, 80, found.ok_or(io::ErrorKind::NotFound.into())).ok()?;
             Some(all.iter().map(SocketAddr::ip).collect::<Vec<_>>())
         };
-        for (host, found) in [("localhost", Some("127.0.0.1:80")), ("App.LocalHost.", None)] {
-            assert_eq!(complete(host, found).unwrap(), loopback_addresses(), "{host}");
+        for (host, found) in [
+            ("localhost", Some("127.0.0.1:80")),
+            ("App.LocalHost.", None),
+        ] {
+            assert_eq!(
+                complete(host, found).unwrap(),
+                loopback_addresses(),
+                "{host}"
+            );
         }
-        assert_eq!(complete("localhost", Some("[::1]:80")).unwrap()[1], Ipv4Addr::LOCALHOST);
-        assert_eq!(complete("db.localhost", Some("192.0.2.1:80")).unwrap().len(), 1);
+        assert_eq!(
+            complete("localhost", Some("[::1]:80")).unwrap()[1],
+            Ipv4Addr::LOCALHOST
+        );
+        assert_eq!(
+            complete("db.localhost", Some("192.0.2.1:80"))
+                .unwrap()
+                .len(),
+            1
+        );
         assert_eq!(complete("a.test", Some("127.0.0.1:80")).unwrap().len(), 1);
         assert_eq!(complete("notlocalhost", None), None);
     }
@@ -83,7 +124,9 @@ mod tests {
             let server = std::net::TcpListener::bind((*address, 0)).unwrap();
             let server = server.local_addr().unwrap();
             let authority = format!("localhost:{}", server.port());
-            let stream = crate::outgoing::connect_directly(authority.as_str()).await.unwrap();
+            let stream = crate::outgoing::connect_directly(authority.as_str())
+                .await
+                .unwrap();
             assert_eq!(stream.peer_addr().unwrap(), server);
         }
     }

@@ -44,15 +44,25 @@ pub(super) struct Proxy {
 
 impl Proxy {
     pub fn without_credentials(url: &HttpUrl) -> Self {
-        Self { url: url.clone(), authorization: None }
+        Self {
+            url: url.clone(),
+            authorization: None,
+        }
     }
 
     /// `[http://][user[:password]@]host[:port]`, with percent-encoded credentials.
     pub fn parse(text: &str) -> Option<Self> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        let (credentials, host) = rest.rsplit_once('@').map_or((None, rest), |(it, host)| (Some(it), host));
-        let url = HttpUrl::parse_trusted(&format!("{scheme}://{host}")).ok().filter(|url| !url.https)?;
-        Some(Self { url, authorization: credentials.and_then(basic) })
+        let (credentials, host) = rest
+            .rsplit_once('@')
+            .map_or((None, rest), |(it, host)| (Some(it), host));
+        let url = HttpUrl::parse_trusted(&format!("{scheme}://{host}"))
+            .ok()
+            .filter(|url| !url.https)?;
+        Some(Self {
+            url,
+            authorization: credentials.and_then(basic),
+        })
     }
 
     /// Turns a connection to the proxy into one to `target`, which is `host:port` (RFC 9110, section 9.3.6).
@@ -62,11 +72,19 @@ impl Proxy {
             request.extend([b"Proxy-Authorization: ", value.as_bytes(), b"\r\n"].concat());
         }
         request.extend(b"\r\n");
-        stream.write_all(&request).await.map_err(|_| ProxyError::Response)?;
+        stream
+            .write_all(&request)
+            .await
+            .map_err(|_| ProxyError::Response)?;
 
         // In TLS and in HTTP the client sends first, so all bytes belong to the response of the proxy.
         let mut head = Vec::new();
-        while head.len() < MAX_HEAD && stream.read_buf(&mut head).await.is_ok_and(|length| length > 0) {
+        while head.len() < MAX_HEAD
+            && stream
+                .read_buf(&mut head)
+                .await
+                .is_ok_and(|length| length > 0)
+        {
             let mut headers = [httparse::EMPTY_HEADER; 64];
             let mut response = httparse::Response::new(&mut headers);
             match (response.parse(&head), response.code) {
@@ -86,7 +104,8 @@ fn basic(credentials: &str) -> Option<HeaderValue> {
     if !credentials.contains(':') {
         decoded.push(b':');
     }
-    let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(decoded))).ok()?;
+    let mut value =
+        HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(decoded))).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

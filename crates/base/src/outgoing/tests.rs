@@ -13,17 +13,30 @@ fn url(text: &str) -> HttpUrl {
 }
 
 fn variables(set: &[(&str, &str)]) -> Variables {
-    Variables::read(|name| set.iter().find(|(it, _)| *it == name).map(|(_, value)| (*value).to_owned()))
+    Variables::read(|name| {
+        set.iter()
+            .find(|(it, _)| *it == name)
+            .map(|(_, value)| (*value).to_owned())
+    })
 }
 
 /// Resolves every name to `addresses`.
 fn connector(addresses: &[&str], set: &[(&str, &str)]) -> Connector {
-    let addresses: Vec<IpAddr> = addresses.iter().map(|address| address.parse().unwrap()).collect();
+    let addresses: Vec<IpAddr> = addresses
+        .iter()
+        .map(|address| address.parse().unwrap())
+        .collect();
     let resolve: Resolve = Arc::new(move |_, port| {
-        let addresses = addresses.iter().map(|address| SocketAddr::new(*address, port)).collect();
+        let addresses = addresses
+            .iter()
+            .map(|address| SocketAddr::new(*address, port))
+            .collect();
         Box::pin(async move { Ok(addresses) })
     });
-    Connector { resolve, variables: variables(set).into() }
+    Connector {
+        resolve,
+        variables: variables(set).into(),
+    }
 }
 
 /// A proxy that records each request head, sends a fixed response and connects nowhere.
@@ -35,13 +48,18 @@ struct MockProxy {
 impl MockProxy {
     async fn start(response: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let proxy = Self { address: listener.local_addr().unwrap().to_string(), heads: Arc::default() };
+        let proxy = Self {
+            address: listener.local_addr().unwrap().to_string(),
+            heads: Arc::default(),
+        };
         let heads = proxy.heads.clone();
         tokio::spawn(async move {
             loop {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let mut head = Vec::new();
-                while !head.ends_with(b"\r\n\r\n") && stream.read_buf(&mut head).await.unwrap_or(0) > 0 {}
+                while !head.ends_with(b"\r\n\r\n")
+                    && stream.read_buf(&mut head).await.unwrap_or(0) > 0
+                {}
                 heads.lock().unwrap().push(String::from_utf8(head).unwrap());
                 let _ = stream.write_all(response.as_bytes()).await;
             }
@@ -59,7 +77,9 @@ const ESTABLISHED: &str = "HTTP/1.1 200 Connection established\r\n\r\n";
 /// Addresses that differ in their port, which is their position.
 fn numbered(ipv6: u16, ipv4: u16) -> Vec<SocketAddr> {
     let host = |port| if port < ipv6 { "[::1]" } else { "127.0.0.1" };
-    (0..ipv6 + ipv4).map(|port| format!("{}:{port}", host(port)).parse().unwrap()).collect()
+    (0..ipv6 + ipv4)
+        .map(|port| format!("{}:{port}", host(port)).parse().unwrap())
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -67,7 +87,13 @@ async fn the_other_family_is_tried_second_however_many_addresses_are_dead() {
     let started = Mutex::new(Vec::new());
     let attempt = |address: SocketAddr| {
         started.lock().unwrap().push(address.port());
-        async move { if address.is_ipv6() { pending().await } else { Ok::<_, ()>(address.port()) } }
+        async move {
+            if address.is_ipv6() {
+                pending().await
+            } else {
+                Ok::<_, ()>(address.port())
+            }
+        }
     };
     assert_eq!(race(numbered(20, 2), attempt).await, Some(Ok(20)));
     assert_eq!(*started.lock().unwrap(), [0, 20]);
@@ -87,7 +113,9 @@ async fn a_slow_address_wins_if_the_others_fail() {
 
 #[tokio::test(start_paused = true)]
 async fn attempts_are_limited() {
-    let last = race(numbered(0, 100), |address| async move { Err::<(), _>(usize::from(address.port())) });
+    let last = race(numbered(0, 100), |address| async move {
+        Err::<(), _>(usize::from(address.port()))
+    });
     assert_eq!(last.await, Some(Err(MAX_ATTEMPTS - 1)));
 }
 
@@ -95,12 +123,21 @@ async fn attempts_are_limited() {
 fn no_proxy_and_local_names_bypass_the_proxy() {
     let list = "Corp.example, .sub.test,*.star.test  10.0.0.0/8,fd00::1,port.test:8443,[fd00::2]:444,,bad:x";
     let set = variables(&[("https_proxy", "proxy:3128"), ("no_proxy", list)]);
-    let is_proxied = |host| set.proxy_for(&url(&format!("https://{host}/"))).unwrap().is_some();
+    let is_proxied = |host| {
+        set.proxy_for(&url(&format!("https://{host}/")))
+            .unwrap()
+            .is_some()
+    };
     let direct = "corp.example a.corp.example a.sub.test a.star.test 10.1.2.3 [fd00::1] port.test:8443 \
                   [fd00::2]:444 localhost 127.0.0.2 [::1] ca.pki.svc ca.pki.svc.cluster.local";
-    let proxied = "notcorp.example sub.test star.test 192.0.2.1 port.test [fd00::2] bad svc.example";
-    direct.split(' ').for_each(|host| assert!(!is_proxied(host), "{host}"));
-    proxied.split(' ').for_each(|host| assert!(is_proxied(host), "{host}"));
+    let proxied =
+        "notcorp.example sub.test star.test 192.0.2.1 port.test [fd00::2] bad svc.example";
+    direct
+        .split(' ')
+        .for_each(|host| assert!(!is_proxied(host), "{host}"));
+    proxied
+        .split(' ')
+        .for_each(|host| assert!(is_proxied(host), "{host}"));
 
     let all = variables(&[("HTTPS_PROXY", "proxy:3128"), ("NO_PROXY", "*")]);
     assert!(all.proxy_for(&url("https://ca.test/")).unwrap().is_none());
@@ -108,18 +145,43 @@ fn no_proxy_and_local_names_bypass_the_proxy() {
 
 #[test]
 fn each_scheme_has_its_variable() {
-    let set =
-        variables(&[("HTTPS_PROXY", "a:81"), ("https_proxy", "b"), ("HTTP_PROXY", ""), ("http_proxy", "c")]);
-    let proxy = |target| set.proxy_for(&url(target)).unwrap().unwrap().url.to_string();
-    assert_eq!([proxy("https://ca.test"), proxy("http://ca.test")], ["http://a:81/", "http://c/"]);
-    assert!(variables(&[("HTTPS_PROXY", "a")]).proxy_for(&url("http://ca.test")).unwrap().is_none());
+    let set = variables(&[
+        ("HTTPS_PROXY", "a:81"),
+        ("https_proxy", "b"),
+        ("HTTP_PROXY", ""),
+        ("http_proxy", "c"),
+    ]);
+    let proxy = |target| {
+        set.proxy_for(&url(target))
+            .unwrap()
+            .unwrap()
+            .url
+            .to_string()
+    };
+    assert_eq!(
+        [proxy("https://ca.test"), proxy("http://ca.test")],
+        ["http://a:81/", "http://c/"]
+    );
+    assert!(
+        variables(&[("HTTPS_PROXY", "a")])
+            .proxy_for(&url("http://ca.test"))
+            .unwrap()
+            .is_none()
+    );
 }
 
 #[tokio::test]
 async fn an_unsupported_proxy_fails_the_request_and_hides_its_password() {
-    for value in ["socks5://u:hunter2@proxy:1080", "https://u:hunter2@proxy", "http://u:hunter2@"] {
+    for value in [
+        "socks5://u:hunter2@proxy:1080",
+        "https://u:hunter2@proxy",
+        "http://u:hunter2@",
+    ] {
         let connector = connector(&[], &[("HTTPS_PROXY", value)]);
-        let error = connector.connect(&url("https://ca.test/"), Reach::OPERATOR).await.unwrap_err();
+        let error = connector
+            .connect(&url("https://ca.test/"), Reach::OPERATOR)
+            .await
+            .unwrap_err();
         assert_eq!(error, ProxyError::Variable("HTTPS_PROXY").into());
     }
 }
@@ -127,11 +189,23 @@ async fn an_unsupported_proxy_fails_the_request_and_hides_its_password() {
 #[tokio::test]
 async fn https_uses_a_tunnel_and_only_the_proxy_gets_its_credentials() {
     let proxy = MockProxy::start(ESTABLISHED).await;
-    let connector = connector(&[], &[("HTTPS_PROXY", &format!("http://user:p%40ss@{}/", proxy.address))]);
-    let connection = connector.connect(&url("https://ca.test/"), Reach::OPERATOR).await.unwrap();
+    let connector = connector(
+        &[],
+        &[(
+            "HTTPS_PROXY",
+            &format!("http://user:p%40ss@{}/", proxy.address),
+        )],
+    );
+    let connection = connector
+        .connect(&url("https://ca.test/"), Reach::OPERATOR)
+        .await
+        .unwrap();
     let head = "CONNECT ca.test:443 HTTP/1.1\r\nHost: ca.test:443\r\nProxy-Authorization: Basic dXNlcjpwQHNz\r\n\r\n";
     assert_eq!(proxy.heads(), [head]);
-    let request = connection.request(Method::GET, "/directory").body(()).unwrap();
+    let request = connection
+        .request(Method::GET, "/directory")
+        .body(())
+        .unwrap();
     assert_eq!(request.uri(), "/directory");
     assert!(!request.headers().contains_key(PROXY_AUTHORIZATION));
 }
@@ -139,8 +213,14 @@ async fn https_uses_a_tunnel_and_only_the_proxy_gets_its_credentials() {
 #[tokio::test]
 async fn plain_http_is_forwarded_with_the_absolute_url() {
     let proxy = MockProxy::start("").await;
-    let connector = connector(&[], &[("HTTP_PROXY", &format!("user:p%40ss@{}", proxy.address))]);
-    let connection = connector.connect(&url("http://hook.test:81/"), Reach::OPERATOR).await.unwrap();
+    let connector = connector(
+        &[],
+        &[("HTTP_PROXY", &format!("user:p%40ss@{}", proxy.address))],
+    );
+    let connection = connector
+        .connect(&url("http://hook.test:81/"), Reach::OPERATOR)
+        .await
+        .unwrap();
     let request = connection.request(Method::GET, "/a?b").body(()).unwrap();
     assert_eq!(request.uri(), "http://hook.test:81/a?b");
     assert_eq!(request.headers()[PROXY_AUTHORIZATION], "Basic dXNlcjpwQHNz");
@@ -152,19 +232,37 @@ async fn the_proxy_gets_only_the_checked_address_of_a_tenant() {
     let proxy = MockProxy::start(ESTABLISHED).await;
     let set = [("HTTP_PROXY", &*proxy.address)];
     let allowed = ["127.0.0.2/32".parse().unwrap()];
-    let (target, rules) = (url("http://ocsp.test/"), Reach::Tenant { allowed: &allowed, proxy: None });
+    let (target, rules) = (
+        url("http://ocsp.test/"),
+        Reach::Tenant {
+            allowed: &allowed,
+            proxy: None,
+        },
+    );
 
-    let refused = connector(&["127.0.0.3"], &set).connect(&target, rules).await;
+    let refused = connector(&["127.0.0.3"], &set)
+        .connect(&target, rules)
+        .await;
     assert_eq!(refused.unwrap_err(), ConnectError::AddressRefused);
     let unresolved = connector(&[], &set).connect(&target, rules).await;
     assert_eq!(unresolved.unwrap_err(), ProxyError::NameUnchecked.into());
-    let configured =
-        Reach::Tenant { allowed: &allowed, proxy: Some(&url(&format!("http://{}", proxy.address))) };
-    let literal = connector(&[], &[]).connect(&url("https://127.0.0.3/"), configured).await;
+    let configured = Reach::Tenant {
+        allowed: &allowed,
+        proxy: Some(&url(&format!("http://{}", proxy.address))),
+    };
+    let literal = connector(&[], &[])
+        .connect(&url("https://127.0.0.3/"), configured)
+        .await;
     assert_eq!(literal.unwrap_err(), ConnectError::AddressRefused);
 
-    let connection = connector(&["127.0.0.3", "127.0.0.2"], &set).connect(&target, rules).await.unwrap();
-    assert_eq!(proxy.heads(), ["CONNECT 127.0.0.2:80 HTTP/1.1\r\nHost: 127.0.0.2:80\r\n\r\n"]);
+    let connection = connector(&["127.0.0.3", "127.0.0.2"], &set)
+        .connect(&target, rules)
+        .await
+        .unwrap();
+    assert_eq!(
+        proxy.heads(),
+        ["CONNECT 127.0.0.2:80 HTTP/1.1\r\nHost: 127.0.0.2:80\r\n\r\n"]
+    );
     let request = connection.request(Method::GET, "/q").body(()).unwrap();
     assert_eq!(request.uri(), "/q");
     assert_eq!(request.headers()[HOST], "ocsp.test");
@@ -173,16 +271,29 @@ async fn the_proxy_gets_only_the_checked_address_of_a_tenant() {
 #[tokio::test]
 async fn rejected_tunnels_are_explained() {
     let allowed = ["127.0.0.2/32".parse().unwrap()];
-    let tenant = Reach::Tenant { allowed: &allowed, proxy: None };
+    let tenant = Reach::Tenant {
+        allowed: &allowed,
+        proxy: None,
+    };
     for (response, rules, expected) in [
-        ("HTTP/1.1 407 Log in\r\n\r\n", Reach::OPERATOR, ProxyError::Status(407)),
+        (
+            "HTTP/1.1 407 Log in\r\n\r\n",
+            Reach::OPERATOR,
+            ProxyError::Status(407),
+        ),
         ("HTTP/1.1 403 No\r\n\r\n", tenant, ProxyError::AddressTunnel),
         ("what?\r\n\r\n", Reach::OPERATOR, ProxyError::Response),
         ("", Reach::OPERATOR, ProxyError::Response),
     ] {
         let proxy = MockProxy::start(response).await;
         let connector = connector(&["127.0.0.2"], &[("HTTPS_PROXY", &proxy.address)]);
-        assert_eq!(connector.connect(&url("https://ca.test/"), rules).await.unwrap_err(), expected.into());
+        assert_eq!(
+            connector
+                .connect(&url("https://ca.test/"), rules)
+                .await
+                .unwrap_err(),
+            expected.into()
+        );
     }
 }
 

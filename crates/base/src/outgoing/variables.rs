@@ -29,13 +29,17 @@ impl Variables {
                 .find_map(|name| Some((name, variable(name).filter(|it| !it.trim().is_empty())?)))
         };
         let proxy = |names| {
-            first(names).map(|(name, text)| Proxy::parse(text.trim()).ok_or(ProxyError::Variable(name)))
+            first(names)
+                .map(|(name, text)| Proxy::parse(text.trim()).ok_or(ProxyError::Variable(name)))
         };
         let (_, exceptions) = first(["NO_PROXY", "no_proxy"]).unwrap_or_default();
         Self {
             https: proxy(["HTTPS_PROXY", "https_proxy"]),
             http: proxy(["HTTP_PROXY", "http_proxy"]),
-            exceptions: exceptions.split([',', ' ', '\t', '\n']).filter_map(Exception::parse).collect(),
+            exceptions: exceptions
+                .split([',', ' ', '\t', '\n'])
+                .filter_map(Exception::parse)
+                .collect(),
         }
     }
 
@@ -44,11 +48,19 @@ impl Variables {
             ResponderHost::Name(name) => LOCAL_DOMAINS.iter().any(|domain| is_within(name, domain)),
             ResponderHost::Address(address) => address.to_canonical().is_loopback(),
         };
-        if is_local || self.exceptions.iter().any(|exception| exception.covers(url)) {
+        if is_local
+            || self
+                .exceptions
+                .iter()
+                .any(|exception| exception.covers(url))
+        {
             return Ok(None);
         }
         let proxy = if url.https { &self.https } else { &self.http };
-        proxy.as_ref().map(|proxy| proxy.as_ref().map_err(|error| *error)).transpose()
+        proxy
+            .as_ref()
+            .map(|proxy| proxy.as_ref().map_err(|error| *error))
+            .transpose()
     }
 }
 
@@ -70,18 +82,33 @@ enum Hosts {
 
 impl Exception {
     fn parse(entry: &str) -> Option<Self> {
-        let address = || entry.trim_matches(['[', ']']).parse::<IpAddr>().map(IpNet::from);
+        let address = || {
+            entry
+                .trim_matches(['[', ']'])
+                .parse::<IpAddr>()
+                .map(IpNet::from)
+        };
         if let Some(network) = entry.parse().ok().or_else(|| address().ok()) {
-            return Some(Self { hosts: Hosts::Network(network), port: None });
+            return Some(Self {
+                hosts: Hosts::Network(network),
+                port: None,
+            });
         }
         if let Ok(socket) = entry.parse::<SocketAddr>() {
-            return Some(Self { hosts: Hosts::Network(socket.ip().into()), port: Some(socket.port()) });
+            return Some(Self {
+                hosts: Hosts::Network(socket.ip().into()),
+                port: Some(socket.port()),
+            });
         }
         let (name, port) = match entry.split_once(':') {
             Some((name, port)) => (name, Some(port.parse().ok()?)),
             None => (entry, None),
         };
-        let hosts = match name.trim_start_matches('*').trim_end_matches('.').to_ascii_lowercase() {
+        let hosts = match name
+            .trim_start_matches('*')
+            .trim_end_matches('.')
+            .to_ascii_lowercase()
+        {
             _ if name == "*" => Hosts::All,
             name if name.is_empty() => return None,
             name if name.starts_with('.') => Hosts::Suffix(name),
@@ -94,7 +121,9 @@ impl Exception {
         self.port.is_none_or(|port| port == url.port)
             && match (&self.hosts, &url.host) {
                 (Hosts::All, _) => true,
-                (Hosts::Network(network), ResponderHost::Address(address)) => network.contains(address),
+                (Hosts::Network(network), ResponderHost::Address(address)) => {
+                    network.contains(address)
+                }
                 (Hosts::Domain(domain), ResponderHost::Name(name)) => is_within(name, domain),
                 (Hosts::Suffix(suffix), ResponderHost::Name(name)) => name.ends_with(suffix),
                 _ => false,

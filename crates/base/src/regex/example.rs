@@ -31,7 +31,9 @@ fn append(hir: &Hir, min_repetitions: u32, text: &mut String) -> Option<()> {
         HirKind::Class(class) => text.push(member(class)?),
         HirKind::Capture(group) => append(&group.sub, min_repetitions, text)?,
         HirKind::Alternation(all) => append(all.first()?, min_repetitions, text)?,
-        HirKind::Concat(all) => all.iter().try_for_each(|part| append(part, min_repetitions, text))?,
+        HirKind::Concat(all) => all
+            .iter()
+            .try_for_each(|part| append(part, min_repetitions, text))?,
         HirKind::Repetition(repetition) => {
             let (start, count) = (text.len(), repetition.min.max(min_repetitions) as usize);
             if count > 0 {
@@ -48,10 +50,19 @@ fn append(hir: &Hir, min_repetitions: u32, text: &mut String) -> Option<()> {
 /// Prefers characters that are unlikely to complete a word.
 fn member(class: &Class) -> Option<char> {
     let contains = |byte: &u8| match class {
-        Class::Bytes(class) => class.iter().any(|it| (it.start()..=it.end()).contains(byte)),
-        Class::Unicode(class) => class.iter().any(|it| (it.start()..=it.end()).contains(&char::from(*byte))),
+        Class::Bytes(class) => class
+            .iter()
+            .any(|it| (it.start()..=it.end()).contains(byte)),
+        Class::Unicode(class) => class
+            .iter()
+            .any(|it| (it.start()..=it.end()).contains(&char::from(*byte))),
     };
-    (*b"q0").into_iter().chain(b'a'..=b'z').chain(b'!'..=b'~').find(contains).map(char::from)
+    (*b"q0")
+        .into_iter()
+        .chain(b'a'..=b'z')
+        .chain(b'!'..=b'~')
+        .find(contains)
+        .map(char::from)
 }
 
 #[cfg(test)]

@@ -78,9 +78,19 @@ impl Automaton {
     fn new(regex: &BoundedRegex, nfa: &NFA, text: &[u8]) -> Option<Self> {
         // Includes the start state.
         may_build(regex, 2, text)?;
-        let config = DFA::config().cache_capacity(MAX_SIZE).skip_cache_capacity_check(true);
-        let dfa = DFA::builder().configure(config).build_from_nfa(nfa.clone()).ok()?;
-        Some(Self { regex: regex.clone(), cache: dfa.create_cache(), dfa, ends: HashSet::default() })
+        let config = DFA::config()
+            .cache_capacity(MAX_SIZE)
+            .skip_cache_capacity_check(true);
+        let dfa = DFA::builder()
+            .configure(config)
+            .build_from_nfa(nfa.clone())
+            .ok()?;
+        Some(Self {
+            regex: regex.clone(),
+            cache: dfa.create_cache(),
+            dfa,
+            ends: HashSet::default(),
+        })
     }
 
     /// Includes the expression, which may have no other owner left.
@@ -89,7 +99,12 @@ impl Automaton {
     }
 
     fn search(&mut self, text: &[u8], rest: &mut std::slice::Iter<'_, u8>) -> Option<bool> {
-        let Self { regex, dfa, cache, ends } = self;
+        let Self {
+            regex,
+            dfa,
+            cache,
+            ends,
+        } = self;
         let mut state = dfa.start_state_forward(cache, &Input::new(text)).ok()?;
         while !state.is_tagged() {
             let Some(&byte) = rest.next() else {

@@ -27,14 +27,19 @@ pub(super) struct LookAheads {
 }
 
 /// `None` if there are none.
-pub(super) fn split(text: &str, options: Options, bounds: Bounds) -> Result<Option<LookAheads>, RegexError> {
+pub(super) fn split(
+    text: &str,
+    options: Options,
+    bounds: Bounds,
+) -> Result<Option<LookAheads>, RegexError> {
     let unsupported = |why: &str| RegexError::Syntax(why.into());
     if brackets(text).any(|(_, rest)| rest.starts_with("(?<=") || rest.starts_with("(?<!")) {
         return Err(unsupported("look-around is supported only as look-ahead"));
     }
     let (mut marked, mut all, mut copied) = (String::new(), Vec::new(), 0);
     let mut brackets = brackets(text);
-    while let Some((start, _)) = brackets.find(|(_, rest)| rest.starts_with("(?=") || rest.starts_with("(?!"))
+    while let Some((start, _)) =
+        brackets.find(|(_, rest)| rest.starts_with("(?=") || rest.starts_with("(?!"))
     {
         let mut depth = 1;
         let (end, _) = brackets
@@ -43,17 +48,29 @@ pub(super) fn split(text: &str, options: Options, bounds: Bounds) -> Result<Opti
                 depth == 0
             })
             .ok_or_else(|| unsupported("unclosed group"))?;
-        let (text_of_mark, mark) =
-            MARKS.get(all.len()).ok_or_else(|| unsupported("it has more than 4 look-aheads"))?;
+        let (text_of_mark, mark) = MARKS
+            .get(all.len())
+            .ok_or_else(|| unsupported("it has more than 4 look-aheads"))?;
         let is_negated = text[start..].starts_with("(?!");
-        let inner = Options { ignores_case: options.ignores_case, ..Options::default() };
+        let inner = Options {
+            ignores_case: options.ignores_case,
+            ..Options::default()
+        };
         let regex = BoundedRegex::with(&text[start + 3..end], inner, bounds)?;
         if !is_negated && regex.group_count() > 0 {
             return Err(unsupported("a group in (?=…) cannot capture: write (?:…)"));
         }
         // Empty groups keep the numbers of the later ones.
-        marked += &format!("{}(?:{text_of_mark}{})", &text[copied..start], "()".repeat(regex.group_count()));
-        all.push(LookAhead { mark: *mark, is_negated, regex });
+        marked += &format!(
+            "{}(?:{text_of_mark}{})",
+            &text[copied..start],
+            "()".repeat(regex.group_count())
+        );
+        all.push(LookAhead {
+            mark: *mark,
+            is_negated,
+            regex,
+        });
         copied = end + 1;
     }
     if all.is_empty() {
@@ -61,13 +78,20 @@ pub(super) fn split(text: &str, options: Options, bounds: Bounds) -> Result<Opti
     }
     // Flags would not reach the look-aheads, and the others would pass for marks.
     let has_flags = self::brackets(text).any(|(_, rest)| {
-        let kind = rest.strip_prefix("(?").filter(|kind| !(options.ignores_case && kind.starts_with("i)")));
+        let kind = rest
+            .strip_prefix("(?")
+            .filter(|kind| !(options.ignores_case && kind.starts_with("i)")));
         kind.is_some_and(|kind| !kind.starts_with([':', '=', '!', '<', 'P']))
     });
     if has_flags || [r"\b{", r"\<", r"\>"].iter().any(|it| text.contains(it)) {
-        return Err(unsupported("look-ahead is not supported together with flags, \\< or \\>"));
+        return Err(unsupported(
+            "look-ahead is not supported together with flags, \\< or \\>",
+        ));
     }
-    Ok(Some(LookAheads { marked: (marked + &text[copied..]).into(), all }))
+    Ok(Some(LookAheads {
+        marked: (marked + &text[copied..]).into(),
+        all,
+    }))
 }
 
 /// The position of each `(` and `)` that is neither escaped nor in a class, with the text from there.
@@ -101,7 +125,10 @@ mod tests {
     fn parse(text: &str) -> Result<BoundedRegex, RegexError> {
         BoundedRegex::with_look_ahead(
             text,
-            Options { ignores_case: true, extent: Extent::Start },
+            Options {
+                ignores_case: true,
+                extent: Extent::Start,
+            },
             Bounds::USUAL,
         )
     }
@@ -134,7 +161,15 @@ mod tests {
     #[test]
     fn refuses_what_it_would_read_differently() {
         assert!(parse(&"(?!a)".repeat(4)).is_ok());
-        for text in [&"(?!a)".repeat(5), "(?!(?!a))", "(?=(a))", "(?<!a)", "(?!a", "(?-i)(?!a)", r"\<(?!a)"] {
+        for text in [
+            &"(?!a)".repeat(5),
+            "(?!(?!a))",
+            "(?=(a))",
+            "(?<!a)",
+            "(?!a",
+            "(?-i)(?!a)",
+            r"\<(?!a)",
+        ] {
             assert!(parse(text).is_err(), "{text}");
         }
     }
@@ -142,7 +177,9 @@ mod tests {
     #[test]
     fn quadratic_work_ends_with_the_allowance() {
         let regex = parse("/((?!.*x).)*$").unwrap();
-        let search = |length| work::bounded(|| regex.is_match(format!("/{}", "a".repeat(length)).as_bytes()));
+        let search = |length| {
+            work::bounded(|| regex.is_match(format!("/{}", "a".repeat(length)).as_bytes()))
+        };
         assert_eq!((search(200), search(8000)), (Some(true), None));
     }
 

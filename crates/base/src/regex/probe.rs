@@ -11,7 +11,9 @@ const CASE: u8 = 0x20;
 impl Probe {
     pub fn new(literal: &[u8]) -> Option<Self> {
         let last = u16::try_from(literal.len().checked_sub(1)?).ok()?;
-        Some(Self([0, last / 3, last - last / 3, last].map(|at| (at, literal[usize::from(at)] | CASE))))
+        Some(Self(
+            [0, last / 3, last - last / 3, last].map(|at| (at, literal[usize::from(at)] | CASE)),
+        ))
     }
 
     /// `false` only if `text` does not contain the literal, or the allowance is exhausted.
@@ -19,7 +21,9 @@ impl Probe {
         if !work::spend(text.len() / 4) {
             return false;
         }
-        let [a, b, c, d] = self.0.map(|(at, _)| text.get(usize::from(at)..).unwrap_or_default());
+        let [a, b, c, d] = self
+            .0
+            .map(|(at, _)| text.get(usize::from(at)..).unwrap_or_default());
         let [w, x, y, z] = self.0.map(|(_, byte)| byte);
         // Without an early exit, the loop is vectorized and takes the same time for any text.
         let bytes = a.iter().zip(b).zip(c).zip(d);

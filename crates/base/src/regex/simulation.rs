@@ -54,7 +54,11 @@ pub(super) fn search(
     slots: &mut [u32],
     limit: usize,
 ) -> Option<bool> {
-    let search = Search { nfa, look_aheads, text };
+    let search = Search {
+        nfa,
+        look_aheads,
+        text,
+    };
     SCRATCH.with_borrow_mut(|scratch| scratch.run(search, nfa.start_unanchored(), 0, slots, limit))
 }
 
@@ -71,9 +75,14 @@ impl Search<'_> {
             return self.nfa.look_matcher().matches(look, self.text, at);
         };
         let found = ahead.regex.automaton().and_then(|nfa| {
-            let search = Search { nfa, look_aheads: &[], text: self.text };
-            INNER_SCRATCH
-                .with_borrow_mut(|scratch| scratch.run(search, nfa.start_anchored(), at, &mut [], usize::MAX))
+            let search = Search {
+                nfa,
+                look_aheads: &[],
+                text: self.text,
+            };
+            INNER_SCRATCH.with_borrow_mut(|scratch| {
+                scratch.run(search, nfa.start_anchored(), at, &mut [], usize::MAX)
+            })
         });
         found.is_some_and(|found| found != ahead.is_negated)
     }
@@ -116,10 +125,22 @@ impl Scratch {
     }
 
     /// Moves all threads over the byte at `at`. Returns whether one has a match before it, which ends those after it.
-    fn advance(&mut self, search: Search<'_>, at: usize, found: &mut [u32], cost: &mut usize) -> bool {
+    fn advance(
+        &mut self,
+        search: Search<'_>,
+        at: usize,
+        found: &mut [u32],
+        cost: &mut usize,
+    ) -> bool {
         let Search { nfa, text, .. } = search;
         std::mem::swap(&mut self.current, &mut self.next);
-        let Self { current, next, visited, round, stack } = self;
+        let Self {
+            current,
+            next,
+            visited,
+            round,
+            stack,
+        } = self;
         next.clear();
         stack.clear();
         *round += 1;
@@ -136,14 +157,20 @@ impl Scratch {
                 let mut consumed = None;
                 match nfa.state(id) {
                     State::ByteRange { trans } => {
-                        consumed = byte.filter(|byte| trans.matches_byte(*byte)).map(|_| trans.next);
+                        consumed = byte
+                            .filter(|byte| trans.matches_byte(*byte))
+                            .map(|_| trans.next);
                     }
                     State::Sparse(ranges) => {
                         *cost += ranges.transitions.len();
                         consumed = byte.and_then(|byte| ranges.matches_byte(byte));
                     }
-                    State::Dense(table) => consumed = byte.and_then(|byte| table.matches_byte(byte)),
-                    State::Look { look, next } => following = search.holds(*look, at).then_some(*next),
+                    State::Dense(table) => {
+                        consumed = byte.and_then(|byte| table.matches_byte(byte))
+                    }
+                    State::Look { look, next } => {
+                        following = search.holds(*look, at).then_some(*next)
+                    }
                     State::Union { alternates } => {
                         stack.extend(alternates.iter().rev().map(|id| Task::Visit(*id)))
                     }
@@ -154,7 +181,10 @@ impl Scratch {
                     State::Capture { next, slot, .. } => {
                         if let Some(position) = slots.get_mut(slot.as_usize()) {
                             *cost += STATE_COST;
-                            stack.push(Task::Restore { slot: slot.as_usize(), position: *position });
+                            stack.push(Task::Restore {
+                                slot: slot.as_usize(),
+                                position: *position,
+                            });
                             *position = at as u32;
                         }
                         following = Some(*next);

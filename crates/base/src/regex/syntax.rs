@@ -21,11 +21,23 @@ const STATE_SIZE: usize = 32;
 const EDGE_SIZE: usize = 8;
 
 pub(super) fn parse(text: &str, options: Options) -> Result<Hir, RegexError> {
-    let ast = Parser::new().parse(text).map_err(|error| invalid(error.kind()))?;
-    ast::visit(&ast, QuickToTranslate { nesting_left: MAX_AVERAGE_DEPTH * text.len() + FREE_NESTING })?;
-    let mut translator =
-        TranslatorBuilder::new().unicode(false).utf8(false).case_insensitive(options.ignores_case).build();
-    let hir = translator.translate(text, &ast).map_err(|error| invalid(error.kind()))?;
+    let ast = Parser::new()
+        .parse(text)
+        .map_err(|error| invalid(error.kind()))?;
+    ast::visit(
+        &ast,
+        QuickToTranslate {
+            nesting_left: MAX_AVERAGE_DEPTH * text.len() + FREE_NESTING,
+        },
+    )?;
+    let mut translator = TranslatorBuilder::new()
+        .unicode(false)
+        .utf8(false)
+        .case_insensitive(options.ignores_case)
+        .build();
+    let hir = translator
+        .translate(text, &ast)
+        .map_err(|error| invalid(error.kind()))?;
     // Not in the text, where a `)` could end the group around it.
     Ok(match options.extent {
         Extent::Anywhere => hir,
@@ -55,7 +67,9 @@ impl ast::Visitor for QuickToTranslate {
         let flags = match ast {
             Ast::Flags(set) => Some(&set.flags),
             Ast::Group(group) => {
-                let left = self.nesting_left.checked_sub(group.span.end.offset - group.span.start.offset);
+                let left = self
+                    .nesting_left
+                    .checked_sub(group.span.end.offset - group.span.start.offset);
                 self.nesting_left = left.ok_or(RegexError::TooDeep(MAX_AVERAGE_DEPTH))?;
                 group.flags()
             }
@@ -74,7 +88,12 @@ pub(super) fn size(hir: &Hir) -> usize {
 }
 
 fn size_of_states(hir: &Hir) -> usize {
-    let sum = |parts: &[Hir]| parts.iter().map(size_of_states).fold(0, usize::saturating_add);
+    let sum = |parts: &[Hir]| {
+        parts
+            .iter()
+            .map(size_of_states)
+            .fold(0, usize::saturating_add)
+    };
     let branch = |edges: usize| STATE_SIZE + EDGE_SIZE * (edges + 1);
     match hir.kind() {
         HirKind::Empty | HirKind::Look(_) => STATE_SIZE,
@@ -110,16 +129,22 @@ fn push_literals(hir: &Hir, complete: &mut Vec<String>, current: &mut String) {
         HirKind::Empty | HirKind::Look(_) => return,
         HirKind::Capture(group) => return push_literals(&group.sub, complete, current),
         HirKind::Concat(parts) => {
-            return parts.iter().for_each(|part| push_literals(part, complete, current));
+            return parts
+                .iter()
+                .for_each(|part| push_literals(part, complete, current));
         }
-        HirKind::Literal(literal) => str::from_utf8(&literal.0).ok().map(|text| current.push_str(text)),
+        HirKind::Literal(literal) => str::from_utf8(&literal.0)
+            .ok()
+            .map(|text| current.push_str(text)),
         HirKind::Class(Class::Bytes(class)) => {
             let mut bytes = class.iter().flat_map(|range| range.start()..=range.end());
             let first = bytes.next().filter(u8::is_ascii);
             let letter = first.filter(|first| bytes.all(|byte| byte.eq_ignore_ascii_case(first)));
             letter.map(|letter| current.push(letter.to_ascii_lowercase().into()))
         }
-        HirKind::Class(Class::Unicode(_)) | HirKind::Repetition(_) | HirKind::Alternation(_) => None,
+        HirKind::Class(Class::Unicode(_)) | HirKind::Repetition(_) | HirKind::Alternation(_) => {
+            None
+        }
     };
     if pushed.is_none() {
         complete.push(std::mem::take(current));

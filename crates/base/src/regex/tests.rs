@@ -10,7 +10,9 @@ fn regex(text: &str) -> BoundedRegex {
 
 fn random_text(length: usize) -> Vec<u8> {
     let mut random = fastrand::Rng::with_seed(1);
-    (0..length).map(|_| if random.bool() { b'a' } else { b'b' }).collect()
+    (0..length)
+        .map(|_| if random.bool() { b'a' } else { b'b' })
+        .collect()
 }
 
 fn expression() -> impl Strategy<Value = String> {
@@ -57,12 +59,22 @@ proptest! {
 
 #[test]
 fn limits_are_checked_without_an_automaton_and_are_named() {
-    let refused = |text: &str| BoundedRegex::new(text, Bounds::USUAL).unwrap_err().to_string();
+    let refused = |text: &str| {
+        BoundedRegex::new(text, Bounds::USUAL)
+            .unwrap_err()
+            .to_string()
+    };
     assert!(refused(&"a".repeat(4097)).contains("limit of 4096 bytes"));
-    for large in ["a{1000}{1000}", "((a{4000000000}){4000000000}){4000000000}", "(a|){100000}"] {
+    for large in [
+        "a{1000}{1000}",
+        "((a{4000000000}){4000000000}){4000000000}",
+        "(a|){100000}",
+    ] {
         assert!(refused(large).contains("limit of 1024 KiB"), "{large}");
     }
-    assert!(refused(&format!("{}a{}", "(".repeat(65), ")".repeat(65))).contains("limit of 6 levels"));
+    assert!(
+        refused(&format!("{}a{}", "(".repeat(65), ")".repeat(65))).contains("limit of 6 levels")
+    );
     assert!(refused(r"(?u)\w").contains("Unicode") && refused("(?iu:.)").contains("Unicode"));
     assert!(!regex("[a-z]{4000}").is_compiled());
 }
@@ -79,8 +91,13 @@ fn a_costly_search_exhausts_the_allowance() {
 
 #[test]
 fn the_longest_list_of_crawlers_stays_far_from_the_allowance() {
-    let list: Vec<_> = (0..220).map(|number| format!(".*Crawler{number}Bot.*")).collect();
-    let options = Options { ignores_case: true, extent: Extent::Whole };
+    let list: Vec<_> = (0..220)
+        .map(|number| format!(".*Crawler{number}Bot.*"))
+        .collect();
+    let options = Options {
+        ignores_case: true,
+        extent: Extent::Whole,
+    };
     let list = BoundedRegex::with(&list.join("|"), options, Bounds::USUAL).unwrap();
     let browser = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
     let spent = |text: &str, expected| {
@@ -101,7 +118,9 @@ fn the_states_of_all_expressions_have_one_limit() {
     let text = random_text(1000);
     let sizes: Vec<_> = (0..60)
         .map(|number| {
-            assert!(!regex(&format!("a.{{14}}(?:!{number}|cdefghijklmnopqrstuvwxyz)")).is_match(&text));
+            assert!(
+                !regex(&format!("a.{{14}}(?:!{number}|cdefghijklmnopqrstuvwxyz)")).is_match(&text)
+            );
             lazy_dfa::size()
         })
         .collect();
@@ -111,11 +130,23 @@ fn the_states_of_all_expressions_have_one_limit() {
 
 #[test]
 fn thousands_of_separate_crawlers_stay_far_from_the_allowance() {
-    let options = Options { ignores_case: true, ..Options::default() };
-    let crawler =
-        |number| BoundedRegex::with(&format!(r"\bCrawler{number}\b"), options, Bounds::USUAL).unwrap();
-    let (crawlers, mut allowance) = ((0..2000).map(crawler).collect::<Vec<_>>(), Allowance::default());
-    let browser = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) ".repeat(10);
-    assert!(!allowance.meter(|| crawlers.iter().any(|crawler| crawler.is_match(browser.as_bytes()))));
+    let options = Options {
+        ignores_case: true,
+        ..Options::default()
+    };
+    let crawler = |number| {
+        BoundedRegex::with(&format!(r"\bCrawler{number}\b"), options, Bounds::USUAL).unwrap()
+    };
+    let (crawlers, mut allowance) = (
+        (0..2000).map(crawler).collect::<Vec<_>>(),
+        Allowance::default(),
+    );
+    let browser =
+        "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) ".repeat(10);
+    assert!(!allowance.meter(|| {
+        crawlers
+            .iter()
+            .any(|crawler| crawler.is_match(browser.as_bytes()))
+    }));
     assert!(LIMIT - allowance.left() < LIMIT / 8);
 }

@@ -20,6 +20,9 @@ impl Trigrams {
     /// `false` only if the text of `self` lacks a part of the texts of `other`.
     #[inline]
     pub fn includes(&self, other: &Self) -> bool {
-        self.0.iter().zip(other.0).all(|(own, other)| own & other == other)
+        self.0
+            .iter()
+            .zip(other.0)
+            .all(|(own, other)| own & other == other)
     }
 }

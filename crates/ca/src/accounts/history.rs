@@ -31,8 +31,14 @@ impl History {
     pub fn record(&mut self, accounts: &BTreeMap<Account, SecretState>) -> Causes {
         let before = self.0.len();
         self.0.retain(|account| accounts.contains_key(account));
-        let mut causes = Causes { account_deleted: before - self.0.len(), ..Causes::default() };
-        for (account, state) in accounts.iter().filter(|(_, state)| **state != SecretState::Missing) {
+        let mut causes = Causes {
+            account_deleted: before - self.0.len(),
+            ..Causes::default()
+        };
+        for (account, state) in accounts
+            .iter()
+            .filter(|(_, state)| **state != SecretState::Missing)
+        {
             let is_first = self.0.insert(account.clone());
             match state {
                 SecretState::Created if is_first => causes.account_created += 1,

@@ -22,7 +22,9 @@ use crate::store::{Account, Namespace, RawSecret};
 /// | other | the CA's own namespace | yes |
 /// | other | other | no |
 pub fn managed(namespace: Option<&Namespace>, options: &AccountOptions) -> bool {
-    let Some(namespace) = namespace else { return options.enable_by_default };
+    let Some(namespace) = namespace else {
+        return options.enable_by_default;
+    };
     let label = |name: &str| namespace.metadata.labels.get(name).map(String::as_str);
     match (label("ca.istio.io/override"), label(ENVIRONMENT_LABEL)) {
         (Some("true"), _) => true,
@@ -47,17 +49,25 @@ pub fn plan(
     let (account, existing) = match (account, existing) {
         (_, Some(secret)) if secret.kind != SECRET_TYPE => return RenewalAction::Unmanaged,
         (None, Some(_)) => return RenewalAction::Delete,
-        (Some(_), None) if managed && !terminating => return RenewalAction::Issue(IssueReason::Missing),
+        (Some(_), None) if managed && !terminating => {
+            return RenewalAction::Issue(IssueReason::Missing);
+        }
         (_, None) => return RenewalAction::Keep { until: None },
         (Some(account), Some(secret)) => (account, secret),
     };
-    let stored =
-        StoredChain::read(existing.bytes(CERT_CHAIN), existing.bytes(KEY), existing.bytes(ROOT_CERT));
-    let is_replaced =
-        |owner: &Account| !owner.uid.is_empty() && !account.uid.is_empty() && owner.uid != account.uid;
+    let stored = StoredChain::read(
+        existing.bytes(CERT_CHAIN),
+        existing.bytes(KEY),
+        existing.bytes(ROOT_CERT),
+    );
+    let is_replaced = |owner: &Account| {
+        !owner.uid.is_empty() && !account.uid.is_empty() && owner.uid != account.uid
+    };
     let usable = match stored {
         None => Err(IssueReason::Unusable),
-        Some(_) if existing.owner.as_ref().is_some_and(is_replaced) => Err(IssueReason::AccountReplaced),
+        Some(_) if existing.owner.as_ref().is_some_and(is_replaced) => {
+            Err(IssueReason::AccountReplaced)
+        }
         Some(stored) => Ok(stored),
     };
     let wanted = match usable {
@@ -87,7 +97,8 @@ fn belongs_to_another_ca(
     authority: &Authority,
     options: &AccountOptions,
 ) -> bool {
-    let environment = namespace.and_then(|namespace| namespace.metadata.labels.get(ENVIRONMENT_LABEL));
+    let environment =
+        namespace.and_then(|namespace| namespace.metadata.labels.get(ENVIRONMENT_LABEL));
     let roots = RootBundle::from_pem_lossy(secret.bytes(ROOT_CERT));
     environment.is_some_and(|environment| *environment != options.storage_namespace)
         || !roots.iter().any(|root| authority.roots().has_key_of(root))
@@ -109,11 +120,21 @@ pub(super) fn inherited_names(
     }
 }
 
-fn has_names(leaf: &Certificate, name: &ObjectName, secret: &RawSecret, options: &AccountOptions) -> bool {
-    let Ok(id) = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name) else { return false };
+fn has_names(
+    leaf: &Certificate,
+    name: &ObjectName,
+    secret: &RawSecret,
+    options: &AccountOptions,
+) -> bool {
+    let Ok(id) = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name) else {
+        return false;
+    };
     let configured = options.dns_names.of(&name.namespace, &name.name);
     leaf.uris == [id.to_string()]
         && configured.iter().all(|name| leaf.dns_names.contains(name))
         && (!options.prune_dns_names || leaf.dns_names.iter().all(|name| configured.contains(name)))
-        && secret.annotations.get(ACCOUNT_ANNOTATION).is_some_and(|account| **account == *name.name)
+        && secret
+            .annotations
+            .get(ACCOUNT_ANNOTATION)
+            .is_some_and(|account| **account == *name.name)
 }

@@ -13,8 +13,8 @@ use time::OffsetDateTime;
 use super::history::SecretState;
 use super::plan::inherited_names;
 use super::{
-    ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE, account_name, plan,
-    secret_name,
+    ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE, account_name,
+    plan, secret_name,
 };
 use crate::authority::{Authority, IssueError};
 use crate::csr::PublicKey;
@@ -73,12 +73,21 @@ pub async fn reconcile_all<S: CaStore>(
 ) -> Result<ReconcileSummary, StoreError> {
     let Accounts { list, complete } = store.accounts().await?;
     let accounts = by_name(list, |account| account.name.clone());
-    let namespaces = by_name(store.namespaces().await?, |namespace| namespace.name().to_owned());
-    let secrets = by_name(store.secrets(SECRET_TYPE).await?, |secret| secret.name.clone());
-    let names: BTreeSet<ObjectName> =
-        accounts.keys().cloned().chain(secrets.keys().filter_map(account_name)).collect();
+    let namespaces = by_name(store.namespaces().await?, |namespace| {
+        namespace.name().to_owned()
+    });
+    let secrets = by_name(store.secrets(SECRET_TYPE).await?, |secret| {
+        secret.name.clone()
+    });
+    let names: BTreeSet<ObjectName> = accounts
+        .keys()
+        .cloned()
+        .chain(secrets.keys().filter_map(account_name))
+        .collect();
     let writer = Writer::new(&options.storage_namespace, authority);
-    let writer = SecretWriter::new(store, writer, ROOT_CERT, |secret| secret.kind == SECRET_TYPE);
+    let writer = SecretWriter::new(store, writer, ROOT_CERT, |secret| {
+        secret.kind == SECRET_TYPE
+    });
     let one = async |name: ObjectName| {
         let namespace = namespaces.get(&*name.namespace);
         let existing = secrets.get(&secret_name(&name));
@@ -89,18 +98,24 @@ pub async fn reconcile_all<S: CaStore>(
             Claim::Open | Claim::Pending => writer.ownership(existing, namespace),
         };
         let action = match plan(&name, account, namespace, existing, authority, options, now) {
-            RenewalAction::Delete if account.is_none() && !complete => RenewalAction::Keep { until: None },
+            RenewalAction::Delete if account.is_none() && !complete => {
+                RenewalAction::Keep { until: None }
+            }
             action => action.restricted(ownership),
         };
         if *claim == Claim::Pending && matches!(action, RenewalAction::Issue(_)) {
             return (name, action, Ok(ReconcileOutcome::Deferred));
         }
         let issue = || issue(&name, account, existing, authority, options, now);
-        let outcome = writer.apply(&secret_name(&name), existing, &action, issue).await;
+        let outcome = writer
+            .apply(&secret_name(&name), existing, &action, issue)
+            .await;
         (name, action, outcome)
     };
     let names: Vec<_> = in_turns(names, |name| name.namespace.clone()).collect();
-    let mut outcomes = stream::iter(names).map(one).buffer_unordered(MAX_CONCURRENT_WRITES);
+    let mut outcomes = stream::iter(names)
+        .map(one)
+        .buffer_unordered(MAX_CONCURRENT_WRITES);
     let mut done = ReconcileSummary::default();
     while let Some((name, action, outcome)) = outcomes.next().await {
         if let Some(account) = accounts.get(&name) {
@@ -135,7 +150,10 @@ fn issue(
     now: OffsetDateTime,
 ) -> Result<RawSecret, SecretError> {
     let id = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name)?;
-    let names = WorkloadNames::new(id, options.dns_names.of(&name.namespace, &name.name).to_vec())?;
+    let names = WorkloadNames::new(
+        id,
+        options.dns_names.of(&name.namespace, &name.name).to_vec(),
+    )?;
     let previous = existing.filter(|_| !options.prune_dns_names);
     let inherited = previous.map(|secret| inherited_names(name, secret, authority, now));
     authority.can_issue(now)?;
@@ -153,10 +171,20 @@ fn issue(
         Err(error) if error.is_about_names() => sign(names)?,
         other => other?,
     };
-    let mut secret = existing.cloned().unwrap_or_else(|| RawSecret::new(secret_name(name), SECRET_TYPE));
-    secret.annotations.insert(ACCOUNT_ANNOTATION.to_owned(), name.name.to_string());
-    secret.data.insert(CERT_CHAIN.to_owned(), authority.chain_pem(&issued.leaf).into());
-    let key = key.to_pkcs1_pem().filter(|_| options.pkcs1).unwrap_or_else(|| key.to_pem());
+    let mut secret = existing
+        .cloned()
+        .unwrap_or_else(|| RawSecret::new(secret_name(name), SECRET_TYPE));
+    secret
+        .annotations
+        .insert(ACCOUNT_ANNOTATION.to_owned(), name.name.to_string());
+    secret.data.insert(
+        CERT_CHAIN.to_owned(),
+        authority.chain_pem(&issued.leaf).into(),
+    );
+    let key = key
+        .to_pkcs1_pem()
+        .filter(|_| options.pkcs1)
+        .unwrap_or_else(|| key.to_pem());
     secret.data.insert(KEY.to_owned(), key.as_bytes().into());
     // An owner reference without a UID would make the garbage collector delete the Secret.
     secret.owner = account.filter(|account| !account.uid.is_empty()).cloned();
@@ -178,7 +206,9 @@ impl ReconcileSummary {
         match (action, outcome) {
             (_, Err(error)) => self.failed.push((name, error)),
             (_, Ok(ReconcileOutcome::Deferred)) => self.deferred += 1,
-            (RenewalAction::Issue(IssueReason::Missing), Ok(ReconcileOutcome::Done)) => self.created += 1,
+            (RenewalAction::Issue(IssueReason::Missing), Ok(ReconcileOutcome::Done)) => {
+                self.created += 1
+            }
             (RenewalAction::Issue(_), Ok(ReconcileOutcome::Done)) => self.refreshed += 1,
             (RenewalAction::UpdateRoots, Ok(ReconcileOutcome::Done)) => self.roots_updated += 1,
             (RenewalAction::Delete, Ok(ReconcileOutcome::Done)) => self.deleted += 1,
@@ -186,7 +216,9 @@ impl ReconcileSummary {
                 self.next = Some(self.next.map_or(until, |next| next.min(until)));
             }
             (
-                RenewalAction::Keep { until: None } | RenewalAction::Unmanaged | RenewalAction::Contested(_),
+                RenewalAction::Keep { until: None }
+                | RenewalAction::Unmanaged
+                | RenewalAction::Contested(_),
                 Ok(ReconcileOutcome::Done),
             ) => {}
         }

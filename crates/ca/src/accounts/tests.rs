@@ -28,15 +28,31 @@ impl Fixture {
             contents.accounts = vec![account("shop", "web")];
         }
         let authority = self_signed(&store).await.authority;
-        Self { store, authority, options: AccountOptions::default() }
+        Self {
+            store,
+            authority,
+            options: AccountOptions::default(),
+        }
     }
 
     async fn pass(&self, now: OffsetDateTime) -> ReconcileSummary {
-        reconcile_all(&self.store, &self.authority, &self.options, &Default::default(), now).await.unwrap()
+        reconcile_all(
+            &self.store,
+            &self.authority,
+            &self.options,
+            &Default::default(),
+            now,
+        )
+        .await
+        .unwrap()
     }
 
     fn secret(&self) -> Option<RawSecret> {
-        self.store.contents().secrets.get(&ObjectName::new("shop", "istio.web")).cloned()
+        self.store
+            .contents()
+            .secrets
+            .get(&ObjectName::new("shop", "istio.web"))
+            .cloned()
     }
 
     fn leaf(&self) -> Certificate {
@@ -45,7 +61,10 @@ impl Fixture {
 
     fn set(&self, key: &str, text: &str) {
         let mut contents = self.store.contents();
-        let secret = contents.secrets.get_mut(&ObjectName::new("shop", "istio.web")).unwrap();
+        let secret = contents
+            .secrets
+            .get_mut(&ObjectName::new("shop", "istio.web"))
+            .unwrap();
         secret.data.insert(key.to_owned(), SecretBytes::from(text));
     }
 
@@ -53,7 +72,15 @@ impl Fixture {
         let name = ObjectName::new("shop", "web");
         let account = account("shop", "web");
         let secret = self.secret();
-        plan(&name, Some(&account), None, secret.as_ref(), &self.authority, &self.options, now)
+        plan(
+            &name,
+            Some(&account),
+            None,
+            secret.as_ref(),
+            &self.authority,
+            &self.options,
+            now,
+        )
     }
 }
 
@@ -64,7 +91,10 @@ async fn an_account_gets_its_secret() {
     let secret = fixture.secret().unwrap();
     assert_eq!(secret.kind, "istio.io/key-and-cert");
     assert_eq!(secret.annotations["istio.io/service-account.name"], "web");
-    assert_eq!(secret.data.keys().collect::<Vec<_>>(), ["cert-chain.pem", "key.pem", "root-cert.pem"]);
+    assert_eq!(
+        secret.data.keys().collect::<Vec<_>>(),
+        ["cert-chain.pem", "key.pem", "root-cert.pem"]
+    );
     assert_eq!(secret.owner, Some(account("shop", "web")));
     let leaf = fixture.leaf();
     assert_eq!(leaf.uris, ["spiffe://cluster.local/ns/shop/sa/web"]);
@@ -73,7 +103,10 @@ async fn an_account_gets_its_secret() {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     assert_eq!(openssl_verify(&text(chain), &text(roots), NOW), Ok(()));
     let roots = RootBundle::from_pem(roots).unwrap();
-    assert_eq!(verify(leaf.der(), &[], &roots, Purpose::Server, NOW), Ok(()));
+    assert_eq!(
+        verify(leaf.der(), &[], &roots, Purpose::Server, NOW),
+        Ok(())
+    );
 }
 
 #[tokio::test]
@@ -84,40 +117,87 @@ async fn an_unchanged_state_causes_no_writes_and_reports_the_next_renewal() {
     let done = fixture.pass(NOW + hours(1)).await;
     assert_eq!(fixture.store.contents().writes, writes);
     let next = done.next.unwrap();
-    assert!(next > NOW + time::Duration::days(39) && next < NOW + time::Duration::days(46), "{next}");
+    assert!(
+        next > NOW + time::Duration::days(39) && next < NOW + time::Duration::days(46),
+        "{next}"
+    );
 }
 
 #[tokio::test]
 async fn ca_14_secrets_follow_their_accounts() {
     let fixture = Fixture::new().await;
     fixture.pass(NOW).await;
-    fixture.store.contents().secrets.remove(&ObjectName::new("shop", "istio.web"));
-    assert_eq!(fixture.pass(NOW).await.created, 1, "a deleted Secret is re-created while its account exists");
+    fixture
+        .store
+        .contents()
+        .secrets
+        .remove(&ObjectName::new("shop", "istio.web"));
+    assert_eq!(
+        fixture.pass(NOW).await.created,
+        1,
+        "a deleted Secret is re-created while its account exists"
+    );
     fixture.store.contents().accounts.clear();
     assert_eq!(fixture.pass(NOW).await.deleted, 1);
     assert!(fixture.secret().is_none());
-    assert_eq!(fixture.pass(NOW).await, ReconcileSummary::default(), "it is not re-created");
+    assert_eq!(
+        fixture.pass(NOW).await,
+        ReconcileSummary::default(),
+        "it is not re-created"
+    );
 }
 
 #[test]
 fn ca_15_namespace_labels_decide_which_accounts_are_managed() {
-    let options = |enable_by_default| AccountOptions { enable_by_default, ..AccountOptions::default() };
+    let options = |enable_by_default| AccountOptions {
+        enable_by_default,
+        ..AccountOptions::default()
+    };
     let (yes, no) = (true, false);
     for (labels, by_default, otherwise) in [
         (&[("ca.istio.io/override", "true")][..], yes, yes),
-        (&[("ca.istio.io/override", "true"), ("ca.istio.io/env", "other")], yes, yes),
+        (
+            &[
+                ("ca.istio.io/override", "true"),
+                ("ca.istio.io/env", "other"),
+            ],
+            yes,
+            yes,
+        ),
         (&[("ca.istio.io/override", "false")], no, no),
-        (&[("ca.istio.io/override", "false"), ("ca.istio.io/env", "istio-system")], no, no),
+        (
+            &[
+                ("ca.istio.io/override", "false"),
+                ("ca.istio.io/env", "istio-system"),
+            ],
+            no,
+            no,
+        ),
         (&[], yes, no),
         (&[("ca.istio.io/override", "maybe")], yes, no),
         (&[("ca.istio.io/env", "istio-system")], yes, yes),
-        (&[("ca.istio.io/override", ""), ("ca.istio.io/env", "istio-system")], yes, yes),
+        (
+            &[
+                ("ca.istio.io/override", ""),
+                ("ca.istio.io/env", "istio-system"),
+            ],
+            yes,
+            yes,
+        ),
         (&[("ca.istio.io/env", "other")], no, no),
         (&[("ca.istio.io/env", "")], no, no),
     ] {
         let namespace = namespace("shop", labels);
-        assert_eq!(managed(Some(&namespace), &options(true)), by_default, "{labels:?}");
-        assert_eq!(managed(Some(&namespace), &options(false)), otherwise, "{labels:?}");
+        assert_eq!(
+            managed(Some(&namespace), &options(true)),
+            by_default,
+            "{labels:?}"
+        );
+        assert_eq!(
+            managed(Some(&namespace), &options(false)),
+            otherwise,
+            "{labels:?}"
+        );
     }
     assert!(managed(None, &options(true)) && !managed(None, &options(false)));
 }
@@ -126,13 +206,31 @@ fn ca_15_namespace_labels_decide_which_accounts_are_managed() {
 async fn ca_16_secrets_of_an_opted_out_namespace_are_deleted_when_renewal_is_due() {
     let fixture = Fixture::new().await;
     fixture.pass(NOW).await;
-    fixture.store.contents().namespaces = vec![namespace("shop", &[("ca.istio.io/override", "false")])];
-    assert_eq!(fixture.pass(NOW + hours(1)).await.deleted, 0, "not before renewal is due");
-    assert_eq!(fixture.pass(NOW + time::Duration::days(46)).await.deleted, 1);
-    assert!(fixture.secret().is_none(), "the Secret itself, under its own name");
-    assert_eq!(fixture.pass(NOW + time::Duration::days(46)).await.created, 0);
+    fixture.store.contents().namespaces =
+        vec![namespace("shop", &[("ca.istio.io/override", "false")])];
+    assert_eq!(
+        fixture.pass(NOW + hours(1)).await.deleted,
+        0,
+        "not before renewal is due"
+    );
+    assert_eq!(
+        fixture.pass(NOW + time::Duration::days(46)).await.deleted,
+        1
+    );
+    assert!(
+        fixture.secret().is_none(),
+        "the Secret itself, under its own name"
+    );
+    assert_eq!(
+        fixture.pass(NOW + time::Duration::days(46)).await.created,
+        0
+    );
     fixture.store.contents().namespaces = vec![namespace("shop", &[])];
-    assert_eq!(fixture.pass(NOW + time::Duration::days(46)).await.created, 1, "opted in again");
+    assert_eq!(
+        fixture.pass(NOW + time::Duration::days(46)).await.created,
+        1,
+        "opted in again"
+    );
 }
 
 #[tokio::test]
@@ -140,7 +238,11 @@ async fn renewal_starts_with_the_grace_period() {
     let lifetime = |fixture: &mut Fixture, lifetime, ratio, min_grace| {
         fixture.options = AccountOptions {
             lifetime,
-            grace: GracePeriod { ratio, minimum: min_grace, jitter: 0.0 },
+            grace: GracePeriod {
+                ratio,
+                minimum: min_grace,
+                jitter: 0.0,
+            },
             ..fixture.options.clone()
         };
     };
@@ -149,7 +251,10 @@ async fn renewal_starts_with_the_grace_period() {
     let mut fixture = Fixture::new().await;
     lifetime(&mut fixture, 90 * 24 * HOUR, 0.5, 10 * HOUR / 60);
     fixture.pass(NOW).await;
-    assert!(matches!(fixture.action(days(44)), RenewalAction::Keep { .. }));
+    assert!(matches!(
+        fixture.action(days(44)),
+        RenewalAction::Keep { .. }
+    ));
     assert_eq!(fixture.action(days(45)), due);
     assert_eq!(fixture.action(days(91)), due, "an expired certificate");
     lifetime(&mut fixture, 90 * 24 * HOUR, 1.0, Duration::ZERO);
@@ -170,7 +275,10 @@ async fn a_renewal_replaces_key_and_certificate() {
     let fixture = Fixture::new().await;
     fixture.pass(NOW).await;
     let before = (fixture.leaf(), fixture.secret().unwrap());
-    assert_eq!(fixture.pass(NOW + time::Duration::days(60)).await.refreshed, 1);
+    assert_eq!(
+        fixture.pass(NOW + time::Duration::days(60)).await.refreshed,
+        1
+    );
     let after = (fixture.leaf(), fixture.secret().unwrap());
     assert_ne!(before.0.serial, after.0.serial);
     assert_ne!(before.1.bytes(KEY), after.1.bytes(KEY));
@@ -179,7 +287,8 @@ async fn a_renewal_replaces_key_and_certificate() {
 #[tokio::test]
 async fn jitter_spreads_renewals_of_certificates_issued_together() {
     let mut fixture = Fixture::new().await;
-    fixture.store.contents().accounts = (0..80).map(|i| account("shop", &format!("a{i}"))).collect();
+    fixture.store.contents().accounts =
+        (0..80).map(|i| account("shop", &format!("a{i}"))).collect();
     fixture.options.grace.jitter = 0.1;
     fixture.pass(NOW).await;
     let at = |day: i64| NOW + time::Duration::days(day);
@@ -205,13 +314,20 @@ async fn a_renewed_root_updates_the_bundle_and_keeps_the_key() {
     let mut fixture = Fixture::new().await;
     fixture.pass(NOW).await;
     let before = fixture.secret().unwrap();
-    fixture.authority = rotate(&fixture.store, &RootOptions::default(), NOW).await.unwrap().authority;
+    fixture.authority = rotate(&fixture.store, &RootOptions::default(), NOW)
+        .await
+        .unwrap()
+        .authority;
     let done = fixture.pass(NOW).await;
     assert_eq!((done.roots_updated, done.refreshed), (1, 0));
     let after = fixture.secret().unwrap();
     assert_eq!(before.bytes(KEY), after.bytes(KEY));
     assert_eq!(before.bytes(CERT_CHAIN), after.bytes(CERT_CHAIN));
-    assert!(RootBundle::from_pem(after.bytes(ROOT_CERT)).unwrap().same_as(fixture.authority.roots()));
+    assert!(
+        RootBundle::from_pem(after.bytes(ROOT_CERT))
+            .unwrap()
+            .same_as(fixture.authority.roots())
+    );
 }
 
 #[tokio::test]
@@ -220,11 +336,22 @@ async fn a_new_signing_key_replaces_the_certificate() {
     let mut fixture = Fixture::new().await;
     fixture.pass(NOW).await;
     fixture.authority = self_signed(&MemoryStore::default()).await.authority;
-    fixture.store.contents().secrets.retain(|_, secret| secret.kind == SECRET_TYPE);
-    assert_eq!(fixture.action(NOW), RenewalAction::Issue(IssueReason::SignerChanged));
+    fixture
+        .store
+        .contents()
+        .secrets
+        .retain(|_, secret| secret.kind == SECRET_TYPE);
+    assert_eq!(
+        fixture.action(NOW),
+        RenewalAction::Issue(IssueReason::SignerChanged)
+    );
     assert_eq!(fixture.pass(NOW).await.refreshed, 1);
     let secret = fixture.secret().unwrap();
-    assert!(RootBundle::from_pem(secret.bytes(ROOT_CERT)).unwrap().same_as(fixture.authority.roots()));
+    assert!(
+        RootBundle::from_pem(secret.bytes(ROOT_CERT))
+            .unwrap()
+            .same_as(fixture.authority.roots())
+    );
 }
 
 #[tokio::test]
@@ -253,7 +380,10 @@ async fn dns_names_are_configured_per_account() {
     let mut fixture = Fixture::new().await;
     fixture.pass(NOW).await;
     fixture.options.dns_names = CustomDnsNames::parse("web.shop:web.example").0;
-    assert_eq!(fixture.action(NOW), RenewalAction::Issue(IssueReason::NamesChanged));
+    assert_eq!(
+        fixture.action(NOW),
+        RenewalAction::Issue(IssueReason::NamesChanged)
+    );
     fixture.pass(NOW).await;
     assert_eq!(fixture.leaf().dns_names, ["web.example"]);
 }
@@ -262,26 +392,48 @@ async fn dns_names_are_configured_per_account() {
 async fn an_unmanaged_secret_is_left_unchanged_and_other_accounts_are_processed() {
     let fixture = Fixture::new().await;
     let foreign = RawSecret::new(ObjectName::new("shop", "istio.web"), "Opaque");
-    crate::store::CaStore::write_secret(&fixture.store, &foreign).await.unwrap();
-    fixture.store.contents().accounts.push(account("shop", "db"));
+    crate::store::CaStore::write_secret(&fixture.store, &foreign)
+        .await
+        .unwrap();
+    fixture
+        .store
+        .contents()
+        .accounts
+        .push(account("shop", "db"));
     // `secrets()` lists managed types only, so the conflict is found by the write.
     let done = fixture.pass(NOW).await;
     assert_eq!(fixture.secret().unwrap().kind, "Opaque");
-    assert!(fixture.store.contents().secrets.contains_key(&ObjectName::new("shop", "istio.db")));
+    assert!(
+        fixture
+            .store
+            .contents()
+            .secrets
+            .contains_key(&ObjectName::new("shop", "istio.db"))
+    );
     assert_eq!((done.created, done.failed.len()), (1, 1));
 }
 
 #[tokio::test]
 async fn an_invalid_account_name_does_not_affect_other_accounts() {
     let fixture = Fixture::new().await;
-    fixture.store.contents().accounts.push(account("shop", "a,b"));
+    fixture
+        .store
+        .contents()
+        .accounts
+        .push(account("shop", "a,b"));
     let done = fixture.pass(NOW).await;
     assert_eq!((done.created, done.failed.len()), (1, 1));
 }
 
 #[test]
 fn grace_ratios_outside_0_to_1_are_rejected() {
-    let with = |grace_ratio| GracePeriod { ratio: grace_ratio, ..GracePeriod::default() }.check();
+    let with = |grace_ratio| {
+        GracePeriod {
+            ratio: grace_ratio,
+            ..GracePeriod::default()
+        }
+        .check()
+    };
     assert_eq!(with(0.0), Ok(()));
     assert_eq!(with(1.0), Ok(()));
     assert!(with(1.01).is_err() && with(-0.1).is_err() && with(f64::NAN).is_err());
@@ -313,12 +465,28 @@ async fn a_valid_certificate_keeps_its_names_until_they_are_pruned() {
 #[tokio::test]
 async fn names_are_not_inherited_from_another_ca_or_another_account() {
     let mut fixture = with_unconfigured_name().await;
-    let copy = RawSecret { name: ObjectName::new("shop", "istio.db"), ..fixture.secret().unwrap() };
-    fixture.store.contents().accounts.push(account("shop", "db"));
-    fixture.store.contents().secrets.insert(copy.name.clone(), copy.clone());
+    let copy = RawSecret {
+        name: ObjectName::new("shop", "istio.db"),
+        ..fixture.secret().unwrap()
+    };
+    fixture
+        .store
+        .contents()
+        .accounts
+        .push(account("shop", "db"));
+    fixture
+        .store
+        .contents()
+        .secrets
+        .insert(copy.name.clone(), copy.clone());
     assert_eq!(fixture.pass(NOW).await.refreshed, 1);
     let reissued = fixture.store.contents().secrets[&copy.name].clone();
-    assert!(Certificate::first_from_pem(reissued.bytes(CERT_CHAIN)).unwrap().dns_names.is_empty());
+    assert!(
+        Certificate::first_from_pem(reissued.bytes(CERT_CHAIN))
+            .unwrap()
+            .dns_names
+            .is_empty()
+    );
 
     fixture.authority = Fixture::new().await.authority;
     fixture.pass(NOW).await;
@@ -343,16 +511,32 @@ async fn a_short_lived_certificate_is_renewed_once_a_minute() {
     let mut fixture = Fixture::new().await;
     fixture.options.lifetime = HOUR / 12;
     fixture.pass(NOW).await;
-    assert!(fixture.pass(NOW + time::Duration::seconds(59)).await.is_unchanged());
-    assert_eq!(fixture.pass(NOW + time::Duration::MINUTE).await.refreshed, 1);
+    assert!(
+        fixture
+            .pass(NOW + time::Duration::seconds(59))
+            .await
+            .is_unchanged()
+    );
+    assert_eq!(
+        fixture.pass(NOW + time::Duration::MINUTE).await.refreshed,
+        1
+    );
 }
 
 #[tokio::test]
 async fn a_namespace_with_many_accounts_does_not_delay_another() {
     let mut fixture = Fixture::new().await;
     fixture.options.key = crate::key::KeyAlgorithm::EcdsaP256;
-    fixture.store.contents().accounts.extend((0..250).map(|number| account("many", &format!("a{number}"))));
+    fixture
+        .store
+        .contents()
+        .accounts
+        .extend((0..250).map(|number| account("many", &format!("a{number}"))));
     let first = fixture.pass(NOW).await;
-    assert!(fixture.secret().is_some() && first.deferred > 0, "{} deferred", first.deferred);
+    assert!(
+        fixture.secret().is_some() && first.deferred > 0,
+        "{} deferred",
+        first.deferred
+    );
     assert_eq!(first.created + fixture.pass(NOW).await.created, 251);
 }

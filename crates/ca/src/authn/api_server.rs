@@ -20,7 +20,10 @@ pub struct ApiServer {
 
 impl ApiServer {
     pub fn new(api: Api, cluster: &str) -> Self {
-        Self { api, cluster: cluster.to_owned() }
+        Self {
+            api,
+            cluster: cluster.to_owned(),
+        }
     }
 }
 
@@ -34,7 +37,10 @@ impl TokenReview for ApiServer {
         Box::pin(async move {
             if !cluster.is_empty() && cluster != self.cluster {
                 let known = vec![self.cluster.clone()];
-                return Err(ReviewError::UnknownCluster { cluster: cluster.to_owned(), known });
+                return Err(ReviewError::UnknownCluster {
+                    cluster: cluster.to_owned(),
+                    known,
+                });
             }
             let unavailable = |why: String| ReviewError::Unavailable(why);
             let review = json!({
@@ -42,7 +48,10 @@ impl TokenReview for ApiServer {
                 "spec": { "token": token, "audiences": audiences },
             });
             let review = Zeroizing::new(review.to_string());
-            let answer = self.api.write(Method::POST, PATH, "application/json", review).await;
+            let answer = self
+                .api
+                .write(Method::POST, PATH, "application/json", review)
+                .await;
             let answer = answer.map_err(|error| unavailable(error.to_string()))?;
             // The response repeats the token, so the parser's error must not be logged.
             let answer: Answer = serde_json::from_slice(&answer)
@@ -86,10 +95,31 @@ struct Extra {
 
 impl From<Status> for ReviewStatus {
     fn from(status: Status) -> Self {
-        let Status { authenticated, error, audiences, user: User { username, groups, extra } } = status;
-        let pod = extra.pod_name.into_iter().next().zip(extra.pod_uid.into_iter().next());
+        let Status {
+            authenticated,
+            error,
+            audiences,
+            user:
+                User {
+                    username,
+                    groups,
+                    extra,
+                },
+        } = status;
+        let pod = extra
+            .pod_name
+            .into_iter()
+            .next()
+            .zip(extra.pod_uid.into_iter().next());
         let pod = pod.map(|(name, uid)| CallerPod { name, uid });
-        Self { authenticated, error, username, groups, audiences, pod }
+        Self {
+            authenticated,
+            error,
+            username,
+            groups,
+            audiences,
+            pod,
+        }
     }
 }
 
@@ -117,7 +147,13 @@ mod tests {
         .unwrap();
         let status = ReviewStatus::from(answer.status);
         assert!(status.authenticated && status.error.is_empty());
-        assert_eq!(status.pod, Some(CallerPod { name: "web-1".to_owned(), uid: "p".to_owned() }));
+        assert_eq!(
+            status.pod,
+            Some(CallerPod {
+                name: "web-1".to_owned(),
+                uid: "p".to_owned()
+            })
+        );
         assert_eq!(status.audiences, ["istio-ca"]);
         assert_eq!(status.username, "system:serviceaccount:shop:web");
     }

@@ -18,10 +18,28 @@ const DEADLINE: Deadline<'_> = Deadline::Total(Duration::from_secs(10));
 
 /// `url` must have the scheme https.
 pub async fn get(url: &Uri, roots: Option<&RootBundle>) -> Result<Bytes, FetchError> {
-    let url = HttpUrl::parse_trusted(&url.to_string()).ok().filter(|url| url.https).ok_or(FetchError::Url)?;
-    let ders: Vec<_> = roots.into_iter().flat_map(RootBundle::iter).map(|root| root.der().clone()).collect();
-    let trusted = if roots.is_some() { Roots::Bundle(&ders) } else { Roots::Default };
+    let url = HttpUrl::parse_trusted(&url.to_string())
+        .ok()
+        .filter(|url| url.https)
+        .ok_or(FetchError::Url)?;
+    let ders: Vec<_> = roots
+        .into_iter()
+        .flat_map(RootBundle::iter)
+        .map(|root| root.der().clone())
+        .collect();
+    let trusted = if roots.is_some() {
+        Roots::Bundle(&ders)
+    } else {
+        Roots::Default
+    };
     let roots = &ClientTls::verified(trusted).map_err(|error| FetchError::Tls(error.into()))?;
     let call = Call::new(Method::GET, url).header(ACCEPT, "application/json");
-    Fetch { reach: Reach::OPERATOR, roots, deadline: DEADLINE, max_body: MAX_BODY }.body(call).await
+    Fetch {
+        reach: Reach::OPERATOR,
+        roots,
+        deadline: DEADLINE,
+        max_body: MAX_BODY,
+    }
+    .body(call)
+    .await
 }

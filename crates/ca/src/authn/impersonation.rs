@@ -27,7 +27,11 @@ impl Pods {
         for pod in pods {
             if !pod.failed && !pod.node.is_empty() {
                 let namespace = pod.metadata.name.namespace.to_string();
-                index.running.insert((pod.node.to_string(), namespace, pod.service_account.clone()));
+                index.running.insert((
+                    pod.node.to_string(),
+                    namespace,
+                    pod.service_account.clone(),
+                ));
             }
             index.by_name.insert(pod.metadata.name.clone(), pod);
         }
@@ -71,7 +75,10 @@ pub struct Impersonation {
 impl Impersonation {
     /// Parses `NAMESPACE/ACCOUNT,…`.
     pub fn parse_trusted(list: &str) -> Result<BTreeSet<(String, String)>, String> {
-        let entries = list.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let entries = list
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty());
         entries
             .map(|entry| match entry.split_once('/') {
                 Some((namespace, account))
@@ -79,7 +86,9 @@ impl Impersonation {
                 {
                     Ok((namespace.to_owned(), account.to_owned()))
                 }
-                _ => Err(format!("trusted node account {entry:?}: expected NAMESPACE/ACCOUNT")),
+                _ => Err(format!(
+                    "trusted node account {entry:?}: expected NAMESPACE/ACCOUNT"
+                )),
             })
             .collect()
     }
@@ -100,7 +109,10 @@ impl Impersonation {
             known: self.clusters.keys().cloned().collect(),
         };
         let pods = self.clusters.get(cluster).ok_or_else(unknown_cluster)?;
-        let account = (caller.id.namespace().to_owned(), caller.id.service_account().to_owned());
+        let account = (
+            caller.id.namespace().to_owned(),
+            caller.id.service_account().to_owned(),
+        );
         if !self.trusted.contains(&account) {
             return Err(E::NotTrusted(caller.id.clone()));
         }
@@ -109,12 +121,18 @@ impl Impersonation {
             return Err(E::TrustDomain(requested.trust_domain().to_owned()));
         }
         let node = node_of(caller, pods)?;
-        let instance =
-            (node.to_owned(), requested.namespace().to_owned(), requested.service_account().to_owned());
+        let instance = (
+            node.to_owned(),
+            requested.namespace().to_owned(),
+            requested.service_account().to_owned(),
+        );
         if pods.running.contains(&instance) {
             Ok(requested)
         } else {
-            Err(E::NotOnNode { requested, node: node.to_owned() })
+            Err(E::NotOnNode {
+                requested,
+                node: node.to_owned(),
+            })
         }
     }
 }

@@ -63,7 +63,10 @@ pub struct FetchedKeys(Arc<Mutex<BTreeMap<String, String>>>);
 
 impl FetchedKeys {
     pub fn all(&self) -> BTreeMap<String, String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Accepts the result of [`all`](Self::all), for example from another process.
@@ -72,12 +75,19 @@ impl FetchedKeys {
     }
 
     fn get(&self, url: &Uri) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&url.to_string()).cloned()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&url.to_string())
+            .cloned()
     }
 
     fn set(&self, url: &Uri, keys: &[u8]) {
         let keys = String::from_utf8_lossy(keys).into_owned();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(url.to_string(), keys);
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(url.to_string(), keys);
     }
 }
 
@@ -123,8 +133,17 @@ impl Issuers {
         roots: Option<RootBundle>,
         fetched: FetchedKeys,
     ) -> Result<Self, KeysError> {
-        let entries = issuers.into_iter().map(|options| IssuerState::new(options, &fetched)).collect();
-        let mut this = Self { audiences, roots, entries, fetched, unknown_key: Arc::default() };
+        let entries = issuers
+            .into_iter()
+            .map(|options| IssuerState::new(options, &fetched))
+            .collect();
+        let mut this = Self {
+            audiences,
+            roots,
+            entries,
+            fetched,
+            unknown_key: Arc::default(),
+        };
         for (entry, outcome) in this.refresh_all().await {
             match (&entry.options.keys, outcome) {
                 (KeySource::File(_), Err(error)) => return Err(error),
@@ -147,7 +166,10 @@ impl Issuers {
 
     /// Issuers without keys are left out.
     pub fn current(&self) -> Vec<JwtIssuer> {
-        let known = self.entries.iter().filter_map(|entry| Some((entry, entry.keys.clone()?)));
+        let known = self
+            .entries
+            .iter()
+            .filter_map(|entry| Some((entry, entry.keys.clone()?)));
         known
             .map(|(entry, keys)| JwtIssuer {
                 issuer: entry.options.issuer.clone(),
@@ -187,7 +209,9 @@ impl Issuers {
     fn schedule_early_fetch(&mut self) {
         let now = Instant::now();
         for entry in &mut self.entries {
-            entry.next_fetch = entry.next_fetch.min(now.max(entry.last_fetch + RETRY_DELAY));
+            entry.next_fetch = entry
+                .next_fetch
+                .min(now.max(entry.last_fetch + RETRY_DELAY));
         }
     }
 
@@ -219,8 +243,13 @@ impl IssuerState {
             KeySource::File(_) => None,
             KeySource::Url(url) => fetched.get(url),
         };
-        let mut entry =
-            Self { options, keys: None, last_content: Vec::new(), last_fetch: now, next_fetch: now };
+        let mut entry = Self {
+            options,
+            keys: None,
+            last_content: Vec::new(),
+            last_fetch: now,
+            next_fetch: now,
+        };
         if let Some(known) = known {
             // Possibly written by another version: then there are no keys until the first fetch.
             let _ = entry.take(known.as_bytes());
@@ -230,9 +259,14 @@ impl IssuerState {
 
     fn read(&mut self, path: &Path) -> Result<bool, KeysError> {
         let path_text = || path.display().to_string();
-        let bytes = text::read(path)
-            .map_err(|error| KeysError::File { path: path_text(), reason: error.to_string() })?;
-        self.take(&bytes).map_err(|reason| KeysError::FileKeys { path: path_text(), reason })
+        let bytes = text::read(path).map_err(|error| KeysError::File {
+            path: path_text(),
+            reason: error.to_string(),
+        })?;
+        self.take(&bytes).map_err(|reason| KeysError::FileKeys {
+            path: path_text(),
+            reason,
+        })
     }
 
     async fn fetch(
@@ -244,10 +278,15 @@ impl IssuerState {
         self.last_fetch = Instant::now();
         self.next_fetch = self.last_fetch + RETRY_DELAY;
         let fetched = https::get(url, roots).await;
-        let bytes = fetched
-            .map_err(|reason| KeysError::Fetch { url: url.to_string(), reason: reason.to_string() })?;
+        let bytes = fetched.map_err(|reason| KeysError::Fetch {
+            url: url.to_string(),
+            reason: reason.to_string(),
+        })?;
         let changed = self.take(&bytes);
-        let changed = changed.map_err(|reason| KeysError::FetchedKeys { url: url.to_string(), reason })?;
+        let changed = changed.map_err(|reason| KeysError::FetchedKeys {
+            url: url.to_string(),
+            reason,
+        })?;
         self.next_fetch = self.last_fetch + REFRESH_INTERVAL;
         known.set(url, &self.last_content);
         Ok(changed)

@@ -37,19 +37,41 @@ pub struct JwtIssuer {
 
 impl JwtIssuer {
     /// Verifies the signature and the claims.
-    pub fn verify(&self, token: &str, trust_domain: &str, now: OffsetDateTime) -> Result<Caller, JwtError> {
+    pub fn verify(
+        &self,
+        token: &str,
+        trust_domain: &str,
+        now: OffsetDateTime,
+    ) -> Result<Caller, JwtError> {
         let token = Token::parse(token)?;
-        let audiences = Audiences::OneOf(self.audiences.iter().map(|it| it.as_str().into()).collect());
-        let claims =
-            token.verify(&self.keys, Expected::strict(&self.issuer, &audiences), now.unix_timestamp());
+        let audiences =
+            Audiences::OneOf(self.audiences.iter().map(|it| it.as_str().into()).collect());
+        let claims = token.verify(
+            &self.keys,
+            Expected::strict(&self.issuer, &audiences),
+            now.unix_timestamp(),
+        );
         let claims = claims.map_err(|error| self.explain(error))?;
         let subject = claims.text("sub").unwrap_or_default();
         let (namespace, account) = service_account(subject).ok_or(JwtError::NotServiceAccount)?;
         let id = SpiffeId::new(trust_domain, namespace, account)?;
-        let pod = claims.as_map().get("kubernetes.io").and_then(|kubernetes| kubernetes.get("pod"));
-        let pod = pod.map(Option::<PodClaim>::deserialize).transpose().map_err(|_| TokenError::Malformed)?;
-        let pod = pod.flatten().map(|pod| CallerPod { name: pod.name, uid: pod.uid });
-        Ok(Caller { id, pod, method: AuthnMethod::Jwt })
+        let pod = claims
+            .as_map()
+            .get("kubernetes.io")
+            .and_then(|kubernetes| kubernetes.get("pod"));
+        let pod = pod
+            .map(Option::<PodClaim>::deserialize)
+            .transpose()
+            .map_err(|_| TokenError::Malformed)?;
+        let pod = pod.flatten().map(|pod| CallerPod {
+            name: pod.name,
+            uid: pod.uid,
+        });
+        Ok(Caller {
+            id,
+            pod,
+            method: AuthnMethod::Jwt,
+        })
     }
 
     fn explain(&self, error: TokenError) -> JwtError {

@@ -29,7 +29,10 @@ fn good() -> ReviewStatus {
     ReviewStatus {
         authenticated: true,
         username: "system:serviceaccount:shop:web".to_owned(),
-        groups: vec!["system:serviceaccounts".to_owned(), "system:serviceaccounts:shop".to_owned()],
+        groups: vec![
+            "system:serviceaccounts".to_owned(),
+            "system:serviceaccounts:shop".to_owned(),
+        ],
         audiences: vec!["istio-ca".to_owned()],
         ..ReviewStatus::default()
     }
@@ -41,70 +44,137 @@ fn authenticators(answer: Option<Result<ReviewStatus, ReviewError>>) -> Authenti
         trust_domain: "cluster.local".to_owned(),
         jwt: Vec::new(),
         unknown_key: Arc::default(),
-        token_review: answer.map(|answer| TokenReviewer::new(Arc::new(Answer(Some(answer))), audiences)),
+        token_review: answer
+            .map(|answer| TokenReviewer::new(Arc::new(Answer(Some(answer))), audiences)),
     }
 }
 
 async fn authenticate_token(status: ReviewStatus) -> Result<Caller, AuthnError> {
-    let credentials = Credentials { token: Some("t"), ..Credentials::default() };
-    authenticators(Some(Ok(status))).authenticate(credentials, NOW).await
+    let credentials = Credentials {
+        token: Some("t"),
+        ..Credentials::default()
+    };
+    authenticators(Some(Ok(status)))
+        .authenticate(credentials, NOW)
+        .await
 }
 
 async fn certificate(names: &WorkloadNames) -> Certificate {
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
-    let issued = authority().await.issue(&PublicKey::from_own_key(&key), names, HOUR, NOW).unwrap();
+    let issued = authority()
+        .await
+        .issue(&PublicKey::from_own_key(&key), names, HOUR, NOW)
+        .unwrap();
     Certificate::from_der(issued.leaf).unwrap()
 }
 
 #[tokio::test]
 async fn a_valid_review_returns_the_account() {
     let caller = authenticate_token(good()).await.unwrap();
-    assert_eq!(caller.id.to_string(), "spiffe://cluster.local/ns/shop/sa/web");
+    assert_eq!(
+        caller.id.to_string(),
+        "spiffe://cluster.local/ns/shop/sa/web"
+    );
     assert_eq!(caller.method, AuthnMethod::TokenReview);
 }
 
 #[tokio::test]
 async fn incomplete_or_negative_reviews_are_rejected() {
     let refusals = [
-        ReviewStatus { authenticated: false, ..good() },
-        ReviewStatus { error: "expired".to_owned(), ..good() },
+        ReviewStatus {
+            authenticated: false,
+            ..good()
+        },
+        ReviewStatus {
+            error: "expired".to_owned(),
+            ..good()
+        },
         // API servers without support for audiences omit the field.
-        ReviewStatus { audiences: Vec::new(), ..good() },
-        ReviewStatus { audiences: vec!["other".to_owned()], ..good() },
-        ReviewStatus { groups: vec!["system:authenticated".to_owned()], ..good() },
-        ReviewStatus { username: "alice".to_owned(), ..good() },
-        ReviewStatus { username: "system:serviceaccount:shop:web:x".to_owned(), ..good() },
-        ReviewStatus { username: "system:serviceaccount::web".to_owned(), ..good() },
+        ReviewStatus {
+            audiences: Vec::new(),
+            ..good()
+        },
+        ReviewStatus {
+            audiences: vec!["other".to_owned()],
+            ..good()
+        },
+        ReviewStatus {
+            groups: vec!["system:authenticated".to_owned()],
+            ..good()
+        },
+        ReviewStatus {
+            username: "alice".to_owned(),
+            ..good()
+        },
+        ReviewStatus {
+            username: "system:serviceaccount:shop:web:x".to_owned(),
+            ..good()
+        },
+        ReviewStatus {
+            username: "system:serviceaccount::web".to_owned(),
+            ..good()
+        },
     ];
     for status in refusals {
-        assert!(matches!(authenticate_token(status.clone()).await, Err(AuthnError::Review(_))), "{status:?}");
+        assert!(
+            matches!(
+                authenticate_token(status.clone()).await,
+                Err(AuthnError::Review(_))
+            ),
+            "{status:?}"
+        );
     }
 }
 
 #[tokio::test]
 async fn an_unknown_cluster_error_lists_the_known_clusters() {
     let known = vec!["east".to_owned(), "west".to_owned()];
-    let error = ReviewError::UnknownCluster { cluster: "nope".to_owned(), known };
-    let credentials = Credentials { token: Some("t"), cluster: "nope", ..Credentials::default() };
-    let error = authenticators(Some(Err(error))).authenticate(credentials, NOW).await.unwrap_err();
+    let error = ReviewError::UnknownCluster {
+        cluster: "nope".to_owned(),
+        known,
+    };
+    let credentials = Credentials {
+        token: Some("t"),
+        cluster: "nope",
+        ..Credentials::default()
+    };
+    let error = authenticators(Some(Err(error)))
+        .authenticate(credentials, NOW)
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("east, west"), "{error}");
 }
 
 #[tokio::test]
 async fn a_certificate_renews_its_own_identity_only() {
     let certificate = certificate(&web()).await;
-    let credentials = Credentials { certificate: Some(Ok(&certificate)), ..Credentials::default() };
-    let caller = authenticators(None).authenticate(credentials, NOW).await.unwrap();
+    let credentials = Credentials {
+        certificate: Some(Ok(&certificate)),
+        ..Credentials::default()
+    };
+    let caller = authenticators(None)
+        .authenticate(credentials, NOW)
+        .await
+        .unwrap();
     assert_eq!(caller.id, *web().id());
     let error = ClientCertificateError::Chain(portcullis_tls::path::Refusal::about(
         portcullis_tls::path::ChainError::UnknownIssuer,
         &[],
     ));
-    let refused = Credentials { certificate: Some(Err(&error)), ..Credentials::default() };
+    let refused = Credentials {
+        certificate: Some(Err(&error)),
+        ..Credentials::default()
+    };
     let refused = authenticators(None).authenticate(refused, NOW).await;
     assert_eq!(refused, Err(AuthnError::Certificate(error.clone())));
-    let foreign = Authenticators { trust_domain: "other".to_owned(), ..authenticators(None) };
-    assert!(matches!(foreign.authenticate(credentials, NOW).await, Err(AuthnError::TrustDomain(_))));
+    let foreign = Authenticators {
+        trust_domain: "other".to_owned(),
+        ..authenticators(None)
+    };
+    assert!(matches!(
+        foreign.authenticate(credentials, NOW).await,
+        Err(AuthnError::TrustDomain(_))
+    ));
 }
 
 #[tokio::test]
@@ -112,9 +182,13 @@ async fn certificates_without_exactly_one_uri_are_rejected() {
     let mut none = certificate(&web()).await;
     none.uris.clear();
     let mut two = certificate(&web()).await;
-    two.uris.push("spiffe://cluster.local/ns/shop/sa/db".to_owned());
+    two.uris
+        .push("spiffe://cluster.local/ns/shop/sa/db".to_owned());
     for certificate in [none, two] {
-        let credentials = Credentials { certificate: Some(Ok(&certificate)), ..Credentials::default() };
+        let credentials = Credentials {
+            certificate: Some(Ok(&certificate)),
+            ..Credentials::default()
+        };
         let refused = authenticators(None).authenticate(credentials, NOW).await;
         assert!(matches!(refused, Err(AuthnError::UriCount(_))));
     }
@@ -123,31 +197,62 @@ async fn certificates_without_exactly_one_uri_are_rejected() {
 #[tokio::test]
 async fn missing_credentials_and_missing_authenticators_are_errors() {
     let nobody = authenticators(None);
-    assert_eq!(nobody.authenticate(Credentials::default(), NOW).await, Err(AuthnError::NoCredentials));
-    let token = Credentials { token: Some("t"), ..Credentials::default() };
-    assert_eq!(nobody.authenticate(token, NOW).await, Err(AuthnError::NoTokenAuthenticator));
+    assert_eq!(
+        nobody.authenticate(Credentials::default(), NOW).await,
+        Err(AuthnError::NoCredentials)
+    );
+    let token = Credentials {
+        token: Some("t"),
+        ..Credentials::default()
+    };
+    assert_eq!(
+        nobody.authenticate(token, NOW).await,
+        Err(AuthnError::NoTokenAuthenticator)
+    );
     let long = "x".repeat(MAX_TOKEN_BYTES + 1);
-    let long = Credentials { token: Some(&long), ..Credentials::default() };
-    assert_eq!(nobody.authenticate(long, NOW).await, Err(AuthnError::TokenTooLarge));
+    let long = Credentials {
+        token: Some(&long),
+        ..Credentials::default()
+    };
+    assert_eq!(
+        nobody.authenticate(long, NOW).await,
+        Err(AuthnError::TokenTooLarge)
+    );
 }
 
 #[tokio::test]
 async fn a_token_is_tried_after_an_unusable_certificate() {
     let mut certificate = certificate(&web()).await;
     certificate.uris.clear();
-    let credentials =
-        Credentials { certificate: Some(Ok(&certificate)), token: Some("t"), ..Credentials::default() };
-    let caller = authenticators(Some(Ok(good()))).authenticate(credentials, NOW).await.unwrap();
+    let credentials = Credentials {
+        certificate: Some(Ok(&certificate)),
+        token: Some("t"),
+        ..Credentials::default()
+    };
+    let caller = authenticators(Some(Ok(good())))
+        .authenticate(credentials, NOW)
+        .await
+        .unwrap();
     assert_eq!(caller.method, AuthnMethod::TokenReview);
 }
 
 #[tokio::test]
 async fn concurrent_reviews_are_limited_per_source_address() {
     let reviewer = TokenReviewer::new(Arc::new(Answer(None)), Vec::new());
-    let nobody = Authenticators { token_review: Some(reviewer), ..authenticators(None) };
+    let nobody = Authenticators {
+        token_review: Some(reviewer),
+        ..authenticators(None)
+    };
     let call = |source: &str| {
         let source = Some(source.parse().unwrap());
-        nobody.authenticate(Credentials { token: Some("t"), source, ..Credentials::default() }, NOW)
+        nobody.authenticate(
+            Credentials {
+                token: Some("t"),
+                source,
+                ..Credentials::default()
+            },
+            NOW,
+        )
     };
     let mut hanging: Vec<_> = (0..8).map(|_| Box::pin(call("192.0.2.1"))).collect();
     for call in &mut hanging {
@@ -156,7 +261,10 @@ async fn concurrent_reviews_are_limited_per_source_address() {
     let refused = call("192.0.2.1").await.unwrap_err();
     assert!(refused.is_overloaded(), "{refused}");
     let mut other = Box::pin(call("192.0.2.2"));
-    assert!(other.as_mut().now_or_never().is_none(), "another address has its own limit");
+    assert!(
+        other.as_mut().now_or_never().is_none(),
+        "another address has its own limit"
+    );
     drop(hanging);
     let mut again = Box::pin(call("192.0.2.1"));
     assert!(again.as_mut().now_or_never().is_none());
@@ -165,8 +273,17 @@ async fn concurrent_reviews_are_limited_per_source_address() {
 #[tokio::test]
 async fn the_reason_of_a_rejection_does_not_contain_the_token() {
     let token = "header-part.claims-part.signature";
-    let status = ReviewStatus { error: format!("{token} has expired"), ..ReviewStatus::default() };
+    let status = ReviewStatus {
+        error: format!("{token} has expired"),
+        ..ReviewStatus::default()
+    };
     let reviewer = TokenReviewer::new(Arc::new(Answer(Some(Ok(status)))), Vec::new());
-    let error = reviewer.caller(token, "", None, "cluster.local").await.unwrap_err();
-    assert_eq!(error, ReviewError::NotAuthenticated("….….… has expired".to_owned()));
+    let error = reviewer
+        .caller(token, "", None, "cluster.local")
+        .await
+        .unwrap_err();
+    assert_eq!(
+        error,
+        ReviewError::NotAuthenticated("….….… has expired".to_owned())
+    );
 }

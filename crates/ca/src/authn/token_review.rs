@@ -42,8 +42,16 @@ pub struct TokenReviewer {
 
 impl TokenReviewer {
     pub fn new(review: Arc<dyn TokenReview>, audiences: Vec<String>) -> Self {
-        let (permits, sources) = (Semaphore::new(MAX_REVIEWS), SourceLimit::new(MAX_REVIEWS_PER_SOURCE));
-        Self { review, audiences, permits: Arc::new(permits), sources }
+        let (permits, sources) = (
+            Semaphore::new(MAX_REVIEWS),
+            SourceLimit::new(MAX_REVIEWS_PER_SOURCE),
+        );
+        Self {
+            review,
+            audiences,
+            permits: Arc::new(permits),
+            sources,
+        }
     }
 
     /// `source` is the client address, if known.
@@ -54,8 +62,9 @@ impl TokenReviewer {
         source: Option<IpAddr>,
         trust_domain: &str,
     ) -> Result<Caller, ReviewError> {
-        let own =
-            source.map(|source| self.sources.try_acquire(source).ok_or(ReviewError::Busy)).transpose()?;
+        let own = source
+            .map(|source| self.sources.try_acquire(source).ok_or(ReviewError::Busy))
+            .transpose()?;
         let permit = self.permits.try_acquire().map_err(|_| ReviewError::Busy)?;
         let mut status = self.review.review(token, &self.audiences, cluster).await?;
         drop((own, permit));
@@ -66,7 +75,9 @@ impl TokenReviewer {
 
 /// An authentication webhook of the API server may quote the token in its error.
 fn without_token(error: &str, token: &str) -> String {
-    let parts = token.split('.').filter(|part| part.len() >= MIN_SECRET_LENGTH);
+    let parts = token
+        .split('.')
+        .filter(|part| part.len() >= MIN_SECRET_LENGTH);
     let error = parts.fold(error.to_owned(), |error, part| error.replace(part, "…"));
     error.chars().take(MAX_REASON_LENGTH).collect()
 }
@@ -107,14 +118,27 @@ impl ReviewStatus {
         if !self.authenticated || !self.error.is_empty() {
             return Err(ReviewError::NotAuthenticated(self.error));
         }
-        if !self.audiences.iter().any(|audience| audiences.contains(audience)) {
+        if !self
+            .audiences
+            .iter()
+            .any(|audience| audiences.contains(audience))
+        {
             return Err(ReviewError::Audience(self.audiences));
         }
-        if !self.groups.iter().any(|group| group == "system:serviceaccounts") {
+        if !self
+            .groups
+            .iter()
+            .any(|group| group == "system:serviceaccounts")
+        {
             return Err(ReviewError::NotServiceAccount);
         }
-        let (namespace, account) = service_account(&self.username).ok_or(ReviewError::NotServiceAccount)?;
+        let (namespace, account) =
+            service_account(&self.username).ok_or(ReviewError::NotServiceAccount)?;
         let id = SpiffeId::new(trust_domain, namespace, account)?;
-        Ok(Caller { id, pod: self.pod, method: AuthnMethod::TokenReview })
+        Ok(Caller {
+            id,
+            pod: self.pod,
+            method: AuthnMethod::TokenReview,
+        })
     }
 }

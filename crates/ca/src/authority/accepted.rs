@@ -20,12 +20,17 @@ pub struct Accepted(Mutex<HashMap<Box<[u8]>, RangeInclusive<u64>>>);
 impl Accepted {
     /// `trust` must be the same in each call.
     pub fn check(&self, trust: &Trust, chain: &[Certificate], now: u64) -> bool {
-        let Some((leaf, above)) = chain.split_first() else { return false };
+        let Some((leaf, above)) = chain.split_first() else {
+            return false;
+        };
         let mut digest = Context::new(&SHA256);
         chain.iter().for_each(|link| digest.update(link.der()));
         let digest = digest.finish();
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.get(digest.as_ref()).is_some_and(|valid| valid.contains(&now)) {
+        if known
+            .get(digest.as_ref())
+            .is_some_and(|valid| valid.contains(&now))
+        {
             return true;
         }
         let Ok(path) = trust.validate(leaf.der(), &super::ders(above), Purpose::Server, now) else {

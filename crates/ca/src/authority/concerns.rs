@@ -14,7 +14,9 @@ pub enum Concern {
         "publishes an expired revocation list of {0}, which some peers refuse: store a newer one in ca-crl.pem"
     )]
     ListExpired(String),
-    #[error("has no revocation list of {0}, and some peers require one of each issuer: add it to ca-crl.pem")]
+    #[error(
+        "has no revocation list of {0}, and some peers require one of each issuer: add it to ca-crl.pem"
+    )]
     ListMissing(String),
     #[error(
         "keeps the published revocation lists, because ca-crl.pem lacks them or has older ones: store current ones there"
@@ -39,17 +41,27 @@ impl Authority {
         let mut found = Vec::from_iter(self.revoked.clone().map(Concern::Revoked));
         found.extend(self.flaws.iter().cloned());
         let top = self.chain.last().unwrap_or(&self.signer);
-        if let Some(anchor) = self.roots.iter().find(|it| *it == top || top.is_issued_by(it))
-            && !self
-                .roots
-                .iter()
-                .any(|it| it.is_self_issued() && (it.subject == anchor.subject || anchor.is_issued_by(it)))
+        if let Some(anchor) = self
+            .roots
+            .iter()
+            .find(|it| *it == top || top.is_issued_by(it))
+            && !self.roots.iter().any(|it| {
+                it.is_self_issued() && (it.subject == anchor.subject || anchor.is_issued_by(it))
+            })
         {
             found.push(Concern::NoRoot(anchor.subject_text.clone()));
         }
-        let lists: Vec<_> = self.trust.current_lists().filter(|list| self.has_issuer_of(list)).collect();
-        let is_expired = |list: &&&RevocationList| list.next_update.is_some_and(|end| end <= seconds(now));
-        let expired = lists.iter().filter(is_expired).filter_map(|list| list.dated());
+        let lists: Vec<_> = self
+            .trust
+            .current_lists()
+            .filter(|list| self.has_issuer_of(list))
+            .collect();
+        let is_expired =
+            |list: &&&RevocationList| list.next_update.is_some_and(|end| end <= seconds(now));
+        let expired = lists
+            .iter()
+            .filter(is_expired)
+            .filter_map(|list| list.dated());
         found.extend(expired.map(|dated| Concern::ListExpired(dated.issuer)));
         if self
             .inherited
@@ -61,15 +73,28 @@ impl Authority {
             found.push(Concern::ListsInherited);
         }
         if !lists.is_empty() {
-            let is_above = |root: &&_| self.chain.last().is_some_and(|link| link.is_issued_by(root));
-            let above = self.chain.iter().skip(1).chain(self.roots.iter().find(is_above));
+            let is_above = |root: &&_| {
+                self.chain
+                    .last()
+                    .is_some_and(|link| link.is_issued_by(root))
+            };
+            let above = self
+                .chain
+                .iter()
+                .skip(1)
+                .chain(self.roots.iter().find(is_above));
             let unlisted = [&self.signer]
                 .into_iter()
                 .chain(above)
                 .filter(|it| !lists.iter().any(|list| list.is_of(&it.subject)));
             found.extend(unlisted.map(|issuer| Concern::ListMissing(issuer.subject_text.clone())));
         }
-        found.extend(self.inherited.roots.iter().map(|root| Concern::RootInherited(root.describe())));
+        found.extend(
+            self.inherited
+                .roots
+                .iter()
+                .map(|root| Concern::RootInherited(root.describe())),
+        );
         found
     }
 }

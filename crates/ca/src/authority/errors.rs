@@ -30,13 +30,17 @@ pub enum CaMaterialError {
     Expired(OffsetDateTime),
     #[error("signing certificate: not valid before {0}")]
     NotYetValid(OffsetDateTime),
-    #[error("signing certificate: the subject is not valid DER, so issued certificates would not verify")]
+    #[error(
+        "signing certificate: the subject is not valid DER, so issued certificates would not verify"
+    )]
     SubjectNotCanonical,
     #[error("root certificates: no certificate found")]
     NoRoot,
     #[error("certificate chain: {subject} expired at {at}")]
     ChainExpired { subject: String, at: OffsetDateTime },
-    #[error("certificate chain: issued certificates would not verify against the root certificates: {0}")]
+    #[error(
+        "certificate chain: issued certificates would not verify against the root certificates: {0}"
+    )]
     NoPathToRoot(String),
     #[error("annotation {0}: invalid value")]
     Rollover(&'static str),
@@ -66,9 +70,10 @@ impl IssueError {
         match self {
             Self::Csr(_) => "CSR_ERROR",
             Self::Ttl { .. } => "TTL_ERROR",
-            Self::SignerExpired(_) | Self::Rejected(_) | Self::Forbidden(_) | Self::Generation(_) => {
-                "CERT_GEN_ERROR"
-            }
+            Self::SignerExpired(_)
+            | Self::Rejected(_)
+            | Self::Forbidden(_)
+            | Self::Generation(_) => "CERT_GEN_ERROR",
         }
     }
 
@@ -97,9 +102,10 @@ pub(super) fn rejection(refusal: Refusal, leaf: &CertificateDer<'static>) -> Iss
         .unwrap_or_default();
     match refusal.error {
         ChainError::Names | ChainError::ExcludedName => IssueError::Forbidden(names),
-        error if refusal == Refusal::about(error, leaf) => {
-            IssueError::Rejected(Refusal { error, certificate: format!("for {names}") })
-        }
+        error if refusal == Refusal::about(error, leaf) => IssueError::Rejected(Refusal {
+            error,
+            certificate: format!("for {names}"),
+        }),
         _ => IssueError::Rejected(refusal),
     }
 }

@@ -38,7 +38,11 @@ pub fn check_signer(
 }
 
 /// Orders the signing certificate and its issuers up to the root, which is not included.
-pub fn order_chain(signer: &Certificate, mut pool: Vec<Certificate>, roots: &RootBundle) -> Vec<Certificate> {
+pub fn order_chain(
+    signer: &Certificate,
+    mut pool: Vec<Certificate>,
+    roots: &RootBundle,
+) -> Vec<Certificate> {
     let mut ordered = Vec::new();
     let mut next = Some(signer.clone());
     while let Some(link) = next {
@@ -48,7 +52,11 @@ pub fn order_chain(signer: &Certificate, mut pool: Vec<Certificate>, roots: &Roo
         }
         pool.retain(|other| *other != link);
         let issuer = pool.iter().position(|other| link.is_issued_by(other));
-        let above = if link.is_self_issued() { None } else { issuer.map(|at| pool.swap_remove(at)) };
+        let above = if link.is_self_issued() {
+            None
+        } else {
+            issuer.map(|at| pool.swap_remove(at))
+        };
         ordered.push(link);
         next = above;
     }

@@ -3,10 +3,19 @@ use rcgen::{ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
 use portcullis_tls::spiffe::SpiffeId;
 
 use super::*;
-use crate::fixtures::{self, HOUR, NOW, TestCa, ca_params, hours, issue, openssl_text, openssl_verify, web};
+use crate::fixtures::{
+    self, HOUR, NOW, TestCa, ca_params, hours, issue, openssl_text, openssl_verify, web,
+};
 
 fn made(made: &TestCa) -> Result<Authority, CaMaterialError> {
-    Authority::new(made.signer().clone(), made.key(), made.chain(), made.root_bundle(), Vec::new(), NOW)
+    Authority::new(
+        made.signer().clone(),
+        made.key(),
+        made.chain(),
+        made.root_bundle(),
+        Vec::new(),
+        NOW,
+    )
 }
 
 fn leaf(issued: &IssuedCertificate) -> Certificate {
@@ -19,7 +28,9 @@ async fn ca_08_the_leaf_profile() {
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
     let id = SpiffeId::new("cluster.local", "shop", "web").unwrap();
     let names = WorkloadNames::new(id, vec!["web.shop.svc".to_owned()]).unwrap();
-    let issued = authority.issue(&PublicKey::from_own_key(&key), &names, HOUR, NOW).unwrap();
+    let issued = authority
+        .issue(&PublicKey::from_own_key(&key), &names, HOUR, NOW)
+        .unwrap();
     let text = openssl_text(&authority.chain_pem(&issued.leaf));
     let squeezed = text.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
@@ -34,21 +45,37 @@ async fn ca_08_the_leaf_profile() {
     ] {
         assert!(squeezed.contains(expected), "{expected:?} in {text}");
     }
-    assert_eq!(openssl_verify(&authority.chain_pem(&issued.leaf), &authority.roots().to_pem(), NOW), Ok(()));
+    assert_eq!(
+        openssl_verify(
+            &authority.chain_pem(&issued.leaf),
+            &authority.roots().to_pem(),
+            NOW
+        ),
+        Ok(())
+    );
 }
 
 #[tokio::test]
 async fn serials_are_positive_unique_and_have_sixteen_bytes() {
     let authority = fixtures::authority().await;
-    let serials: std::collections::BTreeSet<String> =
-        (0..50).map(|_| leaf(&issue(&authority, HOUR, NOW)).serial).collect();
+    let serials: std::collections::BTreeSet<String> = (0..50)
+        .map(|_| leaf(&issue(&authority, HOUR, NOW)).serial)
+        .collect();
     assert_eq!(serials.len(), 50);
-    assert!(serials.iter().all(|serial| serial.len() == 32 && serial.as_str() < "8"), "{serials:?}");
+    assert!(
+        serials
+            .iter()
+            .all(|serial| serial.len() == 32 && serial.as_str() < "8"),
+        "{serials:?}"
+    );
 }
 
 #[test]
 fn ca_10_requested_ttls_are_limited() {
-    let policy = TtlPolicy { default: HOUR, max: 2 * HOUR };
+    let policy = TtlPolicy {
+        default: HOUR,
+        max: 2 * HOUR,
+    };
     assert_eq!(policy.resolve(0), Ok(HOUR));
     assert_eq!(policy.resolve(-5), Ok(HOUR));
     assert_eq!(policy.resolve(i64::MIN), Ok(HOUR));
@@ -57,7 +84,10 @@ fn ca_10_requested_ttls_are_limited() {
     assert_eq!(policy.resolve(7201).unwrap_err().label(), "TTL_ERROR");
     assert_eq!(policy.resolve(i64::MAX).unwrap_err().label(), "TTL_ERROR");
     let defaults = TtlPolicy::default();
-    assert_eq!((defaults.default, defaults.max), (24 * HOUR, 90 * 24 * HOUR));
+    assert_eq!(
+        (defaults.default, defaults.max),
+        (24 * HOUR, 90 * 24 * HOUR)
+    );
 }
 
 #[test]
@@ -78,7 +108,12 @@ fn ca_11_lifetimes_are_limited_by_the_signing_certificate() {
 fn lifetimes_are_limited_by_the_chain() {
     let mut upper = ca_params("upper");
     upper.not_after = NOW + hours(1);
-    let authority = made(&TestCa::root(ca_params("root")).below(upper).below(ca_params("lower"))).unwrap();
+    let authority = made(
+        &TestCa::root(ca_params("root"))
+            .below(upper)
+            .below(ca_params("lower")),
+    )
+    .unwrap();
     assert_eq!(issue(&authority, 2 * HOUR, NOW).not_after, NOW + hours(1));
 }
 
@@ -138,7 +173,8 @@ fn each_defect_of_a_ca_has_its_own_message() {
             CaMaterialError::NoPathToRoot(_),
         ]
     ));
-    let messages: std::collections::BTreeSet<String> = errors.iter().map(ToString::to_string).collect();
+    let messages: std::collections::BTreeSet<String> =
+        errors.iter().map(ToString::to_string).collect();
     assert_eq!(messages.len(), errors.len(), "{messages:?}");
 }
 
@@ -146,28 +182,54 @@ fn each_defect_of_a_ca_has_its_own_message() {
 fn a_path_length_constraint_that_forbids_issuing_is_rejected() {
     let mut upper = ca_params("upper");
     upper.is_ca = IsCa::Ca(rcgen::BasicConstraints::Constrained(0));
-    let error = made(&TestCa::root(ca_params("root")).below(upper).below(ca_params("lower"))).unwrap_err();
+    let error = made(
+        &TestCa::root(ca_params("root"))
+            .below(upper)
+            .below(ca_params("lower")),
+    )
+    .unwrap_err();
     assert!(matches!(error, CaMaterialError::NoPathToRoot(_)), "{error}");
 }
 
 #[test]
 fn csr_responses_list_each_intermediate_and_then_the_roots() {
-    let ca = TestCa::root(ca_params("root")).below(ca_params("upper")).below(ca_params("lower"));
+    let ca = TestCa::root(ca_params("root"))
+        .below(ca_params("upper"))
+        .below(ca_params("lower"));
     let second = TestCa::root(ca_params("second root"));
     let mut roots = ca.root_bundle();
     roots.insert(second.signer().clone());
     // In any order, with a root and a repeated signing certificate.
     let mut chain = ca.certificates.clone();
     chain.extend(ca.chain());
-    let authority = Authority::new(ca.signer().clone(), ca.key(), chain, roots, Vec::new(), NOW).unwrap();
+    let authority =
+        Authority::new(ca.signer().clone(), ca.key(), chain, roots, Vec::new(), NOW).unwrap();
     let issued = issue(&authority, HOUR, NOW);
     let answer = authority.csr_response(&issued.leaf);
     assert_eq!(answer.len(), 1 + 2 + 1);
-    assert!(answer[..3].iter().all(|element| Certificate::from_pem(element.as_bytes()).unwrap().len() == 1));
-    assert_eq!(Certificate::from_pem(answer[1].as_bytes()).unwrap()[0], *ca.signer());
-    assert!(RootBundle::from_pem(answer[3].as_bytes()).unwrap().same_as(authority.roots()));
-    assert!(answer.iter().all(|element| element.ends_with("-----\n") && !element.ends_with("\n\n")));
-    assert_eq!(openssl_verify(&answer[..3].concat(), &answer[3], NOW), Ok(()));
+    assert!(
+        answer[..3]
+            .iter()
+            .all(|element| Certificate::from_pem(element.as_bytes()).unwrap().len() == 1)
+    );
+    assert_eq!(
+        Certificate::from_pem(answer[1].as_bytes()).unwrap()[0],
+        *ca.signer()
+    );
+    assert!(
+        RootBundle::from_pem(answer[3].as_bytes())
+            .unwrap()
+            .same_as(authority.roots())
+    );
+    assert!(
+        answer
+            .iter()
+            .all(|element| element.ends_with("-----\n") && !element.ends_with("\n\n"))
+    );
+    assert_eq!(
+        openssl_verify(&answer[..3].concat(), &answer[3], NOW),
+        Ok(())
+    );
     assert!(openssl_verify(&answer[0], &answer[3], NOW).is_err());
 }
 
@@ -207,8 +269,14 @@ fn issuer_names_with_repeated_components_are_preserved() {
     let authority = Authority::new(root.clone(), key, Vec::new(), bundle, Vec::new(), now).unwrap();
     let issued = issue(&authority, HOUR, now);
     assert_eq!(leaf(&issued).issuer, root.subject);
-    assert_eq!(openssl_verify(&authority.chain_pem(&issued.leaf), &root.to_pem(), now), Ok(()));
-    assert!(authority.chain().is_empty(), "a self-signed root is not an intermediate");
+    assert_eq!(
+        openssl_verify(&authority.chain_pem(&issued.leaf), &root.to_pem(), now),
+        Ok(())
+    );
+    assert!(
+        authority.chain().is_empty(),
+        "a self-signed root is not an intermediate"
+    );
 }
 
 #[test]
@@ -221,7 +289,9 @@ fn the_signature_algorithm_depends_on_the_ca_key_only() {
         (&rcgen::PKCS_ED25519, "ED25519"),
     ] {
         let key = rcgen::KeyPair::generate_for(ca_key).unwrap();
-        let root = Certificate::from_der(ca_params("root").self_signed(&key).unwrap().der().clone()).unwrap();
+        let root =
+            Certificate::from_der(ca_params("root").self_signed(&key).unwrap().der().clone())
+                .unwrap();
         let key = PrivateKey::from_pem(key.serialize_pem().as_bytes()).unwrap();
         let bundle = RootBundle::new([root.clone()]);
         let authority = Authority::new(root, key, Vec::new(), bundle, Vec::new(), NOW).unwrap();
@@ -234,12 +304,21 @@ fn the_signature_algorithm_depends_on_the_ca_key_only() {
             let (own, request) = fixtures::malicious_request(request_key);
             let public = PublicKey::from_csr(request.as_bytes()).unwrap();
             let issued = authority.issue(&public, &web(), HOUR, NOW).unwrap();
-            assert_eq!(leaf(&issued).public_key_info, rcgen::PublicKeyData::subject_public_key_info(&own));
+            assert_eq!(
+                leaf(&issued).public_key_info,
+                rcgen::PublicKeyData::subject_public_key_info(&own)
+            );
             let pem = authority.chain_pem(&issued.leaf);
             let text = openssl_text(&pem);
             assert!(text.contains(word));
-            assert_eq!(text.contains("Key Encipherment"), request_key == &rcgen::PKCS_RSA_SHA256);
-            assert_eq!(openssl_verify(&pem, &authority.roots().to_pem(), NOW), Ok(()));
+            assert_eq!(
+                text.contains("Key Encipherment"),
+                request_key == &rcgen::PKCS_RSA_SHA256
+            );
+            assert_eq!(
+                openssl_verify(&pem, &authority.roots().to_pem(), NOW),
+                Ok(())
+            );
         }
     }
 }

@@ -12,7 +12,12 @@ fn comparison_ignores_order_comments_other_blocks_and_duplicates() {
     let (a, b) = (root("a"), root("b"));
     let plain = RootBundle::from_pem(format!("{}{}", a.to_pem(), b.to_pem()).as_bytes()).unwrap();
     let key = portcullis_base::pem::encode("PRIVATE KEY", &[1, 2, 3]);
-    let decorated = format!("# roots\n\n{}comment\n{key}{}{}\n\n", b.to_pem(), a.to_pem(), b.to_pem());
+    let decorated = format!(
+        "# roots\n\n{}comment\n{key}{}{}\n\n",
+        b.to_pem(),
+        a.to_pem(),
+        b.to_pem()
+    );
     let decorated = RootBundle::from_pem(decorated.replace('\n', "\r\n").as_bytes()).unwrap();
     assert!(plain.same_as(&decorated));
     assert_eq!(decorated.len(), 2);
@@ -31,9 +36,14 @@ fn expired_roots_are_removed() {
 
 #[test]
 fn an_invalid_block_is_an_error_with_its_position() {
-    let text =
-        format!("{}-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", root("a").to_pem());
-    assert_eq!(RootBundle::from_pem(text.as_bytes()).unwrap_err(), CertificateError::Malformed(2));
+    let text = format!(
+        "{}-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
+        root("a").to_pem()
+    );
+    assert_eq!(
+        RootBundle::from_pem(text.as_bytes()).unwrap_err(),
+        CertificateError::Malformed(2)
+    );
 }
 
 proptest! {

@@ -16,27 +16,43 @@ async fn the_sequence_increases_with_the_roots_even_if_the_clock_stands_still() 
     let store = MemoryStore::default();
     let mut endpoint = endpoint(&self_signed(&store).await.authority, NOW);
     let mut refreshed = |authority: Option<Arc<Authority>>, now| {
-        authority.into_iter().for_each(|authority| endpoint.authority.store(authority));
+        authority
+            .into_iter()
+            .for_each(|authority| endpoint.authority.store(authority));
         endpoint.refresh(now);
         let document: Value = serde_json::from_slice(&endpoint.document.borrow()).unwrap();
-        (document["keys"].as_array().unwrap().len(), document["spiffe_sequence"].as_i64().unwrap())
+        (
+            document["keys"].as_array().unwrap().len(),
+            document["spiffe_sequence"].as_i64().unwrap(),
+        )
     };
     let first = NOW.unix_timestamp() * 1000;
     assert_eq!(refreshed(None, NOW + hours(1)), (1, first));
-    let renewed = rotate(&store, &RootOptions::default(), NOW).await.unwrap().authority;
+    let renewed = rotate(&store, &RootOptions::default(), NOW)
+        .await
+        .unwrap()
+        .authority;
     assert_eq!(refreshed(Some(renewed), NOW), (2, first + 1));
 }
 
 #[tokio::test]
 async fn one_address_gets_a_limited_number_of_connections() {
     let now = OffsetDateTime::now_utc();
-    let root = load_or_create(&MemoryStore::default(), &RootOptions::default(), now).await.unwrap();
+    let root = load_or_create(&MemoryStore::default(), &RootOptions::default(), now)
+        .await
+        .unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, stop) = (listener.local_addr().unwrap(), watch::Sender::new(false));
     tokio::spawn(endpoint(&root.authority, now).serve(listener, stop.subscribe()));
-    let client = ServiceClient::new([root.authority.signer().der()], None, Protocol::Http1).unwrap();
+    let client =
+        ServiceClient::new([root.authority.signer().der()], None, Protocol::Http1).unwrap();
     let connect = async || {
-        client.connect("localhost".try_into().unwrap(), TcpStream::connect(address).await.unwrap()).await
+        client
+            .connect(
+                "localhost".try_into().unwrap(),
+                TcpStream::connect(address).await.unwrap(),
+            )
+            .await
     };
     let mut open = Vec::new();
     for _ in 0..MAX_CONNECTIONS_PER_SOURCE {
@@ -56,6 +72,13 @@ async fn one_address_gets_a_limited_number_of_connections() {
 
 #[test]
 fn a_certificate_that_is_no_ca_is_omitted() {
-    let [root, leaf] = [ca_params("root"), Default::default()].map(|it| TestCa::root(it).signer().clone());
-    assert_eq!(encode(&RootBundle::new([root, leaf]), 1)["keys"].as_array().unwrap().len(), 1);
+    let [root, leaf] =
+        [ca_params("root"), Default::default()].map(|it| TestCa::root(it).signer().clone());
+    assert_eq!(
+        encode(&RootBundle::new([root, leaf]), 1)["keys"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
 }

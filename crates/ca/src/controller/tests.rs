@@ -11,7 +11,12 @@ use crate::store::{Accounts, IngressHosts, Namespace, RawConfigMap, RawSecret};
 /// A shared store with three switches: ConfigMaps are forbidden; single Secrets are unavailable; the change token is
 /// the number of writes.
 #[derive(Clone, Default)]
-struct Shared(Arc<MemoryStore>, Arc<AtomicBool>, Arc<AtomicBool>, Arc<AtomicBool>);
+struct Shared(
+    Arc<MemoryStore>,
+    Arc<AtomicBool>,
+    Arc<AtomicBool>,
+    Arc<AtomicBool>,
+);
 
 impl CaStore for Shared {
     async fn change_token(&self) -> Result<ChangeToken, StoreError> {
@@ -65,7 +70,10 @@ impl CaStore for Shared {
 }
 
 fn options() -> ControllerOptions {
-    let root = RootOptions { lifetime: HOUR, ..RootOptions::default() };
+    let root = RootOptions {
+        lifetime: HOUR,
+        ..RootOptions::default()
+    };
     ControllerOptions {
         root,
         accounts: Some(AccountOptions::default()),
@@ -75,11 +83,25 @@ fn options() -> ControllerOptions {
 }
 
 async fn start(store: &Shared) -> Controller<Shared> {
-    Controller::start(store.clone(), options(), &CaSource::Store, Metrics::default(), || NOW).await.unwrap()
+    Controller::start(
+        store.clone(),
+        options(),
+        &CaSource::Store,
+        Metrics::default(),
+        || NOW,
+    )
+    .await
+    .unwrap()
 }
 
 fn maps(store: &Shared) -> Vec<String> {
-    store.0.contents().config_maps.values().flat_map(|map| map.data.values().cloned()).collect()
+    store
+        .0
+        .contents()
+        .config_maps
+        .values()
+        .flat_map(|map| map.data.values().cloned())
+        .collect()
 }
 
 #[tokio::test]
@@ -94,13 +116,18 @@ async fn a_renewed_root_is_distributed() {
         Box::pin(controller.reconcile(NOW));
     reconciliation.await;
     let (first, before) = (authority.load_full(), maps(&store));
-    controller.reconcile(NOW + time::Duration::minutes(50)).await;
+    controller
+        .reconcile(NOW + time::Duration::minutes(50))
+        .await;
     let second = authority.load_full();
     assert_ne!(first.signer(), second.signer());
     assert!(second.roots().contains(first.signer()));
     assert_ne!(before, maps(&store));
     let secret = store.0.contents().secrets[&ObjectName::new("shop", "istio.web")].clone();
-    assert_eq!(secret.bytes("root-cert.pem"), second.roots().to_pem().as_bytes());
+    assert_eq!(
+        secret.bytes("root-cert.pem"),
+        second.roots().to_pem().as_bytes()
+    );
 }
 
 #[tokio::test]
@@ -110,7 +137,13 @@ async fn secrets_are_created_although_config_maps_are_forbidden() {
     let mut controller = start(&store).await;
     store.1.store(true, Ordering::Relaxed);
     controller.reconcile(NOW).await;
-    assert!(store.0.contents().secrets.contains_key(&ObjectName::new("shop", "istio.web")));
+    assert!(
+        store
+            .0
+            .contents()
+            .secrets
+            .contains_key(&ObjectName::new("shop", "istio.web"))
+    );
     assert!(maps(&store).is_empty());
     // The failed part is retried.
     store.1.store(false, Ordering::Relaxed);
@@ -136,7 +169,11 @@ async fn reading_the_root_is_retried_without_a_change() {
         assert_eq!(controller.authority().load().signer().serial, before);
         store.2.store(false, Ordering::Relaxed);
         controller.reconcile(NOW).await;
-        assert_ne!(controller.authority().load().signer().serial, before, "is_leader: {is_leader}");
+        assert_ne!(
+            controller.authority().load().signer().serial,
+            before,
+            "is_leader: {is_leader}"
+        );
     }
 }
 
@@ -148,8 +185,13 @@ async fn a_failed_renewal_changes_neither_authority_nor_config_maps() {
     controller.reconcile(NOW).await;
     let before = (controller.authority().load().signer().clone(), maps(&store));
     store.0.contents().fail_writes = Some(StoreError::Forbidden("403".to_owned()));
-    controller.reconcile(NOW + time::Duration::minutes(50)).await;
-    assert_eq!(before, (controller.authority().load().signer().clone(), maps(&store)));
+    controller
+        .reconcile(NOW + time::Duration::minutes(50))
+        .await;
+    assert_eq!(
+        before,
+        (controller.authority().load().signer().clone(), maps(&store))
+    );
 }
 
 #[tokio::test]
@@ -161,7 +203,14 @@ async fn the_authority_stays_in_use_while_the_store_is_unavailable() {
     assert!(!controller.authority().load().roots().is_empty());
     store.0.contents().fail_reads = None;
     controller.reconcile(NOW + hours(2)).await;
-    assert!(controller.authority().load().signer().is_valid_at(NOW + hours(2)), "and it recovers");
+    assert!(
+        controller
+            .authority()
+            .load()
+            .signer()
+            .is_valid_at(NOW + hours(2)),
+        "and it recovers"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,7 +226,13 @@ async fn startup_waits_for_an_unavailable_store_and_creates_no_root() {
     assert!(store.0.contents().secrets.is_empty());
     store.0.contents().fail_reads = None;
     let authority = starting.await.unwrap();
-    assert!(store.0.contents().secrets.contains_key(&ObjectName::new("istio-system", SECRET_NAME)));
+    assert!(
+        store
+            .0
+            .contents()
+            .secrets
+            .contains_key(&ObjectName::new("istio-system", SECRET_NAME))
+    );
     assert!(!authority.roots().is_empty());
 }
 
@@ -196,7 +251,10 @@ async fn an_incomplete_plugged_in_ca_is_a_startup_error_and_no_root_is_created()
     )
     .await;
     let error = started.err().unwrap().to_string();
-    assert!(error.contains("ca-cert.pem, root-cert.pem, cert-chain.pem"), "{error}");
+    assert!(
+        error.contains("ca-cert.pem, root-cert.pem, cert-chain.pem"),
+        "{error}"
+    );
     assert!(store.0.contents().secrets.is_empty());
 }
 
@@ -211,25 +269,42 @@ async fn nothing_is_read_until_a_change_or_a_renewal() {
     };
     write("web");
     let store = DirectoryStore::new(folder.path().join("state"), vec![manifests.clone()]);
-    let options = ControllerOptions { root: RootOptions::default(), ..options() };
-    let started =
-        Controller::start(store.clone(), options, &CaSource::Store, Metrics::default(), || NOW).await;
+    let options = ControllerOptions {
+        root: RootOptions::default(),
+        ..options()
+    };
+    let started = Controller::start(
+        store.clone(),
+        options,
+        &CaSource::Store,
+        Metrics::default(),
+        || NOW,
+    )
+    .await;
     let mut controller = started.unwrap();
     let steady = async |controller: &Controller<DirectoryStore>, now| {
         let token = store.change_token().await.unwrap();
         controller.is_steady(&token, &controller.authority.load(), now)
     };
     controller.reconcile(NOW).await;
-    assert!(!steady(&controller, NOW).await, "a write causes another reconciliation");
+    assert!(
+        !steady(&controller, NOW).await,
+        "a write causes another reconciliation"
+    );
     controller.reconcile(NOW).await;
     assert!(steady(&controller, NOW).await);
-    assert!(!steady(&controller, NOW + time::Duration::days(46)).await, "a Secret is due");
+    assert!(
+        !steady(&controller, NOW + time::Duration::days(46)).await,
+        "a Secret is due"
+    );
     write("db");
     assert!(!steady(&controller, NOW).await);
     controller.reconcile(NOW).await;
     controller.reconcile(NOW).await;
     assert!(steady(&controller, NOW).await);
-    roots::rotate(&store, &RootOptions::default(), NOW).await.unwrap();
+    roots::rotate(&store, &RootOptions::default(), NOW)
+        .await
+        .unwrap();
     controller.reconcile(NOW).await;
     assert!(!steady(&controller, NOW).await, "another root");
 }
@@ -242,7 +317,12 @@ async fn a_deleted_root_that_cannot_be_written_back_is_reported_until_it_is() {
     let deleted = store.0.contents().secrets.remove(&name).unwrap();
     store.0.contents().fail_writes = Some(StoreError::Forbidden("403".to_owned()));
     controller.reconcile(NOW).await;
-    assert!(controller.root_error().unwrap().contains("restore it before the CA restarts"));
+    assert!(
+        controller
+            .root_error()
+            .unwrap()
+            .contains("restore it before the CA restarts")
+    );
     store.0.contents().fail_writes = None;
     controller.reconcile(NOW).await;
     assert_eq!(controller.root_error(), None);
@@ -252,22 +332,38 @@ async fn a_deleted_root_that_cannot_be_written_back_is_reported_until_it_is() {
 #[tokio::test(start_paused = true)]
 async fn a_read_only_replica_waits_for_the_root() {
     let store = Shared::default();
-    let waiting =
-        Controller::start(store.clone(), options(), &CaSource::ExistingRoot, Metrics::default(), || NOW);
+    let waiting = Controller::start(
+        store.clone(),
+        options(),
+        &CaSource::ExistingRoot,
+        Metrics::default(),
+        || NOW,
+    );
     let creating = async {
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert!(store.0.contents().secrets.is_empty());
         start(&store).await
     };
     let (waiting, creating) = tokio::join!(waiting, creating);
-    assert_eq!(waiting.unwrap().authority().load().signer(), creating.authority().load().signer());
+    assert_eq!(
+        waiting.unwrap().authority().load().signer(),
+        creating.authority().load().signer()
+    );
 }
 
 #[tokio::test]
 async fn an_immutable_config_map_is_reported_with_the_remedy() {
     let store = Shared::default();
     let mut controller = start(&store).await;
-    store.0.contents().fail_writes = Some(StoreError::Unavailable("422: field is immutable".to_owned()));
+    store.0.contents().fail_writes = Some(StoreError::Unavailable(
+        "422: field is immutable".to_owned(),
+    ));
     controller.reconcile(NOW).await;
-    assert!(controller.reported_errors.first().unwrap().contains("delete the ConfigMap"));
+    assert!(
+        controller
+            .reported_errors
+            .first()
+            .unwrap()
+            .contains("delete the ConfigMap")
+    );
 }

@@ -12,12 +12,25 @@ fn ec_request() -> (rcgen::KeyPair, Vec<u8>) {
 /// For requests that rcgen does not support.
 fn openssl_request(new_key: &[&str], more: &[&str]) -> Vec<u8> {
     let output = std::process::Command::new("openssl")
-        .args(["req", "-new", "-nodes", "-subj", "/CN=x", "-keyout", "/dev/null", "-newkey"])
+        .args([
+            "req",
+            "-new",
+            "-nodes",
+            "-subj",
+            "/CN=x",
+            "-keyout",
+            "/dev/null",
+            "-newkey",
+        ])
         .args(new_key)
         .args(more)
         .output()
         .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     output.stdout
 }
 
@@ -25,7 +38,10 @@ fn openssl_request(new_key: &[&str], more: &[&str]) -> Vec<u8> {
 fn the_public_key_is_copied_unchanged() {
     let (key, der) = ec_request();
     let public = PublicKey::from_csr_der(&der).unwrap();
-    assert_eq!(public.info(), rcgen::PublicKeyData::subject_public_key_info(&key));
+    assert_eq!(
+        public.info(),
+        rcgen::PublicKeyData::subject_public_key_info(&key)
+    );
 }
 
 #[test]
@@ -33,14 +49,22 @@ fn a_p384_key_is_accepted_with_a_sha256_signature() {
     let request = openssl_request(&["ec", "-pkeyopt", "ec_paramgen_curve:P-384"], &["-sha256"]);
     let public = PublicKey::from_csr(&request).unwrap();
     let secp384r1 = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
-    assert!(public.info().windows(secp384r1.len()).any(|window| window == secp384r1));
+    assert!(
+        public
+            .info()
+            .windows(secp384r1.len())
+            .any(|window| window == secp384r1)
+    );
 }
 
 #[test]
 fn a_p521_key_is_accepted_with_each_sha2_signature() {
     for hash in ["-sha256", "-sha384", "-sha512"] {
-        PublicKey::from_csr(&openssl_request(&["ec", "-pkeyopt", "ec_paramgen_curve:P-521"], &[hash]))
-            .unwrap();
+        PublicKey::from_csr(&openssl_request(
+            &["ec", "-pkeyopt", "ec_paramgen_curve:P-521"],
+            &[hash],
+        ))
+        .unwrap();
     }
 }
 
@@ -54,12 +78,22 @@ fn ca_09_a_request_with_an_invalid_signature_is_rejected() {
 
 #[test]
 fn weak_and_unsupported_keys_and_signatures_are_rejected() {
-    let refused =
-        |new_key: &[&str], more: &[&str]| PublicKey::from_csr(&openssl_request(new_key, more)).unwrap_err();
+    let refused = |new_key: &[&str], more: &[&str]| {
+        PublicKey::from_csr(&openssl_request(new_key, more)).unwrap_err()
+    };
     assert_eq!(refused(&["rsa:1024"], &[]), CsrError::WeakKey);
-    assert_eq!(refused(&["ec", "-pkeyopt", "ec_paramgen_curve:P-224"], &[]), CsrError::UnsupportedKey);
-    assert_eq!(refused(&["ec", "-pkeyopt", "ec_paramgen_curve:secp256k1"], &[]), CsrError::UnsupportedKey);
-    assert_eq!(refused(&["rsa:2048"], &["-sha1"]), CsrError::UnsupportedSignature);
+    assert_eq!(
+        refused(&["ec", "-pkeyopt", "ec_paramgen_curve:P-224"], &[]),
+        CsrError::UnsupportedKey
+    );
+    assert_eq!(
+        refused(&["ec", "-pkeyopt", "ec_paramgen_curve:secp256k1"], &[]),
+        CsrError::UnsupportedKey
+    );
+    assert_eq!(
+        refused(&["rsa:2048"], &["-sha1"]),
+        CsrError::UnsupportedSignature
+    );
 }
 
 #[test]
@@ -68,10 +102,19 @@ fn oversized_requests_and_several_blocks_are_rejected() {
     let one = pem::encode("CERTIFICATE REQUEST", &der);
     assert!(PublicKey::from_csr(one.as_bytes()).is_ok());
     let two = format!("{one}{one}");
-    assert!(matches!(PublicKey::from_csr(two.as_bytes()), Err(CsrError::Pem(PemError::Several(_)))));
+    assert!(matches!(
+        PublicKey::from_csr(two.as_bytes()),
+        Err(CsrError::Pem(PemError::Several(_)))
+    ));
     let with_key = format!("{one}{}", pem::encode("PRIVATE KEY", &der));
-    assert!(matches!(PublicKey::from_csr(with_key.as_bytes()), Err(CsrError::Pem(PemError::Several(_)))));
-    assert!(matches!(PublicKey::from_csr(b""), Err(CsrError::Pem(PemError::Missing(_)))));
+    assert!(matches!(
+        PublicKey::from_csr(with_key.as_bytes()),
+        Err(CsrError::Pem(PemError::Several(_)))
+    ));
+    assert!(matches!(
+        PublicKey::from_csr(b""),
+        Err(CsrError::Pem(PemError::Missing(_)))
+    ));
     assert_eq!(
         PublicKey::from_csr(&vec![b'x'; MAX_CSR_BYTES + 1]),
         Err(CsrError::TooLarge(MAX_CSR_BYTES + 1))

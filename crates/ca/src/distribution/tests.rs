@@ -13,28 +13,70 @@ async fn fixture(namespaces: &[&str]) -> (MemoryStore, Arc<Authority>) {
 }
 
 async fn run(store: &MemoryStore, authority: &Authority) -> DistributionSummary {
-    distribute(store, authority, "istio-system", &RootConfigMaps::default(), Role::Service(None))
-        .await
-        .map(|done| DistributionSummary { claims: Claims::default(), ..done })
-        .unwrap()
+    distribute(
+        store,
+        authority,
+        "istio-system",
+        &RootConfigMaps::default(),
+        Role::Service(None),
+    )
+    .await
+    .map(|done| DistributionSummary {
+        claims: Claims::default(),
+        ..done
+    })
+    .unwrap()
 }
 
 fn data(store: &MemoryStore, namespace: &str, name: &str) -> BTreeMap<String, String> {
-    store.contents().config_maps.get(&ObjectName::new(namespace, name)).unwrap().data.clone()
+    store
+        .contents()
+        .config_maps
+        .get(&ObjectName::new(namespace, name))
+        .unwrap()
+        .data
+        .clone()
 }
 
 #[tokio::test]
 async fn all_namespaces_with_workloads_get_the_roots() {
-    let all = ["shop", "kube-system", "istio-system", "kube-public", "kube-node-lease", "local-path-storage"];
+    let all = [
+        "shop",
+        "kube-system",
+        "istio-system",
+        "kube-public",
+        "kube-node-lease",
+        "local-path-storage",
+    ];
     let (store, authority) = fixture(&all).await;
     assert_eq!(run(&store, &authority).await.written, 3 + 1);
     let pem = authority.roots().to_pem();
-    assert_eq!(data(&store, "shop", ROOT_MAP), BTreeMap::from([("root-cert.pem".to_owned(), pem.clone())]));
-    assert_eq!(data(&store, "istio-system", LEGACY_MAP)["caTLSRootCert"], STANDARD.encode(pem));
-    assert!(!store.contents().config_maps.contains_key(&ObjectName::new("kube-public", ROOT_MAP)));
-    let label = store.contents().config_maps[&ObjectName::new("shop", ROOT_MAP)].labels.clone();
-    assert_eq!(label.get("istio.io/config").map(String::as_str), Some("true"));
-    assert_eq!(run(&store, &authority).await, DistributionSummary::default(), "no write without a change");
+    assert_eq!(
+        data(&store, "shop", ROOT_MAP),
+        BTreeMap::from([("root-cert.pem".to_owned(), pem.clone())])
+    );
+    assert_eq!(
+        data(&store, "istio-system", LEGACY_MAP)["caTLSRootCert"],
+        STANDARD.encode(pem)
+    );
+    assert!(
+        !store
+            .contents()
+            .config_maps
+            .contains_key(&ObjectName::new("kube-public", ROOT_MAP))
+    );
+    let label = store.contents().config_maps[&ObjectName::new("shop", ROOT_MAP)]
+        .labels
+        .clone();
+    assert_eq!(
+        label.get("istio.io/config").map(String::as_str),
+        Some("true")
+    );
+    assert_eq!(
+        run(&store, &authority).await,
+        DistributionSummary::default(),
+        "no write without a change"
+    );
 }
 
 #[tokio::test]
@@ -45,7 +87,8 @@ async fn ca_19_manual_edits_are_reverted_and_other_keys_preserved() {
     {
         let mut contents = store.contents();
         let map = contents.config_maps.get_mut(&name).unwrap();
-        map.data.insert("root-cert.pem".to_owned(), "edited".to_owned());
+        map.data
+            .insert("root-cert.pem".to_owned(), "edited".to_owned());
         map.data.insert("mine".to_owned(), "kept".to_owned());
     }
     assert_eq!(run(&store, &authority).await.written, 1);
@@ -53,14 +96,22 @@ async fn ca_19_manual_edits_are_reverted_and_other_keys_preserved() {
     assert_eq!(healed["root-cert.pem"], authority.roots().to_pem());
     assert_eq!(healed["mine"], "kept");
     store.contents().config_maps.remove(&name);
-    assert_eq!(run(&store, &authority).await.written, 1, "a deleted ConfigMap is re-created");
+    assert_eq!(
+        run(&store, &authority).await.written,
+        1,
+        "a deleted ConfigMap is re-created"
+    );
 }
 
 #[tokio::test]
 async fn a_map_without_data_is_filled() {
     let (store, authority) = fixture(&["shop"]).await;
     run(&store, &authority).await;
-    store.contents().config_maps.values_mut().for_each(|map| map.data.clear());
+    store
+        .contents()
+        .config_maps
+        .values_mut()
+        .for_each(|map| map.data.clear());
     assert_eq!(run(&store, &authority).await.written, 2);
 }
 
@@ -73,7 +124,10 @@ async fn ca_20_deleted_namespaces_are_not_an_error() {
     // Deleted after the namespaces were read.
     store.contents().fail_writes = Some(StoreError::NamespaceTerminating("shop".to_owned()));
     store.contents().config_maps.clear();
-    assert_eq!(run(&store, &authority).await, DistributionSummary::default());
+    assert_eq!(
+        run(&store, &authority).await,
+        DistributionSummary::default()
+    );
 }
 
 #[tokio::test]
@@ -95,14 +149,21 @@ async fn a_new_namespace_gets_the_roots() {
 
 async fn command(store: &MemoryStore, authority: &Authority, previous: &RootBundle) -> usize {
     let (maps, role) = (RootConfigMaps::default(), Role::Command { previous });
-    distribute(store, authority, "istio-system", &maps, role).await.unwrap().written
+    distribute(store, authority, "istio-system", &maps, role)
+        .await
+        .unwrap()
+        .written
 }
 
 #[tokio::test]
 async fn only_a_service_replaces_unrelated_roots_and_it_counts_them() {
     let (store, authority) = fixture(&["shop"]).await;
     run(&store, &*crate::fixtures::authority().await).await;
-    store.contents().config_maps.values_mut().for_each(|map| map.labels.clear());
+    store
+        .contents()
+        .config_maps
+        .values_mut()
+        .for_each(|map| map.labels.clear());
     assert_eq!(command(&store, &authority, authority.roots()).await, 0);
     assert_eq!(run(&store, &authority).await.replaced, 2);
 }
@@ -111,17 +172,38 @@ async fn only_a_service_replaces_unrelated_roots_and_it_counts_them() {
 async fn commands_keep_the_namespaces_and_additional_roots_of_the_service() {
     let (store, mut current) = fixture(&["shop"]).await;
     let extra_roots = TestCa::root(ca_params("extra")).root_bundle();
-    let of_service = RootOptions { extra_roots, ..RootOptions::default() };
-    run(&store, &roots::load(&store, &of_service, NOW).await.unwrap().authority).await;
-    store.contents().namespaces.push(namespace("out-of-scope", &[]));
+    let of_service = RootOptions {
+        extra_roots,
+        ..RootOptions::default()
+    };
+    run(
+        &store,
+        &roots::load(&store, &of_service, NOW)
+            .await
+            .unwrap()
+            .authority,
+    )
+    .await;
+    store
+        .contents()
+        .namespaces
+        .push(namespace("out-of-scope", &[]));
     let (options, maps) = (RootOptions::default(), RootConfigMaps::default());
     for _phase in 1..=3 {
-        let next = rollover::advance(&store, &options, &maps, Default::default(), false, NOW).await.unwrap();
+        let next = rollover::advance(&store, &options, &maps, Default::default(), false, NOW)
+            .await
+            .unwrap();
         command(&store, &next.authority, current.roots()).await;
         current = next.authority;
-        let expected = roots::load(&store, &of_service, NOW).await.unwrap().authority;
+        let expected = roots::load(&store, &of_service, NOW)
+            .await
+            .unwrap()
+            .authority;
         let maps = store.contents().config_maps.clone();
         assert_eq!(maps.len(), 2);
-        assert!(maps.values().all(|map| parse_bundle(map).unwrap().same_as(expected.roots())));
+        assert!(
+            maps.values()
+                .all(|map| parse_bundle(map).unwrap().same_as(expected.roots()))
+        );
     }
 }

@@ -9,7 +9,11 @@ use crate::store::CertificateRequest;
 use crate::store::memory::MemoryStore;
 
 fn options() -> HostOptions {
-    let grace = GracePeriod { ratio: 0.5, minimum: Duration::from_secs(60), jitter: 0.0 };
+    let grace = GracePeriod {
+        ratio: 0.5,
+        minimum: Duration::from_secs(60),
+        jitter: 0.0,
+    };
     let reserved = vec!["ca.example.com".to_owned()];
     HostOptions {
         storage_namespace: "istio-system".to_owned(),
@@ -32,15 +36,29 @@ fn ingress(
     secret: &str,
     hosts: &[&str],
 ) -> IngressHosts {
-    let owned = |hosts: &[&str]| hosts.iter().map(|host| (*host).to_owned()).collect::<Vec<_>>();
+    let owned = |hosts: &[&str]| {
+        hosts
+            .iter()
+            .map(|host| (*host).to_owned())
+            .collect::<Vec<_>>()
+    };
     let ingress = ObjectName::new(namespace, "web");
     let request = CertificateRequest {
         ingress: ingress.clone(),
         secret: ObjectName::new(namespace, secret),
         hosts: owned(hosts),
     };
-    let requests = if hosts.is_empty() { Vec::new() } else { vec![request] };
-    IngressHosts { ingress, created, claims: owned(claims), requests }
+    let requests = if hosts.is_empty() {
+        Vec::new()
+    } else {
+        vec![request]
+    };
+    IngressHosts {
+        ingress,
+        created,
+        claims: owned(claims),
+        requests,
+    }
 }
 
 struct Fixture {
@@ -57,11 +75,18 @@ impl Fixture {
     }
 
     async fn pass(&self, now: OffsetDateTime) -> ReconcileSummary {
-        reconcile(&self.store, &self.root.authority, &options(), now).await.unwrap().0
+        reconcile(&self.store, &self.root.authority, &options(), now)
+            .await
+            .unwrap()
+            .0
     }
 
     fn secret(&self, name: &str) -> Option<RawSecret> {
-        self.store.contents().secrets.get(&ObjectName::new("shop", name)).cloned()
+        self.store
+            .contents()
+            .secrets
+            .get(&ObjectName::new("shop", name))
+            .cloned()
     }
 
     fn leaf(&self, name: &str) -> Certificate {
@@ -71,14 +96,24 @@ impl Fixture {
 
 #[tokio::test]
 async fn a_host_gets_a_valid_certificate_that_is_renewed() {
-    let fixture = Fixture::new(&[request("tls", &["B.example.com", "a.example.com", "*.example.net"])]).await;
+    let fixture = Fixture::new(&[request(
+        "tls",
+        &["B.example.com", "a.example.com", "*.example.net"],
+    )])
+    .await;
     assert_eq!(fixture.pass(NOW).await.created, 1);
     let secret = fixture.secret("tls").unwrap();
     assert_eq!(secret.kind, "kubernetes.io/tls");
     let text = |key| String::from_utf8(secret.bytes(key).to_vec()).unwrap();
-    assert_eq!(openssl_verify(&text(CERTIFICATE), &text(ROOTS), NOW), Ok(()));
+    assert_eq!(
+        openssl_verify(&text(CERTIFICATE), &text(ROOTS), NOW),
+        Ok(())
+    );
     let shown = openssl_text(&text(CERTIFICATE));
-    assert!(shown.contains("DNS:*.example.net, DNS:a.example.com, DNS:b.example.com"), "{shown}");
+    assert!(
+        shown.contains("DNS:*.example.net, DNS:a.example.com, DNS:b.example.com"),
+        "{shown}"
+    );
     assert!(!shown.contains("URI:"), "no workload identity");
     assert!(shown.contains("TLS Web Server Authentication"), "{shown}");
     assert!(!shown.contains("TLS Web Client Authentication"), "{shown}");
@@ -95,10 +130,16 @@ async fn a_host_gets_a_valid_certificate_that_is_renewed() {
 
 #[tokio::test]
 async fn secrets_follow_the_requested_hosts() {
-    let fixture =
-        Fixture::new(&[request("tls", &["a.example.com"]), request("tls", &["b.example.com"])]).await;
+    let fixture = Fixture::new(&[
+        request("tls", &["a.example.com"]),
+        request("tls", &["b.example.com"]),
+    ])
+    .await;
     fixture.pass(NOW).await;
-    assert_eq!(fixture.leaf("tls").dns_names, ["a.example.com", "b.example.com"]);
+    assert_eq!(
+        fixture.leaf("tls").dns_names,
+        ["a.example.com", "b.example.com"]
+    );
     fixture.store.contents().ingresses = vec![request("tls", &["b.example.com"])];
     assert_eq!(fixture.pass(NOW).await.refreshed, 1);
     assert_eq!(fixture.leaf("tls").dns_names, ["b.example.com"]);
@@ -117,7 +158,10 @@ async fn unmanaged_secrets_are_left_unchanged() {
     let done = fixture.pass(NOW).await;
     assert_eq!(
         done.failed,
-        [(ObjectName::new("shop", "tls"), SecretError::Unmanaged(ObjectName::new("shop", "tls")))]
+        [(
+            ObjectName::new("shop", "tls"),
+            SecretError::Unmanaged(ObjectName::new("shop", "tls"))
+        )]
     );
     assert_eq!(fixture.secret("tls"), theirs);
     fixture.store.contents().ingresses.clear();
@@ -130,13 +174,16 @@ async fn a_renewed_root_updates_the_bundle_and_a_new_key_the_certificate() {
     let mut fixture = Fixture::new(&[request("tls", &["a.example.com"])]).await;
     fixture.pass(NOW).await;
     let first = fixture.leaf("tls").serial;
-    fixture.root = rotate(&fixture.store, &RootOptions::default(), NOW).await.unwrap();
+    fixture.root = rotate(&fixture.store, &RootOptions::default(), NOW)
+        .await
+        .unwrap();
     assert_eq!(fixture.pass(NOW).await.roots_updated, 1);
     assert_eq!(fixture.leaf("tls").serial, first);
     let maps = Default::default();
     for _ in 0..2 {
         let options = RootOptions::default();
-        let next = rollover::advance(&fixture.store, &options, &maps, Duration::ZERO, true, NOW).await;
+        let next =
+            rollover::advance(&fixture.store, &options, &maps, Duration::ZERO, true, NOW).await;
         fixture.root = next.unwrap();
         fixture.pass(NOW).await;
     }
@@ -150,10 +197,19 @@ async fn a_certificate_that_is_also_valid_for_clients_is_replaced() {
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
     let id = SpiffeId::new("cluster.local", "shop", "web").unwrap();
     let names = WorkloadNames::new(id, vec!["a.example.com".to_owned()]).unwrap();
-    let both = fixture.root.authority.issue(&PublicKey::from_own_key(&key), &names, 24 * HOUR, NOW).unwrap();
+    let both = fixture
+        .root
+        .authority
+        .issue(&PublicKey::from_own_key(&key), &names, 24 * HOUR, NOW)
+        .unwrap();
     let mut secret = fixture.secret("tls").unwrap();
-    secret.data.insert(CERTIFICATE.to_owned(), fixture.root.authority.chain_pem(&both.leaf).into());
-    secret.data.insert(KEY.to_owned(), key.to_pem().as_bytes().into());
+    secret.data.insert(
+        CERTIFICATE.to_owned(),
+        fixture.root.authority.chain_pem(&both.leaf).into(),
+    );
+    secret
+        .data
+        .insert(KEY.to_owned(), key.to_pem().as_bytes().into());
     fixture.store.write_secret(&secret).await.unwrap();
     assert!(fixture.leaf("tls").permissions.allows_mutual_tls);
     assert_eq!(fixture.pass(NOW).await.refreshed, 1);
@@ -183,8 +239,11 @@ fn cluster_internal_and_invalid_names_are_rejected() {
         "",
     ] {
         let namespaces = ["istio-system", "tenant-a"].into();
-        let requested =
-            collect_requests(&[request("tls", &[bad, "good.example.com"])], &namespaces, &options());
+        let requested = collect_requests(
+            &[request("tls", &[bad, "good.example.com"])],
+            &namespaces,
+            &options(),
+        );
         assert_eq!(requested.refused.len(), 1, "{bad}");
         let hosts: Vec<_> = requested.hosts.values().flatten().collect();
         assert_eq!(hosts, ["good.example.com"], "{bad}");
@@ -205,30 +264,80 @@ fn a_host_is_issued_in_the_namespace_that_claimed_it_first() {
     let with = |other: IngressHosts| issued(&[owner.clone(), other]);
     let nobody = Vec::<String>::new();
     // The younger Ingress gets no certificate.
-    assert_eq!(with(ingress("tenant-b", Some(6), &["shop.test"], "tls", &["Shop.test"])), nobody);
-    assert_eq!(with(ingress("tenant-b", None, &[], "tls", &["shop.test"])), nobody);
+    assert_eq!(
+        with(ingress(
+            "tenant-b",
+            Some(6),
+            &["shop.test"],
+            "tls",
+            &["Shop.test"]
+        )),
+        nobody
+    );
+    assert_eq!(
+        with(ingress("tenant-b", None, &[], "tls", &["shop.test"])),
+        nobody
+    );
     // A host in `tls` alone does not take precedence over a rule.
-    assert_eq!(with(ingress("tenant-b", Some(1), &[], "tls", &["shop.test"])), nobody);
+    assert_eq!(
+        with(ingress("tenant-b", Some(1), &[], "tls", &["shop.test"])),
+        nobody
+    );
     // The older Ingress and other Ingresses of the same namespace get one.
     assert_eq!(
-        with(ingress("tenant-b", Some(4), &["shop.test"], "tls", &["shop.test"])),
+        with(ingress(
+            "tenant-b",
+            Some(4),
+            &["shop.test"],
+            "tls",
+            &["shop.test"]
+        )),
         ["tenant-b shop.test"]
     );
-    assert_eq!(with(ingress("tenant-a", Some(9), &[], "tls", &["shop.test"])), ["tenant-a shop.test"]);
+    assert_eq!(
+        with(ingress("tenant-a", Some(9), &[], "tls", &["shop.test"])),
+        ["tenant-a shop.test"]
+    );
 
     // A wildcard must be older than the hosts of other namespaces that it covers.
-    let owner = ingress("tenant-a", Some(5), &["shop.corp.test"], "tls", &["shop.corp.test"]);
-    let wildcard = |created| ingress("tenant-b", Some(created), &["*.corp.test"], "tls", &["*.corp.test"]);
-    assert_eq!(issued(&[owner.clone(), wildcard(6)]), ["tenant-a shop.corp.test"]);
-    assert_eq!(issued(&[owner, wildcard(4)]), ["tenant-a shop.corp.test", "tenant-b *.corp.test"]);
+    let owner = ingress(
+        "tenant-a",
+        Some(5),
+        &["shop.corp.test"],
+        "tls",
+        &["shop.corp.test"],
+    );
+    let wildcard = |created| {
+        ingress(
+            "tenant-b",
+            Some(created),
+            &["*.corp.test"],
+            "tls",
+            &["*.corp.test"],
+        )
+    };
+    assert_eq!(
+        issued(&[owner.clone(), wildcard(6)]),
+        ["tenant-a shop.corp.test"]
+    );
+    assert_eq!(
+        issued(&[owner, wildcard(4)]),
+        ["tenant-a shop.corp.test", "tenant-b *.corp.test"]
+    );
 }
 
 #[tokio::test]
 async fn names_that_end_in_a_namespace_are_rejected() {
-    let fixture = Fixture::new(&[request("tls", &["db.shop", "db.tenant-a", "a.example.com"])]).await;
+    let fixture =
+        Fixture::new(&[request("tls", &["db.shop", "db.tenant-a", "a.example.com"])]).await;
     fixture.store.contents().namespaces = vec![namespace("tenant-a", &[])];
-    let (_, refused) = reconcile(&fixture.store, &fixture.root.authority, &options(), NOW).await.unwrap();
+    let (_, refused) = reconcile(&fixture.store, &fixture.root.authority, &options(), NOW)
+        .await
+        .unwrap();
     let refused: Vec<_> = refused.into_iter().map(|(_, error)| error).collect();
-    assert_eq!(refused, ["db.shop", "db.tenant-a"].map(|name| HostError::InNamespace(name.to_owned())));
+    assert_eq!(
+        refused,
+        ["db.shop", "db.tenant-a"].map(|name| HostError::InNamespace(name.to_owned()))
+    );
     assert_eq!(fixture.leaf("tls").dns_names, ["a.example.com"]);
 }

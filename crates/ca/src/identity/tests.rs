@@ -8,10 +8,26 @@ fn id() -> SpiffeId {
 
 #[test]
 fn names_that_could_inject_others_are_rejected() {
-    for bad in ["", "a,b", "a b", "A.example", "*.example", "a..b", "-a", "a-", "ä.example", "a\0b", "a/b"] {
-        assert_eq!(WorkloadNames::new(id(), vec![bad.to_owned()]), Err(NameError::Dns(bad.to_owned())));
+    for bad in [
+        "",
+        "a,b",
+        "a b",
+        "A.example",
+        "*.example",
+        "a..b",
+        "-a",
+        "a-",
+        "ä.example",
+        "a\0b",
+        "a/b",
+    ] {
+        assert_eq!(
+            WorkloadNames::new(id(), vec![bad.to_owned()]),
+            Err(NameError::Dns(bad.to_owned()))
+        );
     }
-    let names = WorkloadNames::new(id(), vec!["web.shop.svc".to_owned(), "web".to_owned()]).unwrap();
+    let names =
+        WorkloadNames::new(id(), vec!["web.shop.svc".to_owned(), "web".to_owned()]).unwrap();
     assert_eq!(names.to_subject_names().len(), 3);
 }
 
@@ -29,7 +45,10 @@ fn custom_names_accumulate_and_invalid_entries_are_reported() {
 #[test]
 fn trust_domains_are_checked() {
     assert_eq!(trust_domain("").as_deref(), Ok("cluster.local"));
-    assert_eq!(trust_domain("me@example.com").as_deref(), Ok("me.example.com"));
+    assert_eq!(
+        trust_domain("me@example.com").as_deref(),
+        Ok("me.example.com")
+    );
     assert!(trust_domain("Upper").is_err());
     assert!(trust_domain("a/b").is_err());
     assert!(trust_domain("a,b").is_err());

@@ -15,7 +15,10 @@ async fn idle_timeout_after(script: impl FnOnce(&watch::Sender<CallCounts>)) -> 
 #[tokio::test(start_paused = true)]
 async fn connections_without_a_call_time_out_earlier_than_idle_ones() {
     assert_eq!(idle_timeout_after(|_| {}).await, FIRST_CALL_TIMEOUT);
-    assert_eq!(idle_timeout_after(|calls| drop(CallGuard::start(calls.clone()))).await, IDLE_TIMEOUT);
+    assert_eq!(
+        idle_timeout_after(|calls| drop(CallGuard::start(calls.clone()))).await,
+        IDLE_TIMEOUT
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,7 +15,10 @@ fn text(metrics: &Metrics) -> String {
 #[tokio::test]
 async fn ca_21_expiry_metrics_follow_the_current_authority() {
     let store = MemoryStore::default();
-    let options = RootOptions { lifetime: HOUR, ..RootOptions::default() };
+    let options = RootOptions {
+        lifetime: HOUR,
+        ..RootOptions::default()
+    };
     let root = load_or_create(&store, &options, NOW).await.unwrap();
     let metrics = Metrics::default();
     metrics.set_expiry(&root.authority, NOW);
@@ -25,17 +28,37 @@ async fn ca_21_expiry_metrics_follow_the_current_authority() {
         text(&metrics).contains("citadel_server_root_cert_expiry_seconds -3600\n"),
         "negative after expiry"
     );
-    let root = rotate(&store, &options, NOW + time::Duration::minutes(30)).await.unwrap();
+    let root = rotate(&store, &options, NOW + time::Duration::minutes(30))
+        .await
+        .unwrap();
     metrics.set_expiry(&root.authority, NOW + time::Duration::minutes(30));
     let text = text(&metrics);
-    assert!(text.contains("citadel_server_root_cert_expiry_seconds 3600\n"), "{text}");
+    assert!(
+        text.contains("citadel_server_root_cert_expiry_seconds 3600\n"),
+        "{text}"
+    );
     let end = (NOW + time::Duration::minutes(90)).unix_timestamp();
-    assert!(text.contains(&format!("citadel_server_root_cert_expiry_timestamp {end}\n")), "{text}");
-    assert!(text.contains(&format!("citadel_server_cert_chain_expiry_timestamp {end}\n")), "{text}");
+    assert!(
+        text.contains(&format!(
+            "citadel_server_root_cert_expiry_timestamp {end}\n"
+        )),
+        "{text}"
+    );
+    assert!(
+        text.contains(&format!(
+            "citadel_server_cert_chain_expiry_timestamp {end}\n"
+        )),
+        "{text}"
+    );
     let signer = root.authority.signer();
     let lifetime = (signer.not_after - signer.not_before).whole_seconds();
     for part in ["root", "chain"] {
-        assert!(text.contains(&format!("portcullis_ca_{part}_lifetime_seconds {lifetime}\n")), "{text}");
+        assert!(
+            text.contains(&format!(
+                "portcullis_ca_{part}_lifetime_seconds {lifetime}\n"
+            )),
+            "{text}"
+        );
     }
 }
 

@@ -3,7 +3,9 @@ use rustls_pki_types::{ServerName, UnixTime};
 
 use super::*;
 use crate::certificate::Certificate;
-use crate::fixtures::{HOUR, NOW, TestCa, ca_params, hours, issue, revocation_list, self_signed, web};
+use crate::fixtures::{
+    HOUR, NOW, TestCa, ca_params, hours, issue, revocation_list, self_signed, web,
+};
 use crate::identity::WorkloadNames;
 use crate::key::KeyAlgorithm;
 use crate::roots::{RootOptions, rotate};
@@ -12,10 +14,17 @@ use crate::store::memory::MemoryStore;
 /// Whether `identity` trusts a server with a certificate of `authority`.
 fn believes(identity: &OwnIdentity, authority: &Authority, names: &WorkloadNames) -> bool {
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
-    let peer = authority.issue(&PublicKey::from_own_key(&key), names, HOUR, NOW).unwrap();
-    let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.unix_timestamp().try_into().unwrap()));
+    let peer = authority
+        .issue(&PublicKey::from_own_key(&key), names, HOUR, NOW)
+        .unwrap();
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(
+        NOW.unix_timestamp().try_into().unwrap(),
+    ));
     let name = ServerName::try_from("any.example").unwrap();
-    identity.verifier(None).verify_server_cert(&peer.leaf, &[], &name, &[], now).is_ok()
+    identity
+        .verifier(None)
+        .verify_server_cert(&peer.leaf, &[], &name, &[], now)
+        .is_ok()
 }
 
 #[tokio::test]
@@ -26,29 +35,46 @@ async fn it_is_renewed_after_half_of_its_lifetime_and_with_the_ca() {
     let mut own = OwnCertificate::new(web().id().clone(), 2 * HOUR, identity.clone());
     assert!(own.refresh(&first, NOW).unwrap());
     let before = identity.certificate();
-    assert!(!own.refresh(&first, NOW + hours(1) - time::Duration::seconds(1)).unwrap());
+    assert!(
+        !own.refresh(&first, NOW + hours(1) - time::Duration::seconds(1))
+            .unwrap()
+    );
     assert_eq!(identity.certificate(), before);
     assert!(own.refresh(&first, NOW + hours(1)).unwrap());
     assert_ne!(identity.certificate(), before);
 
-    let second = rotate(&store, &RootOptions::default(), NOW).await.unwrap().authority;
+    let second = rotate(&store, &RootOptions::default(), NOW)
+        .await
+        .unwrap()
+        .authority;
     assert!(own.refresh(&second, NOW + hours(1)).unwrap());
 }
 
 #[tokio::test]
 async fn a_failed_renewal_keeps_the_certificate_and_is_retried() {
-    let options = RootOptions { lifetime: 2 * HOUR, ..RootOptions::default() };
+    let options = RootOptions {
+        lifetime: 2 * HOUR,
+        ..RootOptions::default()
+    };
     let store = MemoryStore::default();
-    let root = crate::roots::load_or_create(&store, &options, NOW).await.unwrap();
+    let root = crate::roots::load_or_create(&store, &options, NOW)
+        .await
+        .unwrap();
     let identity = OwnIdentity::default();
     let mut own = OwnCertificate::new(web().id().clone(), HOUR, identity.clone());
     own.refresh(&root.authority, NOW).unwrap();
     let before = identity.certificate();
     for _ in 0..2 {
-        assert!(own.refresh(&root.authority, NOW + hours(3)).is_err(), "the CA certificate has expired");
+        assert!(
+            own.refresh(&root.authority, NOW + hours(3)).is_err(),
+            "the CA certificate has expired"
+        );
         assert_eq!(identity.certificate(), before);
     }
-    let renewed = rotate(&store, &options, NOW + hours(3)).await.unwrap().authority;
+    let renewed = rotate(&store, &options, NOW + hours(3))
+        .await
+        .unwrap()
+        .authority;
     assert!(own.refresh(&renewed, NOW + hours(3)).unwrap());
     assert_ne!(identity.certificate(), before);
 }
@@ -59,7 +85,10 @@ async fn a_new_ca_is_trusted_as_soon_as_it_issues_the_certificate() {
     // Unrelated CAs, as after a reinstallation.
     let second = self_signed(&MemoryStore::default()).await.authority;
     let identity = OwnIdentity::default();
-    assert!(!believes(&identity, &first, &web()), "no peer is trusted without an identity");
+    assert!(
+        !believes(&identity, &first, &web()),
+        "no peer is trusted without an identity"
+    );
     let mut own = OwnCertificate::new(web().id().clone(), HOUR, identity.clone());
     own.refresh(&first, NOW).unwrap();
     assert!(believes(&identity, &first, &web()) && !believes(&identity, &second, &web()));
@@ -74,16 +103,25 @@ async fn a_new_ca_is_trusted_as_soon_as_it_issues_the_certificate() {
 async fn peers_of_another_trust_domain_or_without_spiffe_id_are_rejected() {
     let authority = self_signed(&MemoryStore::default()).await.authority;
     let identity = OwnIdentity::default();
-    OwnCertificate::new(web().id().clone(), HOUR, identity.clone()).refresh(&authority, NOW).unwrap();
+    OwnCertificate::new(web().id().clone(), HOUR, identity.clone())
+        .refresh(&authority, NOW)
+        .unwrap();
     let partner = WorkloadNames::of(SpiffeId::new("partner.example", "shop", "web").unwrap());
     assert!(!believes(&identity, &authority, &partner));
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
     let names = [crate::profile::SubjectName::Dns("any.example".to_owned())];
-    let host = authority.issue_server(&PublicKey::from_own_key(&key), &names, HOUR, NOW).unwrap();
-    let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.unix_timestamp().try_into().unwrap()));
+    let host = authority
+        .issue_server(&PublicKey::from_own_key(&key), &names, HOUR, NOW)
+        .unwrap();
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(
+        NOW.unix_timestamp().try_into().unwrap(),
+    ));
     let name = ServerName::try_from("any.example").unwrap();
     assert!(
-        identity.verifier(None).verify_server_cert(&host.leaf, &[], &name, &[], now).is_err(),
+        identity
+            .verifier(None)
+            .verify_server_cert(&host.leaf, &[], &name, &[], now)
+            .is_err(),
         "a host certificate is not a workload identity"
     );
 }
@@ -100,13 +138,21 @@ async fn a_revoked_peer_is_rejected() {
     let peer = issue(&authority(Vec::new()), HOUR, NOW).leaf;
     let identity = OwnIdentity::default();
     let mut own = OwnCertificate::new(web().id().clone(), HOUR, identity.clone());
-    let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.unix_timestamp().try_into().unwrap()));
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(
+        NOW.unix_timestamp().try_into().unwrap(),
+    ));
     let name = ServerName::try_from("any.example").unwrap();
-    let verify = || identity.verifier(None).verify_server_cert(&peer, &[], &name, &[], now).map(drop);
+    let verify = || {
+        identity
+            .verifier(None)
+            .verify_server_cert(&peer, &[], &name, &[], now)
+            .map(drop)
+    };
     own.refresh(&authority(Vec::new()), NOW).unwrap();
     assert_eq!(verify(), Ok(()));
     let serial = Certificate::from_der(peer.clone()).unwrap().serial;
-    own.refresh(&authority(vec![revocation_list(&ca, &serial)]), NOW).unwrap();
+    own.refresh(&authority(vec![revocation_list(&ca, &serial)]), NOW)
+        .unwrap();
     assert_eq!(verify(), Err(rustls::CertificateError::Revoked.into()));
 }
 
@@ -114,13 +160,20 @@ async fn a_revoked_peer_is_rejected() {
 async fn only_the_expected_workload_identity_is_accepted() {
     let authority = self_signed(&MemoryStore::default()).await.authority;
     let identity = OwnIdentity::default();
-    OwnCertificate::new(web().id().clone(), HOUR, identity.clone()).refresh(&authority, NOW).unwrap();
+    OwnCertificate::new(web().id().clone(), HOUR, identity.clone())
+        .refresh(&authority, NOW)
+        .unwrap();
     let peer = issue(&authority, HOUR, NOW).leaf;
-    let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.unix_timestamp().try_into().unwrap()));
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(
+        NOW.unix_timestamp().try_into().unwrap(),
+    ));
     let name = ServerName::try_from("any.example").unwrap();
     let is_believed = |namespace: &str, account: &str| {
         let wanted = SpiffeId::new("cluster.local", namespace, account).unwrap();
-        identity.verifier(Some(wanted)).verify_server_cert(&peer, &[], &name, &[], now).is_ok()
+        identity
+            .verifier(Some(wanted))
+            .verify_server_cert(&peer, &[], &name, &[], now)
+            .is_ok()
     };
     assert!(is_believed("shop", "web"));
     assert!(!is_believed("shop", "db") && !is_believed("other", "web"));
@@ -132,15 +185,35 @@ async fn without_a_signer_the_secret_of_the_account_stands_in() {
     store.contents().accounts = vec![crate::fixtures::account("shop", "web")];
     let authority = crate::fixtures::self_signed(&store).await.authority;
     let role = crate::distribution::Role::Service(None);
-    crate::distribution::distribute(&store, &authority, "istio-system", &Default::default(), role)
-        .await
-        .unwrap();
-    accounts::reconcile_all(&store, &authority, &Default::default(), &Default::default(), NOW).await.unwrap();
+    crate::distribution::distribute(
+        &store,
+        &authority,
+        "istio-system",
+        &Default::default(),
+        role,
+    )
+    .await
+    .unwrap();
+    accounts::reconcile_all(
+        &store,
+        &authority,
+        &Default::default(),
+        &Default::default(),
+        NOW,
+    )
+    .await
+    .unwrap();
     for (trust_domain, is_own) in [("other.example", false), ("cluster.local", true)] {
         let identity = OwnIdentity::default();
-        let own =
-            OwnCertificate::new(SpiffeId::new(trust_domain, "shop", "web").unwrap(), HOUR, identity.clone());
+        let own = OwnCertificate::new(
+            SpiffeId::new(trust_domain, "shop", "web").unwrap(),
+            HOUR,
+            identity.clone(),
+        );
         own.borrow(&store, "istio-system", NOW).await;
-        assert_eq!(believes(&identity, &authority, &crate::fixtures::web()), is_own);
+        assert_eq!(
+            believes(&identity, &authority, &crate::fixtures::web()),
+            is_own
+        );
     }
 }

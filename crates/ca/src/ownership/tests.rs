@@ -16,15 +16,30 @@ use crate::store::{CertificateRequest, IngressHosts};
 
 /// The Secret of an account, that of a host and the ConfigMap with the roots.
 const OBJECTS: usize = 3;
-const MAPS: RootConfigMaps = RootConfigMaps { all_namespaces: true, legacy: false };
+const MAPS: RootConfigMaps = RootConfigMaps {
+    all_namespaces: true,
+    legacy: false,
+};
 
 fn cluster() -> MemoryStore {
     let (store, ingress) = (MemoryStore::default(), ObjectName::new("shop", "web"));
-    let (secret, hosts) = (ObjectName::new("shop", "tls"), vec!["a.example.com".to_owned()]);
-    let requests = vec![CertificateRequest { ingress: ingress.clone(), secret, hosts }];
+    let (secret, hosts) = (
+        ObjectName::new("shop", "tls"),
+        vec!["a.example.com".to_owned()],
+    );
+    let requests = vec![CertificateRequest {
+        ingress: ingress.clone(),
+        secret,
+        hosts,
+    }];
     store.contents().namespaces = vec![namespace("shop", &[])];
     store.contents().accounts = vec![account("shop", "web")];
-    store.contents().ingresses = vec![IngressHosts { ingress, created: None, claims: Vec::new(), requests }];
+    store.contents().ingresses = vec![IngressHosts {
+        ingress,
+        created: None,
+        claims: Vec::new(),
+        requests,
+    }];
     store
 }
 
@@ -36,7 +51,11 @@ struct Installation {
 
 impl Installation {
     async fn new(namespace: &'static str) -> Self {
-        Self { namespace, authority: authority().await, enable_by_default: true }
+        Self {
+            namespace,
+            authority: authority().await,
+            enable_by_default: true,
+        }
     }
 
     /// Returns the number of writes, and the writer of each contested object.
@@ -49,15 +68,34 @@ impl Installation {
             ..Default::default()
         };
         let (lifetime, grace) = (accounts.lifetime, GracePeriod::default());
-        let hosts = HostOptions { storage_namespace, key, lifetime, grace, reserved: Vec::new() };
-        let maps = distribute(store, &self.authority, self.namespace, &MAPS, Role::Service(Some(&accounts)))
-            .await
-            .unwrap();
-        let (mut writes, mut others) =
-            (maps.written, Vec::from_iter(maps.contested.into_iter().map(|it| it.1)));
+        let hosts = HostOptions {
+            storage_namespace,
+            key,
+            lifetime,
+            grace,
+            reserved: Vec::new(),
+        };
+        let maps = distribute(
+            store,
+            &self.authority,
+            self.namespace,
+            &MAPS,
+            Role::Service(Some(&accounts)),
+        )
+        .await
+        .unwrap();
+        let (mut writes, mut others) = (
+            maps.written,
+            Vec::from_iter(maps.contested.into_iter().map(|it| it.1)),
+        );
         for done in [
-            reconcile_all(store, &self.authority, &accounts, &maps.claims, now).await.unwrap(),
-            hosts::reconcile(store, &self.authority, &hosts, now).await.unwrap().0,
+            reconcile_all(store, &self.authority, &accounts, &maps.claims, now)
+                .await
+                .unwrap(),
+            hosts::reconcile(store, &self.authority, &hosts, now)
+                .await
+                .unwrap()
+                .0,
         ] {
             writes += done.created + done.refreshed + done.roots_updated + done.deleted;
             others.extend(done.failed.into_iter().map(|(_, error)| match error {
@@ -70,8 +108,16 @@ impl Installation {
 }
 
 fn remove_label(store: &MemoryStore, label: &str) {
-    store.contents().secrets.values_mut().for_each(|it| drop(it.labels.remove(label)));
-    store.contents().config_maps.values_mut().for_each(|it| drop(it.labels.remove(label)));
+    store
+        .contents()
+        .secrets
+        .values_mut()
+        .for_each(|it| drop(it.labels.remove(label)));
+    store
+        .contents()
+        .config_maps
+        .values_mut()
+        .for_each(|it| drop(it.labels.remove(label)));
 }
 
 fn belong_to(namespace: &str) -> Vec<OtherWriter> {
@@ -80,7 +126,11 @@ fn belong_to(namespace: &str) -> Vec<OtherWriter> {
 
 #[tokio::test]
 async fn a_second_installation_writes_only_what_it_is_given() {
-    let (store, a, b) = (cluster(), Installation::new("a").await, Installation::new("b").await);
+    let (store, a, b) = (
+        cluster(),
+        Installation::new("a").await,
+        Installation::new("b").await,
+    );
     assert_eq!(a.run(&store, NOW).await, (OBJECTS, vec![]));
     assert_eq!(b.run(&store, NOW).await, (0, belong_to("a")));
     assert_eq!(a.run(&store, NOW).await, (0, vec![]));
@@ -97,7 +147,11 @@ async fn a_second_installation_writes_only_what_it_is_given() {
 
 #[tokio::test]
 async fn secrets_of_another_installation_are_not_deleted() {
-    let (store, a, b) = (cluster(), Installation::new("a").await, Installation::new("b").await);
+    let (store, a, b) = (
+        cluster(),
+        Installation::new("a").await,
+        Installation::new("b").await,
+    );
     a.run(&store, NOW).await;
     store.contents().ingresses.clear();
     store.contents().accounts.clear();
@@ -109,9 +163,15 @@ async fn secrets_of_another_installation_are_not_deleted() {
 async fn a_root_that_has_moved_to_another_namespace_renews_its_secrets() {
     let (store, a) = (cluster(), Installation::new("a").await);
     a.run(&store, NOW).await;
-    let moved = Installation { namespace: "b", ..a };
+    let moved = Installation {
+        namespace: "b",
+        ..a
+    };
     assert_eq!(moved.run(&store, NOW).await, (0, vec![]));
-    assert_eq!(moved.run(&store, NOW + time::Duration::days(60)).await, (2, vec![]));
+    assert_eq!(
+        moved.run(&store, NOW + time::Duration::days(60)).await,
+        (2, vec![])
+    );
 }
 
 #[tokio::test]
@@ -120,7 +180,10 @@ async fn a_writer_that_keeps_the_labels_is_corrected_once() {
     Installation::new("citadel").await.run(&theirs, NOW).await;
     let overwrite = || {
         let (mut contents, theirs) = (store.contents(), theirs.contents());
-        contents.secrets.iter_mut().for_each(|(name, it)| it.data = theirs.secrets[name].data.clone());
+        contents
+            .secrets
+            .iter_mut()
+            .for_each(|(name, it)| it.data = theirs.secrets[name].data.clone());
         contents
             .config_maps
             .iter_mut()
@@ -130,14 +193,21 @@ async fn a_writer_that_keeps_the_labels_is_corrected_once() {
     overwrite();
     assert_eq!(ours.run(&store, NOW).await, (OBJECTS, vec![]));
     overwrite();
-    assert_eq!(ours.run(&store, NOW).await, (0, vec![OtherWriter::Unknown; OBJECTS]));
+    assert_eq!(
+        ours.run(&store, NOW).await,
+        (0, vec![OtherWriter::Unknown; OBJECTS])
+    );
     remove_label(&store, KEY_LABEL);
     assert_eq!(ours.run(&store, NOW).await, (OBJECTS, vec![]));
 }
 
 #[tokio::test]
 async fn an_installation_can_replace_its_root_repeatedly() {
-    let (store, first, second) = (cluster(), Installation::new("a").await, Installation::new("a").await);
+    let (store, first, second) = (
+        cluster(),
+        Installation::new("a").await,
+        Installation::new("a").await,
+    );
     for installation in [&first, &second, &first, &second] {
         assert_eq!(installation.run(&store, NOW).await, (OBJECTS, vec![]));
     }
@@ -148,11 +218,25 @@ async fn a_key_rotation_waits_only_for_objects_with_its_roots() {
     let options = RootOptions::default();
     for (shares_root, awaited) in [(false, 0), (true, OBJECTS)] {
         let store = cluster();
-        let own = load_or_create(&store, &options, NOW).await.unwrap().authority;
+        let own = load_or_create(&store, &options, NOW)
+            .await
+            .unwrap()
+            .authority;
         let authority = if shares_root { own } else { authority().await };
-        Installation { namespace: "other", authority, enable_by_default: true }.run(&store, NOW).await;
-        rollover::advance(&store, &options, &MAPS, HOUR, false, NOW).await.unwrap();
-        let missing = rollover::readiness(&store, &options, &MAPS, HOUR, NOW + HOUR).await.unwrap().missing;
+        Installation {
+            namespace: "other",
+            authority,
+            enable_by_default: true,
+        }
+        .run(&store, NOW)
+        .await;
+        rollover::advance(&store, &options, &MAPS, HOUR, false, NOW)
+            .await
+            .unwrap();
+        let missing = rollover::readiness(&store, &options, &MAPS, HOUR, NOW + HOUR)
+            .await
+            .unwrap()
+            .missing;
         assert_eq!(missing.len(), awaited, "{missing:?}");
     }
 }
@@ -165,8 +249,14 @@ fn accounts_only() -> MemoryStore {
 
 #[tokio::test]
 async fn secrets_come_from_the_installation_that_has_the_config_map() {
-    let (store, a, b) = (accounts_only(), Installation::new("a").await, Installation::new("b").await);
-    distribute(&store, &b.authority, "b", &MAPS, Role::Service(None)).await.unwrap();
+    let (store, a, b) = (
+        accounts_only(),
+        Installation::new("a").await,
+        Installation::new("b").await,
+    );
+    distribute(&store, &b.authority, "b", &MAPS, Role::Service(None))
+        .await
+        .unwrap();
     assert_eq!(a.run(&store, NOW).await, (0, belong_to("b")[..2].to_vec()));
     assert_eq!(b.run(&store, NOW).await, (1, vec![]));
 }
@@ -174,15 +264,29 @@ async fn secrets_come_from_the_installation_that_has_the_config_map() {
 #[tokio::test]
 async fn secrets_wait_for_the_claim_to_a_new_namespace() {
     let (store, a) = (MemoryStore::default(), authority().await);
-    let claims = distribute(&store, &a, "a", &MAPS, Role::Service(None)).await.unwrap().claims;
-    let done = reconcile_all(&accounts_only(), &a, &AccountOptions::default(), &claims, NOW).await.unwrap();
+    let claims = distribute(&store, &a, "a", &MAPS, Role::Service(None))
+        .await
+        .unwrap()
+        .claims;
+    let done = reconcile_all(
+        &accounts_only(),
+        &a,
+        &AccountOptions::default(),
+        &claims,
+        NOW,
+    )
+    .await
+    .unwrap();
     assert_eq!((done.created, done.deferred), (0, 1));
 }
 
 #[tokio::test]
 async fn an_opt_in_installation_yields_other_namespaces() {
     let (store, a) = (accounts_only(), Installation::new("a").await);
-    let b = Installation { enable_by_default: false, ..Installation::new("b").await };
+    let b = Installation {
+        enable_by_default: false,
+        ..Installation::new("b").await
+    };
     assert_eq!(b.run(&store, NOW).await, (1, vec![]));
     assert_eq!(a.run(&store, NOW).await, (2, vec![]));
     assert_eq!(b.run(&store, NOW).await, (0, vec![]));
@@ -190,9 +294,19 @@ async fn an_opt_in_installation_yields_other_namespaces() {
 
 #[tokio::test]
 async fn one_label_protects_the_unlabeled_objects_of_a_running_installation() {
-    let (store, a, b) = (accounts_only(), Installation::new("a").await, Installation::new("b").await);
+    let (store, a, b) = (
+        accounts_only(),
+        Installation::new("a").await,
+        Installation::new("b").await,
+    );
     a.run(&store, NOW).await;
-    [NAMESPACE_LABEL, KEY_LABEL, SERVICE_LABEL].into_iter().for_each(|label| remove_label(&store, label));
-    assert_eq!(a.run(&store, NOW).await, (1, vec![]), "a valid Secret is not written");
+    [NAMESPACE_LABEL, KEY_LABEL, SERVICE_LABEL]
+        .into_iter()
+        .for_each(|label| remove_label(&store, label));
+    assert_eq!(
+        a.run(&store, NOW).await,
+        (1, vec![]),
+        "a valid Secret is not written"
+    );
     assert_eq!(b.run(&store, NOW).await, (0, belong_to("a")[..2].to_vec()));
 }

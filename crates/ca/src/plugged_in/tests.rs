@@ -38,18 +38,28 @@ fn both_formats_are_supported() {
     fs::write(tls.join("tls.key"), ca.key.serialize_pem()).unwrap();
     fs::write(tls.join("ca.crt"), ca.root_bundle().to_pem()).unwrap();
     for name in ["classic", "tls"] {
-        let (_, authority) = PluggedInCa::load(&folder.path().join(name), NOW).unwrap().unwrap();
+        let (_, authority) = PluggedInCa::load(&folder.path().join(name), NOW)
+            .unwrap()
+            .unwrap();
         assert_eq!(authority.signer(), ca.signer());
         let issued = issue(&authority, std::time::Duration::from_secs(60), NOW);
         let answer = authority.csr_response(&issued.leaf);
         assert_eq!(answer.len(), 3);
-        assert_eq!(openssl_verify(&answer[..2].concat(), &answer[2], NOW), Ok(()));
+        assert_eq!(
+            openssl_verify(&answer[..2].concat(), &answer[2], NOW),
+            Ok(())
+        );
     }
 }
 
 #[test]
 fn ca_17_missing_files_are_named() {
-    let all = ["ca-cert.pem", "ca-key.pem", "root-cert.pem", "cert-chain.pem"];
+    let all = [
+        "ca-cert.pem",
+        "ca-key.pem",
+        "root-cert.pem",
+        "cert-chain.pem",
+    ];
     let source = tempfile::tempdir().unwrap();
     write(source.path(), &two_levels());
     for present in 0..16_usize {
@@ -78,20 +88,35 @@ fn ca_17_missing_files_are_named() {
 fn a_tls_key_without_certificate_is_incomplete() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("tls.key"), "x").unwrap();
-    assert!(matches!(PluggedInCa::load(folder.path(), NOW), Err(PluggedInCaError::Incomplete { .. })));
+    assert!(matches!(
+        PluggedInCa::load(folder.path(), NOW),
+        Err(PluggedInCaError::Incomplete { .. })
+    ));
 }
 
 #[test]
 fn a_missing_directory_is_not_a_plugged_in_ca() {
-    assert!(PluggedInCa::load(Path::new("/does/not/exist"), NOW).unwrap().is_none());
+    assert!(
+        PluggedInCa::load(Path::new("/does/not/exist"), NOW)
+            .unwrap()
+            .is_none()
+    );
 }
 
 #[test]
 fn a_secret_generated_by_istio_is_not_a_plugged_in_ca() {
-    let mut secret = RawSecret::new(ObjectName::new("istio-system", "cacerts"), "istio.io/ca-root");
+    let mut secret = RawSecret::new(
+        ObjectName::new("istio-system", "cacerts"),
+        "istio.io/ca-root",
+    );
     secret.data.insert("ca-cert.pem".to_owned(), "x".into());
     secret.data.insert("istio-generated".to_owned(), "".into());
-    assert!(CaFiles::from_secret(&secret).authority(NOW).unwrap().is_none());
+    assert!(
+        CaFiles::from_secret(&secret)
+            .authority(NOW)
+            .unwrap()
+            .is_none()
+    );
 }
 
 #[tokio::test]
@@ -99,8 +124,15 @@ async fn errors_name_file_and_cause() {
     let folder = tempfile::tempdir().unwrap();
     write(folder.path(), &two_levels());
     fs::write(folder.path().join("ca-key.pem"), "secret words").unwrap();
-    let error = CaFiles::read(folder.path()).unwrap().authority(NOW).unwrap_err().to_string();
-    assert!(error.contains("ca-key.pem") && error.contains("no PRIVATE KEY block"), "{error}");
+    let error = CaFiles::read(folder.path())
+        .unwrap()
+        .authority(NOW)
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("ca-key.pem") && error.contains("no PRIVATE KEY block"),
+        "{error}"
+    );
     assert!(!error.contains("secret words"));
 }
 
@@ -113,17 +145,32 @@ async fn a_new_intermediate_in_a_mounted_secret_is_loaded() {
     let root = TestCa::root(ca_params("root"));
     write(&path.join("..1"), &root.below(ca_params("first signer")));
     symlink("..1", path.join("..data")).unwrap();
-    for name in ["ca-cert.pem", "ca-key.pem", "cert-chain.pem", "root-cert.pem"] {
+    for name in [
+        "ca-cert.pem",
+        "ca-key.pem",
+        "cert-chain.pem",
+        "root-cert.pem",
+    ] {
         symlink(Path::new("..data").join(name), path.join(name)).unwrap();
     }
     let (mut plugged, authority) = PluggedInCa::load(path, NOW).unwrap().unwrap();
-    assert!(plugged.reload(&store, |_| Ok(()), NOW).await.unwrap().is_none());
+    assert!(
+        plugged
+            .reload(&store, |_| Ok(()), NOW)
+            .await
+            .unwrap()
+            .is_none()
+    );
 
     let second = root.below(ca_params("second signer"));
     write(&path.join("..2"), &second);
     symlink("..2", path.join("..next")).unwrap();
     fs::rename(path.join("..next"), path.join("..data")).unwrap();
-    let next = plugged.reload(&store, |_| Ok(()), NOW).await.unwrap().unwrap();
+    let next = plugged
+        .reload(&store, |_| Ok(()), NOW)
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(next.signer(), second.signer());
     assert!(next.roots().same_as(authority.roots()));
 }
@@ -136,15 +183,29 @@ async fn a_partial_update_is_rejected() {
     write(folder.path(), &first);
     let (mut plugged, _) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
     // A certificate without its key.
-    fs::write(folder.path().join("ca-cert.pem"), two_levels().signer().to_pem()).unwrap();
-    assert!(matches!(plugged.reload(&store, |_| Ok(()), NOW).await, Err(PluggedInCaError::Material { .. })));
+    fs::write(
+        folder.path().join("ca-cert.pem"),
+        two_levels().signer().to_pem(),
+    )
+    .unwrap();
+    assert!(matches!(
+        plugged.reload(&store, |_| Ok(()), NOW).await,
+        Err(PluggedInCaError::Material { .. })
+    ));
     fs::remove_file(folder.path().join("ca-key.pem")).unwrap();
     assert!(matches!(
         plugged.reload(&store, |_| Ok(()), NOW).await,
         Err(PluggedInCaError::Incomplete { .. })
     ));
     write(folder.path(), &first);
-    assert!(plugged.reload(&store, |_| Ok(()), NOW).await.unwrap().is_none(), "equal to the files in use");
+    assert!(
+        plugged
+            .reload(&store, |_| Ok(()), NOW)
+            .await
+            .unwrap()
+            .is_none(),
+        "equal to the files in use"
+    );
 }
 
 #[test]
@@ -154,7 +215,14 @@ fn files_without_an_effect_are_named() {
     for name in ["ca.crl", "crl.pem", "ca.crt", ".hidden"] {
         fs::write(folder.path().join(name), "").unwrap();
     }
-    assert_eq!(PluggedInCa::load(folder.path(), NOW).unwrap().unwrap().0.ignored(), ["ca.crt", "crl.pem"]);
+    assert_eq!(
+        PluggedInCa::load(folder.path(), NOW)
+            .unwrap()
+            .unwrap()
+            .0
+            .ignored(),
+        ["ca.crt", "crl.pem"]
+    );
 }
 
 #[tokio::test]
@@ -170,7 +238,10 @@ async fn all_crls_are_distributed_and_must_be_valid() {
     write(folder.path(), &ca);
     let load = |lists: &str| {
         fs::write(folder.path().join("ca-crl.pem"), lists).unwrap();
-        CaFiles::read(folder.path()).unwrap().authority(NOW).map(Option::unwrap)
+        CaFiles::read(folder.path())
+            .unwrap()
+            .authority(NOW)
+            .map(Option::unwrap)
     };
     let encode = |list: &[u8]| portcullis_base::pem::encode("X509 CRL", list);
     let [of_root, of_signer] = [&root, &ca].map(|issuer| encode(&revocation_list(issuer, "07")));
@@ -179,9 +250,15 @@ async fn all_crls_are_distributed_and_must_be_valid() {
     assert_eq!(authority.revocations().len(), 2);
     let (store, role) = (MemoryStore::default(), distribution::Role::Service(None));
     store.contents().namespaces = vec![namespace("shop", &[])];
-    distribution::distribute(&store, &authority, "istio-system", &RootConfigMaps::default(), role)
-        .await
-        .unwrap();
+    distribution::distribute(
+        &store,
+        &authority,
+        "istio-system",
+        &RootConfigMaps::default(),
+        role,
+    )
+    .await
+    .unwrap();
     let map = store.contents().config_maps[&ObjectName::new("shop", distribution::CRL_MAP)].clone();
     assert_eq!(map.data["ca-crl.pem"], both);
     // A CRL that revokes the CA itself is distributed as well.
@@ -196,7 +273,10 @@ async fn all_crls_are_distributed_and_must_be_valid() {
     for bad in [garbage, forged, cut, "text".into()] {
         let authority = load(&bad).unwrap();
         assert!(authority.revocations().is_empty(), "{bad}");
-        assert!(matches!(authority.concerns(NOW)[..], [Concern::ListUnusable(_)]), "{bad}");
+        assert!(
+            matches!(authority.concerns(NOW)[..], [Concern::ListUnusable(_)]),
+            "{bad}"
+        );
     }
 }
 
@@ -205,13 +285,22 @@ fn an_earlier_root_in_the_chain_is_ignored_and_a_missing_one_is_reported() {
     let mut brief = ca_params("root");
     brief.not_after = NOW + hours(1);
     let old = TestCa::root(brief);
-    let (renewed, ca) =
-        (TestCa::with_key(None, ca_params("root"), old.key.clone()), old.below(ca_params("signer")));
+    let (renewed, ca) = (
+        TestCa::with_key(None, ca_params("root"), old.key.clone()),
+        old.below(ca_params("signer")),
+    );
     let load = |chain, roots, now| {
         Authority::new(ca.signer().clone(), ca.key(), chain, roots, Vec::new(), now).unwrap()
     };
-    let authority = load(ca.certificates.clone(), renewed.root_bundle(), NOW + hours(2));
-    assert_eq!((authority.chain(), authority.concerns(NOW)), (&ca.chain()[..], Vec::new()));
+    let authority = load(
+        ca.certificates.clone(),
+        renewed.root_bundle(),
+        NOW + hours(2),
+    );
+    assert_eq!(
+        (authority.chain(), authority.concerns(NOW)),
+        (&ca.chain()[..], Vec::new())
+    );
     let partial = load(Vec::new(), RootBundle::new(ca.chain()), NOW);
     assert_eq!(partial.concerns(NOW), [Concern::NoRoot("CN=signer".into())]);
 }
@@ -219,10 +308,15 @@ fn an_earlier_root_in_the_chain_is_ignored_and_a_missing_one_is_reported() {
 #[test]
 fn a_ca_with_name_constraints_is_accepted() {
     // Content of the extension: `permitted;URI:cluster.local`.
-    let constraint = [&[0x30, 19, 0xa0, 17, 0x30, 15, 0x86, 13][..], b"cluster.local"].concat();
+    let constraint = [
+        &[0x30, 19, 0xa0, 17, 0x30, 15, 0x86, 13][..],
+        b"cluster.local",
+    ]
+    .concat();
     let constrained = |name| {
         let mut params = ca_params(name);
-        let mut extension = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], constraint.clone());
+        let mut extension =
+            rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], constraint.clone());
         extension.set_criticality(true);
         params.custom_extensions.push(extension);
         params
@@ -233,14 +327,24 @@ fn a_ca_with_name_constraints_is_accepted() {
     ] {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path(), &ca);
-        let authority = CaFiles::read(folder.path()).unwrap().authority(NOW).unwrap().unwrap();
+        let authority = CaFiles::read(folder.path())
+            .unwrap()
+            .authority(NOW)
+            .unwrap()
+            .unwrap();
         let verify = |domain: &str| {
             let names = WorkloadNames::of(SpiffeId::new(domain, "shop", "web").unwrap());
-            let key = PublicKey::from_own_key(&PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap());
+            let key =
+                PublicKey::from_own_key(&PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap());
             authority.issue(&key, &names, HOUR, NOW).map(drop)
         };
         assert_eq!(verify("cluster.local"), Ok(()));
-        assert!(verify("other.example").unwrap_err().to_string().contains("do not permit"));
+        assert!(
+            verify("other.example")
+                .unwrap_err()
+                .to_string()
+                .contains("do not permit")
+        );
     }
 }
 
@@ -256,7 +360,11 @@ async fn a_ca_that_is_not_valid_yet_is_loaded_once_it_is() {
     let second = root.below(params);
     write(folder.path(), &second);
     assert!(plugged.reload(&store, |_| Ok(()), NOW).await.is_err());
-    let next = plugged.reload(&store, |_| Ok(()), NOW + hours(2)).await.unwrap().unwrap();
+    let next = plugged
+        .reload(&store, |_| Ok(()), NOW + hours(2))
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(next.signer(), second.signer());
 }
 
@@ -267,9 +375,20 @@ fn certificates_do_not_outlive_their_root() {
     let ca = TestCa::root(short).below(ca_params("signer"));
     let end = |other: Option<Certificate>| {
         let roots = RootBundle::new(ca.root_bundle().iter().cloned().chain(other));
-        let authority = Authority::new(ca.signer().clone(), ca.key(), ca.chain(), roots, Vec::new(), NOW);
+        let authority = Authority::new(
+            ca.signer().clone(),
+            ca.key(),
+            ca.chain(),
+            roots,
+            Vec::new(),
+            NOW,
+        );
         issue(&authority.unwrap(), 24 * HOUR, NOW).not_after
     };
     assert_eq!(end(None), NOW + hours(5));
-    assert_eq!(end(Some(TestCa::root(ca_params("root")).signer().clone())), NOW + hours(5), "another key");
+    assert_eq!(
+        end(Some(TestCa::root(ca_params("root")).signer().clone())),
+        NOW + hours(5),
+        "another key"
+    );
 }

@@ -34,18 +34,27 @@ pub struct Ledger(pub BTreeMap<String, String>);
 impl Ledger {
     /// Whether the record includes a certificate of `issuer` that expires at `not_after`.
     pub fn covers(&self, issuer: &Certificate, not_after: OffsetDateTime) -> bool {
-        self.0.get(&entry_of(issuer)).and_then(|text| parse(text)).is_some_and(|until| not_after <= until)
+        self.0
+            .get(&entry_of(issuer))
+            .and_then(|text| parse(text))
+            .is_some_and(|until| not_after <= until)
     }
 
     pub fn extend(&mut self, issuer: &Certificate, not_after: OffsetDateTime) {
         if !self.covers(issuer, not_after) {
-            self.0.insert(entry_of(issuer), timestamp(not_after.saturating_add(HEADROOM)));
+            self.0.insert(
+                entry_of(issuer),
+                timestamp(not_after.saturating_add(HEADROOM)),
+            );
         }
     }
 
     /// Covers the certificates that any key may have signed until `now`.
     pub fn assume_unknown(&mut self, lifetime: Duration, now: OffsetDateTime) {
-        self.0.insert(UNKNOWN_KEY.to_owned(), timestamp(after(now, lifetime).saturating_add(HEADROOM)));
+        self.0.insert(
+            UNKNOWN_KEY.to_owned(),
+            timestamp(after(now, lifetime).saturating_add(HEADROOM)),
+        );
     }
 
     /// The later time for each key, without those that have passed.
@@ -70,20 +79,38 @@ pub async fn missing_root<S: CaStore>(
     settle: Duration,
     now: OffsetDateTime,
 ) -> Result<Option<String>, StoreError> {
-    let (name, Some(ledger)) = read(store, storage_namespace).await? else { return Ok(None) };
-    let Some(signer) = ledger.0.get(SIGNER).and_then(|text| text.parse::<SignerName>().ok()) else {
-        return Ok(Some(format!("ConfigMap {name}: {SIGNER} is not a signer name")));
+    let (name, Some(ledger)) = read(store, storage_namespace).await? else {
+        return Ok(None);
+    };
+    let Some(signer) = ledger
+        .0
+        .get(SIGNER)
+        .and_then(|text| text.parse::<SignerName>().ok())
+    else {
+        return Ok(Some(format!(
+            "ConfigMap {name}: {SIGNER} is not a signer name"
+        )));
     };
     let bundle = signer.bundle_name();
-    let Some(stored) = store.cluster_trust_bundle(&bundle).await?.filter(|it| it.roots().contains(next))
+    let Some(stored) = store
+        .cluster_trust_bundle(&bundle)
+        .await?
+        .filter(|it| it.roots().contains(next))
     else {
         return Ok(Some(format!(
             "ClusterTrustBundle {bundle} does not hold the next root yet (if pod certificates are disabled, delete the ConfigMap {name})"
         )));
     };
-    let settled = stored.published.map(|at| after(at, settle)).filter(|settled| now < *settled);
-    Ok(settled
-        .map(|at| format!("pods may hold an older ClusterTrustBundle {bundle} until {}", timestamp(at))))
+    let settled = stored
+        .published
+        .map(|at| after(at, settle))
+        .filter(|settled| now < *settled);
+    Ok(settled.map(|at| {
+        format!(
+            "pods may hold an older ClusterTrustBundle {bundle} until {}",
+            timestamp(at)
+        )
+    }))
 }
 
 /// A warning if pod certificates are in use and `settle` is too short for them.
@@ -105,23 +132,37 @@ pub async fn outstanding<S: CaStore>(
     current: &Certificate,
     now: OffsetDateTime,
 ) -> Result<Vec<String>, StoreError> {
-    let (name, Some(ledger)) = read(store, storage_namespace).await? else { return Ok(Vec::new()) };
+    let (name, Some(ledger)) = read(store, storage_namespace).await? else {
+        return Ok(Vec::new());
+    };
     let current = entry_of(current);
-    let of_other_keys = ledger.0.iter().filter(|(key, _)| key.starts_with(VALID_UNTIL) && **key != current);
+    let of_other_keys = ledger
+        .0
+        .iter()
+        .filter(|(key, _)| key.starts_with(VALID_UNTIL) && **key != current);
     let reason = |(key, text): (&String, &String)| match parse(text) {
         Some(until) if until < now => None,
-        Some(_) if key == UNKNOWN_KEY => {
-            Some(format!("ConfigMap {name} was lost: pod certificates of any key may be valid until {text}"))
-        }
-        Some(_) => Some(format!("pod certificates of the old key may be valid until {text}")),
+        Some(_) if key == UNKNOWN_KEY => Some(format!(
+            "ConfigMap {name} was lost: pod certificates of any key may be valid until {text}"
+        )),
+        Some(_) => Some(format!(
+            "pod certificates of the old key may be valid until {text}"
+        )),
         None => Some(format!("ConfigMap {name}: {key} is not a time")),
     };
     Ok(of_other_keys.filter_map(reason).collect())
 }
 
-async fn read<S: CaStore>(store: &S, namespace: &str) -> Result<(ObjectName, Option<Ledger>), StoreError> {
+async fn read<S: CaStore>(
+    store: &S,
+    namespace: &str,
+) -> Result<(ObjectName, Option<Ledger>), StoreError> {
     let name = ObjectName::new(namespace, MAP);
-    let map = store.config_maps(MAP).await?.into_iter().find(|map| map.name == name);
+    let map = store
+        .config_maps(MAP)
+        .await?
+        .into_iter()
+        .find(|map| map.name == name);
     Ok((name, map.map(|map| Ledger(map.data))))
 }
 

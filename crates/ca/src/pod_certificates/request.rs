@@ -42,7 +42,11 @@ pub struct Request {
 
 #[derive(Debug)]
 pub enum Answer {
-    Issued { chain: String, leaf: Box<Certificate>, refresh_at: OffsetDateTime },
+    Issued {
+        chain: String,
+        leaf: Box<Certificate>,
+        refresh_at: OffsetDateTime,
+    },
     Denied(Denial),
 }
 
@@ -64,7 +68,9 @@ pub enum Denial {
 /// A fault of the CA. The request stays open, because the condition `Failed` is as final as a denial.
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
-    #[error("the CA certificate is valid until {0}, and Kubernetes requires one more hour: renew it")]
+    #[error(
+        "the CA certificate is valid until {0}, and Kubernetes requires one more hour: renew it"
+    )]
     Expiring(OffsetDateTime),
     #[error(transparent)]
     Issue(#[from] IssueError),
@@ -82,7 +88,9 @@ impl Request {
         }
         let text = |part: &str, key: &str| document.text_at([part, key]).unwrap_or_default();
         let max_lifetime = match document.at(["spec", "maxExpirationSeconds"]) {
-            Some(Element::Integer(seconds)) => Duration::from_secs(u64::try_from(*seconds).unwrap_or(0)),
+            Some(Element::Integer(seconds)) => {
+                Duration::from_secs(u64::try_from(*seconds).unwrap_or(0))
+            }
             _ => MIN_LIFETIME,
         };
         Some(Self {
@@ -93,7 +101,9 @@ impl Request {
                 .unwrap_or(OffsetDateTime::UNIX_EPOCH),
             account: text("spec", "serviceAccountName").to_owned(),
             max_lifetime,
-            stub: STANDARD.decode(text("spec", "stubPKCS10Request")).unwrap_or_default(),
+            stub: STANDARD
+                .decode(text("spec", "stubPKCS10Request"))
+                .unwrap_or_default(),
             has_annotations: matches!(
                 document.at(["spec", "unverifiedUserAnnotations"]),
                 Some(Element::Map(entries)) if !entries.is_empty()
@@ -123,7 +133,11 @@ impl Request {
         let refresh_at = renewal::due_at(&leaf, &self.name, &options.grace)
             .max(leaf.not_before + REFRESH_MARGIN)
             .min(leaf.not_after - REFRESH_MARGIN);
-        Ok(Answer::Issued { chain, leaf: Box::new(leaf), refresh_at })
+        Ok(Answer::Issued {
+            chain,
+            leaf: Box::new(leaf),
+            refresh_at,
+        })
     }
 
     fn check(
@@ -140,8 +154,12 @@ impl Request {
         let key = PublicKey::from_csr_der(&self.stub)?;
         let id = SpiffeId::new(&options.trust_domain, &self.name.namespace, &self.account)
             .map_err(|error| Denial::Identity(error.to_string()))?;
-        let dns_names = options.dns_names.of(&self.name.namespace, &self.account).to_vec();
-        let names = WorkloadNames::new(id, dns_names).map_err(|error| Denial::Identity(error.to_string()))?;
+        let dns_names = options
+            .dns_names
+            .of(&self.name.namespace, &self.account)
+            .to_vec();
+        let names = WorkloadNames::new(id, dns_names)
+            .map_err(|error| Denial::Identity(error.to_string()))?;
         Ok((key, names.with_dual_use(options.dual_use)))
     }
 }
@@ -154,7 +172,9 @@ impl Answer {
             Self::Denied(Denial::Namespace) => "NamespaceNotEnabled",
             // Kubernetes defines these two.
             Self::Denied(Denial::Annotations) => "InvalidUnverifiedUserAnnotations",
-            Self::Denied(Denial::Csr(CsrError::UnsupportedKey | CsrError::WeakKey)) => "UnsupportedKeyType",
+            Self::Denied(Denial::Csr(CsrError::UnsupportedKey | CsrError::WeakKey)) => {
+                "UnsupportedKeyType"
+            }
             Self::Denied(Denial::Csr(_) | Denial::Identity(_)) => "InvalidRequest",
         }
     }
@@ -167,8 +187,14 @@ impl Answer {
             }])
         };
         match self {
-            Self::Denied(denial) => json!({ "conditions": conditions("Denied", denial.to_string()) }),
-            Self::Issued { chain, leaf, refresh_at } => json!({
+            Self::Denied(denial) => {
+                json!({ "conditions": conditions("Denied", denial.to_string()) })
+            }
+            Self::Issued {
+                chain,
+                leaf,
+                refresh_at,
+            } => json!({
                 "conditions": conditions("Issued", format!("{}, serial {}", leaf.uris.concat(), leaf.serial)),
                 "certificateChain": chain,
                 "notBefore": timestamp(leaf.not_before),

@@ -33,12 +33,19 @@ struct Attempts {
 impl Schedule {
     /// The next request to answer, which then counts as answered unless it has [`failed`](Self::failed). Calls `open`
     /// for all open requests when a pass is complete.
-    pub fn next(&mut self, open: impl FnOnce() -> Vec<Arc<Request>>, now: Instant) -> Option<Arc<Request>> {
+    pub fn next(
+        &mut self,
+        open: impl FnOnce() -> Vec<Arc<Request>>,
+        now: Instant,
+    ) -> Option<Arc<Request>> {
         if self.pass.as_slice().is_empty() {
             self.plan(open(), now);
         }
         let request = self.pass.next()?;
-        self.started.entry(request.uid.clone()).or_default().retry_at = None;
+        self.started
+            .entry(request.uid.clone())
+            .or_default()
+            .retry_at = None;
         Some(request)
     }
 
@@ -51,21 +58,39 @@ impl Schedule {
     }
 
     pub fn next_retry(&self) -> Option<Instant> {
-        self.started.values().filter_map(|attempts| attempts.retry_at).min()
+        self.started
+            .values()
+            .filter_map(|attempts| attempts.retry_at)
+            .min()
     }
 
     /// Of a request that keeps failing.
     pub fn lasting_error(&self) -> Option<&str> {
-        let lasting = self.started.values().filter(|attempts| attempts.failures >= LASTING);
+        let lasting = self
+            .started
+            .values()
+            .filter(|attempts| attempts.failures >= LASTING);
         lasting.map(|attempts| attempts.last_error.as_str()).min()
     }
 
     fn plan(&mut self, mut open: Vec<Arc<Request>>, now: Instant) {
-        self.started = open.iter().filter_map(|request| self.started.remove_entry(&request.uid)).collect();
+        self.started = open
+            .iter()
+            .filter_map(|request| self.started.remove_entry(&request.uid))
+            .collect();
         let attempts = |request: &Request| self.started.get(&request.uid);
-        open.retain(|request| attempts(request).is_none_or(|it| it.retry_at.is_some_and(|at| at <= now)));
-        open.sort_by_cached_key(|request| (attempts(request).map_or(0, |it| it.failures), request.created));
-        self.pass = one_pass(open, SHARE, |request| Arc::clone(&request.name.namespace)).0.into_iter();
+        open.retain(|request| {
+            attempts(request).is_none_or(|it| it.retry_at.is_some_and(|at| at <= now))
+        });
+        open.sort_by_cached_key(|request| {
+            (
+                attempts(request).map_or(0, |it| it.failures),
+                request.created,
+            )
+        });
+        self.pass = one_pass(open, SHARE, |request| Arc::clone(&request.name.namespace))
+            .0
+            .into_iter();
     }
 }
 

@@ -87,10 +87,21 @@ impl Signer {
             }
             sleep(RECONNECT).await;
         };
-        let PodCertificateOptions { signer, accounts, .. } = &self.options;
+        let PodCertificateOptions {
+            signer, accounts, ..
+        } = &self.options;
         let store = SignerStore::follow(api, signer, &accounts.storage_namespace, &self.scope);
         let (schedule, writes, ledger, tenure) = Default::default();
-        Running { signer: self, store, schedule, writes, ledger, tenure }.run().await
+        Running {
+            signer: self,
+            store,
+            schedule,
+            writes,
+            ledger,
+            tenure,
+        }
+        .run()
+        .await
     }
 
     fn report(&self, problem: Option<String>) {
@@ -145,22 +156,33 @@ impl Running {
     async fn start(&mut self, request: Arc<Request>) {
         match self.answer(&request).await {
             Ok(answer) => {
-                let write = self.store.write_status(&request, answer.status(OffsetDateTime::now_utc()));
+                let write = self
+                    .store
+                    .write_status(&request, answer.status(OffsetDateTime::now_utc()));
                 let reason = answer.reason();
-                self.writes.push(Box::pin(async move { (request, reason, write.await) }));
+                self.writes
+                    .push(Box::pin(async move { (request, reason, write.await) }));
             }
-            Err(problem) => self.schedule.failed(&request, &problem.to_string(), Instant::now()),
+            Err(problem) => self
+                .schedule
+                .failed(&request, &problem.to_string(), Instant::now()),
         }
     }
 
     async fn answer(&mut self, request: &Request) -> Result<Answer, Problem> {
-        let namespace = self.store.namespace(&request.name.namespace).ok_or(Problem::UnknownNamespace)?;
+        let namespace = self
+            .store
+            .namespace(&request.name.namespace)
+            .ok_or(Problem::UnknownNamespace)?;
         let (authority, now) = (self.signer.authority.load_full(), OffsetDateTime::now_utc());
         let answer = request.answer(&namespace, &authority, &self.signer.options.accounts, now)?;
         match &answer {
-            Answer::Issued { leaf, .. } if self.ledger.covers(authority.signer(), leaf.not_after) => {}
+            Answer::Issued { leaf, .. }
+                if self.ledger.covers(authority.signer(), leaf.not_after) => {}
             Answer::Issued { leaf, .. } => {
-                self.record(Some((authority.signer(), leaf.not_after))).await.map_err(Problem::Ledger)?;
+                self.record(Some((authority.signer(), leaf.not_after)))
+                    .await
+                    .map_err(Problem::Ledger)?;
             }
             Answer::Denied(denial) => {
                 tracing::info!(request = %request.name, %denial, "denied a PodCertificateRequest");
@@ -173,7 +195,9 @@ impl Running {
         match result {
             Ok(()) => self.signer.metrics.count_answer(reason),
             // If the request was deleted or answered, the watch reports that before the error lasts.
-            Err(error) => self.schedule.failed(&request, &error.to_string(), Instant::now()),
+            Err(error) => self
+                .schedule
+                .failed(&request, &error.to_string(), Instant::now()),
         }
     }
 
@@ -183,14 +207,22 @@ impl Running {
         certificate: Option<(&Certificate, OffsetDateTime)>,
     ) -> Result<(), StoreError> {
         // A wrong `None` fails as a conflict.
-        let (map, has_bundle) =
-            self.store.objects().map_or((None, false), |objects| (objects.ledger, objects.bundle.is_some()));
+        let (map, has_bundle) = self.store.objects().map_or((None, false), |objects| {
+            (objects.ledger, objects.bundle.is_some())
+        });
         // The record is written before the bundle.
         let is_lost = has_bundle && map.is_none() && self.ledger.0.is_empty();
         let stored = Ledger(map.as_ref().map(|map| map.data.clone()).unwrap_or_default());
-        let mut wanted = self.ledger.merged(&stored, &self.signer.options.signer, OffsetDateTime::now_utc());
+        let mut wanted = self.ledger.merged(
+            &stored,
+            &self.signer.options.signer,
+            OffsetDateTime::now_utc(),
+        );
         if is_lost {
-            wanted.assume_unknown(self.signer.options.accounts.lifetime, OffsetDateTime::now_utc());
+            wanted.assume_unknown(
+                self.signer.options.accounts.lifetime,
+                OffsetDateTime::now_utc(),
+            );
         }
         if let Some((issuer, not_after)) = certificate {
             wanted.extend(issuer, not_after);
@@ -211,7 +243,9 @@ impl Running {
     async fn maintain(&mut self) {
         let open = self.store.requests();
         let oldest = open.iter().map(|request| request.created).min();
-        self.signer.metrics.set_waiting(open.len(), oldest, OffsetDateTime::now_utc());
+        self.signer
+            .metrics
+            .set_waiting(open.len(), oldest, OffsetDateTime::now_utc());
         let published = self.publish().await;
         if !self.may_sign() {
             self.schedule = Schedule::default();
@@ -220,17 +254,27 @@ impl Running {
             ApiError::Absent => Problem::Unsupported,
             _ => Problem::Forbidden(error),
         });
-        let problem = refusal.or(published.err()).map(|problem| problem.to_string());
-        self.signer.report(problem.or_else(|| self.schedule.lasting_error().map(str::to_owned)));
+        let problem = refusal
+            .or(published.err())
+            .map(|problem| problem.to_string());
+        self.signer
+            .report(problem.or_else(|| self.schedule.lasting_error().map(str::to_owned)));
     }
 
     /// The ledger comes first, because a replacement of the key only waits for a bundle that the ledger names.
     async fn publish(&mut self) -> Result<(), Problem> {
-        let Some(stored) = self.store.objects().map(|objects| objects.bundle) else { return Ok(()) };
+        let Some(stored) = self.store.objects().map(|objects| objects.bundle) else {
+            return Ok(());
+        };
         let bundle = self.signer.options.signer.bundle_name();
         let namespace = self.signer.options.accounts.storage_namespace.clone();
         let authority = self.signer.authority.load_full();
-        if !self.tenure.may_write(stored.as_ref(), &namespace, authority.roots(), Instant::now()) {
+        if !self.tenure.may_write(
+            stored.as_ref(),
+            &namespace,
+            authority.roots(),
+            Instant::now(),
+        ) {
             return Err(Problem::Foreign { bundle, namespace });
         }
         if !*self.signer.is_leader.borrow() {
@@ -247,7 +291,10 @@ impl Running {
             OffsetDateTime::now_utc(),
         );
         if stored.as_ref() != Some(&wanted) {
-            self.store.write_bundle(&wanted).await.map_err(|error| Problem::Bundle(bundle, error))?;
+            self.store
+                .write_bundle(&wanted)
+                .await
+                .map_err(|error| Problem::Bundle(bundle, error))?;
             if stored.is_some_and(|stored| are_unrelated(&stored.roots(), authority.roots())) {
                 tracing::warn!(
                     "replaced all roots in the ClusterTrustBundle: earlier pod certificates no longer verify; add the previous root to the CA's roots, or re-create the pods"

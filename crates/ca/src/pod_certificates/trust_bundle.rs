@@ -20,12 +20,21 @@ impl ClusterTrustBundle {
         stored: Option<&Self>,
         now: OffsetDateTime,
     ) -> Self {
-        let pem: String =
-            roots.iter().filter(|root| root.permissions.is_ca).map(|root| root.to_pem()).collect();
-        let published =
-            stored.filter(|stored| stored.pem == pem).map_or(Some(now), |stored| stored.published);
+        let pem: String = roots
+            .iter()
+            .filter(|root| root.permissions.is_ca)
+            .map(|root| root.to_pem())
+            .collect();
+        let published = stored
+            .filter(|stored| stored.pem == pem)
+            .map_or(Some(now), |stored| stored.published);
         let version = stored.and_then(|stored| stored.version.clone());
-        Self { owner: Some(storage_namespace.to_owned()), pem, published, version }
+        Self {
+            owner: Some(storage_namespace.to_owned()),
+            pem,
+            published,
+            version,
+        }
     }
 
     pub fn roots(&self) -> RootBundle {
@@ -91,7 +100,10 @@ mod tests {
         let mut bundle = ClusterTrustBundle::new(&ours, "a", None, NOW);
         let (mut a, mut b) = (Tenure::default(), Tenure::default());
         let mut writers = |stored: Option<&ClusterTrustBundle>, now| {
-            (a.may_write(stored, "a", &ours, now), b.may_write(stored, "b", &theirs, now))
+            (
+                a.may_write(stored, "a", &ours, now),
+                b.may_write(stored, "b", &theirs, now),
+            )
         };
         assert_eq!(writers(Some(&bundle), now), (true, false));
         assert_eq!(writers(None, now + RESTORE_PERIOD / 2), (true, false));
@@ -104,7 +116,13 @@ mod tests {
     fn the_time_of_publication_changes_with_the_roots() {
         let (first, later) = (roots(), NOW + hours(1));
         let stored = ClusterTrustBundle::new(&first, "a", None, NOW);
-        assert_eq!(ClusterTrustBundle::new(&first, "a", Some(&stored), later), stored);
-        assert_eq!(ClusterTrustBundle::new(&roots(), "a", Some(&stored), later).published, Some(later));
+        assert_eq!(
+            ClusterTrustBundle::new(&first, "a", Some(&stored), later),
+            stored
+        );
+        assert_eq!(
+            ClusterTrustBundle::new(&roots(), "a", Some(&stored), later).published,
+            Some(later)
+        );
     }
 }

@@ -42,7 +42,10 @@ impl Mesh {
         let store = MemoryStore::default();
         store.contents().namespaces = vec![namespace(STORAGE, &[]), namespace("shop", &[])];
         store.contents().accounts = vec![account("shop", "web")];
-        Self { store, root: RootOptions::default() }
+        Self {
+            store,
+            root: RootOptions::default(),
+        }
     }
 
     fn plug(&self, signer: &TestCa, roots: &[&TestCa], lists: &str) {
@@ -54,17 +57,25 @@ impl Mesh {
             ("ca.crt", roots),
             ("ca-crl.pem", lists.into()),
         ];
-        secret.data = files.map(|(name, text)| (name.to_owned(), text.into())).into();
+        secret.data = files
+            .map(|(name, text)| (name.to_owned(), text.into()))
+            .into();
         self.put(secret);
     }
 
     fn put(&self, secret: RawSecret) {
         let version = Some(ResourceVersion(fastrand::u64(..).to_string()));
-        self.store.contents().secrets.insert(secret.name.clone(), RawSecret { version, ..secret });
+        self.store
+            .contents()
+            .secrets
+            .insert(secret.name.clone(), RawSecret { version, ..secret });
     }
 
     fn lose(&self) {
-        self.store.contents().secrets.retain(|name, _| &*name.namespace != STORAGE);
+        self.store
+            .contents()
+            .secrets
+            .retain(|name, _| &*name.namespace != STORAGE);
     }
 
     async fn start(&self) -> Result<Controller<MemoryStore>, SigningCaError> {
@@ -75,9 +86,14 @@ impl Mesh {
             hosts: None,
             maps: RootConfigMaps::default(),
         };
-        let mut ca =
-            Controller::start(self.store.clone(), options, &CaSource::Store, Metrics::default(), || NOW)
-                .await?;
+        let mut ca = Controller::start(
+            self.store.clone(),
+            options,
+            &CaSource::Store,
+            Metrics::default(),
+            || NOW,
+        )
+        .await?;
         ca.reconcile(NOW).await;
         Ok(ca)
     }
@@ -85,13 +101,18 @@ impl Mesh {
     async fn waits(&self) -> String {
         let writes = self.store.contents().writes;
         let error = self.start().await.err().unwrap();
-        assert!(error.lacks_signer() && self.store.contents().writes == writes, "{error}");
+        assert!(
+            error.lacks_signer() && self.store.contents().writes == writes,
+            "{error}"
+        );
         error.to_string()
     }
 
     fn of_web(&self, key: &str) -> String {
         String::from_utf8(
-            self.store.contents().secrets[&ObjectName::new("shop", "istio.web")].bytes(key).into(),
+            self.store.contents().secrets[&ObjectName::new("shop", "istio.web")]
+                .bytes(key)
+                .into(),
         )
         .unwrap()
     }
@@ -115,10 +136,18 @@ async fn a_start_without_the_signer_waits_until_the_root_is_given_up_by_its_fing
     mesh.plug(&signer, &[&root], "");
     mesh.start().await.unwrap();
     mesh.lose();
-    assert!(mesh.waits().await.contains(&format!("--replace-root {}", root.signer().fingerprint())));
+    assert!(
+        mesh.waits()
+            .await
+            .contains(&format!("--replace-root {}", root.signer().fingerprint()))
+    );
     for roots in [&[&other_root][..], &[&root, &other_root]] {
         mesh.plug(&other, roots, "");
-        assert!(mesh.waits().await.contains("does not lead to the published root"));
+        assert!(
+            mesh.waits()
+                .await
+                .contains("does not lead to the published root")
+        );
     }
     mesh.root.replaced_root = Some(other_root.signer().fingerprint());
     mesh.waits().await;
@@ -139,17 +168,33 @@ async fn only_valid_roots_of_its_own_storage_namespace_make_the_ca_wait() {
         mesh.store.contents().config_maps.retain(change);
         Published::read(&mesh.store, STORAGE).await.unwrap()
     };
-    let admits = |published: Published, now| published.admit_new_root(&RootOptions::default(), now).is_ok();
-    assert!(!admits(published(|name, _| *name.name == *LEGACY_MAP).await, NOW));
-    assert!(admits(published(|_, _| true).await, NOW + hours(1001)), "expired");
-    assert!(admits(published(|name, _| &*name.namespace == "shop").await, NOW));
+    let admits = |published: Published, now| {
+        published
+            .admit_new_root(&RootOptions::default(), now)
+            .is_ok()
+    };
+    assert!(!admits(
+        published(|name, _| *name.name == *LEGACY_MAP).await,
+        NOW
+    ));
+    assert!(
+        admits(published(|_, _| true).await, NOW + hours(1001)),
+        "expired"
+    );
+    assert!(admits(
+        published(|name, _| &*name.namespace == "shop").await,
+        NOW
+    ));
     let of_istiod = published(|name, map| {
         map.labels.clear();
         *name.name == *ROOT_MAP
     });
     assert!(!admits(of_istiod.await, NOW));
-    let of_another =
-        published(|_, map| map.labels.insert("portcullis.dev/ca-namespace".into(), "other".into()).is_some());
+    let of_another = published(|_, map| {
+        map.labels
+            .insert("portcullis.dev/ca-namespace".into(), "other".into())
+            .is_some()
+    });
     assert!(admits(of_another.await, NOW));
 }
 
@@ -159,9 +204,18 @@ async fn a_refused_signer_is_reported_while_the_working_one_stays() {
     mesh.plug(&signer, &[&root], "");
     let (mut ca, leaf) = (mesh.start().await.unwrap(), mesh.leaf());
     // The DER of `permitted;URI:other.example`.
-    let constraint = [&[0x30, 19, 0xa0, 17, 0x30, 15, 0x86, 13][..], b"other.example"].concat();
+    let constraint = [
+        &[0x30, 19, 0xa0, 17, 0x30, 15, 0x86, 13][..],
+        b"other.example",
+    ]
+    .concat();
     let mut constrained = params("constrained");
-    constrained.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], constraint));
+    constrained
+        .custom_extensions
+        .push(rcgen::CustomExtension::from_oid_content(
+            &[2, 5, 29, 30],
+            constraint,
+        ));
     let (revoked, (next_root, next)) = (root.below(params("revoked")), company());
     for (candidate, roots, lists, reason) in [
         (
@@ -170,15 +224,32 @@ async fn a_refused_signer_is_reported_while_the_working_one_stays() {
             String::new(),
             "cannot issue for the trust domain cluster.local",
         ),
-        (&revoked, &[&root], list(&root, &[&revoked.signer().serial], NOW), "is revoked"),
-        (&next, &[&root, &next_root], String::new(), "give it the new root first"),
+        (
+            &revoked,
+            &[&root],
+            list(&root, &[&revoked.signer().serial], NOW),
+            "is revoked",
+        ),
+        (
+            &next,
+            &[&root, &next_root],
+            String::new(),
+            "give it the new root first",
+        ),
     ] {
         mesh.plug(candidate, roots, &lists);
         for _ in 0..2 {
             ca.reconcile(NOW).await;
-            assert!(ca.root_error().unwrap().contains(reason), "{:?}", ca.root_error());
+            assert!(
+                ca.root_error().unwrap().contains(reason),
+                "{:?}",
+                ca.root_error()
+            );
         }
-        assert_eq!((ca.authority().load().signer(), &mesh.leaf()), (signer.signer(), &leaf));
+        assert_eq!(
+            (ca.authority().load().signer(), &mesh.leaf()),
+            (signer.signer(), &leaf)
+        );
     }
 }
 
@@ -187,13 +258,20 @@ async fn a_revoked_secret_gets_a_new_key_and_a_revoked_signer_issues_nothing() {
     let (mesh, (root, signer)) = (Mesh::new(), company());
     mesh.plug(&signer, &[&root], "");
     let (mut ca, first) = (mesh.start().await.unwrap(), mesh.leaf());
-    mesh.plug(&signer, &[&root], &list(&signer, &[&first.serial], NOW - hours(5)));
+    mesh.plug(
+        &signer,
+        &[&root],
+        &list(&signer, &[&first.serial], NOW - hours(5)),
+    );
     ca.reconcile(NOW).await;
     let second = mesh.leaf();
     assert_ne!(second.public_key_info, first.public_key_info);
     assert_eq!(
         ca.concerns(NOW),
-        [Concern::ListExpired("mesh".into()), Concern::ListMissing("CN=root".into())]
+        [
+            Concern::ListExpired("mesh".into()),
+            Concern::ListMissing("CN=root".into())
+        ]
     );
 
     let of_root = list(&root, &[&signer.signer().serial], NOW);
@@ -201,7 +279,8 @@ async fn a_revoked_secret_gets_a_new_key_and_a_revoked_signer_issues_nothing() {
     ca.reconcile(NOW).await;
     assert!(mesh.leaf() == second && mesh.lists().starts_with(&of_root));
     assert!(
-        matches!(ca.concerns(NOW)[0], Concern::Revoked(_)) && ca.authority().load().can_issue(NOW).is_err()
+        matches!(ca.concerns(NOW)[0], Concern::Revoked(_))
+            && ca.authority().load().can_issue(NOW).is_err()
     );
     mesh.plug(&signer, &[&root], "");
     assert!(mesh.waits().await.contains("a published list revokes"));
@@ -217,8 +296,14 @@ async fn an_older_or_missing_list_undoes_no_revocation() {
     for (stored, published) in [(&*older, &current), ("", &current), (&*newer, &newer)] {
         mesh.plug(&signer, &[&root], stored);
         ca.reconcile(NOW).await;
-        assert_eq!((&mesh.lists(), &ca.authority().load().revocations_pem()), (published, published));
-        assert_eq!(ca.concerns(NOW).contains(&Concern::ListsInherited), stored != published);
+        assert_eq!(
+            (&mesh.lists(), &ca.authority().load().revocations_pem()),
+            (published, published)
+        );
+        assert_eq!(
+            ca.concerns(NOW).contains(&Concern::ListsInherited),
+            stored != published
+        );
     }
 }
 
@@ -253,18 +338,31 @@ async fn a_backup_removes_no_root_but_the_next_step_and_an_edit_do() {
     let mut ca = restarted(&first, &[&old, &new]).await;
     mesh.plug(&first, &[&old], "");
     ca.reconcile(NOW).await;
-    assert!(!mesh.trusts(new.signer()), "the operator takes the step back");
+    assert!(
+        !mesh.trusts(new.signer()),
+        "the operator takes the step back"
+    );
 
     restarted(&first, &[&old, &new]).await;
     restarted(&second, &[&old, &new]).await;
     for _ in 0..2 {
         let ca = restarted(&first, &[&old]).await;
         assert!(mesh.trusts(new.signer()) && mesh.leaf().is_issued_by(first.signer()));
-        assert_eq!(ca.concerns(NOW), [Concern::RootInherited(new.signer().describe())]);
+        assert_eq!(
+            ca.concerns(NOW),
+            [Concern::RootInherited(new.signer().describe())]
+        );
     }
     restarted(&second, &[&new]).await;
     assert!(!mesh.trusts(old.signer()));
-    assert_eq!(openssl_verify(&mesh.of_web("cert-chain.pem"), &mesh.of_web("root-cert.pem"), NOW), Ok(()));
+    assert_eq!(
+        openssl_verify(
+            &mesh.of_web("cert-chain.pem"),
+            &mesh.of_web("root-cert.pem"),
+            NOW
+        ),
+        Ok(())
+    );
     mesh.plug(&first, &[&old], "");
     mesh.waits().await;
 }
@@ -288,9 +386,13 @@ async fn a_self_signed_backup_keeps_later_roots_through_its_next_renewal() {
             .unwrap();
             mesh.start().await.unwrap();
         }
-        let next = RootBundle::from_pem_lossy(mesh.of_web("root-cert.pem").as_bytes()).without(first.roots());
+        let next = RootBundle::from_pem_lossy(mesh.of_web("root-cert.pem").as_bytes())
+            .without(first.roots());
         mesh.put(backup);
-        assert_eq!(mesh.start().await.unwrap().authority().load().signer(), first.signer());
+        assert_eq!(
+            mesh.start().await.unwrap().authority().load().signer(),
+            first.signer()
+        );
         roots::rotate(&mesh.store, &mesh.root, NOW).await.unwrap();
         mesh.start().await.unwrap();
         assert!(mesh.trusts(next.iter().next().unwrap()), "phase {phases}");
@@ -309,17 +411,28 @@ async fn a_self_signed_ca_hands_over_to_cacerts_once_its_root_is_published() {
         mesh.start().await.unwrap().root_error().is_some() && mesh.leaf() == leaf,
         "also after a restart"
     );
-    roots::change_trusted(&mesh.store, &mesh.root, (&root.root_bundle(), &RootBundle::default()), NOW)
-        .await
-        .unwrap();
+    roots::change_trusted(
+        &mesh.store,
+        &mesh.root,
+        (&root.root_bundle(), &RootBundle::default()),
+        NOW,
+    )
+    .await
+    .unwrap();
     for _ in 0..2 {
         ca.reconcile(NOW).await;
     }
     assert!(ca.root_error().is_none() && mesh.leaf().is_issued_by(signer.signer()));
 
     let mut ca = mesh.start().await.unwrap();
-    assert!(mesh.trusts(first.signer()), "cacerts lacks it, as that of cert-manager does");
-    mesh.store.contents().secrets.remove(&mesh.root.secret_name());
+    assert!(
+        mesh.trusts(first.signer()),
+        "cacerts lacks it, as that of cert-manager does"
+    );
+    mesh.store
+        .contents()
+        .secrets
+        .remove(&mesh.root.secret_name());
     ca.reconcile(NOW).await;
     assert!(!mesh.trusts(first.signer()) && ca.concerns(NOW).is_empty());
 }
@@ -331,7 +444,10 @@ async fn a_signer_with_p_521_and_without_key_identifiers_keeps_its_secrets() {
     params.use_authority_key_identifier_extension = false;
     params
         .custom_extensions
-        .push(rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], vec![0x30, 3, 1, 1, 0xff]));
+        .push(rcgen::CustomExtension::from_oid_content(
+            &[2, 5, 29, 19],
+            vec![0x30, 3, 1, 1, 0xff],
+        ));
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
     let (mesh, root) = (Mesh::new(), TestCa::with_key(None, params, key.into()));
     mesh.plug(&root, &[&root], "");

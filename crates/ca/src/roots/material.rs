@@ -36,7 +36,10 @@ pub enum RolloverState {
     /// No replacement in progress.
     Steady,
     /// The old key signs; the next root is distributed as trusted.
-    Trust { since: OffsetDateTime, next: Box<Certificate> },
+    Trust {
+        since: OffsetDateTime,
+        next: Box<Certificate>,
+    },
     /// The new key signs; the old root is still trusted.
     Sign { since: OffsetDateTime },
 }
@@ -60,7 +63,13 @@ impl RootMaterial {
             .map_err(|error| CaMaterialError::Certificate(ROOT_CERT, error))?;
         let roots = RootBundle::new(std::iter::once(certificate.clone()).chain(stored));
         let rollover = rollover_state(&secret)?;
-        Ok(Self { certificate, key, roots, rollover, secret })
+        Ok(Self {
+            certificate,
+            key,
+            roots,
+            rollover,
+            secret,
+        })
     }
 
     pub fn into_self_signed(
@@ -68,7 +77,10 @@ impl RootMaterial {
         options: &RootOptions,
         now: OffsetDateTime,
     ) -> Result<SelfSignedRoot, RootError> {
-        let refused = |reason| RootError::Refused { secret: options.secret_name(), reason };
+        let refused = |reason| RootError::Refused {
+            secret: options.secret_name(),
+            reason,
+        };
         let key = PrivateKey::from_pem(self.secret.bytes(CA_KEY))
             .map_err(|error| refused(CaMaterialError::Key(CA_KEY, error)))?;
         let mut roots = self.roots.clone();
@@ -76,10 +88,21 @@ impl RootMaterial {
             roots.insert(extra.clone());
         }
         let roots = roots.without_expired(now);
-        let authority = Authority::new(self.certificate.clone(), key, Vec::new(), roots, Vec::new(), now)
-            .map_err(refused)?
-            .of_edition(self.edition());
-        Ok(SelfSignedRoot { authority: Arc::new(authority), rollover: self.rollover.clone(), material: self })
+        let authority = Authority::new(
+            self.certificate.clone(),
+            key,
+            Vec::new(),
+            roots,
+            Vec::new(),
+            now,
+        )
+        .map_err(refused)?
+        .of_edition(self.edition());
+        Ok(SelfSignedRoot {
+            authority: Arc::new(authority),
+            rollover: self.rollover.clone(),
+            material: self,
+        })
     }
 
     pub(crate) fn edition(&self) -> Edition {
@@ -88,35 +111,64 @@ impl RootMaterial {
 
     /// The keys of the Secret that have no effect.
     pub fn ignored(&self) -> Vec<&str> {
-        let known = [CA_CERT, CA_KEY, CERT_CHAIN, KEY, ROOT_CERT, NEXT_CERT, NEXT_KEY, GENERATED_MARKER];
-        self.secret.data.keys().map(String::as_str).filter(|key| !known.contains(key)).collect()
+        let known = [
+            CA_CERT,
+            CA_KEY,
+            CERT_CHAIN,
+            KEY,
+            ROOT_CERT,
+            NEXT_CERT,
+            NEXT_KEY,
+            GENERATED_MARKER,
+        ];
+        self.secret
+            .data
+            .keys()
+            .map(String::as_str)
+            .filter(|key| !known.contains(key))
+            .collect()
     }
 
     /// `key` is `None` if the key stays the same. Expired roots leave the bundle.
-    pub(super) fn set_signer(&mut self, root: Certificate, key: Option<&PrivateKey>, now: OffsetDateTime) {
+    pub(super) fn set_signer(
+        &mut self,
+        root: Certificate,
+        key: Option<&PrivateKey>,
+        now: OffsetDateTime,
+    ) {
         let previous = self.roots.clone().without_expired(now);
         self.certificate = root.clone();
         self.set(CA_CERT, root.to_pem());
         if let Some(key) = key {
             self.set(CA_KEY, key.to_pem().to_string());
         }
-        self.set_roots(RootBundle::new(std::iter::once(root).chain(previous.iter().cloned())));
+        self.set_roots(RootBundle::new(
+            std::iter::once(root).chain(previous.iter().cloned()),
+        ));
     }
 
     /// The highest maximum TTL that a CSR service had so far.
     pub fn max_workload_ttl(&self) -> Option<Duration> {
-        let seconds = self.secret.annotations.get(MAX_WORKLOAD_TTL)?.parse().ok()?;
+        let seconds = self
+            .secret
+            .annotations
+            .get(MAX_WORKLOAD_TTL)?
+            .parse()
+            .ok()?;
         Some(Duration::from_secs(seconds))
     }
 
     /// Stores `lifetime` if it is higher than the stored value; returns whether it is.
     pub(super) fn record_max_workload_ttl(&mut self, lifetime: Option<Duration>) -> bool {
-        let Some(lifetime) =
-            lifetime.filter(|lifetime| self.max_workload_ttl().is_none_or(|noted| noted < *lifetime))
-        else {
+        let Some(lifetime) = lifetime.filter(|lifetime| {
+            self.max_workload_ttl()
+                .is_none_or(|noted| noted < *lifetime)
+        }) else {
             return false;
         };
-        self.secret.annotations.insert(MAX_WORKLOAD_TTL.to_owned(), lifetime.as_secs().to_string());
+        self.secret
+            .annotations
+            .insert(MAX_WORKLOAD_TTL.to_owned(), lifetime.as_secs().to_string());
         true
     }
 
@@ -185,7 +237,8 @@ fn pair_in(
 ) -> Result<(Certificate, PrivateKey), CaMaterialError> {
     let certificate = Certificate::first_from_pem(secret.bytes(certificate))
         .map_err(|error| CaMaterialError::Certificate(certificate, error))?;
-    let key = PrivateKey::from_pem(secret.bytes(key)).map_err(|error| CaMaterialError::Key(key, error))?;
+    let key = PrivateKey::from_pem(secret.bytes(key))
+        .map_err(|error| CaMaterialError::Key(key, error))?;
     if certificate.public_key_info != key.public_key_info() {
         return Err(CaMaterialError::KeyMismatch);
     }

@@ -89,7 +89,15 @@ pub async fn readiness<S: CaStore>(
     settle: Duration,
     now: OffsetDateTime,
 ) -> Result<Readiness, RolloverError> {
-    Ok(missing(store, options, maps, &read(store, options).await?, settle, now).await?)
+    Ok(missing(
+        store,
+        options,
+        maps,
+        &read(store, options).await?,
+        settle,
+        now,
+    )
+    .await?)
 }
 
 /// Enters the next phase. `force` ignores the reasons against it.
@@ -116,7 +124,10 @@ fn enter_next(
     options: &RootOptions,
     now: OffsetDateTime,
 ) -> Result<(), RootError> {
-    let refused = |reason| RootError::Refused { secret: options.secret_name(), reason };
+    let refused = |reason| RootError::Refused {
+        secret: options.secret_name(),
+        reason,
+    };
     match material.rollover.phase() {
         Phase::Steady => {
             let key = PrivateKey::generate(options.next.key.unwrap_or(material.key.algorithm()))?;
@@ -134,7 +145,11 @@ fn enter_next(
         }
         Phase::Sign => {
             let ours = material.certificate.public_key_info.clone();
-            let kept = material.roots.iter().filter(|root| root.public_key_info == ours).cloned();
+            let kept = material
+                .roots
+                .iter()
+                .filter(|root| root.public_key_info == ours)
+                .cloned();
             let kept = RootBundle::new(kept);
             material.set_roots(kept);
             material.set_phase(None, now);
@@ -154,31 +169,47 @@ async fn missing<S: CaStore>(
     let mut missing = Vec::new();
     let mut secrets = match material.rollover {
         RolloverState::Steady => return Ok(Readiness::default()),
-        _ => [store.secrets(accounts::SECRET_TYPE).await?, store.issued_secrets().await?].concat(),
+        _ => [
+            store.secrets(accounts::SECRET_TYPE).await?,
+            store.issued_secrets().await?,
+        ]
+        .concat(),
     };
     secrets.retain(|it| {
-        !is_of_another_mesh(&it.labels, &roots_in(it), &options.storage_namespace, &material.roots)
+        !is_of_another_mesh(
+            &it.labels,
+            &roots_in(it),
+            &options.storage_namespace,
+            &material.roots,
+        )
     });
     match &material.rollover {
         RolloverState::Steady => {}
         RolloverState::Trust { next, .. } => {
-            missing.extend(ledger::missing_root(store, &options.storage_namespace, next, settle, now).await?);
+            missing.extend(
+                ledger::missing_root(store, &options.storage_namespace, next, settle, now).await?,
+            );
             missing.extend(maps_without(store, options, maps, &material.roots, next).await?);
             missing.extend(
                 secrets
                     .iter()
                     .filter(|secret| !roots_in(secret).contains(next))
-                    .map(|secret| format!("Secret {} does not hold the next root yet", secret.name)),
+                    .map(|secret| {
+                        format!("Secret {} does not hold the next root yet", secret.name)
+                    }),
             );
         }
         RolloverState::Sign { .. } => {
             let signer = &material.certificate;
-            missing.extend(ledger::outstanding(store, &options.storage_namespace, signer, now).await?);
+            missing
+                .extend(ledger::outstanding(store, &options.storage_namespace, signer, now).await?);
             missing.extend(
                 secrets
                     .iter()
                     .filter(|secret| !is_signed_by(secret, signer, now))
-                    .map(|secret| format!("Secret {} holds a certificate of the old key", secret.name)),
+                    .map(|secret| {
+                        format!("Secret {} holds a certificate of the old key", secret.name)
+                    }),
             );
         }
     }
@@ -186,10 +217,13 @@ async fn missing<S: CaStore>(
         let settled = since + settle;
         if now < settled {
             let until = settled.format(&Rfc3339).unwrap_or_default();
-            missing.push(format!("callers of the CSR service may hold older certificates until {until}"));
+            missing.push(format!(
+                "callers of the CSR service may hold older certificates until {until}"
+            ));
         }
     }
-    let warnings = Vec::from_iter(ledger::short_settle(store, &options.storage_namespace, settle).await?);
+    let warnings =
+        Vec::from_iter(ledger::short_settle(store, &options.storage_namespace, settle).await?);
     Ok(Readiness { missing, warnings })
 }
 
@@ -205,9 +239,12 @@ async fn maps_without<S: CaStore>(
     let wanted = distribution::root_map_names(&namespaces, &options.storage_namespace, maps);
     let is_ready = |name: &portcullis_base::names::object::ObjectName| {
         // The namespace may be outside the scope of the service, and no workload has old roots from there.
-        let Some(map) = existing.get(name) else { return true };
+        let Some(map) = existing.get(name) else {
+            return true;
+        };
         let bundle = distribution::parse_bundle(map).unwrap_or_default();
-        bundle.contains(next) || is_of_another_mesh(&map.labels, &bundle, &options.storage_namespace, roots)
+        bundle.contains(next)
+            || is_of_another_mesh(&map.labels, &bundle, &options.storage_namespace, roots)
     };
     Ok(wanted
         .into_iter()
@@ -217,15 +254,27 @@ async fn maps_without<S: CaStore>(
 }
 
 fn roots_in(secret: &RawSecret) -> RootBundle {
-    let key = if hosts::is_managed(secret) { hosts::ROOTS } else { accounts::ROOT_CERT };
+    let key = if hosts::is_managed(secret) {
+        hosts::ROOTS
+    } else {
+        accounts::ROOT_CERT
+    };
     RootBundle::from_pem_lossy(secret.bytes(key))
 }
 
 /// Whether the certificate in a managed Secret verifies against this root alone.
 fn is_signed_by(secret: &RawSecret, root: &Certificate, now: OffsetDateTime) -> bool {
-    let key = if hosts::is_managed(secret) { hosts::CERTIFICATE } else { accounts::CERT_CHAIN };
-    let Ok(chain) = Certificate::from_pem(secret.bytes(key)) else { return false };
-    let Some((leaf, rest)) = chain.split_first() else { return false };
+    let key = if hosts::is_managed(secret) {
+        hosts::CERTIFICATE
+    } else {
+        accounts::CERT_CHAIN
+    };
+    let Ok(chain) = Certificate::from_pem(secret.bytes(key)) else {
+        return false;
+    };
+    let Some((leaf, rest)) = chain.split_first() else {
+        return false;
+    };
     let bundle = RootBundle::new([root.clone()]);
     crate::authority::verify(leaf.der(), rest, &bundle, Purpose::Server, now).is_ok()
 }

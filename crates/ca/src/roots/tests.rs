@@ -1,6 +1,8 @@
 use super::*;
 use crate::authority::verify;
-use crate::fixtures::{HOUR, NOW, hours, issue, openssl_text, openssl_verify, self_signed, start_twenty};
+use crate::fixtures::{
+    HOUR, NOW, hours, issue, openssl_text, openssl_verify, self_signed, start_twenty,
+};
 use crate::store::SecretBytes;
 use crate::store::memory::MemoryStore;
 use portcullis_tls::path::Purpose;
@@ -10,11 +12,19 @@ fn options() -> RootOptions {
 }
 
 fn short_lived() -> RootOptions {
-    RootOptions { lifetime: HOUR, ..options() }
+    RootOptions {
+        lifetime: HOUR,
+        ..options()
+    }
 }
 
 fn stored(store: &MemoryStore) -> RawSecret {
-    store.contents().secrets.get(&options().secret_name()).unwrap().clone()
+    store
+        .contents()
+        .secrets
+        .get(&options().secret_name())
+        .unwrap()
+        .clone()
 }
 
 fn put(store: &MemoryStore, key: &str, text: &str) {
@@ -28,7 +38,12 @@ fn verifies(signer: &SelfSignedRoot, trusting: &SelfSignedRoot, now: OffsetDateT
     let issued = issue(&signer.authority, HOUR / 4, now);
     let roots = trusting.authority.roots();
     let by_gateway = verify(&issued.leaf, &[], roots, Purpose::Client, now).is_ok();
-    let by_openssl = openssl_verify(&signer.authority.chain_pem(&issued.leaf), &roots.to_pem(), now).is_ok();
+    let by_openssl = openssl_verify(
+        &signer.authority.chain_pem(&issued.leaf),
+        &roots.to_pem(),
+        now,
+    )
+    .is_ok();
     assert_eq!(by_gateway, by_openssl);
     by_gateway
 }
@@ -41,8 +56,11 @@ async fn ca_01_the_first_start_creates_the_secret_and_the_second_uses_it() {
     assert_eq!(secret.name.to_string(), "istio-system/istio-ca-secret");
     assert_eq!(secret.kind, "istio.io/ca-root");
     assert!(secret.annotations.is_empty());
-    let keys: Vec<(&str, bool)> =
-        secret.data.iter().map(|(key, bytes)| (key.as_str(), bytes.is_empty())).collect();
+    let keys: Vec<(&str, bool)> = secret
+        .data
+        .iter()
+        .map(|(key, bytes)| (key.as_str(), bytes.is_empty()))
+        .collect();
     assert_eq!(
         keys,
         [
@@ -54,13 +72,23 @@ async fn ca_01_the_first_start_creates_the_secret_and_the_second_uses_it() {
         ]
     );
     let second = self_signed(&store).await;
-    assert_eq!(second.authority.signer().serial, first.authority.signer().serial);
+    assert_eq!(
+        second.authority.signer().serial,
+        first.authority.signer().serial
+    );
     let text = openssl_text(&first.authority.signer().to_pem());
-    for expected in ["Subject: O = cluster.local", "Certificate Sign\n", "CA:TRUE\n"] {
+    for expected in [
+        "Subject: O = cluster.local",
+        "Certificate Sign\n",
+        "CA:TRUE\n",
+    ] {
         assert!(text.contains(expected), "{expected:?} in {text}");
     }
     assert!(!text.contains("Alternative Name") && !text.contains("Extended Key Usage"));
-    assert_eq!(first.authority.signer().not_after, NOW + time::Duration::days(3650));
+    assert_eq!(
+        first.authority.signer().not_after,
+        NOW + time::Duration::days(3650)
+    );
 }
 
 #[test]
@@ -76,15 +104,23 @@ async fn the_second_of_two_concurrent_creations_fails() {
     let store = MemoryStore::default();
     let winner = self_signed(&store).await;
     let late = create(&options(), NOW).unwrap();
-    assert!(matches!(store.write_secret(&late).await, Err(StoreError::AlreadyExists(_))));
-    assert_eq!(self_signed(&store).await.authority.signer(), winner.authority.signer());
+    assert!(matches!(
+        store.write_secret(&late).await,
+        Err(StoreError::AlreadyExists(_))
+    ));
+    assert_eq!(
+        self_signed(&store).await.authority.signer(),
+        winner.authority.signer()
+    );
 }
 
 #[tokio::test]
 async fn ca_03_an_invalid_secret_is_rejected_and_not_changed() {
-    for (key, text) in
-        [("ca-key.pem", "garbage"), ("ca-cert.pem", ""), ("root-cert.pem", "-----BEGIN X-----\n")]
-    {
+    for (key, text) in [
+        ("ca-key.pem", "garbage"),
+        ("ca-cert.pem", ""),
+        ("root-cert.pem", "-----BEGIN X-----\n"),
+    ] {
         let store = MemoryStore::default();
         self_signed(&store).await;
         put(&store, key, text);
@@ -102,9 +138,24 @@ async fn ca_03_an_invalid_secret_is_rejected_and_not_changed() {
 async fn a_key_that_does_not_match_is_rejected() {
     let store = MemoryStore::default();
     self_signed(&store).await;
-    put(&store, "ca-key.pem", &PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap().to_pem());
+    put(
+        &store,
+        "ca-key.pem",
+        &PrivateKey::generate(KeyAlgorithm::EcdsaP256)
+            .unwrap()
+            .to_pem(),
+    );
     let error = load_or_create(&store, &options(), NOW).await.unwrap_err();
-    assert!(matches!(error, RootError::Refused { reason: CaMaterialError::KeyMismatch, .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            RootError::Refused {
+                reason: CaMaterialError::KeyMismatch,
+                ..
+            }
+        ),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -112,7 +163,10 @@ async fn ca_04_no_root_is_created_while_the_store_is_unavailable() {
     let store = MemoryStore::default();
     store.contents().fail_reads = Some(StoreError::Unavailable("500".to_owned()));
     let error = load_or_create(&store, &options(), NOW).await.unwrap_err();
-    assert!(matches!(error, RootError::Store(StoreError::Unavailable(_))));
+    assert!(matches!(
+        error,
+        RootError::Store(StoreError::Unavailable(_))
+    ));
     assert!(store.contents().secrets.is_empty());
 }
 
@@ -121,9 +175,17 @@ async fn ca_05_a_renewed_root_keeps_its_key_and_stays_compatible() {
     let store = MemoryStore::default();
     let old = load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let early = NOW + time::Duration::minutes(45);
-    assert!(matches!(check(&store, &short_lived(), &old, true, early).await.unwrap(), RootCheck::Unchanged));
+    assert!(matches!(
+        check(&store, &short_lived(), &old, true, early)
+            .await
+            .unwrap(),
+        RootCheck::Unchanged
+    ));
     let due = NOW + time::Duration::minutes(49);
-    let RootCheck::Renewed(new) = check(&store, &short_lived(), &old, true, due).await.unwrap() else {
+    let RootCheck::Renewed(new) = check(&store, &short_lived(), &old, true, due)
+        .await
+        .unwrap()
+    else {
         panic!("not renewed")
     };
     let (before, after) = (old.authority.signer(), new.authority.signer());
@@ -134,13 +196,29 @@ async fn ca_05_a_renewed_root_keeps_its_key_and_stays_compatible() {
     assert_eq!(after.not_after, due + hours(1));
     assert!(verifies(&old, &new, due), "old certificate, new bundle");
     assert!(verifies(&new, &old, due), "new certificate, old root");
-    assert!(new.authority.roots().contains(before), "the old root is still trusted");
-    assert_eq!(new.authority.roots().iter().next(), Some(after), "the current root is first");
-    assert!(matches!(check(&store, &short_lived(), &new, true, due).await.unwrap(), RootCheck::Unchanged));
+    assert!(
+        new.authority.roots().contains(before),
+        "the old root is still trusted"
+    );
+    assert_eq!(
+        new.authority.roots().iter().next(),
+        Some(after),
+        "the current root is first"
+    );
+    assert!(matches!(
+        check(&store, &short_lived(), &new, true, due)
+            .await
+            .unwrap(),
+        RootCheck::Unchanged
+    ));
 
     let later = NOW + time::Duration::minutes(61);
     let reloaded = load(&store, &short_lived(), later).await.unwrap();
-    assert_eq!(reloaded.authority.roots().len(), 1, "an expired root leaves the bundle");
+    assert_eq!(
+        reloaded.authority.roots().len(),
+        1,
+        "an expired root leaves the bundle"
+    );
 }
 
 #[tokio::test]
@@ -158,7 +236,10 @@ async fn renewal_is_due_from_the_start_of_the_grace_period() {
 #[tokio::test]
 async fn a_renewed_root_keeps_its_subject() {
     let store = MemoryStore::default();
-    let old = RootOptions { trust_domain: "k8s.cluster.local".to_owned(), ..options() };
+    let old = RootOptions {
+        trust_domain: "k8s.cluster.local".to_owned(),
+        ..options()
+    };
     let before = load_or_create(&store, &old, NOW).await.unwrap();
     let after = rotate(&store, &options(), NOW).await.unwrap();
     assert_eq!(after.authority.signer().subject_text, "O=k8s.cluster.local");
@@ -172,10 +253,19 @@ async fn ca_06_a_failed_write_changes_nothing() {
     let before = stored(&store);
     store.contents().fail_writes = Some(StoreError::Forbidden("403".to_owned()));
     let due = NOW + time::Duration::minutes(55);
-    assert!(check(&store, &short_lived(), &old, true, due).await.is_err());
+    assert!(
+        check(&store, &short_lived(), &old, true, due)
+            .await
+            .is_err()
+    );
     assert_eq!(stored(&store), before);
     store.contents().fail_writes = None;
-    assert!(matches!(check(&store, &short_lived(), &old, true, due).await.unwrap(), RootCheck::Renewed(_)));
+    assert!(matches!(
+        check(&store, &short_lived(), &old, true, due)
+            .await
+            .unwrap(),
+        RootCheck::Renewed(_)
+    ));
 }
 
 #[tokio::test]
@@ -183,7 +273,8 @@ async fn ca_07_a_root_renewed_by_another_replica_is_loaded() {
     let store = MemoryStore::default();
     let mine = self_signed(&store).await;
     let theirs = rotate(&store, &options(), NOW).await.unwrap();
-    let RootCheck::Reloaded(reloaded) = check(&store, &options(), &mine, true, NOW).await.unwrap() else {
+    let RootCheck::Reloaded(reloaded) = check(&store, &options(), &mine, true, NOW).await.unwrap()
+    else {
         panic!("not reloaded")
     };
     assert_eq!(reloaded.authority.signer(), theirs.authority.signer());
@@ -197,7 +288,10 @@ async fn concurrent_renewals_conflict() {
     let stale = read(&store, &options()).await.unwrap();
     rotate(&store, &options(), NOW).await.unwrap();
     let error = renew(&store, &options(), stale, NOW).await.unwrap_err();
-    assert!(matches!(error, RootError::Store(StoreError::Conflict(_))), "{error}");
+    assert!(
+        matches!(error, RootError::Store(StoreError::Conflict(_))),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -206,7 +300,10 @@ async fn an_expired_root_is_renewed_at_startup() {
     let old = load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let later = NOW + hours(5);
     let new = load_or_create(&store, &short_lived(), later).await.unwrap();
-    assert_eq!(new.authority.signer().public_key_info, old.authority.signer().public_key_info);
+    assert_eq!(
+        new.authority.signer().public_key_info,
+        old.authority.signer().public_key_info
+    );
     assert!(new.authority.signer().is_valid_at(later));
 }
 
@@ -225,19 +322,35 @@ async fn secrets_of_older_and_newer_versions_are_supported() {
 #[tokio::test]
 async fn additional_roots_are_trusted_but_not_stored() {
     let store = MemoryStore::default();
-    let other = self_signed(&MemoryStore::default()).await.authority.signer().clone();
-    let extra = RootOptions { extra_roots: RootBundle::new([other.clone()]), ..options() };
+    let other = self_signed(&MemoryStore::default())
+        .await
+        .authority
+        .signer()
+        .clone();
+    let extra = RootOptions {
+        extra_roots: RootBundle::new([other.clone()]),
+        ..options()
+    };
     let root = load_or_create(&store, &extra, NOW).await.unwrap();
     assert!(root.authority.roots().contains(&other));
     let rotated = rotate(&store, &extra, NOW).await.unwrap();
     assert!(rotated.authority.roots().contains(&other));
-    assert!(!RootBundle::from_pem(stored(&store).bytes("root-cert.pem")).unwrap().contains(&other));
+    assert!(
+        !RootBundle::from_pem(stored(&store).bytes("root-cert.pem"))
+            .unwrap()
+            .contains(&other)
+    );
 }
 
 #[tokio::test]
 async fn an_rsa_root_signs_too() {
-    let rsa = RootOptions { key: KeyAlgorithm::Rsa2048, ..options() };
-    let root = load_or_create(&MemoryStore::default(), &rsa, NOW).await.unwrap();
+    let rsa = RootOptions {
+        key: KeyAlgorithm::Rsa2048,
+        ..options()
+    };
+    let root = load_or_create(&MemoryStore::default(), &rsa, NOW)
+        .await
+        .unwrap();
     assert!(verifies(&root, &root, NOW));
 }
 
@@ -247,14 +360,24 @@ async fn the_highest_maximum_ttl_is_stored() {
     let mut root = self_signed(&store).await;
     assert_eq!(root.material.max_workload_ttl(), None);
     for (given, noted) in [(100, 100), (50, 100), (400, 400)] {
-        let options = RootOptions { max_workload_ttl: Some(given * HOUR), ..options() };
+        let options = RootOptions {
+            max_workload_ttl: Some(given * HOUR),
+            ..options()
+        };
         // Only the leader writes.
-        assert!(matches!(check(&store, &options, &root, false, NOW).await.unwrap(), RootCheck::Unchanged));
-        if let RootCheck::Reloaded(next) = check(&store, &options, &root, true, NOW).await.unwrap() {
+        assert!(matches!(
+            check(&store, &options, &root, false, NOW).await.unwrap(),
+            RootCheck::Unchanged
+        ));
+        if let RootCheck::Reloaded(next) = check(&store, &options, &root, true, NOW).await.unwrap()
+        {
             root = *next;
         }
         assert_eq!(root.material.max_workload_ttl(), Some(noted * HOUR));
-        assert!(matches!(check(&store, &options, &root, true, NOW).await.unwrap(), RootCheck::Unchanged));
+        assert!(matches!(
+            check(&store, &options, &root, true, NOW).await.unwrap(),
+            RootCheck::Unchanged
+        ));
     }
     let renewed = rotate(&store, &options(), NOW).await.unwrap();
     assert_eq!(renewed.material.max_workload_ttl(), Some(400 * HOUR));
@@ -265,11 +388,17 @@ async fn an_old_root_leaves_the_bundle_when_it_expires() {
     let store = MemoryStore::default();
     load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let root = rotate(&store, &options(), NOW).await.unwrap();
-    assert_eq!((root.authority.roots().len(), root.next_bundle_expiry()), (2, Some(NOW + HOUR)));
+    assert_eq!(
+        (root.authority.roots().len(), root.next_bundle_expiry()),
+        (2, Some(NOW + HOUR))
+    );
     let at = async |now| check(&store, &options(), &root, false, now).await.unwrap();
     assert!(matches!(at(NOW + HOUR).await, RootCheck::Unchanged));
     let RootCheck::Reloaded(pruned) = at(NOW + HOUR + Duration::from_secs(1)).await else {
         panic!("the bundle changes");
     };
-    assert_eq!((pruned.authority.roots().len(), pruned.next_bundle_expiry()), (1, None));
+    assert_eq!(
+        (pruned.authority.roots().len(), pruned.next_bundle_expiry()),
+        (1, None)
+    );
 }

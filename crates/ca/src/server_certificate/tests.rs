@@ -40,10 +40,17 @@ impl Running {
     async fn start() -> Self {
         let store = MemoryStore::default();
         let options = RootOptions::default();
-        let root = crate::roots::load_or_create(&store, &options, now()).await.unwrap();
+        let root = crate::roots::load_or_create(&store, &options, now())
+            .await
+            .unwrap();
         let authority = Arc::new(ArcSwap::new(root.authority));
-        let server_certificate =
-            ServerCertificate::new(csr_tls, &["localhost".to_owned()], authority.load_full(), now()).unwrap();
+        let server_certificate = ServerCertificate::new(
+            csr_tls,
+            &["localhost".to_owned()],
+            authority.load_full(),
+            now(),
+        )
+        .unwrap();
         let authenticators = Authenticators {
             trust_domain: "cluster.local".to_owned(),
             jwt: Vec::new(),
@@ -69,34 +76,61 @@ impl Running {
             usize::MAX,
             stopped,
         ));
-        Self { store, authority, server_certificate, address, stop }
+        Self {
+            store,
+            authority,
+            server_certificate,
+            address,
+            stop,
+        }
     }
 
     async fn rotate(&mut self) {
-        let next = rotate(&self.store, &RootOptions::default(), now()).await.unwrap().authority;
+        let next = rotate(&self.store, &RootOptions::default(), now())
+            .await
+            .unwrap()
+            .authority;
         self.authority.store(Arc::clone(&next));
         assert!(self.server_certificate.refresh(&next, now()).unwrap());
     }
 
     fn identity(&self, authority: &Authority) -> Identity {
         let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
-        let issued = authority.issue(&PublicKey::from_own_key(&key), &web(), HOUR, now()).unwrap();
-        Identity { chain: authority.chain_der(issued.leaf), key }
+        let issued = authority
+            .issue(&PublicKey::from_own_key(&key), &web(), HOUR, now())
+            .unwrap();
+        Identity {
+            chain: authority.chain_der(issued.leaf),
+            key,
+        }
     }
 
     /// Makes one call on a new connection.
-    async fn call(&self, roots: &RootBundle, identity: Option<&Identity>) -> Result<Vec<String>, String> {
-        let identity = identity.map(|identity| (identity.chain.clone(), identity.key.to_der().unwrap()));
+    async fn call(
+        &self,
+        roots: &RootBundle,
+        identity: Option<&Identity>,
+    ) -> Result<Vec<String>, String> {
+        let identity =
+            identity.map(|identity| (identity.chain.clone(), identity.key.to_der().unwrap()));
         let anchors = roots.iter().map(Certificate::der);
         let sender = client::connect(&self.address, Some("localhost"), anchors, identity)
             .await
             .map_err(|error| error.to_string())?;
         let origin = "https://localhost".parse().unwrap();
-        let mut service = IstioCertificateServiceClient::with_origin(client::GrpcService(sender), origin);
+        let mut service =
+            IstioCertificateServiceClient::with_origin(client::GrpcService(sender), origin);
         let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
         let csr = csr::create(&key).unwrap();
-        let request = IstioCertificateRequest { csr, validity_duration: 60, metadata: None };
-        let answer = service.create_certificate(request).await.map_err(|status| status.to_string())?;
+        let request = IstioCertificateRequest {
+            csr,
+            validity_duration: 60,
+            metadata: None,
+        };
+        let answer = service
+            .create_certificate(request)
+            .await
+            .map_err(|status| status.to_string())?;
         Ok(answer.into_inner().cert_chain)
     }
 }
@@ -106,8 +140,13 @@ async fn a_client_certificate_of_another_ca_fails_the_handshake() {
     let running = Running::start().await;
     let stranger = self_signed(&MemoryStore::default()).await.authority;
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
-    let issued = stranger.issue(&PublicKey::from_own_key(&key), &web(), HOUR, fixtures::NOW).unwrap();
-    let stranger = Identity { chain: vec![issued.leaf], key };
+    let issued = stranger
+        .issue(&PublicKey::from_own_key(&key), &web(), HOUR, fixtures::NOW)
+        .unwrap();
+    let stranger = Identity {
+        chain: vec![issued.leaf],
+        key,
+    };
     let roots = running.authority.load().roots().clone();
     assert!(running.call(&roots, Some(&stranger)).await.is_err());
     let known = running.identity(&running.authority.load());
@@ -147,12 +186,21 @@ async fn client_certificates_of_an_added_root_are_accepted() {
     let mut running = Running::start().await;
     let roots = running.authority.load().roots().clone();
     let store = MemoryStore::default();
-    let other = crate::roots::load_or_create(&store, &RootOptions::default(), now()).await.unwrap().authority;
+    let other = crate::roots::load_or_create(&store, &RootOptions::default(), now())
+        .await
+        .unwrap()
+        .authority;
     let stranger = running.identity(&other);
     assert!(running.call(&roots, Some(&stranger)).await.is_err());
     let extra_roots = other.roots().clone();
-    let options = RootOptions { extra_roots, ..RootOptions::default() };
-    let joined = crate::roots::load(&running.store, &options, now()).await.unwrap().authority;
+    let options = RootOptions {
+        extra_roots,
+        ..RootOptions::default()
+    };
+    let joined = crate::roots::load(&running.store, &options, now())
+        .await
+        .unwrap()
+        .authority;
     running.authority.store(Arc::clone(&joined));
     running.server_certificate.refresh(&joined, now()).unwrap();
     assert!(running.call(&roots, Some(&stranger)).await.is_ok());
@@ -165,9 +213,21 @@ async fn the_certificate_is_renewed_after_half_of_its_lifetime() {
     let mut server_certificate = running.server_certificate;
     let start = now();
     assert!(!server_certificate.refresh(&authority, start).unwrap());
-    assert!(!server_certificate.refresh(&authority, start + hours(11)).unwrap());
-    assert!(server_certificate.refresh(&authority, start + hours(13)).unwrap());
-    assert!(!server_certificate.refresh(&authority, start + hours(13)).unwrap());
+    assert!(
+        !server_certificate
+            .refresh(&authority, start + hours(11))
+            .unwrap()
+    );
+    assert!(
+        server_certificate
+            .refresh(&authority, start + hours(13))
+            .unwrap()
+    );
+    assert!(
+        !server_certificate
+            .refresh(&authority, start + hours(13))
+            .unwrap()
+    );
 }
 
 #[tokio::test]
@@ -175,7 +235,10 @@ async fn the_listener_stops() {
     let running = Running::start().await;
     let roots = running.authority.load().roots().clone();
     running.stop.send_replace(true);
-    while tokio::net::TcpStream::connect(&running.address).await.is_ok() {
+    while tokio::net::TcpStream::connect(&running.address)
+        .await
+        .is_ok()
+    {
         tokio::task::yield_now().await;
     }
     assert!(running.call(&roots, None).await.is_err());
@@ -189,19 +252,30 @@ async fn after_a_change_connections_are_closed_and_identities_verified_again() {
     let connect = async |identity: &Identity| {
         let anchors = first.roots().iter().map(Certificate::der);
         let shown = Some((identity.chain.clone(), identity.key.to_der().unwrap()));
-        client::connect(&running.address, Some("localhost"), anchors, shown).await.unwrap()
+        client::connect(&running.address, Some("localhost"), anchors, shown)
+            .await
+            .unwrap()
     };
     let mut sender = connect(&identity).await;
     sender.ready().await.unwrap();
     // An unrelated CA replaces the first one, which is no longer trusted.
     let (store, options) = (MemoryStore::default(), RootOptions::default());
-    let next = crate::roots::load_or_create(&store, &options, now()).await.unwrap().authority;
+    let next = crate::roots::load_or_create(&store, &options, now())
+        .await
+        .unwrap()
+        .authority;
     running.authority.store(Arc::clone(&next));
     let origin = "https://localhost".parse().unwrap();
-    let mut service =
-        IstioCertificateServiceClient::with_origin(client::GrpcService(connect(&identity).await), origin);
+    let mut service = IstioCertificateServiceClient::with_origin(
+        client::GrpcService(connect(&identity).await),
+        origin,
+    );
     let csr = csr::create(&PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap()).unwrap();
-    let request = IstioCertificateRequest { csr, validity_duration: 60, metadata: None };
+    let request = IstioCertificateRequest {
+        csr,
+        validity_duration: 60,
+        metadata: None,
+    };
     let refused = service.create_certificate(request).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::Unauthenticated);
     assert!(running.server_certificate.refresh(&next, now()).unwrap());

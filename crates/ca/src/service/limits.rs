@@ -25,7 +25,11 @@ pub struct SigningLimits {
 impl Default for SigningLimits {
     fn default() -> Self {
         // At startup, a node agent requests a certificate for every workload on its node.
-        Self { concurrent: 4096, per_second: 50.0, burst: 500.0 }
+        Self {
+            concurrent: 4096,
+            per_second: 50.0,
+            burst: 500.0,
+        }
     }
 }
 
@@ -55,7 +59,11 @@ impl CallLimiter {
     pub fn new(limits: SigningLimits) -> Self {
         let signing = SIGNING.min(limits.concurrent);
         let slots = FairSlots::new(signing, signing, limits.concurrent - signing);
-        Self { limits, slots, callers: Mutex::default() }
+        Self {
+            limits,
+            slots,
+            callers: Mutex::default(),
+        }
     }
 
     /// Waits for the turn of `namespace`. Returns `None` if too many calls wait, and most are from this namespace.
@@ -75,7 +83,10 @@ impl CallLimiter {
                 bucket.tokens < self.limits.burst
             });
         }
-        let full = || Bucket { tokens: self.limits.burst, updated: now };
+        let full = || Bucket {
+            tokens: self.limits.burst,
+            updated: now,
+        };
         let bucket = callers.entry(caller.clone()).or_insert_with(full);
         bucket.fill(&self.limits, now);
         if bucket.tokens >= 1.0 {

@@ -16,29 +16,53 @@ fn service(authority: Arc<Authority>, limits: SigningLimits) -> CertificateServi
         token_review: None,
     };
     let authority = Arc::new(ArcSwap::new(authority));
-    let ttl = TtlPolicy { default: HOUR, max: 2 * HOUR };
-    CertificateService::new(authority, authenticators, ttl, limits, Metrics::default(), || NOW)
+    let ttl = TtlPolicy {
+        default: HOUR,
+        max: 2 * HOUR,
+    };
+    CertificateService::new(
+        authority,
+        authenticators,
+        ttl,
+        limits,
+        Metrics::default(),
+        || NOW,
+    )
 }
 
 /// A request with a client certificate of `web`.
-fn request(authority: &Authority, message: IstioCertificateRequest) -> Request<IstioCertificateRequest> {
+fn request(
+    authority: &Authority,
+    message: IstioCertificateRequest,
+) -> Request<IstioCertificateRequest> {
     let issued = fixtures::issue(authority, HOUR, NOW);
     let mut request = Request::new(message);
-    request.extensions_mut().insert(PeerChain(authority.chain_der(issued.leaf).into()));
+    request
+        .extensions_mut()
+        .insert(PeerChain(authority.chain_der(issued.leaf).into()));
     request
 }
 
 fn message(csr: &str, validity_duration: i64) -> IstioCertificateRequest {
-    IstioCertificateRequest { csr: csr.to_owned(), validity_duration, metadata: None }
+    IstioCertificateRequest {
+        csr: csr.to_owned(),
+        validity_duration,
+        metadata: None,
+    }
 }
 
 fn good_csr() -> String {
     csr::create(&PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap()).unwrap()
 }
 
-async fn call(authority: &Arc<Authority>, message: IstioCertificateRequest) -> Result<Vec<String>, Status> {
+async fn call(
+    authority: &Arc<Authority>,
+    message: IstioCertificateRequest,
+) -> Result<Vec<String>, Status> {
     let service = service(Arc::clone(authority), SigningLimits::default());
-    let answer = service.create_certificate(request(authority, message)).await?;
+    let answer = service
+        .create_certificate(request(authority, message))
+        .await?;
     Ok(answer.into_inner().cert_chain)
 }
 
@@ -68,9 +92,18 @@ async fn ca_18_the_last_element_contains_all_roots() {
     let second = TestCa::root(ca_params("second"));
     let mut roots = ca.root_bundle();
     roots.insert(second.signer().clone());
-    let authority =
-        Authority::new(ca.signer().clone(), ca.key(), ca.chain(), roots, Vec::new(), NOW).unwrap();
-    let chain = call(&Arc::new(authority), message(&good_csr(), 0)).await.unwrap();
+    let authority = Authority::new(
+        ca.signer().clone(),
+        ca.key(),
+        ca.chain(),
+        roots,
+        Vec::new(),
+        NOW,
+    )
+    .unwrap();
+    let chain = call(&Arc::new(authority), message(&good_csr(), 0))
+        .await
+        .unwrap();
     assert_eq!(chain.len(), 3);
     assert_eq!(Certificate::from_pem(chain[2].as_bytes()).unwrap().len(), 2);
 }
@@ -80,9 +113,15 @@ async fn invalid_requests_return_invalid_argument() {
     let authority = fixtures::authority().await;
     let code = async |message| call(&authority, message).await.unwrap_err().code();
     assert_eq!(code(message("garbage", 0)).await, Code::InvalidArgument);
-    assert_eq!(code(message(&good_csr(), 7201)).await, Code::InvalidArgument);
+    assert_eq!(
+        code(message(&good_csr(), 7201)).await,
+        Code::InvalidArgument
+    );
     assert!(call(&authority, message(&good_csr(), 7200)).await.is_ok());
-    assert_eq!(leaf(&call(&authority, message(&good_csr(), -1)).await.unwrap()).not_after, NOW + HOUR);
+    assert_eq!(
+        leaf(&call(&authority, message(&good_csr(), -1)).await.unwrap()).not_after,
+        NOW + HOUR
+    );
 }
 
 #[tokio::test]
@@ -94,14 +133,24 @@ async fn internal_errors_return_no_details() {
     let other = fixtures::authority().await;
     let mut roots = ca.root_bundle();
     roots.insert(other.signer().clone());
-    let authority =
-        Authority::new(ca.signer().clone(), ca.key(), Vec::new(), roots, Vec::new(), before).unwrap();
+    let authority = Authority::new(
+        ca.signer().clone(),
+        ca.key(),
+        Vec::new(),
+        roots,
+        Vec::new(),
+        before,
+    )
+    .unwrap();
     let authority = Arc::new(authority);
     let status = service(Arc::clone(&authority), SigningLimits::default())
         .create_certificate(request(&other, message(&good_csr(), 0)))
         .await
         .unwrap_err();
-    assert_eq!((status.code(), status.message()), (Code::Internal, "CSR signing error"));
+    assert_eq!(
+        (status.code(), status.message()),
+        (Code::Internal, "CSR signing error")
+    );
 }
 
 #[tokio::test]
@@ -110,10 +159,15 @@ async fn failed_authentication_returns_no_details() {
     let service = service(Arc::clone(&authority), SigningLimits::default());
     let bare = Request::new(message(&good_csr(), 0));
     let status = service.create_certificate(bare).await.unwrap_err();
-    assert_eq!((status.code(), status.message()), (Code::Unauthenticated, "request authenticate failure"));
+    assert_eq!(
+        (status.code(), status.message()),
+        (Code::Unauthenticated, "request authenticate failure")
+    );
     assert_eq!(service.metrics.authentication_failures.get(), 1);
     let mut with_token = Request::new(message(&good_csr(), 0));
-    with_token.metadata_mut().insert("authorization", "Bearer x.y.z".parse().unwrap());
+    with_token
+        .metadata_mut()
+        .insert("authorization", "Bearer x.y.z".parse().unwrap());
     let status = service.create_certificate(with_token).await.unwrap_err();
     assert_eq!(status.message(), "request authenticate failure");
 }
@@ -121,8 +175,15 @@ async fn failed_authentication_returns_no_details() {
 #[tokio::test]
 async fn a_valid_certificate_without_spiffe_id_is_counted() {
     let ca = TestCa::root(ca_params("root"));
-    let authority =
-        Authority::new(ca.signer().clone(), ca.key(), Vec::new(), ca.root_bundle(), Vec::new(), NOW).unwrap();
+    let authority = Authority::new(
+        ca.signer().clone(),
+        ca.key(),
+        Vec::new(),
+        ca.root_bundle(),
+        Vec::new(),
+        NOW,
+    )
+    .unwrap();
     let service = service(Arc::new(authority), SigningLimits::default());
     let mut params = rcgen::CertificateParams::new(vec!["web.shop".to_owned()]).unwrap();
     (params.not_before, params.not_after) = (NOW, NOW + HOUR);
@@ -138,47 +199,101 @@ async fn a_valid_certificate_without_spiffe_id_is_counted() {
 async fn impersonation_is_disabled_by_default() {
     use prost_types::value::Kind;
     let authority = fixtures::authority().await;
-    let kind = Some(Kind::StringValue("spiffe://cluster.local/ns/shop/sa/db".to_owned()));
-    let fields = [("ImpersonatedIdentity".to_owned(), prost_types::Value { kind })];
-    let metadata = Some(prost_types::Struct { fields: fields.into_iter().collect() });
-    let status =
-        call(&authority, IstioCertificateRequest { metadata, ..message(&good_csr(), 0) }).await.unwrap_err();
+    let kind = Some(Kind::StringValue(
+        "spiffe://cluster.local/ns/shop/sa/db".to_owned(),
+    ));
+    let fields = [(
+        "ImpersonatedIdentity".to_owned(),
+        prost_types::Value { kind },
+    )];
+    let metadata = Some(prost_types::Struct {
+        fields: fields.into_iter().collect(),
+    });
+    let status = call(
+        &authority,
+        IstioCertificateRequest {
+            metadata,
+            ..message(&good_csr(), 0)
+        },
+    )
+    .await
+    .unwrap_err();
     assert_eq!(status.code(), Code::Unauthenticated);
-    assert_eq!(status.message(), "request impersonation authentication failure");
+    assert_eq!(
+        status.message(),
+        "request impersonation authentication failure"
+    );
 }
 
 #[tokio::test]
 async fn each_caller_has_its_own_rate_limit() {
     let authority = fixtures::authority().await;
-    let limits = SigningLimits { burst: 2.0, per_second: 1.0, ..SigningLimits::default() };
+    let limits = SigningLimits {
+        burst: 2.0,
+        per_second: 1.0,
+        ..SigningLimits::default()
+    };
     let service = service(Arc::clone(&authority), limits);
     let codes = async || {
-        let answer = service.create_certificate(request(&authority, message(&good_csr(), 0))).await;
-        answer.map(|_| Code::Ok).unwrap_or_else(|status| status.code())
+        let answer = service
+            .create_certificate(request(&authority, message(&good_csr(), 0)))
+            .await;
+        answer
+            .map(|_| Code::Ok)
+            .unwrap_or_else(|status| status.code())
     };
-    assert_eq!([codes().await, codes().await, codes().await], [Code::Ok, Code::Ok, Code::ResourceExhausted]);
+    assert_eq!(
+        [codes().await, codes().await, codes().await],
+        [Code::Ok, Code::Ok, Code::ResourceExhausted]
+    );
     let other = SpiffeId::new("cluster.local", "shop", "db").unwrap();
     assert_eq!(service.limiter.check_rate(&other, NOW), Ok(()));
-    assert_eq!(service.limiter.check_rate(web().id(), NOW + time::Duration::seconds(1)), Ok(()));
-    assert_eq!(service.limiter.check_rate(web().id(), NOW + time::Duration::seconds(1)), Err(RateExceeded));
+    assert_eq!(
+        service
+            .limiter
+            .check_rate(web().id(), NOW + time::Duration::seconds(1)),
+        Ok(())
+    );
+    assert_eq!(
+        service
+            .limiter
+            .check_rate(web().id(), NOW + time::Duration::seconds(1)),
+        Err(RateExceeded)
+    );
 }
 
 #[tokio::test]
 async fn calls_at_once_are_bounded() {
     let authority = fixtures::authority().await;
-    let service =
-        service(Arc::clone(&authority), SigningLimits { concurrent: 1, ..SigningLimits::default() });
+    let service = service(
+        Arc::clone(&authority),
+        SigningLimits {
+            concurrent: 1,
+            ..SigningLimits::default()
+        },
+    );
     let slot = service.limiter.acquire("shop").await;
-    let status = service.create_certificate(request(&authority, message(&good_csr(), 0))).await.unwrap_err();
+    let status = service
+        .create_certificate(request(&authority, message(&good_csr(), 0)))
+        .await
+        .unwrap_err();
     assert_eq!(status.code(), Code::ResourceExhausted);
     drop(slot);
-    assert!(service.create_certificate(request(&authority, message(&good_csr(), 0))).await.is_ok());
+    assert!(
+        service
+            .create_certificate(request(&authority, message(&good_csr(), 0)))
+            .await
+            .is_ok()
+    );
 }
 
 #[test]
 fn errors_in_the_log_name_the_caller() {
     let caller = web().id().clone();
-    let error = CallError::Issue { caller, error: IssueError::SignerExpired(NOW) };
+    let error = CallError::Issue {
+        caller,
+        error: IssueError::SignerExpired(NOW),
+    };
     assert_eq!(
         error.to_string(),
         "spiffe://cluster.local/ns/shop/sa/web: CERT_GEN_ERROR signing certificate expired at 2026-03-01 12:00:00.0 +00:00:00"
@@ -207,19 +322,46 @@ async fn client_certificates_are_verified_again_for_each_call() {
     let issued = fixtures::issue(&first, HOUR, NOW);
     let chain = PeerChain([issued.leaf.clone()].into());
     let call = async |authority: Arc<Authority>, clock: fn() -> OffsetDateTime| {
-        let service = CertificateService { clock, ..service(authority, SigningLimits::default()) };
+        let service = CertificateService {
+            clock,
+            ..service(authority, SigningLimits::default())
+        };
         let mut request = Request::new(message(&good_csr(), 0));
         request.extensions_mut().insert(chain.clone());
-        service.create_certificate(request).await.map(drop).map_err(|status| status.code())
+        service
+            .create_certificate(request)
+            .await
+            .map(drop)
+            .map_err(|status| status.code())
     };
     assert_eq!(call(first.clone(), || NOW).await, Ok(()));
-    assert_eq!(call(first, || NOW + 2 * HOUR).await, Err(Code::Unauthenticated), "expired");
+    assert_eq!(
+        call(first, || NOW + 2 * HOUR).await,
+        Err(Code::Unauthenticated),
+        "expired"
+    );
     let (signer, key) = (other.signer().clone(), other.key());
-    let next = Authority::new(signer, key, Vec::new(), other.root_bundle(), Vec::new(), NOW).unwrap();
-    assert_eq!(call(Arc::new(next), || NOW).await, Err(Code::Unauthenticated), "root removed");
+    let next = Authority::new(
+        signer,
+        key,
+        Vec::new(),
+        other.root_bundle(),
+        Vec::new(),
+        NOW,
+    )
+    .unwrap();
+    assert_eq!(
+        call(Arc::new(next), || NOW).await,
+        Err(Code::Unauthenticated),
+        "root removed"
+    );
     let serial = Certificate::from_der(issued.leaf.clone()).unwrap().serial;
     let revoked = authority(vec![fixtures::revocation_list(&ca, &serial)]);
-    assert_eq!(call(revoked, || NOW).await, Err(Code::Unauthenticated), "revoked");
+    assert_eq!(
+        call(revoked, || NOW).await,
+        Err(Code::Unauthenticated),
+        "revoked"
+    );
 }
 
 #[tokio::test]
@@ -228,7 +370,9 @@ async fn a_namespace_with_many_calls_does_not_delay_another() {
     let (signed, mut order) = tokio::sync::mpsc::unbounded_channel();
     for namespace in ["many"; 500].into_iter().chain(["few"]) {
         let (limiter, signed) = (limiter.clone(), signed.clone());
-        tokio::spawn(async move { signed.send((namespace, limiter.acquire(namespace).await.is_some())) });
+        tokio::spawn(async move {
+            signed.send((namespace, limiter.acquire(namespace).await.is_some()))
+        });
     }
     drop(signed);
     let mut calls = Vec::new();

@@ -100,7 +100,9 @@ impl Operator {
         if self.steps.is_empty() {
             self.steps = self.choose(world).into();
         }
-        let Some(step) = self.steps.pop_front() else { return };
+        let Some(step) = self.steps.pop_front() else {
+            return;
+        };
         world.note(format!("{step:?}"));
         let before = backup(world);
         let keeps_backup = self.take(step, world).await;
@@ -119,10 +121,20 @@ impl Operator {
     }
 
     fn choose(&self, world: &mut World) -> Vec<Step> {
-        let (keeps_key, left) =
-            (world.rng.bool(), |ca: &TestCa| (ca.signer().not_after - world.now).whole_days());
-        let moves = vec![Step::AddNewRoot, Step::SignUnderNewRoot { keeps_key }, Step::DropOldRoots];
-        let mistake = vec![Step::SkipDistribution { has_old_roots: keeps_key }, Step::Apply];
+        let (keeps_key, left) = (world.rng.bool(), |ca: &TestCa| {
+            (ca.signer().not_after - world.now).whole_days()
+        });
+        let moves = vec![
+            Step::AddNewRoot,
+            Step::SignUnderNewRoot { keeps_key },
+            Step::DropOldRoots,
+        ];
+        let mistake = vec![
+            Step::SkipDistribution {
+                has_old_roots: keeps_key,
+            },
+            Step::Apply,
+        ];
         match (&self.signer, world.rng.u8(..8)) {
             (None, 0) => moves,
             (None, 1 | 2) => mistake,
@@ -143,7 +155,8 @@ impl Operator {
     async fn take(&mut self, step: Step, world: &mut World) -> bool {
         let (now, root_options) = (world.now, options().root);
         let name = format!("mesh {}", world.events.len());
-        let successor = |root: &TestCa, old: Option<&TestCa>, keeps_key: bool| match old.filter(|_| keeps_key)
+        let successor = |root: &TestCa, old: Option<&TestCa>, keeps_key: bool| match old
+            .filter(|_| keeps_key)
         {
             Some(old) => certify(Some(root), Some(old), &common_name(old), now),
             None => certify(Some(root), None, &name, now),
@@ -164,9 +177,19 @@ impl Operator {
                     .signer()
                     .clone();
                 if self.signer.is_none() {
-                    let mut secret = world.store.secret(&root_options.secret_name()).await.unwrap().unwrap();
+                    let mut secret = world
+                        .store
+                        .secret(&root_options.secret_name())
+                        .await
+                        .unwrap()
+                        .unwrap();
                     self.roots = Certificate::from_pem(secret.bytes("root-cert.pem")).unwrap();
-                    let roots = self.roots.iter().chain([&next]).map(Certificate::to_pem).collect::<String>();
+                    let roots = self
+                        .roots
+                        .iter()
+                        .chain([&next])
+                        .map(Certificate::to_pem)
+                        .collect::<String>();
                     secret.data.insert("root-cert.pem".into(), roots.into());
                     world.store.write_secret(&secret).await.unwrap();
                 }
@@ -178,25 +201,51 @@ impl Operator {
             }
             Step::DropOldRoots => self.roots = vec![self.root.signer().clone()],
             Step::RevokeLeaf => {
-                let name = ObjectName::new("shop", format!("istio.{}", world.rng.choice(ACCOUNTS).unwrap()));
+                let name = ObjectName::new(
+                    "shop",
+                    format!("istio.{}", world.rng.choice(ACCOUNTS).unwrap()),
+                );
                 let secret = world.store.secret(&name).await.unwrap().unwrap();
-                self.revoked
-                    .insert(Certificate::first_from_pem(secret.bytes("cert-chain.pem")).unwrap().serial, now);
+                self.revoked.insert(
+                    Certificate::first_from_pem(secret.bytes("cert-chain.pem"))
+                        .unwrap()
+                        .serial,
+                    now,
+                );
             }
             Step::RevokeSigner => {
-                let old = self.signer.replace(successor(&self.root, None, false)).unwrap();
+                let old = self
+                    .signer
+                    .replace(successor(&self.root, None, false))
+                    .unwrap();
                 self.revoked.insert(old.signer().serial.clone(), now);
             }
-            Step::Rotate => drop(roots::rotate(&world.store, &root_options, now).await.unwrap()),
+            Step::Rotate => drop(
+                roots::rotate(&world.store, &root_options, now)
+                    .await
+                    .unwrap(),
+            ),
             Step::RotateKey => {
-                let next =
-                    rollover::advance(&world.store, &root_options, &options().maps, SETTLE, false, now).await;
+                let next = rollover::advance(
+                    &world.store,
+                    &root_options,
+                    &options().maps,
+                    SETTLE,
+                    false,
+                    now,
+                )
+                .await;
                 return next.unwrap().rollover.since().is_some();
             }
             Step::SkipDistribution { has_old_roots } => {
                 let root = certify(None, None, "unknown", now);
                 let old = self.roots.iter().filter(|_| has_old_roots);
-                plug(world, &successor(&root, None, false), old.chain([root.signer()]), String::new());
+                plug(
+                    world,
+                    &successor(&root, None, false),
+                    old.chain([root.signer()]),
+                    String::new(),
+                );
                 return false;
             }
             Step::Apply => {}
@@ -207,7 +256,11 @@ impl Operator {
 
     fn apply(&mut self, world: &mut World) {
         let Some(signer) = &self.signer else {
-            world.store.contents().secrets.remove(&ObjectName::new("istio-system", "cacerts"));
+            world
+                .store
+                .contents()
+                .secrets
+                .remove(&ObjectName::new("istio-system", "cacerts"));
             return;
         };
         let serials: Vec<_> = self.revoked.keys().map(String::as_str).collect();
@@ -220,7 +273,11 @@ impl Operator {
     fn lose(&mut self, world: &mut World) {
         world.note("loses the Secrets of the CA");
         self.lost = Some(backup(world));
-        world.store.contents().secrets.retain(|name, _| &*name.namespace != "istio-system");
+        world
+            .store
+            .contents()
+            .secrets
+            .retain(|name, _| &*name.namespace != "istio-system");
         for replica in &mut world.replicas {
             replica.take_if(|_| world.rng.u8(..4) > 0);
         }
@@ -239,7 +296,10 @@ impl Operator {
             // The manual has the operator start the replacement of the key again.
             self.steps.retain(|step| !matches!(step, Step::RotateKey));
         }
-        earlier.unwrap_or(latest).into_iter().for_each(|secret| put(world, secret));
+        earlier
+            .unwrap_or(latest)
+            .into_iter()
+            .for_each(|secret| put(world, secret));
     }
 }
 
@@ -254,7 +314,12 @@ fn backup(world: &World) -> Backup {
         .collect()
 }
 
-fn plug<'a>(world: &mut World, signer: &TestCa, roots: impl Iterator<Item = &'a Certificate>, lists: String) {
+fn plug<'a>(
+    world: &mut World,
+    signer: &TestCa,
+    roots: impl Iterator<Item = &'a Certificate>,
+    lists: String,
+) {
     let mut secret = RawSecret::new(ObjectName::new("istio-system", "cacerts"), "Opaque");
     let files = [
         ("ca-cert.pem", signer.signer().to_pem()),
@@ -273,20 +338,41 @@ fn plug<'a>(world: &mut World, signer: &TestCa, roots: impl Iterator<Item = &'a 
 
 /// As `kubectl apply` does.
 fn put(world: &mut World, secret: RawSecret) {
-    let version = Some(crate::store::ResourceVersion(format!("applied {}", world.rng.u64(..))));
-    world.store.contents().secrets.insert(secret.name.clone(), RawSecret { version, ..secret });
+    let version = Some(crate::store::ResourceVersion(format!(
+        "applied {}",
+        world.rng.u64(..)
+    )));
+    world
+        .store
+        .contents()
+        .secrets
+        .insert(secret.name.clone(), RawSecret { version, ..secret });
 }
 
 fn common_name(ca: &TestCa) -> String {
-    ca.signer().subject_text.trim_start_matches("CN=").to_owned()
+    ca.signer()
+        .subject_text
+        .trim_start_matches("CN=")
+        .to_owned()
 }
 
 /// A root for 700 days, or a certificate of `issuer` for 400. It has the key of `previous`, if there is one.
-fn certify(issuer: Option<&TestCa>, previous: Option<&TestCa>, name: &str, now: OffsetDateTime) -> TestCa {
+fn certify(
+    issuer: Option<&TestCa>,
+    previous: Option<&TestCa>,
+    name: &str,
+    now: OffsetDateTime,
+) -> TestCa {
     let mut params = ca_params(name);
     params.key_usages.push(rcgen::KeyUsagePurpose::CrlSign);
     params.serial_number = Some((fastrand::u64(..) >> 2 | 1 << 62).into());
-    (params.not_before, params.not_after) = (now - DAY, now + if issuer.is_some() { 400 } else { 700 } * DAY);
-    let key = previous.map_or_else(|| Arc::new(rcgen::KeyPair::generate().unwrap()), |it| it.key.clone());
+    (params.not_before, params.not_after) = (
+        now - DAY,
+        now + if issuer.is_some() { 400 } else { 700 } * DAY,
+    );
+    let key = previous.map_or_else(
+        || Arc::new(rcgen::KeyPair::generate().unwrap()),
+        |it| it.key.clone(),
+    );
     TestCa::with_key(issuer, params, key)
 }

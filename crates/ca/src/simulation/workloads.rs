@@ -33,8 +33,15 @@ struct Workload {
 impl Workloads {
     pub fn refresh(&mut self, world: &mut World) {
         let read = |text: &[u8]| Certificate::from_pem(text).unwrap();
-        let map = world.store.contents().config_maps.get(&ObjectName::new("shop", "istio-ca-crl")).cloned();
-        let lists = map.map(|map| map.data["ca-crl.pem"].clone()).unwrap_or_default();
+        let map = world
+            .store
+            .contents()
+            .config_maps
+            .get(&ObjectName::new("shop", "istio-ca-crl"))
+            .cloned();
+        let lists = map
+            .map(|map| map.data["ca-crl.pem"].clone())
+            .unwrap_or_default();
         for name in ACCOUNTS.into_iter().chain(["agent", "node"]) {
             if self.0.get(name).is_some_and(|it| world.now < it.next_read) {
                 continue;
@@ -53,17 +60,26 @@ impl Workloads {
                     world.rng.u32(..10) * DAY,
                 )
             } else {
-                let Some(authority) =
-                    world.authority().filter(|it| it.expires_at() > world.now && !it.is_revoked())
+                let Some(authority) = world
+                    .authority()
+                    .filter(|it| it.expires_at() > world.now && !it.is_revoked())
                 else {
                     continue;
                 };
-                let mut answer = authority.csr_response(&issue(&authority, AGENT_LIFETIME, world.now).leaf);
+                let mut answer =
+                    authority.csr_response(&issue(&authority, AGENT_LIFETIME, world.now).leaf);
                 let roots = read(answer.pop().unwrap().as_bytes());
                 (read(answer.concat().as_bytes()), roots, AGENT_LIFETIME / 3)
             };
-            self.0
-                .insert(name, Workload { chain, roots, lists: lists.clone(), next_read: world.now + pause });
+            self.0.insert(
+                name,
+                Workload {
+                    chain,
+                    roots,
+                    lists: lists.clone(),
+                    next_read: world.now + pause,
+                },
+            );
         }
     }
 
@@ -74,14 +90,21 @@ impl Workloads {
         now: OffsetDateTime,
     ) -> Result<(), String> {
         let is_excused = |peer: &Workload| {
-            peer.chain.iter().any(|it| revoked.get(&it.serial).is_some_and(|at| now < *at + SETTLE))
+            peer.chain
+                .iter()
+                .any(|it| revoked.get(&it.serial).is_some_and(|at| now < *at + SETTLE))
         };
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(now.unix_timestamp().cast_unsigned()));
+        let time =
+            UnixTime::since_unix_epoch(Duration::from_secs(now.unix_timestamp().cast_unsigned()));
         for (name, workload) in &self.0 {
             // webpki ignores the dates of a root, but OpenSSL and Go do not.
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(
-                workload.roots.iter().filter(|it| it.is_valid_at(now)).map(|it| it.der().clone()),
+                workload
+                    .roots
+                    .iter()
+                    .filter(|it| it.is_valid_at(now))
+                    .map(|it| it.der().clone()),
             );
             let verifier = WebPkiClientVerifier::builder_with_provider(
                 roots.into(),
@@ -91,7 +114,11 @@ impl Workloads {
             .allow_unknown_revocation_status()
             .build()
             .map_err(|error| format!("{name} has no valid root: {error}"))?;
-            for (other, peer) in self.0.iter().filter(|(other, peer)| *other != name && !is_excused(peer)) {
+            for (other, peer) in self
+                .0
+                .iter()
+                .filter(|(other, peer)| *other != name && !is_excused(peer))
+            {
                 let chain: Vec<_> = peer.chain.iter().map(|it| it.der().clone()).collect();
                 verifier
                     .verify_client_cert(&chain[0], &chain[1..], time)

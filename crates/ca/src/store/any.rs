@@ -4,7 +4,9 @@ use portcullis_base::names::object::ObjectName;
 
 use super::directory::DirectoryStore;
 use super::kubernetes::{KubernetesStore, WatchOptions};
-use super::{Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret, StoreError};
+use super::{
+    Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret, StoreError,
+};
 use crate::store::trust_bundle::ClusterTrustBundle;
 
 #[derive(Clone)]
@@ -18,7 +20,9 @@ impl AnyStore {
     pub fn follow(self, needs: &WatchOptions) -> Self {
         match self {
             Self::Directory(store) => Self::Directory(store.follow(&needs.storage_namespace)),
-            Self::Kubernetes(store) => Self::Kubernetes(KubernetesStore::follow(store.api().clone(), needs)),
+            Self::Kubernetes(store) => {
+                Self::Kubernetes(KubernetesStore::follow(store.api().clone(), needs))
+            }
         }
     }
 }
@@ -85,7 +89,10 @@ impl CaStore for AnyStore {
         ask!(self, namespaces())
     }
 
-    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<ClusterTrustBundle>, StoreError> {
+    async fn cluster_trust_bundle(
+        &self,
+        name: &str,
+    ) -> Result<Option<ClusterTrustBundle>, StoreError> {
         ask!(self, cluster_trust_bundle(name))
     }
 }

@@ -32,8 +32,8 @@ use zeroize::Zeroizing;
 use self::manifests::Manifests;
 use self::watches::Watches;
 use super::{
-    Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion,
-    StoreError, documents,
+    Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
+    ResourceVersion, StoreError, documents,
 };
 use crate::{accounts, hosts};
 
@@ -87,15 +87,23 @@ impl DirectoryStore {
                 tracing::warn!(folder = %folder.display(), %error, "cannot create the directory");
             }
             let namespaces = list(folder).unwrap_or_default();
-            let files = namespaces.iter().flat_map(|namespace| list(namespace).unwrap_or_default());
-            files.filter(|path| is_abandoned(path)).for_each(|path| drop(fs::remove_file(path)));
+            let files = namespaces
+                .iter()
+                .flat_map(|namespace| list(namespace).unwrap_or_default());
+            files
+                .filter(|path| is_abandoned(path))
+                .for_each(|path| drop(fs::remove_file(path)));
         }
         own
     }
 
     fn path(&self, kind: Kind, name: &ObjectName) -> Result<PathBuf, StoreError> {
         let (namespace, name) = (file_name(&name.namespace)?, file_name(&name.name)?);
-        Ok(self.state.join(kind.folder()).join(namespace).join(format!("{name}.json")))
+        Ok(self
+            .state
+            .join(kind.folder())
+            .join(namespace)
+            .join(format!("{name}.json")))
     }
 
     /// The names come from the paths, not from the content. For an invalid file, `unreadable` returns a replacement
@@ -108,12 +116,16 @@ impl DirectoryStore {
     ) -> Result<Vec<T>, StoreError> {
         let mut all = Vec::new();
         for namespace in list(&self.state.join(kind.folder()))? {
-            for path in list(&namespace)?.into_iter().filter(|path| is_object_file(path)) {
+            for path in list(&namespace)?
+                .into_iter()
+                .filter(|path| is_object_file(path))
+            {
                 let Some(name) = name_of(&path) else { continue };
                 let (version, parsed) = match read(&path) {
                     Ok(None) => continue,
                     Ok(Some(bytes)) => {
-                        let parsed = parse(&bytes, name.clone()).map_err(|reason| malformed(&path, reason));
+                        let parsed =
+                            parse(&bytes, name.clone()).map_err(|reason| malformed(&path, reason));
                         (version_of(&bytes), parsed)
                     }
                     // Matches no content, so a write reports the cause.
@@ -144,7 +156,9 @@ impl DirectoryStore {
         let (this, name, version) = (self.clone(), name.clone(), version.cloned());
         let write = move || this.write(kind, &name, version.as_ref(), content.as_bytes());
         let panicked = |_| Err(StoreError::Unavailable("the write was aborted".to_owned()));
-        tokio::task::spawn_blocking(write).await.unwrap_or_else(panicked)
+        tokio::task::spawn_blocking(write)
+            .await
+            .unwrap_or_else(panicked)
     }
 
     fn write(
@@ -160,9 +174,14 @@ impl DirectoryStore {
         let draft = draft_path(folder);
         // A file with this name was left by a process that died.
         let _ = fs::remove_file(&draft);
-        let draft = state_files::stage_at(&draft, 0o600, content).map_err(|error| failed(folder, &error))?;
+        let draft = state_files::stage_at(&draft, 0o600, content)
+            .map_err(|error| failed(folder, &error))?;
         match version {
-            None => match draft.persist_noclobber(&path).map(drop).map_err(io::Error::from) {
+            None => match draft
+                .persist_noclobber(&path)
+                .map(drop)
+                .map_err(io::Error::from)
+            {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                     return Err(StoreError::AlreadyExists(name.clone()));
                 }
@@ -174,7 +193,9 @@ impl DirectoryStore {
                 if read(&path)?.is_none_or(|current| version_of(&current) != *version) {
                     return Err(StoreError::Conflict(name.clone()));
                 }
-                draft.persist(&path).map_err(|error| failed(&path, &error.error))?;
+                draft
+                    .persist(&path)
+                    .map_err(|error| failed(&path, &error.error))?;
             }
         }
         state_files::sync_folder(folder).map_err(|error| failed(folder, &error))
@@ -182,7 +203,9 @@ impl DirectoryStore {
 
     fn lock(&self) -> Result<File, StoreError> {
         let path = self.state.join(".lock");
-        open_lock(&path).and_then(|file| file.lock().map(|()| file)).map_err(|error| failed(&path, &error))
+        open_lock(&path)
+            .and_then(|file| file.lock().map(|()| file))
+            .map_err(|error| failed(&path, &error))
     }
 
     /// `None` if another process is the leader. Closing the file releases the lock.
@@ -207,13 +230,20 @@ impl DirectoryStore {
                     .for_each(|path| stamp(path, &mut hash));
             }
         }
-        self.manifests.list().manifests().for_each(|path| stamp(path, &mut hash));
+        self.manifests
+            .list()
+            .manifests()
+            .for_each(|path| stamp(path, &mut hash));
         Ok(ChangeToken(HEXLOWER.encode(hash.finish().as_ref())))
     }
 }
 
 fn open_lock(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .mode(0o600)
+        .open(path)
 }
 
 impl CaStore for DirectoryStore {
@@ -233,15 +263,22 @@ impl CaStore for DirectoryStore {
 
     async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
         let path = self.path(Kind::Secret, name)?;
-        let Some(bytes) = read(&path)? else { return Ok(None) };
-        parse_secret(&bytes, name.clone()).map(Some).map_err(|reason| malformed(&path, reason))
+        let Some(bytes) = read(&path)? else {
+            return Ok(None);
+        };
+        parse_secret(&bytes, name.clone())
+            .map(Some)
+            .map_err(|reason| malformed(&path, reason))
     }
 
     async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
         let of_account = |name: &ObjectName| accounts::account_name(name).is_some();
         let unreadable = |name, version| {
             let ours = kind == accounts::SECRET_TYPE && of_account(&name);
-            ours.then(|| RawSecret { version: Some(version), ..RawSecret::new(name, kind) })
+            ours.then(|| RawSecret {
+                version: Some(version),
+                ..RawSecret::new(name, kind)
+            })
         };
         let mut all = self.read_all(Kind::Secret, parse_secret, unreadable)?;
         all.retain(|secret| secret.kind == kind);
@@ -250,7 +287,8 @@ impl CaStore for DirectoryStore {
 
     async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         let content = documents::encode_secret(secret);
-        self.write_blocking(Kind::Secret, &secret.name, secret.version.as_ref(), content).await
+        self.write_blocking(Kind::Secret, &secret.name, secret.version.as_ref(), content)
+            .await
     }
 
     async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
@@ -287,13 +325,17 @@ impl CaStore for DirectoryStore {
 
     async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         let content = documents::encode_config_map(map);
-        self.write_blocking(Kind::ConfigMap, &map.name, map.version.as_ref(), content).await
+        self.write_blocking(Kind::ConfigMap, &map.name, map.version.as_ref(), content)
+            .await
     }
 
     async fn accounts(&self) -> Result<Accounts, StoreError> {
         let (documents, unread) = self.manifests.read();
         let complete = unread.is_none();
-        Ok(Accounts { list: documents.accounts.into_iter().collect(), complete })
+        Ok(Accounts {
+            list: documents.accounts.into_iter().collect(),
+            complete,
+        })
     }
 
     /// An error if any manifest is invalid, because its Ingress may have claimed a host first.
@@ -303,7 +345,9 @@ impl CaStore for DirectoryStore {
             return Err(error);
         }
         for ingress in &mut documents.ingresses {
-            ingress.requests.retain(|request| !documents.secrets.contains(&request.secret));
+            ingress
+                .requests
+                .retain(|request| !documents.secrets.contains(&request.secret));
         }
         Ok(documents.ingresses)
     }
@@ -319,13 +363,24 @@ impl CaStore for DirectoryStore {
         let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
         // Without a manifest, a namespace exists if it contains a Secret, a ServiceAccount or the CA.
         let folders = list(&self.state.join(Kind::Secret.folder()))?;
-        let of_secrets = folders.iter().filter_map(|folder| Some(folder.file_name()?.to_str()?.to_owned()));
-        let of_accounts = documents.accounts.iter().map(|account| account.name.namespace.to_string());
-        for name in of_secrets.chain(of_accounts).chain(self.storage_namespace.clone()) {
+        let of_secrets = folders
+            .iter()
+            .filter_map(|folder| Some(folder.file_name()?.to_str()?.to_owned()));
+        let of_accounts = documents
+            .accounts
+            .iter()
+            .map(|account| account.name.namespace.to_string());
+        for name in of_secrets
+            .chain(of_accounts)
+            .chain(self.storage_namespace.clone())
+        {
             all.insert(name.clone(), Namespace::named(&name));
         }
         all.extend(
-            documents.namespaces.into_iter().map(|namespace| (namespace.name().to_owned(), namespace)),
+            documents
+                .namespaces
+                .into_iter()
+                .map(|namespace| (namespace.name().to_owned(), namespace)),
         );
         Ok(all.into_values().collect())
     }
@@ -356,9 +411,15 @@ fn draft_path(folder: &Path) -> PathBuf {
 /// Prevents path traversal: accepts only characters that Kubernetes allows in names.
 fn file_name(name: &str) -> Result<&str, StoreError> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
-    let fits = !name.is_empty() && !name.starts_with('.') && name.len() <= 240 && name.bytes().all(allowed);
+    let fits = !name.is_empty()
+        && !name.starts_with('.')
+        && name.len() <= 240
+        && name.bytes().all(allowed);
     let reason = "expected letters, digits, '-', '_' and '.'";
-    let error = || StoreError::Malformed { object: format!("name {name:?}"), reason: reason.to_owned() };
+    let error = || StoreError::Malformed {
+        object: format!("name {name:?}"),
+        reason: reason.to_owned(),
+    };
     fits.then_some(name).ok_or_else(error)
 }
 
@@ -368,19 +429,33 @@ fn name_of(path: &Path) -> Option<ObjectName> {
 }
 
 fn is_abandoned(path: &Path) -> bool {
-    let is_draft = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".draft-"));
-    let written = || fs::symlink_metadata(path).and_then(|found| found.modified()).ok();
+    let is_draft = path
+        .file_name()
+        .is_some_and(|name| name.as_encoded_bytes().starts_with(b".draft-"));
+    let written = || {
+        fs::symlink_metadata(path)
+            .and_then(|found| found.modified())
+            .ok()
+    };
     let age = || written().and_then(|written| written.elapsed().ok());
     is_draft && age().is_some_and(|age| age >= MAX_TEMPORARY_FILE_AGE)
 }
 
 fn is_object_file(path: &Path) -> bool {
-    !is_hidden(path) && path.extension().is_some_and(|extension| extension == "json")
+    !is_hidden(path)
+        && path
+            .extension()
+            .is_some_and(|extension| extension == "json")
 }
 
 fn list(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
     let entries = match fs::read_dir(folder) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ) =>
+        {
             return Ok(Vec::new());
         }
         other => other.map_err(|error| failed(folder, &error))?,
@@ -395,12 +470,19 @@ fn list(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
 
 /// A file that was deleted meanwhile adds nothing, which changes the hash as well.
 fn stamp(path: &Path, hash: &mut Context) {
-    let Ok(found) = fs::metadata(path) else { return };
+    let Ok(found) = fs::metadata(path) else {
+        return;
+    };
     hash.update(path.as_os_str().as_encoded_bytes());
     for number in [found.ino(), found.size()] {
         hash.update(&number.to_le_bytes());
     }
-    for number in [found.mtime(), found.mtime_nsec(), found.ctime(), found.ctime_nsec()] {
+    for number in [
+        found.mtime(),
+        found.mtime_nsec(),
+        found.ctime(),
+        found.ctime_nsec(),
+    ] {
         hash.update(&number.to_le_bytes());
     }
 }
@@ -412,7 +494,9 @@ fn read(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
 fn read_up_to(path: &Path, limit: u64) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
     match read_limited(path, limit) {
         Ok(bytes) => Ok(bytes.map(Zeroizing::new)),
-        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(malformed(path, error.to_string())),
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            Err(malformed(path, error.to_string()))
+        }
         Err(error) => Err(failed(path, &error)),
     }
 }
@@ -433,11 +517,19 @@ pub(crate) fn read_limited(path: &Path, limit: u64) -> io::Result<Option<Vec<u8>
 }
 
 fn parse_secret(content: &[u8], name: ObjectName) -> Result<RawSecret, String> {
-    RawSecret::decode(name, &documents::parse(content, "Secret")?.document, version_of(content))
+    RawSecret::decode(
+        name,
+        &documents::parse(content, "Secret")?.document,
+        version_of(content),
+    )
 }
 
 fn parse_config_map(content: &[u8], name: ObjectName) -> Result<RawConfigMap, String> {
-    Ok(RawConfigMap::decode(name, &documents::parse(content, "ConfigMap")?.document, version_of(content)))
+    Ok(RawConfigMap::decode(
+        name,
+        &documents::parse(content, "ConfigMap")?.document,
+        version_of(content),
+    ))
 }
 
 fn version_of(content: &[u8]) -> ResourceVersion {
@@ -452,7 +544,10 @@ fn failed(path: &Path, error: &io::Error) -> StoreError {
 }
 
 fn malformed(path: &Path, reason: String) -> StoreError {
-    StoreError::Malformed { object: path.display().to_string(), reason }
+    StoreError::Malformed {
+        object: path.display().to_string(),
+        reason,
+    }
 }
 
 #[cfg(test)]

@@ -29,7 +29,11 @@ pub fn encode_secret(secret: &RawSecret) -> Zeroizing<String> {
 
 pub fn data_of(secret: &RawSecret) -> Map<String, Value> {
     let text = |bytes: &SecretBytes| Value::String(STANDARD.encode(bytes.as_slice()));
-    secret.data.iter().map(|(key, bytes)| (key.clone(), text(bytes))).collect()
+    secret
+        .data
+        .iter()
+        .map(|(key, bytes)| (key.clone(), text(bytes)))
+        .collect()
 }
 
 pub fn owner_reference(owner: &Account) -> Value {
@@ -38,12 +42,20 @@ pub fn owner_reference(owner: &Account) -> Value {
 
 pub fn encode_config_map(map: &RawConfigMap) -> Zeroizing<String> {
     let metadata = metadata(&map.name, &map.labels, &BTreeMap::new());
-    encode(&json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": map.data }))
+    encode(
+        &json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": map.data }),
+    )
 }
 
 pub fn account(document: &Element<'_>) -> Result<Account, String> {
-    let uid = document.text_at(["metadata", "uid"]).unwrap_or_default().to_owned();
-    Ok(Account { name: name(document)?, uid })
+    let uid = document
+        .text_at(["metadata", "uid"])
+        .unwrap_or_default()
+        .to_owned();
+    Ok(Account {
+        name: name(document)?,
+        uid,
+    })
 }
 
 /// The objects of a set of manifests that concern the CA.
@@ -62,7 +74,10 @@ impl Documents {
         for document in documents(text) {
             let document = document.content.map_err(|error| error.to_string())?;
             match document.get_str("kind") {
-                Some("List") => document.items_at(["items"]).iter().for_each(|item| self.add_object(item)),
+                Some("List") => document
+                    .items_at(["items"])
+                    .iter()
+                    .for_each(|item| self.add_object(item)),
                 _ => self.add_object(&document),
             }
         }
@@ -70,7 +85,12 @@ impl Documents {
     }
 
     pub fn extend(&mut self, other: &Self) {
-        let Self { accounts, namespaces, ingresses, secrets } = other;
+        let Self {
+            accounts,
+            namespaces,
+            ingresses,
+            secrets,
+        } = other;
         self.accounts.extend(accounts.iter().cloned());
         self.namespaces.extend(namespaces.iter().cloned());
         self.ingresses.extend(ingresses.iter().cloned());
@@ -81,7 +101,9 @@ impl Documents {
         match object.get_str("kind") {
             Some("ServiceAccount") => self.accounts.extend(account(object)),
             Some("Namespace") => self.namespaces.extend(Namespace::read(object)),
-            Some("Ingress") => self.ingresses.extend(Ingress::read(object).map(IngressHosts::from)),
+            Some("Ingress") => self
+                .ingresses
+                .extend(Ingress::read(object).map(IngressHosts::from)),
             Some("Secret") => self.secrets.extend(name(object)),
             _ => {}
         }
@@ -89,7 +111,8 @@ impl Documents {
 }
 
 pub fn parse<'a>(content: &'a [u8], kind: &str) -> Result<ApiObject<'a>, String> {
-    let document: Element<'_> = serde_json::from_slice(content).map_err(|_| "invalid JSON".to_owned())?;
+    let document: Element<'_> =
+        serde_json::from_slice(content).map_err(|_| "invalid JSON".to_owned())?;
     if document.get_str("kind") == Some(kind) {
         ApiObject::new(document).ok_or_else(|| "metadata.name is missing".to_owned())
     } else {
@@ -98,8 +121,15 @@ pub fn parse<'a>(content: &'a [u8], kind: &str) -> Result<ApiObject<'a>, String>
 }
 
 fn name(document: &Element<'_>) -> Result<ObjectName, String> {
-    let name = document.text_at(["metadata", "name"]).ok_or("metadata.name is missing")?;
-    Ok(ObjectName::new(document.text_at(["metadata", "namespace"]).unwrap_or("default"), name))
+    let name = document
+        .text_at(["metadata", "name"])
+        .ok_or("metadata.name is missing")?;
+    Ok(ObjectName::new(
+        document
+            .text_at(["metadata", "namespace"])
+            .unwrap_or("default"),
+        name,
+    ))
 }
 
 fn metadata(

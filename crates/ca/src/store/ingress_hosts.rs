@@ -24,8 +24,18 @@ pub struct CertificateRequest {
 }
 
 impl From<Ingress> for IngressHosts {
-    fn from(Ingress { metadata, tls, rules, .. }: Ingress) -> Self {
-        let of_rules = rules.iter().filter_map(|rule| rule.host.as_deref()).filter(|host| !host.is_empty());
+    fn from(
+        Ingress {
+            metadata,
+            tls,
+            rules,
+            ..
+        }: Ingress,
+    ) -> Self {
+        let of_rules = rules
+            .iter()
+            .filter_map(|rule| rule.host.as_deref())
+            .filter(|host| !host.is_empty());
         let claims: Vec<_> = of_rules.map(str::to_ascii_lowercase).collect();
         let request = |IngressTls { hosts, secret, .. }| {
             Some(CertificateRequest {
@@ -38,9 +48,18 @@ impl From<Ingress> for IngressHosts {
                 },
             })
         };
-        let requested = if requests_certificate(&metadata.annotations) { tls } else { Vec::new() };
+        let requested = if requests_certificate(&metadata.annotations) {
+            tls
+        } else {
+            Vec::new()
+        };
         let requests = requested.into_iter().filter_map(request).collect();
-        Self { ingress: metadata.name, created: metadata.created, claims, requests }
+        Self {
+            ingress: metadata.name,
+            created: metadata.created,
+            claims,
+            requests,
+        }
     }
 }
 
@@ -62,7 +81,13 @@ mod tests {
             "spec": { "tls": tls, "rules": [{ "host": "b.example" }] },
         });
         let ingress = Ingress::read(&serde_json::from_str(&document.to_string()).unwrap()).unwrap();
-        let requests = IngressHosts::from(ingress).requests.into_iter().map(|request| request.hosts);
-        assert_eq!(requests.collect::<Vec<_>>(), [["https://a.example"], ["b.example"]]);
+        let requests = IngressHosts::from(ingress)
+            .requests
+            .into_iter()
+            .map(|request| request.hosts);
+        assert_eq!(
+            requests.collect::<Vec<_>>(),
+            [["https://a.example"], ["b.example"]]
+        );
     }
 }

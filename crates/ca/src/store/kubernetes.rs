@@ -78,38 +78,61 @@ struct Mirrors {
 impl KubernetesStore {
     /// Without watches.
     pub fn new(api: Api) -> Self {
-        Self { api, followed: None }
+        Self {
+            api,
+            followed: None,
+        }
     }
 
     /// Must be called within a Tokio runtime, which then runs the watches.
     pub fn follow(api: Api, needs: &WatchOptions) -> Self {
         let changes = watch::Sender::new(0);
-        let mut watches = Watches { api: api.clone(), changes: changes.clone(), tasks: JoinSet::new() };
+        let mut watches = Watches {
+            api: api.clone(),
+            changes: changes.clone(),
+            tasks: JoinSet::new(),
+        };
         // Only changes of these Secrets matter, not their content.
         for name in [roots::SECRET_NAME, plugged_in::SECRET_NAME] {
             watches.start(kinds::secret_versions(&needs.storage_namespace, name));
         }
-        let (scope, storage) = (needs.namespaces.as_slice(), slice::from_ref(&needs.storage_namespace));
+        let (scope, storage) = (
+            needs.namespaces.as_slice(),
+            slice::from_ref(&needs.storage_namespace),
+        );
         let maps = [
             (distribution::ROOT_MAP, scope),
             (distribution::LEGACY_MAP, storage),
             (distribution::CRL_MAP, scope),
         ];
         let mirrors = Mirrors {
-            accounts: needs.accounts.then(|| watches.within(scope, kinds::accounts())),
+            accounts: needs
+                .accounts
+                .then(|| watches.within(scope, kinds::accounts())),
             secrets: needs
                 .accounts
                 .then(|| watches.within(scope, kinds::secrets_of_type(accounts::SECRET_TYPE))),
-            namespaces: scope.is_empty().then(|| watches.within(&[], kinds::namespaces())),
+            namespaces: scope
+                .is_empty()
+                .then(|| watches.within(&[], kinds::namespaces())),
             listed_namespaces: scope.to_vec(),
-            config_maps: maps
-                .map(|(name, scope)| (name, watches.within(scope, kinds::config_maps_called(name)))),
+            config_maps: maps.map(|(name, scope)| {
+                (name, watches.within(scope, kinds::config_maps_called(name)))
+            }),
             ingresses: needs.hosts.then(|| watches.within(&[], kinds::ingresses())),
-            issued: needs.hosts.then(|| watches.within(&[], kinds::issued_secrets())),
+            issued: needs
+                .hosts
+                .then(|| watches.within(&[], kinds::issued_secrets())),
             pods: needs.pods.then(|| watches.within(&[], kinds::pods())),
             changes,
         };
-        Self { api, followed: Some(Arc::new(Watched { mirrors, _tasks: watches.tasks })) }
+        Self {
+            api,
+            followed: Some(Arc::new(Watched {
+                mirrors,
+                _tasks: watches.tasks,
+            })),
+        }
     }
 
     pub fn api(&self) -> &Api {
@@ -147,15 +170,23 @@ impl KubernetesStore {
         let collection = collection.in_namespace(&name.namespace);
         match content {
             Content::New(object) => {
-                let created = self.api.write(Method::POST, &collection.path(&[]), JSON, object).await;
+                let created = self
+                    .api
+                    .write(Method::POST, &collection.path(&[]), JSON, object)
+                    .await;
                 created.map_err(|error| not_created(error, name))
             }
             Content::Patch(patch) => {
                 let path = collection.path_of(&name.name);
-                let patched = self.api.write(Method::PATCH, &path, JSON_PATCH, patch).await;
+                let patched = self
+                    .api
+                    .write(Method::PATCH, &path, JSON_PATCH, patch)
+                    .await;
                 patched.map_err(|error| match error {
                     // Deleted meanwhile.
-                    ApiError::Refused { code: 404 | 409, .. } => StoreError::Conflict(name.clone()),
+                    ApiError::Refused {
+                        code: 404 | 409, ..
+                    } => StoreError::Conflict(name.clone()),
                     error => refused(error),
                 })
             }
@@ -188,13 +219,21 @@ impl CaStore for KubernetesStore {
     }
 
     async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
-        let Some(text) = self.api.find(&path_of(name)).await.map_err(refused)? else { return Ok(None) };
-        let secret = ApiObject::parse(&text).ok().and_then(|object| kinds::secret(&object));
+        let Some(text) = self.api.find(&path_of(name)).await.map_err(refused)? else {
+            return Ok(None);
+        };
+        let secret = ApiObject::parse(&text)
+            .ok()
+            .and_then(|object| kinds::secret(&object));
         secret.map(Some).ok_or_else(|| unreadable(name))
     }
 
     async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
-        self.all(|mirrors| mirrors.secrets(kind), kinds::secrets_of_type(kind)).await
+        self.all(
+            |mirrors| mirrors.secrets(kind),
+            kinds::secrets_of_type(kind),
+        )
+        .await
     }
 
     async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
@@ -207,7 +246,10 @@ impl CaStore for KubernetesStore {
                     ("/metadata/annotations", json!(secret.annotations)),
                 ];
                 if let Some(owner) = &secret.owner {
-                    parts.push(("/metadata/ownerReferences", json!([documents::owner_reference(owner)])));
+                    parts.push((
+                        "/metadata/ownerReferences",
+                        json!([documents::owner_reference(owner)]),
+                    ));
                 }
                 Content::Patch(patch(version, parts))
             }
@@ -225,35 +267,58 @@ impl CaStore for KubernetesStore {
     }
 
     async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
-        let version = secret.version.as_ref().map_or("", |version| version.0.as_str());
+        let version = secret
+            .version
+            .as_ref()
+            .map_or("", |version| version.0.as_str());
         let options = json!({
             "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "resourceVersion": version },
         });
         let path = path_of(&secret.name);
-        match self.api.write(Method::DELETE, &path, JSON, Zeroizing::new(options.to_string())).await {
+        match self
+            .api
+            .write(
+                Method::DELETE,
+                &path,
+                JSON,
+                Zeroizing::new(options.to_string()),
+            )
+            .await
+        {
             Ok(_) | Err(ApiError::Refused { code: 404, .. }) => {
                 if let Some(mirror) = self.mirrors().and_then(|mirrors| mirrors.holding(secret)) {
                     mirror.remove(&secret.name);
                 }
                 Ok(())
             }
-            Err(ApiError::Refused { code: 409, .. }) => Err(StoreError::Conflict(secret.name.clone())),
+            Err(ApiError::Refused { code: 409, .. }) => {
+                Err(StoreError::Conflict(secret.name.clone()))
+            }
             Err(error) => Err(refused(error)),
         }
     }
 
     async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
-        self.all(|mirrors| mirrors.config_maps(name), kinds::config_maps_called(name)).await
+        self.all(
+            |mirrors| mirrors.config_maps(name),
+            kinds::config_maps_called(name),
+        )
+        .await
     }
 
     /// Asks the API server, because a watch can lag. It lists, since the roles of the CA do not allow `get`.
     async fn config_map(&self, name: &ObjectName) -> Result<Option<RawConfigMap>, StoreError> {
-        let watched = self.mirrors().and_then(|mirrors| mirrors.config_maps(&name.name));
+        let watched = self
+            .mirrors()
+            .and_then(|mirrors| mirrors.config_maps(&name.name));
         if watched.is_some_and(|scoped| scoped.of(&name.namespace).is_none()) {
             return Ok(None);
         }
         let WatchedKind { collection, decode } = kinds::config_maps_called(&name.name);
-        let kind = WatchedKind { collection: collection.in_namespace(&name.namespace), decode };
+        let kind = WatchedKind {
+            collection: collection.in_namespace(&name.namespace),
+            decode,
+        };
         Ok(list(&self.api, kind).await.map_err(refused)?.pop())
     }
 
@@ -261,14 +326,18 @@ impl CaStore for KubernetesStore {
         let content = match &map.version {
             None => Content::New(documents::encode_config_map(map)),
             Some(version) => {
-                let parts = vec![("/data", json!(map.data)), ("/metadata/labels", json!(map.labels))];
+                let parts = vec![
+                    ("/data", json!(map.data)),
+                    ("/metadata/labels", json!(map.labels)),
+                ];
                 Content::Patch(patch(version, parts))
             }
         };
         let written = self.write(kinds::config_maps(), &map.name, content).await?;
         let written = ApiObject::parse(&written).map_err(refused)?;
-        if let Some(mirror) =
-            self.mirrors().and_then(|mirrors| mirrors.config_maps(&map.name.name)?.of(&map.name.namespace))
+        if let Some(mirror) = self
+            .mirrors()
+            .and_then(|mirrors| mirrors.config_maps(&map.name.name)?.of(&map.name.namespace))
             && let Some(now) = kinds::config_map(&written)
         {
             mirror.put_written(map.name.clone(), now, |known| {
@@ -280,31 +349,53 @@ impl CaStore for KubernetesStore {
 
     async fn accounts(&self) -> Result<Accounts, StoreError> {
         // Before the list, which can only become more complete.
-        let complete =
-            !self.mirrors().and_then(|mirrors| mirrors.accounts.as_ref()).is_some_and(Scoped::is_partial);
-        let list = self.all(|mirrors| mirrors.accounts.as_ref(), kinds::accounts()).await?;
+        let complete = !self
+            .mirrors()
+            .and_then(|mirrors| mirrors.accounts.as_ref())
+            .is_some_and(Scoped::is_partial);
+        let list = self
+            .all(|mirrors| mirrors.accounts.as_ref(), kinds::accounts())
+            .await?;
         Ok(Accounts { list, complete })
     }
 
     async fn ingresses(&self) -> Result<Vec<IngressHosts>, StoreError> {
-        self.all(|mirrors| mirrors.ingresses.as_ref(), kinds::ingresses()).await
+        self.all(|mirrors| mirrors.ingresses.as_ref(), kinds::ingresses())
+            .await
     }
 
     async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
-        self.all(|mirrors| mirrors.issued.as_ref(), kinds::issued_secrets()).await
+        self.all(|mirrors| mirrors.issued.as_ref(), kinds::issued_secrets())
+            .await
     }
 
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
-        if let Some(Mirrors { namespaces: None, listed_namespaces, .. }) = self.mirrors() {
-            return Ok(listed_namespaces.iter().map(|name| Namespace::named(name)).collect());
+        if let Some(Mirrors {
+            namespaces: None,
+            listed_namespaces,
+            ..
+        }) = self.mirrors()
+        {
+            return Ok(listed_namespaces
+                .iter()
+                .map(|name| Namespace::named(name))
+                .collect());
         }
-        self.all(|mirrors| mirrors.namespaces.as_ref(), kinds::namespaces()).await
+        self.all(|mirrors| mirrors.namespaces.as_ref(), kinds::namespaces())
+            .await
     }
 
-    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<ClusterTrustBundle>, StoreError> {
+    async fn cluster_trust_bundle(
+        &self,
+        name: &str,
+    ) -> Result<Option<ClusterTrustBundle>, StoreError> {
         let path = kinds::trust_bundles().path_of(name);
-        let Some(text) = self.api.find(&path).await.map_err(refused)? else { return Ok(None) };
-        Ok(Some(ClusterTrustBundle::decode(&ApiObject::parse(&text).map_err(refused)?)))
+        let Some(text) = self.api.find(&path).await.map_err(refused)? else {
+            return Ok(None);
+        };
+        Ok(Some(ClusterTrustBundle::decode(
+            &ApiObject::parse(&text).map_err(refused)?,
+        )))
     }
 }
 
@@ -326,53 +417,82 @@ impl Watches {
         }
         let start = |namespace: &String| {
             let collection = kind.collection.clone().in_namespace(namespace);
-            (namespace.clone(), self.start(WatchedKind { collection, decode: kind.decode }))
+            (
+                namespace.clone(),
+                self.start(WatchedKind {
+                    collection,
+                    decode: kind.decode,
+                }),
+            )
         };
         Scoped::Namespaces(namespaces.iter().map(start).collect())
     }
 
-    fn start<T: Clone + PartialEq + Send + 'static>(&mut self, kind: WatchedKind<T>) -> Arc<Mirror<T>> {
+    fn start<T: Clone + PartialEq + Send + 'static>(
+        &mut self,
+        kind: WatchedKind<T>,
+    ) -> Arc<Mirror<T>> {
         let mirror = Arc::new(Mirror::new(self.changes.clone()));
         let (api, kept) = (self.api.clone(), Arc::clone(&mirror));
-        self.tasks.spawn(async move { follow(api, kind, &kept).await });
+        self.tasks
+            .spawn(async move { follow(api, kind, &kept).await });
         mirror
     }
 }
 
 impl Mirrors {
     fn config_maps(&self, name: &str) -> Option<&Scoped<RawConfigMap>> {
-        self.config_maps.iter().find(|(known, _)| *known == name).map(|(_, mirror)| mirror)
+        self.config_maps
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, mirror)| mirror)
     }
 
     fn secrets(&self, kind: &str) -> Option<&Scoped<RawSecret>> {
-        self.secrets.as_ref().filter(|_| kind == accounts::SECRET_TYPE)
+        self.secrets
+            .as_ref()
+            .filter(|_| kind == accounts::SECRET_TYPE)
     }
 
     fn holding(&self, secret: &RawSecret) -> Option<&Mirror<RawSecret>> {
-        let scoped =
-            if hosts::is_managed(secret) { self.issued.as_ref() } else { self.secrets(&secret.kind) };
+        let scoped = if hosts::is_managed(secret) {
+            self.issued.as_ref()
+        } else {
+            self.secrets(&secret.kind)
+        };
         scoped?.of(&secret.name.namespace)
     }
 }
 
 fn path_of(secret: &ObjectName) -> String {
-    kinds::secrets().in_namespace(&secret.namespace).path_of(&secret.name)
+    kinds::secrets()
+        .in_namespace(&secret.namespace)
+        .path_of(&secret.name)
 }
 
 /// JSON patch (RFC 6902) with a precondition: the API server answers 409 if the version is outdated.
 fn patch(version: &ResourceVersion, parts: Vec<(&'static str, Value)>) -> Zeroizing<String> {
-    let mut patch = vec![json!({ "op": "replace", "path": "/metadata/resourceVersion", "value": version.0 })];
+    let mut patch =
+        vec![json!({ "op": "replace", "path": "/metadata/resourceVersion", "value": version.0 })];
     // "add" replaces an existing member.
-    patch.extend(parts.into_iter().map(|(path, value)| json!({ "op": "add", "path": path, "value": value })));
+    patch.extend(
+        parts
+            .into_iter()
+            .map(|(path, value)| json!({ "op": "add", "path": path, "value": value })),
+    );
     Zeroizing::new(Value::Array(patch).to_string())
 }
 
 fn not_created(error: ApiError, name: &ObjectName) -> StoreError {
     match error {
         ApiError::Refused { code: 409, .. } => StoreError::AlreadyExists(name.clone()),
-        ApiError::Refused { code: 404, .. } => StoreError::NamespaceNotFound(name.namespace.to_string()),
+        ApiError::Refused { code: 404, .. } => {
+            StoreError::NamespaceNotFound(name.namespace.to_string())
+        }
         // Only the message distinguishes this from a missing permission.
-        ApiError::Refused { code: 403, message, .. } if message.contains("is being terminated") => {
+        ApiError::Refused {
+            code: 403, message, ..
+        } if message.contains("is being terminated") => {
             StoreError::NamespaceTerminating(name.namespace.to_string())
         }
         error => refused(error),
@@ -381,7 +501,9 @@ fn not_created(error: ApiError, name: &ObjectName) -> StoreError {
 
 fn refused(error: ApiError) -> StoreError {
     match error {
-        ApiError::Refused { code: 403, message, .. } => StoreError::Forbidden(message),
+        ApiError::Refused {
+            code: 403, message, ..
+        } => StoreError::Forbidden(message),
         error => StoreError::Unavailable(error.to_string()),
     }
 }
@@ -391,5 +513,8 @@ fn not_listed(collection: &Collection) -> StoreError {
 }
 
 fn unreadable(secret: &ObjectName) -> StoreError {
-    StoreError::Malformed { object: format!("secrets {secret}"), reason: "not a valid Secret".to_owned() }
+    StoreError::Malformed {
+        object: format!("secrets {secret}"),
+        reason: "not a valid Secret".to_owned(),
+    }
 }

@@ -59,7 +59,11 @@ impl MemoryStore {
         if let Some(error) = contents.fail_writes.clone() {
             return Err(error);
         }
-        if contents.namespaces.iter().any(|other| *other.name() == *name.namespace && other.terminating) {
+        if contents
+            .namespaces
+            .iter()
+            .any(|other| *other.name() == *name.namespace && other.terminating)
+        {
             return Err(StoreError::NamespaceTerminating(name.namespace.to_string()));
         }
         match (given, existing(&contents)) {
@@ -92,14 +96,31 @@ impl CaStore for MemoryStore {
     }
 
     async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
-        Ok(self.readable()?.secrets.values().filter(|secret| secret.kind == kind).cloned().collect())
+        Ok(self
+            .readable()?
+            .secrets
+            .values()
+            .filter(|secret| secret.kind == kind)
+            .cloned()
+            .collect())
     }
 
     async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         let name = &secret.name;
-        let existing = |contents: &Contents| contents.secrets.get(name).map(|other| other.version.clone());
+        let existing = |contents: &Contents| {
+            contents
+                .secrets
+                .get(name)
+                .map(|other| other.version.clone())
+        };
         let (mut contents, version) = self.writable(name, secret.version.as_ref(), existing)?;
-        contents.secrets.insert(name.clone(), RawSecret { version: Some(version), ..secret.clone() });
+        contents.secrets.insert(
+            name.clone(),
+            RawSecret {
+                version: Some(version),
+                ..secret.clone()
+            },
+        );
         Ok(())
     }
 
@@ -109,7 +130,9 @@ impl CaStore for MemoryStore {
             return Err(error);
         }
         match contents.secrets.get(&secret.name) {
-            Some(other) if other.version != secret.version => Err(StoreError::Conflict(secret.name.clone())),
+            Some(other) if other.version != secret.version => {
+                Err(StoreError::Conflict(secret.name.clone()))
+            }
             _ => {
                 contents.secrets.remove(&secret.name);
                 Ok(())
@@ -118,20 +141,39 @@ impl CaStore for MemoryStore {
     }
 
     async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
-        Ok(self.readable()?.config_maps.values().filter(|map| &*map.name.name == name).cloned().collect())
+        Ok(self
+            .readable()?
+            .config_maps
+            .values()
+            .filter(|map| &*map.name.name == name)
+            .cloned()
+            .collect())
     }
 
     async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         let name = &map.name;
-        let existing =
-            |contents: &Contents| contents.config_maps.get(name).map(|other| other.version.clone());
+        let existing = |contents: &Contents| {
+            contents
+                .config_maps
+                .get(name)
+                .map(|other| other.version.clone())
+        };
         let (mut contents, version) = self.writable(name, map.version.as_ref(), existing)?;
-        contents.config_maps.insert(name.clone(), RawConfigMap { version: Some(version), ..map.clone() });
+        contents.config_maps.insert(
+            name.clone(),
+            RawConfigMap {
+                version: Some(version),
+                ..map.clone()
+            },
+        );
         Ok(())
     }
 
     async fn accounts(&self) -> Result<Accounts, StoreError> {
-        Ok(Accounts { list: self.readable()?.accounts.clone(), complete: true })
+        Ok(Accounts {
+            list: self.readable()?.accounts.clone(),
+            complete: true,
+        })
     }
 
     async fn ingresses(&self) -> Result<Vec<IngressHosts>, StoreError> {
@@ -139,14 +181,23 @@ impl CaStore for MemoryStore {
     }
 
     async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
-        Ok(self.readable()?.secrets.values().filter(|secret| hosts::is_managed(secret)).cloned().collect())
+        Ok(self
+            .readable()?
+            .secrets
+            .values()
+            .filter(|secret| hosts::is_managed(secret))
+            .cloned()
+            .collect())
     }
 
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         Ok(self.readable()?.namespaces.clone())
     }
 
-    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<ClusterTrustBundle>, StoreError> {
+    async fn cluster_trust_bundle(
+        &self,
+        name: &str,
+    ) -> Result<Option<ClusterTrustBundle>, StoreError> {
         Ok(self.readable()?.cluster_trust_bundles.get(name).cloned())
     }
 }

@@ -23,8 +23,15 @@ pub struct ClusterTrustBundle {
 impl ClusterTrustBundle {
     pub fn decode(object: &ApiObject<'_>) -> Self {
         Self {
-            owner: object.document.text_at(["metadata", "annotations", OWNER]).map(str::to_owned),
-            pem: object.document.text_at(["spec", "trustBundle"]).unwrap_or_default().to_owned(),
+            owner: object
+                .document
+                .text_at(["metadata", "annotations", OWNER])
+                .map(str::to_owned),
+            pem: object
+                .document
+                .text_at(["spec", "trustBundle"])
+                .unwrap_or_default()
+                .to_owned(),
             published: object
                 .document
                 .text_at(["metadata", "annotations", PUBLISHED])

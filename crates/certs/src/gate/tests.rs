@@ -16,8 +16,17 @@ fn bare(leaf: Leaf<'_>) -> KeyPair {
 
 /// The flaw, and whether it is held by default and with the strict setting.
 fn judged(serving: &KeyPair, pair: &KeyPair) -> (Option<Flaw>, [bool; 2]) {
-    let [default, strict] =
-        [false, true].map(|it| choose(&[serving], Candidate { pair, is_revoked: false }, it, clock::now()));
+    let [default, strict] = [false, true].map(|it| {
+        choose(
+            &[serving],
+            Candidate {
+                pair,
+                is_revoked: false,
+            },
+            it,
+            clock::now(),
+        )
+    });
     let flaw = match default {
         Choice::Serve(flaw) => flaw,
         Choice::Hold { flaw, .. } => Some(flaw),
@@ -42,29 +51,105 @@ fn each_replacement_is_served_reported_or_held() {
         (first.pair(NAMES), None, [false; 2]),
         (second.pair(NAMES), None, [false; 2]),
         (root.pair(NAMES), None, [false; 2]),
-        (whole(first.leaf(NAMES).algorithm(Algorithm::EcdsaP384)), None, [false; 2]),
-        (whole(Authority::new("public").intermediate("issuing").leaf(NAMES).logged()), None, [false; 2]),
-        (whole(first.leaf(NAMES).valid(now - 99, now - 9)), Some(Flaw::Expired), HELD),
-        (whole(first.leaf(NAMES).valid(now + 999, now + 9999)), Some(Flaw::NotYetValid), HELD),
-        (whole(first.leaf(NAMES).only_for_clients()), Some(Flaw::NotForServers), HELD),
-        (whole(first.leaf(NAMES).precertificate()), Some(Flaw::Precertificate), HELD),
-        (whole(first.leaf(&[]).common_name(NAMES[0])), Some(Flaw::OnlyCommonName), IF_STRICT),
+        (
+            whole(first.leaf(NAMES).algorithm(Algorithm::EcdsaP384)),
+            None,
+            [false; 2],
+        ),
+        (
+            whole(
+                Authority::new("public")
+                    .intermediate("issuing")
+                    .leaf(NAMES)
+                    .logged(),
+            ),
+            None,
+            [false; 2],
+        ),
+        (
+            whole(first.leaf(NAMES).valid(now - 99, now - 9)),
+            Some(Flaw::Expired),
+            HELD,
+        ),
+        (
+            whole(first.leaf(NAMES).valid(now + 999, now + 9999)),
+            Some(Flaw::NotYetValid),
+            HELD,
+        ),
+        (
+            whole(first.leaf(NAMES).only_for_clients()),
+            Some(Flaw::NotForServers),
+            HELD,
+        ),
+        (
+            whole(first.leaf(NAMES).precertificate()),
+            Some(Flaw::Precertificate),
+            HELD,
+        ),
+        (
+            whole(first.leaf(&[]).common_name(NAMES[0])),
+            Some(Flaw::OnlyCommonName),
+            IF_STRICT,
+        ),
         (staging.pair(NAMES), Some(Flaw::Staging), HELD),
-        (Authority::new("cert-manager.local").pair(NAMES), Some(Flaw::Temporary), HELD),
-        (bare(first.leaf(NAMES)), Some(Flaw::IntermediateMissing), HELD),
-        (bare(second.leaf(NAMES).logged()), Some(Flaw::IntermediateMissing), HELD),
-        (bare(second.leaf(NAMES)), Some(Flaw::UnknownIssuer), IF_STRICT),
-        (Authority::new("root").intermediate("first").pair(NAMES), Some(Flaw::OtherRoot), IF_STRICT),
-        (KeyPair::generate_default().unwrap(), Some(Flaw::SelfSigned), IF_STRICT),
-        (whole(first.leaf(NAMES).algorithm(Algorithm::Ed25519)), Some(Flaw::KeyTypeLost), IF_STRICT),
+        (
+            Authority::new("cert-manager.local").pair(NAMES),
+            Some(Flaw::Temporary),
+            HELD,
+        ),
+        (
+            bare(first.leaf(NAMES)),
+            Some(Flaw::IntermediateMissing),
+            HELD,
+        ),
+        (
+            bare(second.leaf(NAMES).logged()),
+            Some(Flaw::IntermediateMissing),
+            HELD,
+        ),
+        (
+            bare(second.leaf(NAMES)),
+            Some(Flaw::UnknownIssuer),
+            IF_STRICT,
+        ),
+        (
+            Authority::new("root").intermediate("first").pair(NAMES),
+            Some(Flaw::OtherRoot),
+            IF_STRICT,
+        ),
+        (
+            KeyPair::generate_default().unwrap(),
+            Some(Flaw::SelfSigned),
+            IF_STRICT,
+        ),
+        (
+            whole(first.leaf(NAMES).algorithm(Algorithm::Ed25519)),
+            Some(Flaw::KeyTypeLost),
+            IF_STRICT,
+        ),
     ] {
         assert_eq!(judged(&serving, &candidate), (flaw, held));
-        let first_one = choose(&[], Candidate { pair: &candidate, is_revoked: true }, true, now);
+        let first_one = choose(
+            &[],
+            Candidate {
+                pair: &candidate,
+                is_revoked: true,
+            },
+            true,
+            now,
+        );
         assert_eq!(first_one, Choice::Serve(None));
     }
-    for placeholder in [self_signed, staging.pair(NAMES), Authority::new("cert-manager.local").pair(NAMES)] {
+    for placeholder in [
+        self_signed,
+        staging.pair(NAMES),
+        Authority::new("cert-manager.local").pair(NAMES),
+    ] {
         assert_eq!(judged(&placeholder, &serving), (None, [false; 2]));
-        assert_eq!(judged(&placeholder, &staging.pair(NAMES)), (None, [false; 2]));
+        assert_eq!(
+            judged(&placeholder, &staging.pair(NAMES)),
+            (None, [false; 2])
+        );
     }
 }
 
@@ -73,15 +158,35 @@ fn a_chain_is_completed_only_with_certificates_that_signed_it() {
     let root = Authority::new("root");
     let middle = root.intermediate("middle");
     let issuing = middle.intermediate("issuing");
-    let known = |all: &[&Authority]| Vec::from_iter(all.iter().filter_map(|it| CaCertificate::new(it.der())));
+    let known = |all: &[&Authority]| {
+        Vec::from_iter(all.iter().filter_map(|it| CaCertificate::new(it.der())))
+    };
     let issued = issuing.leaf(NAMES).issue();
     let leaf = issued.clone().without_chain().parse();
 
-    let completed =
-        leaf.completed(&known(&[&root, &middle, &root.intermediate("issuing"), &issuing])).unwrap();
+    let completed = leaf
+        .completed(&known(&[
+            &root,
+            &middle,
+            &root.intermediate("issuing"),
+            &issuing,
+        ]))
+        .unwrap();
     assert_eq!(completed.digest, issued.parse().digest);
-    assert!(completed.completed(&known(&[&root, &middle, &issuing])).is_none(), "the root is not sent");
-    assert!(leaf.completed(&known(&[&root, &middle.intermediate("issuing")])).is_none());
+    assert!(
+        completed
+            .completed(&known(&[&root, &middle, &issuing]))
+            .is_none(),
+        "the root is not sent"
+    );
+    assert!(
+        leaf.completed(&known(&[&root, &middle.intermediate("issuing")]))
+            .is_none()
+    );
     let expired = root.intermediate_valid("old", 0, 1000);
-    assert!(bare(expired.leaf(NAMES)).completed(&known(&[&expired])).is_none());
+    assert!(
+        bare(expired.leaf(NAMES))
+            .completed(&known(&[&expired]))
+            .is_none()
+    );
 }

@@ -13,7 +13,9 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 
 use super::error::{KeyPairError, KeyPairWarning, Part};
 use super::name::NameId;
-use super::{Algorithm, KeyPair, Lineage, MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES, interned, pem, sha256};
+use super::{
+    Algorithm, KeyPair, Lineage, MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES, interned, pem, sha256,
+};
 
 /// The extension that makes clients reject a precertificate (RFC 6962, section 3.1).
 const POISON: Oid<'_> = oid!(1.3.6.1.4.1.11129.2.4.3);
@@ -27,16 +29,29 @@ impl KeyPair {
         signing: Arc<dyn SigningKey>,
         mut warnings: Vec<KeyPairWarning>,
     ) -> Result<Self, KeyPairError> {
-        let certificates: Vec<_> =
-            ders.map(|(line, der)| Certificate::parse(line, der)).collect::<Result<_, _>>()?;
+        let certificates: Vec<_> = ders
+            .map(|(line, der)| Certificate::parse(line, der))
+            .collect::<Result<_, _>>()?;
         let is_leaf = |c: &Certificate<'_>| c.x509.public_key().subject_public_key.data == public;
-        let leaf = certificates.iter().position(is_leaf).ok_or(KeyPairError::KeyMismatch)?;
+        let leaf = certificates
+            .iter()
+            .position(is_leaf)
+            .ok_or(KeyPairError::KeyMismatch)?;
         let (chain, strangers) = order(certificates, leaf);
-        warnings.extend(strangers.iter().map(|c| KeyPairWarning::UnrelatedCertificate { line: c.line }));
+        warnings.extend(
+            strangers
+                .iter()
+                .map(|c| KeyPairWarning::UnrelatedCertificate { line: c.line }),
+        );
 
         let leaf = chain.first().ok_or(KeyPairError::CertificateMissing)?;
         let (validity, lineage) = (leaf.x509.validity(), Lineage::of(&chain, algorithm));
-        let usage = leaf.x509.extended_key_usage().ok().flatten().map(|it| it.value);
+        let usage = leaf
+            .x509
+            .extended_key_usage()
+            .ok()
+            .flatten()
+            .map(|it| it.value);
         let (accepted_from, accepted_until) = accepted(&chain);
         let incomplete_top = chain.last().filter(|_| !lineage.is_complete);
         let names = names(leaf, &mut warnings)?;
@@ -53,7 +68,8 @@ impl KeyPair {
             lineage,
             issuer_url: incomplete_top.and_then(|top| access(top, &CA_ISSUERS)),
             ocsp_responder: access(leaf, &OCSP),
-            has_crl: extensions(leaf).any(|it| matches!(it, ParsedExtension::CRLDistributionPoints(_))),
+            has_crl: extensions(leaf)
+                .any(|it| matches!(it, ParsedExtension::CRLDistributionPoints(_))),
             must_staple: must_staple(leaf),
             lacks_client_auth: usage.is_some_and(|usage| !usage.client_auth),
             lacks_server_auth: usage.is_some_and(|usage| !usage.server_auth && !usage.any),
@@ -80,7 +96,12 @@ impl<'a> Certificate<'a> {
         let Ok(([], x509)) = X509Certificate::from_der(der) else {
             return Err(KeyPairError::CertificateInvalid { line });
         };
-        Ok(Self { line, subject: NameId::of(x509.subject()), issuer: NameId::of(x509.issuer()), x509 })
+        Ok(Self {
+            line,
+            subject: NameId::of(x509.subject()),
+            issuer: NameId::of(x509.issuer()),
+            x509,
+        })
     }
 }
 
@@ -97,14 +118,24 @@ fn accepted(chain: &[Certificate<'_>]) -> Span {
     for (position, certificate) in chain.iter().enumerate().rev() {
         let issuers = chain.iter().zip(&spans).skip(position + 1);
         let issuers = issuers.filter(|(issuer, _)| may_have_issued(issuer, certificate));
-        let above = issuers.map(|(_, span)| *span).max_by_key(|(_, until)| *until);
-        let signed_leaf = || chain.first().is_some_and(|leaf| may_have_issued(certificate, leaf));
+        let above = issuers
+            .map(|(_, span)| *span)
+            .max_by_key(|(_, until)| *until);
+        let signed_leaf = || {
+            chain
+                .first()
+                .is_some_and(|leaf| may_have_issued(certificate, leaf))
+        };
         // The last certificate may be a cross-signed root that clients trust directly, so its dates do not matter. A
         // certificate that signed the leaf is an intermediate.
-        let is_needed = position == 0 || !is_self_issued(certificate) && (above.is_some() || signed_leaf());
+        let is_needed =
+            position == 0 || !is_self_issued(certificate) && (above.is_some() || signed_leaf());
         let validity = certificate.x509.validity();
         let own = if is_needed {
-            (validity.not_before.timestamp(), validity.not_after.timestamp())
+            (
+                validity.not_before.timestamp(),
+                validity.not_after.timestamp(),
+            )
         } else {
             ALWAYS
         };
@@ -146,17 +177,25 @@ pub(super) fn decode(
             ders.push((block.line, der.to_vec()));
         }
     }
-    if ders.is_empty() { Err(KeyPairError::CertificateMissing) } else { Ok(ders) }
+    if ders.is_empty() {
+        Err(KeyPairError::CertificateMissing)
+    } else {
+        Ok(ders)
+    }
 }
 
 /// Splits the certificates into the chain of `leaf` and the rest. A certificate can have several issuers if an
 /// authority is cross-signed; all of them are kept.
-fn order(certificates: Vec<Certificate<'_>>, leaf: usize) -> (Vec<Certificate<'_>>, Vec<Certificate<'_>>) {
+fn order(
+    certificates: Vec<Certificate<'_>>,
+    leaf: usize,
+) -> (Vec<Certificate<'_>>, Vec<Certificate<'_>>) {
     let mut rest = certificates;
     let mut chain = vec![rest.remove(leaf)];
     let mut position = 0;
     while let Some(child) = chain.get(position) {
-        let (issuers, others): (Vec<_>, Vec<_>) = rest.into_iter().partition(|c| may_have_issued(c, child));
+        let (issuers, others): (Vec<_>, Vec<_>) =
+            rest.into_iter().partition(|c| may_have_issued(c, child));
         chain.extend(issuers);
         rest = others;
         position += 1;
@@ -174,7 +213,8 @@ pub(super) fn may_have_issued(issuer: &Certificate<'_>, child: &Certificate<'_>)
         ParsedExtension::SubjectKeyIdentifier(key) => Some(key.0),
         _ => None,
     });
-    own.zip(key_identifier_of_issuer(child)).is_none_or(|(own, wanted)| own == wanted)
+    own.zip(key_identifier_of_issuer(child))
+        .is_none_or(|(own, wanted)| own == wanted)
 }
 
 pub(super) fn key_identifier_of_issuer<'a>(child: &'a Certificate<'_>) -> Option<&'a [u8]> {
@@ -195,8 +235,14 @@ fn to_serve(chain: &[Certificate<'_>]) -> Vec<CertificateDer<'static>> {
     chain.iter().enumerate().map(der).collect()
 }
 
-fn extensions<'a>(certificate: &'a Certificate<'_>) -> impl Iterator<Item = &'a ParsedExtension<'a>> {
-    certificate.x509.extensions().iter().map(|extension| extension.parsed_extension())
+fn extensions<'a>(
+    certificate: &'a Certificate<'_>,
+) -> impl Iterator<Item = &'a ParsedExtension<'a>> {
+    certificate
+        .x509
+        .extensions()
+        .iter()
+        .map(|extension| extension.parsed_extension())
 }
 
 fn names(
@@ -204,22 +250,41 @@ fn names(
     warnings: &mut Vec<KeyPairWarning>,
 ) -> Result<Vec<HostPattern>, KeyPairError> {
     let invalid = || KeyPairError::CertificateInvalid { line: leaf.line };
-    let written: Vec<&str> = match leaf.x509.subject_alternative_name().map_err(|_| invalid())? {
-        Some(san) if san.value.general_names.len() > MAX_NAMES => return Err(KeyPairError::TooManyNames),
+    let written: Vec<&str> = match leaf
+        .x509
+        .subject_alternative_name()
+        .map_err(|_| invalid())?
+    {
+        Some(san) if san.value.general_names.len() > MAX_NAMES => {
+            return Err(KeyPairError::TooManyNames);
+        }
         Some(san) => {
             let dns_name = |name| match name {
                 &GeneralName::DNSName(name) => Some(name),
                 _ => None,
             };
-            san.value.general_names.iter().filter_map(dns_name).collect()
+            san.value
+                .general_names
+                .iter()
+                .filter_map(dns_name)
+                .collect()
         }
-        None => {
-            leaf.x509.subject().iter_common_name().filter_map(|name| name.as_str().ok()).take(1).collect()
-        }
+        None => leaf
+            .x509
+            .subject()
+            .iter_common_name()
+            .filter_map(|name| name.as_str().ok())
+            .take(1)
+            .collect(),
     };
-    let mut names: Vec<_> = written.iter().filter_map(|name| host_pattern(name)).collect();
+    let mut names: Vec<_> = written
+        .iter()
+        .filter_map(|name| host_pattern(name))
+        .collect();
     if names.len() < written.len() {
-        warnings.push(KeyPairWarning::NamesIgnored { count: written.len() - names.len() });
+        warnings.push(KeyPairWarning::NamesIgnored {
+            count: written.len() - names.len(),
+        });
     }
     names.sort();
     names.dedup();
@@ -227,10 +292,17 @@ fn names(
 }
 
 fn addresses(leaf: &Certificate<'_>) -> Vec<IpAddr> {
-    let Ok(Some(san)) = leaf.x509.subject_alternative_name() else { return Vec::new() };
+    let Ok(Some(san)) = leaf.x509.subject_alternative_name() else {
+        return Vec::new();
+    };
     let address = |name: &GeneralName<'_>| {
-        let &GeneralName::IPAddress(octets) = name else { return None };
-        <[u8; 4]>::try_from(octets).map(IpAddr::from).or(<[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
+        let &GeneralName::IPAddress(octets) = name else {
+            return None;
+        };
+        <[u8; 4]>::try_from(octets)
+            .map(IpAddr::from)
+            .or(<[u8; 16]>::try_from(octets).map(IpAddr::from))
+            .ok()
     };
     let mut addresses: Vec<_> = san.value.general_names.iter().filter_map(address).collect();
     addresses.sort_unstable();
@@ -268,10 +340,13 @@ fn access(certificate: &Certificate<'_>, method: &Oid<'_>) -> Option<Box<str>> {
         ParsedExtension::AuthorityInfoAccess(access) => Some(access),
         _ => None,
     })?;
-    let urls = access.iter().filter(|d| d.access_method == *method).filter_map(|d| match d.access_location {
-        GeneralName::URI(url) => Some(url),
-        _ => None,
-    });
+    let urls = access
+        .iter()
+        .filter(|d| d.access_method == *method)
+        .filter_map(|d| match d.access_location {
+            GeneralName::URI(url) => Some(url),
+            _ => None,
+        });
     let urls: Vec<&str> = urls.collect();
     let fetchable = urls.iter().find(|url| is_http(url));
     fetchable.or(urls.first()).map(|url| (*url).into())
@@ -279,7 +354,11 @@ fn access(certificate: &Certificate<'_>, method: &Oid<'_>) -> Option<Box<str>> {
 
 /// RFC 7633: a list of TLS extensions, in which 5 is `status_request`.
 fn must_staple(leaf: &Certificate<'_>) -> bool {
-    let features = leaf.x509.extensions().iter().find(|extension| extension.oid == TLS_FEATURE);
+    let features = leaf
+        .x509
+        .extensions()
+        .iter()
+        .find(|extension| extension.oid == TLS_FEATURE);
     features.is_some_and(|features| {
         Vec::<u32>::from_der(features.value).is_ok_and(|(_, features)| features.contains(&5))
     })

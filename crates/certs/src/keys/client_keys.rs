@@ -15,21 +15,32 @@ impl ClientKeys {
 
     /// The key types that can sign with one of `schemes`.
     pub fn of_schemes(schemes: &[SignatureScheme]) -> Self {
-        schemes.iter().filter_map(|scheme| algorithm_of(*scheme)).fold(Self::NONE, Self::with)
+        schemes
+            .iter()
+            .filter_map(|scheme| algorithm_of(*scheme))
+            .fold(Self::NONE, Self::with)
     }
 
     /// For TLS 1.2: removes ML-DSA, and ECDSA keys on curves other than `groups` (RFC 8422, section 5.3). A client that
     /// lists no groups accepts all curves.
     #[must_use]
     pub fn on_curves(self, groups: Option<&[NamedGroup]>) -> Self {
-        let groups = groups.unwrap_or(&[NamedGroup::secp256r1, NamedGroup::secp384r1, NamedGroup::secp521r1]);
+        let groups = groups.unwrap_or(&[
+            NamedGroup::secp256r1,
+            NamedGroup::secp384r1,
+            NamedGroup::secp521r1,
+        ]);
         let curves = groups.iter().filter_map(|group| match group {
             NamedGroup::secp256r1 => Some(Algorithm::EcdsaP256),
             NamedGroup::secp384r1 => Some(Algorithm::EcdsaP384),
             NamedGroup::secp521r1 => Some(Algorithm::EcdsaP521),
             _ => None,
         });
-        self.and(curves.chain([Algorithm::Ed25519, Algorithm::Rsa]).fold(Self::NONE, Self::with))
+        self.and(
+            curves
+                .chain([Algorithm::Ed25519, Algorithm::Rsa])
+                .fold(Self::NONE, Self::with),
+        )
     }
 
     #[must_use]

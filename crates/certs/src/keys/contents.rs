@@ -28,7 +28,10 @@ impl FileContents {
     /// Accepts the encodings of [`KeyPair::parse`](super::KeyPair::parse).
     pub fn of(bytes: &[u8]) -> Self {
         let converted = encoding::to_pem(bytes, Part::Key);
-        let key = PrivateKey::read(converted.as_ref().map_or(bytes, |text| text), &mut Vec::new());
+        let key = PrivateKey::read(
+            converted.as_ref().map_or(bytes, |text| text),
+            &mut Vec::new(),
+        );
         match (Self::certificates(bytes), key) {
             (Some(certificates), Err(KeyPairError::KeyMissing)) => certificates,
             (Some(_), _) => Self::Both,
@@ -48,12 +51,22 @@ impl FileContents {
 
     fn certificates(bytes: &[u8]) -> Option<Self> {
         let converted = encoding::to_pem(bytes, Part::Certificate);
-        let ders = chain::decode(converted.as_ref().map_or(bytes, |text| text), &mut Vec::new()).ok()?;
-        let parsed = ders.iter().filter_map(|(_, der)| Some((der, X509Certificate::from_der(der).ok()?.1)));
+        let ders = chain::decode(
+            converted.as_ref().map_or(bytes, |text| text),
+            &mut Vec::new(),
+        )
+        .ok()?;
+        let parsed = ders
+            .iter()
+            .filter_map(|(_, der)| Some((der, X509Certificate::from_der(der).ok()?.1)));
         // Chains come in any order, and self-signed leaves are often marked as CAs.
         let (der, leaf) = parsed.min_by_key(|(_, certificate)| certificate.is_ca())?;
         let key = sha256([&*leaf.public_key().subject_public_key.data]);
-        Some(Self::Certificates { key, fingerprint: sha256([&**der]), count: ders.len() })
+        Some(Self::Certificates {
+            key,
+            fingerprint: sha256([&**der]),
+            count: ders.len(),
+        })
     }
 }
 

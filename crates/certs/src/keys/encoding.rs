@@ -32,12 +32,16 @@ pub(super) fn to_pem(input: &[u8], part: Part) -> Option<Zeroizing<Vec<u8>>> {
 /// Whether `input` starts like a PKCS #12 file, also in base64: a SEQUENCE with version 3 (RFC 7292, section 4).
 pub(super) fn is_pkcs12(input: &[u8]) -> bool {
     let has_version_3 = |ber: &[u8]| {
-        let [0x30, length, rest @ ..] = ber else { return false };
+        let [0x30, length, rest @ ..] = ber else {
+            return false;
+        };
         let length_octets = usize::from(length.saturating_sub(0x80));
-        rest.get(length_octets..).is_some_and(|fields| fields.starts_with(&[2, 1, 3, 0x30]))
+        rest.get(length_octets..)
+            .is_some_and(|fields| fields.starts_with(&[2, 1, 3, 0x30]))
     };
     has_version_3(input)
-        || input.len() <= MAX_PEM_BYTES && pem::decode_base64(&[input]).is_some_and(|ber| has_version_3(&ber))
+        || input.len() <= MAX_PEM_BYTES
+            && pem::decode_base64(&[input]).is_some_and(|ber| has_version_3(&ber))
 }
 
 fn is_pem(input: &[u8]) -> bool {
@@ -46,7 +50,9 @@ fn is_pem(input: &[u8]) -> bool {
 
 /// The PEM label for `der`, derived from the structure of its outermost SEQUENCE.
 fn label_of(der: &[u8], part: Part) -> Option<&'static str> {
-    let Ok(([], sequence)) = Any::from_der(der) else { return None };
+    let Ok(([], sequence)) = Any::from_der(der) else {
+        return None;
+    };
     if sequence.tag() != Tag::Sequence {
         return None;
     }

@@ -11,8 +11,14 @@ pub enum KeyPairError {
     #[error("{0} is longer than {limit} KiB", limit = MAX_PEM_BYTES / 1024)]
     TooLarge(Part),
     #[error("{part}, line {line}: {problem}")]
-    PemInvalid { part: Part, line: usize, problem: PemProblem },
-    #[error("no PEM block of type CERTIFICATE found: store the issued certificate, not its signing request")]
+    PemInvalid {
+        part: Part,
+        line: usize,
+        problem: PemProblem,
+    },
+    #[error(
+        "no PEM block of type CERTIFICATE found: store the issued certificate, not its signing request"
+    )]
     CertificateMissing,
     #[error("more than {MAX_CERTIFICATES} certificates")]
     TooManyCertificates,
@@ -36,7 +42,9 @@ pub enum KeyPairError {
         "PKCS #12 is not supported: convert the file to PEM with `openssl pkcs12 -nodes -in FILE -out NAME.pem`"
     )]
     Pkcs12(Part),
-    #[error("the signing key supports no scheme of RSA, ECDSA (P-256, P-384, P-521), Ed25519 or ML-DSA")]
+    #[error(
+        "the signing key supports no scheme of RSA, ECDSA (P-256, P-384, P-521), Ed25519 or ML-DSA"
+    )]
     SignerUnsupported,
     #[error("the RSA key has {bits} bits: at least 2048 are required")]
     WeakKey { bits: usize },
@@ -61,7 +69,9 @@ impl KeyPairError {
             Self::KeyMissing | Self::Swapped => Reason::KeyMissing,
             Self::KeyInvalid { .. } => Reason::KeyInvalid,
             Self::KeyEncrypted { .. } => Reason::KeyEncrypted,
-            Self::KeyUnsupported { .. } | Self::Pkcs12(_) | Self::SignerUnsupported => Reason::KeyUnsupported,
+            Self::KeyUnsupported { .. } | Self::Pkcs12(_) | Self::SignerUnsupported => {
+                Reason::KeyUnsupported
+            }
             Self::WeakKey { .. } => Reason::WeakKey,
             Self::KeyTooLarge { .. } => Reason::KeyTooLarge,
             Self::KeyMismatch => Reason::KeyMismatch,
@@ -129,7 +139,9 @@ pub enum KeyPairWarning {
     BeginWithin { part: Part, line: usize },
     #[error("line {line}: this certificate is not part of the chain and is ignored")]
     UnrelatedCertificate { line: usize },
-    #[error("{count} names of the certificate are not host names or one-label wildcards and are ignored")]
+    #[error(
+        "{count} names of the certificate are not host names or one-label wildcards and are ignored"
+    )]
     NamesIgnored { count: usize },
 }
 

@@ -57,11 +57,20 @@ impl Lineage {
     pub(super) fn of(chain: &[Certificate<'_>], algorithm: Algorithm) -> Self {
         let issuer_of = |child: &Certificate<'_>| {
             let present = chain.iter().filter(|it| may_have_issued(it, child));
-            let present =
-                present.map(|it| if is_self_issued(it) { Presence::Root } else { Presence::Intermediate });
+            let present = present.map(|it| {
+                if is_self_issued(it) {
+                    Presence::Root
+                } else {
+                    Presence::Intermediate
+                }
+            });
             let digest = key_identifier_of_issuer(child).map(|id| sha256([id]));
             let key = digest.map_or(0, |[a, b, c, d, ..]| u32::from_be_bytes([a, b, c, d]));
-            Issuer { name: child.issuer.short(), key, presence: present.max().unwrap_or(Presence::Absent) }
+            Issuer {
+                name: child.issuer.short(),
+                key,
+                presence: present.max().unwrap_or(Presence::Absent),
+            }
         };
         let issuers: Box<[_]> = chain.iter().map(issuer_of).collect();
         let names = || chain.iter().map(|it| it.x509.issuer().as_raw());
@@ -72,15 +81,26 @@ impl Lineage {
             Some(leaf) if is_self_issued(leaf) => Origin::SelfSigned,
             _ if is_anchored => Origin::Public,
             _ if names().any(|name| STAGING.iter().any(|part| has(name, part))) => Origin::Staging,
-            Some(leaf) if leaf.x509.extensions().iter().any(|it| it.oid == TIMESTAMPS) => Origin::Public,
+            Some(leaf) if leaf.x509.extensions().iter().any(|it| it.oid == TIMESTAMPS) => {
+                Origin::Public
+            }
             _ => Origin::Private,
         };
         let is_complete = is_anchored
             || origin == Origin::SelfSigned
-            || issuers.iter().all(|issuer| issuer.presence != Presence::Absent);
-        let has_only_common_name =
-            chain.first().is_some_and(|leaf| matches!(leaf.x509.subject_alternative_name(), Ok(None)));
-        Self { origin, algorithm, is_complete, has_only_common_name, issuers }
+            || issuers
+                .iter()
+                .all(|issuer| issuer.presence != Presence::Absent);
+        let has_only_common_name = chain
+            .first()
+            .is_some_and(|leaf| matches!(leaf.x509.subject_alternative_name(), Ok(None)));
+        Self {
+            origin,
+            algorithm,
+            is_complete,
+            has_only_common_name,
+            issuers,
+        }
     }
 
     /// Whether the chain is only a leaf, which may need an intermediate.
@@ -90,33 +110,47 @@ impl Lineage {
 
     /// Digests of the names of the issuers that could extend the chain.
     pub fn absent_issuers(&self) -> impl Iterator<Item = u64> {
-        let absent = self.issuers.iter().filter(|it| !self.is_complete && it.presence == Presence::Absent);
+        let absent = self
+            .issuers
+            .iter()
+            .filter(|it| !self.is_complete && it.presence == Presence::Absent);
         absent.map(|issuer| issuer.name)
     }
 
     pub(crate) fn has_intermediate(&self) -> bool {
-        self.issuers.iter().any(|issuer| issuer.presence == Presence::Intermediate)
+        self.issuers
+            .iter()
+            .any(|issuer| issuer.presence == Presence::Intermediate)
     }
 
     /// Whether the chain lacks an issuer that `before` contains as an intermediate.
     pub(crate) fn lacks_intermediate_of(&self, before: &Self) -> bool {
-        let was_sent =
-            |name| before.issuers.iter().any(|it| it.name == name && it.presence == Presence::Intermediate);
+        let was_sent = |name| {
+            before
+                .issuers
+                .iter()
+                .any(|it| it.name == name && it.presence == Presence::Intermediate)
+        };
         self.is_bare() && self.absent_issuers().any(was_sent)
     }
 
     /// Whether both chains pass through one CA.
     pub(crate) fn meets(&self, other: &Self) -> bool {
-        let is_same =
-            |a: &Issuer, b: &Issuer| a.name == b.name && (a.key == b.key || a.key == 0 || b.key == 0);
-        self.issuers.iter().any(|own| other.issuers.iter().any(|it| is_same(own, it)))
+        let is_same = |a: &Issuer, b: &Issuer| {
+            a.name == b.name && (a.key == b.key || a.key == 0 || b.key == 0)
+        };
+        self.issuers
+            .iter()
+            .any(|own| other.issuers.iter().any(|it| is_same(own, it)))
     }
 }
 
 /// The list has names without their header of up to four bytes.
 fn is_public_root(name: &[u8]) -> bool {
     webpki_roots::TLS_SERVER_ROOTS.iter().any(|root| {
-        name.len().checked_sub(root.subject.len()).is_some_and(|header| header <= 4)
+        name.len()
+            .checked_sub(root.subject.len())
+            .is_some_and(|header| header <= 4)
             && name.ends_with(&root.subject)
     })
 }

@@ -12,7 +12,9 @@ pub struct NameId([u8; 32]);
 
 impl NameId {
     pub fn of(name: &X509Name<'_>) -> Self {
-        Self(sha256([Self::parts(name).collect::<Vec<_>>().as_flattened()]))
+        Self(sha256([Self::parts(name)
+            .collect::<Vec<_>>()
+            .as_flattened()]))
     }
 
     /// A digest for each relative distinguished name.
@@ -25,17 +27,29 @@ impl NameId {
     }
 
     pub fn short(self) -> u64 {
-        self.0.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+        self.0
+            .first_chunk()
+            .map_or(0, |bytes| u64::from_be_bytes(*bytes))
     }
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> [u8; 32] {
     let (kind, value) = (attribute.attr_type().as_bytes(), attribute.attr_value());
-    let prepared =
-        text(value).map(|text| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" "));
-    let (tag, value) =
-        prepared.as_ref().map_or((value.tag(), value.data), |it| (Tag::Utf8String, it.as_bytes()));
-    sha256([&kind.len().to_be_bytes()[..], kind, &tag.0.to_be_bytes(), value])
+    let prepared = text(value).map(|text| {
+        text.to_lowercase()
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    });
+    let (tag, value) = prepared.as_ref().map_or((value.tag(), value.data), |it| {
+        (Tag::Utf8String, it.as_bytes())
+    });
+    sha256([
+        &kind.len().to_be_bytes()[..],
+        kind,
+        &tag.0.to_be_bytes(),
+        value,
+    ])
 }
 
 /// `None` for other types and invalid encodings, which are compared by their bytes.
@@ -54,7 +68,15 @@ fn text(value: &Any<'_>) -> Option<String> {
 
 /// Decodes big-endian code points of `WIDTH` bytes.
 fn characters<const WIDTH: usize>(bytes: &[u8]) -> Option<String> {
-    let (units, []) = bytes.as_chunks::<WIDTH>() else { return None };
-    let code = |unit: &[u8; WIDTH]| unit.iter().fold(0, |code, byte| code << 8 | u32::from(*byte));
-    units.iter().map(|unit| char::from_u32(code(unit))).collect()
+    let (units, []) = bytes.as_chunks::<WIDTH>() else {
+        return None;
+    };
+    let code = |unit: &[u8; WIDTH]| {
+        unit.iter()
+            .fold(0, |code, byte| code << 8 | u32::from(*byte))
+    };
+    units
+        .iter()
+        .map(|unit| char::from_u32(code(unit)))
+        .collect()
 }

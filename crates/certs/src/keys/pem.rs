@@ -28,8 +28,11 @@ impl Block<'_> {
     /// Decodes the contents. Buffers are allocated in their final size, because growing would leave copies that are not
     /// wiped.
     pub fn der(&self) -> Result<Zeroizing<Vec<u8>>, KeyPairError> {
-        let invalid =
-            KeyPairError::PemInvalid { part: self.part, line: self.line, problem: PemProblem::Base64 };
+        let invalid = KeyPairError::PemInvalid {
+            part: self.part,
+            line: self.line,
+            problem: PemProblem::Base64,
+        };
         decode_base64(&self.body).ok_or(invalid)
     }
 
@@ -55,7 +58,11 @@ pub(super) fn blocks<'a>(
     part: Part,
     warnings: &mut Vec<KeyPairWarning>,
 ) -> Result<Vec<Block<'a>>, KeyPairError> {
-    let invalid = |line, problem| KeyPairError::PemInvalid { part, line, problem };
+    let invalid = |line, problem| KeyPairError::PemInvalid {
+        part,
+        line,
+        problem,
+    };
     let mut blocks = Vec::new();
     let mut open: Option<Block<'_>> = None;
     let mut in_header = false;
@@ -72,14 +79,26 @@ pub(super) fn blocks<'a>(
                 open = Some(block);
                 continue;
             };
-            let rest = rest.strip_prefix(block.label).and_then(|rest| rest.strip_prefix(DASHES));
-            line = rest.map(bare).ok_or(invalid(number, PemProblem::OtherEnd))?;
+            let rest = rest
+                .strip_prefix(block.label)
+                .and_then(|rest| rest.strip_prefix(DASHES));
+            line = rest
+                .map(bare)
+                .ok_or(invalid(number, PemProblem::OtherEnd))?;
             blocks.push(block);
         }
         if let Some(rest) = line.strip_prefix(BEGIN) {
-            let label = rest.strip_suffix(DASHES).filter(|label| !label.contains(&b'-'));
+            let label = rest
+                .strip_suffix(DASHES)
+                .filter(|label| !label.contains(&b'-'));
             let label = label.ok_or(invalid(number, PemProblem::BeginLine))?;
-            open = Some(Block { label, line: number, encrypted: false, body: Vec::new(), part });
+            open = Some(Block {
+                label,
+                line: number,
+                encrypted: false,
+                body: Vec::new(),
+                part,
+            });
             in_header = false;
         } else if line.windows(BEGIN.len()).any(|part| part == BEGIN) {
             warnings.push(KeyPairWarning::BeginWithin { part, line: number });
@@ -93,13 +112,27 @@ pub(super) fn blocks<'a>(
 
 /// Attributes a syntax error in a text with both parts to the block that has it.
 pub(super) fn blame(error: KeyPairError, text: &[u8]) -> KeyPairError {
-    let KeyPairError::PemInvalid { line, problem, .. } = error else { return error };
+    let KeyPairError::PemInvalid { line, problem, .. } = error else {
+        return error;
+    };
     // The line of a wrong END may also start the next block.
     let lines = lines(text).take(line - usize::from(problem == PemProblem::OtherEnd));
-    let begin = lines.filter_map(|line| line.get(memmem::find(line, BEGIN)? + BEGIN.len()..)).last();
-    let label = begin.and_then(|rest| rest.split(|byte| *byte == b'-').next()).unwrap_or_default();
-    let part = if memmem::find(label, b"CERT").is_some() { Part::Certificate } else { Part::Key };
-    KeyPairError::PemInvalid { part, line, problem }
+    let begin = lines
+        .filter_map(|line| line.get(memmem::find(line, BEGIN)? + BEGIN.len()..))
+        .last();
+    let label = begin
+        .and_then(|rest| rest.split(|byte| *byte == b'-').next())
+        .unwrap_or_default();
+    let part = if memmem::find(label, b"CERT").is_some() {
+        Part::Certificate
+    } else {
+        Part::Key
+    };
+    KeyPairError::PemInvalid {
+        part,
+        line,
+        problem,
+    }
 }
 
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -129,8 +162,16 @@ impl<'a> Block<'a> {
 
 /// Ignores whitespace. The buffers have their final size, because a reallocation would leave a copy of a key in memory.
 pub(super) fn decode_base64(lines: &[&[u8]]) -> Option<Zeroizing<Vec<u8>>> {
-    let mut text = Zeroizing::new(Vec::with_capacity(lines.iter().map(|line| line.len()).sum()));
-    text.extend(lines.iter().copied().flatten().filter(|byte| !byte.is_ascii_whitespace()));
+    let mut text = Zeroizing::new(Vec::with_capacity(
+        lines.iter().map(|line| line.len()).sum(),
+    ));
+    text.extend(
+        lines
+            .iter()
+            .copied()
+            .flatten()
+            .filter(|byte| !byte.is_ascii_whitespace()),
+    );
     let mut decoded = Zeroizing::new(vec![0; text.len().div_ceil(4) * 3]);
     let length = BASE64.decode_slice(&*text, &mut decoded).ok()?;
     decoded.truncate(length);

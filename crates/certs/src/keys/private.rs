@@ -63,7 +63,9 @@ impl SigningKey for KeyDer {
 
 impl fmt::Debug for KeyDer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeyDer").field("is_loaded", &self.loaded.get().is_some()).finish_non_exhaustive()
+        f.debug_struct("KeyDer")
+            .field("is_loaded", &self.loaded.get().is_some())
+            .finish_non_exhaustive()
     }
 }
 
@@ -88,13 +90,30 @@ impl PrivateKey {
         }
         let der = block.der()?;
         let (kind, key) = match block.label {
-            b"RSA PRIVATE KEY" => (check_pkcs1(&der, line)?, PrivateKeyDer::Pkcs1(der.as_slice().into())),
-            b"EC PRIVATE KEY" => (check_sec1(&der, line)?, PrivateKeyDer::Sec1(der.as_slice().into())),
-            b"PRIVATE KEY" => (check_pkcs8(&der, line)?, PrivateKeyDer::Pkcs8(der.as_slice().into())),
+            b"RSA PRIVATE KEY" => (
+                check_pkcs1(&der, line)?,
+                PrivateKeyDer::Pkcs1(der.as_slice().into()),
+            ),
+            b"EC PRIVATE KEY" => (
+                check_sec1(&der, line)?,
+                PrivateKeyDer::Sec1(der.as_slice().into()),
+            ),
+            b"PRIVATE KEY" => (
+                check_pkcs8(&der, line)?,
+                PrivateKeyDer::Pkcs8(der.as_slice().into()),
+            ),
             b"OPENSSH PRIVATE KEY" => {
-                return Err(KeyPairError::KeyUnsupported { line, what: "in OpenSSH format" });
+                return Err(KeyPairError::KeyUnsupported {
+                    line,
+                    what: "in OpenSSH format",
+                });
             }
-            _ => return Err(KeyPairError::KeyUnsupported { line, what: "of an unsupported type" }),
+            _ => {
+                return Err(KeyPairError::KeyUnsupported {
+                    line,
+                    what: "of an unsupported type",
+                });
+            }
         };
         let invalid = || KeyPairError::KeyInvalid { line };
         // Without the type, rustls would parse ECDSA keys twice, which takes most of the time here.
@@ -104,12 +123,29 @@ impl PrivateKey {
         };
         let signing = signing.map_err(|_| invalid())?;
         let algorithm = algorithm_of(&*signing).ok_or_else(invalid)?;
-        let public = signing.public_key().as_ref().and_then(public_bits).ok_or_else(invalid)?;
+        let public = signing
+            .public_key()
+            .as_ref()
+            .and_then(public_bits)
+            .ok_or_else(invalid)?;
         let label = pem_label(&key);
         drop(key);
-        let der = Arc::new(KeyDer { label, der, loaded: OnceLock::new() });
-        let signing: Arc<dyn SigningKey> = if matches!(kind, Kind::Ecdsa) { der.clone() } else { signing };
-        Ok(Self { signing, algorithm, der, public })
+        let der = Arc::new(KeyDer {
+            label,
+            der,
+            loaded: OnceLock::new(),
+        });
+        let signing: Arc<dyn SigningKey> = if matches!(kind, Kind::Ecdsa) {
+            der.clone()
+        } else {
+            signing
+        };
+        Ok(Self {
+            signing,
+            algorithm,
+            der,
+            public,
+        })
     }
 }
 
@@ -140,7 +176,10 @@ pub(super) fn algorithm_of(key: &dyn SigningKey) -> Option<Algorithm> {
         (SignatureScheme::ML_DSA_65, Algorithm::MlDsa65),
         (SignatureScheme::ML_DSA_87, Algorithm::MlDsa87),
     ];
-    schemes.into_iter().find(|(scheme, _)| key.choose_scheme(&[*scheme]).is_some()).map(|(_, found)| found)
+    schemes
+        .into_iter()
+        .find(|(scheme, _)| key.choose_scheme(&[*scheme]).is_some())
+        .map(|(_, found)| found)
 }
 
 pub(super) fn public_bits(key: &SubjectPublicKeyInfoDer<'_>) -> Option<Vec<u8>> {
@@ -179,11 +218,13 @@ fn check_pkcs1(der: &[u8], line: usize) -> Result<Kind, KeyPairError> {
 /// `ECPrivateKey` (RFC 5915): version, key, and optionally [0] parameters and [1] public key.
 fn check_sec1(der: &[u8], line: usize) -> Result<Kind, KeyPairError> {
     let fields = sequence(der).ok_or(KeyPairError::KeyInvalid { line })?;
-    let parameters =
-        fields.iter().find(|field| field.class() == Class::ContextSpecific && field.tag() == Tag(0));
+    let parameters = fields
+        .iter()
+        .find(|field| field.class() == Class::ContextSpecific && field.tag() == Tag(0));
     match parameters {
         Some(parameters) => {
-            let (_, curve) = Any::from_der(parameters.data).map_err(|_| KeyPairError::KeyInvalid { line })?;
+            let (_, curve) =
+                Any::from_der(parameters.data).map_err(|_| KeyPairError::KeyInvalid { line })?;
             check_curve(&curve, line)
         }
         None => Ok(Kind::Ecdsa),
@@ -207,16 +248,28 @@ fn check_pkcs8(der: &[u8], line: usize) -> Result<Kind, KeyPairError> {
         },
         oid::ED25519 => Ok(Kind::Ed25519),
         oid::ML_DSA_44 | oid::ML_DSA_65 | oid::ML_DSA_87 => Ok(Kind::MlDsa),
-        oid::ED448 => Err(KeyPairError::KeyUnsupported { line, what: "an Ed448 key" }),
-        oid::RSA_PSS => Err(KeyPairError::KeyUnsupported { line, what: "an RSA-PSS key" }),
-        _ => Err(KeyPairError::KeyUnsupported { line, what: "of an unknown algorithm" }),
+        oid::ED448 => Err(KeyPairError::KeyUnsupported {
+            line,
+            what: "an Ed448 key",
+        }),
+        oid::RSA_PSS => Err(KeyPairError::KeyUnsupported {
+            line,
+            what: "an RSA-PSS key",
+        }),
+        _ => Err(KeyPairError::KeyUnsupported {
+            line,
+            what: "of an unknown algorithm",
+        }),
     }
 }
 
 fn check_curve(curve: &Any<'_>, line: usize) -> Result<Kind, KeyPairError> {
     match (curve.tag(), curve.data) {
         (Tag::Oid, oid::P256 | oid::P384 | oid::P521) => Ok(Kind::Ecdsa),
-        (Tag::Oid, _) => Err(KeyPairError::KeyUnsupported { line, what: "on another curve" }),
+        (Tag::Oid, _) => Err(KeyPairError::KeyUnsupported {
+            line,
+            what: "on another curve",
+        }),
         _ => Err(KeyPairError::KeyUnsupported {
             line,
             what: "an ECDSA key with explicit curve parameters instead of a named curve",
@@ -244,6 +297,8 @@ pub(super) fn elements(mut der: &[u8]) -> Option<Vec<Any<'_>>> {
 
 /// Bit length of a positive INTEGER.
 pub fn rsa_bits(modulus: &[u8]) -> usize {
-    let Some(first) = modulus.iter().position(|byte| *byte != 0) else { return 0 };
+    let Some(first) = modulus.iter().position(|byte| *byte != 0) else {
+        return 0;
+    };
     (modulus.len() - first) * 8 - modulus[first].leading_zeros() as usize
 }

@@ -29,8 +29,12 @@ pub struct OcspFacts {
 impl OcspFacts {
     /// Reads `chain`, leaf first. Returns the default if it cannot be parsed.
     pub fn read(chain: &[CertificateDer<'static>]) -> Self {
-        let Some((leaf, others)) = chain.split_first() else { return Self::default() };
-        let Ok((_, parsed)) = X509Certificate::from_der(leaf) else { return Self::default() };
+        let Some((leaf, others)) = chain.split_first() else {
+            return Self::default();
+        };
+        let Ok((_, parsed)) = X509Certificate::from_der(leaf) else {
+            return Self::default();
+        };
         Self {
             url: responder_url(&parsed),
             must_staple: must_staple(&parsed),
@@ -47,9 +51,13 @@ pub fn fingerprint(leaf: &CertificateDer<'_>) -> [u8; 32] {
 fn responder_url(leaf: &X509Certificate<'_>) -> Option<String> {
     let mut first = None;
     for extension in leaf.extensions() {
-        let ParsedExtension::AuthorityInfoAccess(access) = extension.parsed_extension() else { continue };
+        let ParsedExtension::AuthorityInfoAccess(access) = extension.parsed_extension() else {
+            continue;
+        };
         for description in &access.accessdescs {
-            let GeneralName::URI(url) = description.access_location else { continue };
+            let GeneralName::URI(url) = description.access_location else {
+                continue;
+            };
             if description.access_method.to_id_string() != AD_OCSP {
                 continue;
             }
@@ -92,7 +100,11 @@ mod tests {
     #[test]
     fn reads_url_must_staple_and_issuer() {
         let ca = Ca::new("facts");
-        let leaf = ca.leaf().urls(&["http://ocsp.example.com/q"]).must_staple().issue();
+        let leaf = ca
+            .leaf()
+            .urls(&["http://ocsp.example.com/q"])
+            .must_staple()
+            .issue();
         let facts = OcspFacts::read(&[leaf.der.clone(), ca.der.clone()]);
         assert_eq!(facts.url.as_deref(), Some("http://ocsp.example.com/q"));
         assert!(facts.must_staple);
@@ -103,7 +115,14 @@ mod tests {
     fn a_plain_leaf_has_no_responder() {
         let ca = Ca::new("plain");
         let facts = OcspFacts::read(&[ca.leaf().issue().der, ca.der.clone()]);
-        assert_eq!(facts, OcspFacts { url: None, must_staple: false, issuer: Some(ca.der.clone()) });
+        assert_eq!(
+            facts,
+            OcspFacts {
+                url: None,
+                must_staple: false,
+                issuer: Some(ca.der.clone())
+            }
+        );
     }
 
     #[test]
@@ -113,10 +132,16 @@ mod tests {
         urls.extend((0..20).map(|i| format!("HTTP://r{i}.example.com/")));
         let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
         let leaf = ca.leaf().urls(&urls).issue();
-        assert_eq!(OcspFacts::read(&[leaf.der]).url.as_deref(), Some("HTTP://r0.example.com/"));
+        assert_eq!(
+            OcspFacts::read(&[leaf.der]).url.as_deref(),
+            Some("HTTP://r0.example.com/")
+        );
 
         let leaf = ca.leaf().urls(&["gopher://x/"]).issue();
-        assert_eq!(OcspFacts::read(&[leaf.der]).url.as_deref(), Some("gopher://x/"));
+        assert_eq!(
+            OcspFacts::read(&[leaf.der]).url.as_deref(),
+            Some("gopher://x/")
+        );
     }
 
     #[test]
@@ -125,7 +150,12 @@ mod tests {
         let namesake = Ca::new("twin");
         let stranger = Ca::new("stranger");
         let leaf = ca.leaf().issue().der;
-        let chain = [leaf.clone(), stranger.der.clone(), namesake.der.clone(), ca.der.clone()];
+        let chain = [
+            leaf.clone(),
+            stranger.der.clone(),
+            namesake.der.clone(),
+            ca.der.clone(),
+        ];
         assert_eq!(OcspFacts::read(&chain).issuer, Some(ca.der.clone()));
         assert_eq!(OcspFacts::read(&[leaf, namesake.der.clone()]).issuer, None);
     }
@@ -135,6 +165,9 @@ mod tests {
         let ca = Ca::new("alone");
         assert_eq!(OcspFacts::read(&[ca.leaf().issue().der]).issuer, None);
         assert_eq!(OcspFacts::read(&[]), OcspFacts::default());
-        assert_eq!(OcspFacts::read(&[CertificateDer::from(vec![0x30, 0x03, 1])]), OcspFacts::default());
+        assert_eq!(
+            OcspFacts::read(&[CertificateDer::from(vec![0x30, 0x03, 1])]),
+            OcspFacts::default()
+        );
     }
 }

@@ -36,14 +36,24 @@ pub struct Request {
 }
 
 impl Request {
-    pub fn new(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> Result<Self, RequestError> {
-        let question =
-            x509_ocsp::Request { req_cert: cert_id(leaf, issuer)?, single_request_extensions: None };
+    pub fn new(
+        leaf: &CertificateDer<'_>,
+        issuer: &CertificateDer<'_>,
+    ) -> Result<Self, RequestError> {
+        let question = x509_ocsp::Request {
+            req_cert: cert_id(leaf, issuer)?,
+            single_request_extensions: None,
+        };
         let request = OcspRequest {
-            tbs_request: TbsRequest { request_list: vec![question], ..TbsRequest::default() },
+            tbs_request: TbsRequest {
+                request_list: vec![question],
+                ..TbsRequest::default()
+            },
             optional_signature: None,
         };
-        Ok(Self { der: request.to_der().map_err(|_| RequestError::Serial)? })
+        Ok(Self {
+            der: request.to_der().map_err(|_| RequestError::Serial)?,
+        })
     }
 
     /// DER encoding, the body of a POST.
@@ -73,11 +83,17 @@ impl Request {
     }
 }
 
-pub fn cert_id(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> Result<CertId, RequestError> {
+pub fn cert_id(
+    leaf: &CertificateDer<'_>,
+    issuer: &CertificateDer<'_>,
+) -> Result<CertId, RequestError> {
     let (_, leaf) = X509Certificate::from_der(leaf).map_err(|_| RequestError::Leaf)?;
     let (_, issuer) = X509Certificate::from_der(issuer).map_err(|_| RequestError::Issuer)?;
     Ok(CertId {
-        hash_algorithm: AlgorithmIdentifierOwned { oid: SHA1, parameters: Some(Null.into()) },
+        hash_algorithm: AlgorithmIdentifierOwned {
+            oid: SHA1,
+            parameters: Some(Null.into()),
+        },
         issuer_name_hash: sha1(leaf.issuer().as_raw()),
         issuer_key_hash: key_hash(&issuer),
         serial_number: serial(leaf.raw_serial()).map_err(|_| RequestError::Serial)?,
@@ -97,7 +113,9 @@ fn sha1(bytes: &[u8]) -> OctetString {
 /// Keeps the exact encoding of the certificate, even if it is negative or padded, because responders compare these
 /// bytes.
 fn serial(contents: &[u8]) -> der::Result<SerialNumber> {
-    let length = u8::try_from(contents.len()).ok().filter(|&length| length < 0x80);
+    let length = u8::try_from(contents.len())
+        .ok()
+        .filter(|&length| length < 0x80);
     let length = length.ok_or(der::ErrorKind::Overlength)?;
     let mut element = vec![0x02, length];
     element.extend_from_slice(contents);
@@ -117,7 +135,9 @@ mod tests {
         let decoded = OcspRequest::from_der(request.der()).unwrap();
         assert!(decoded.optional_signature.is_none());
         assert!(decoded.tbs_request.request_extensions.is_none());
-        let [question] = &decoded.tbs_request.request_list[..] else { panic!("one question") };
+        let [question] = &decoded.tbs_request.request_list[..] else {
+            panic!("one question")
+        };
         assert_eq!(question.req_cert.hash_algorithm.oid, SHA1);
         assert_eq!(question.req_cert.serial_number.as_bytes(), [0x7f, 1, 2, 3]);
         assert_eq!(question.req_cert, cert_id(&leaf.der, &ca.der).unwrap());
@@ -129,7 +149,10 @@ mod tests {
         let leaf = ca.leaf().serial(&[0xff, 0xee]).issue();
         let (_, parsed) = X509Certificate::from_der(&leaf.der).unwrap();
         let id = cert_id(&leaf.der, &ca.der).unwrap();
-        assert_eq!(&id.serial_number.to_der().unwrap()[2..], parsed.raw_serial());
+        assert_eq!(
+            &id.serial_number.to_der().unwrap()[2..],
+            parsed.raw_serial()
+        );
     }
 
     #[test]
@@ -142,15 +165,26 @@ mod tests {
 
     #[test]
     fn get_escapes_base64_and_joins_with_one_slash() {
-        let request = Request { der: vec![0xfb, 0xff, 0xfe, 0xff] };
-        assert_eq!(request.get_url("http://r").unwrap(), "http://r/%2B%2F%2F%2B%2Fw%3D%3D");
-        assert_eq!(request.get_url("http://r/a/").unwrap(), "http://r/a/%2B%2F%2F%2B%2Fw%3D%3D");
+        let request = Request {
+            der: vec![0xfb, 0xff, 0xfe, 0xff],
+        };
+        assert_eq!(
+            request.get_url("http://r").unwrap(),
+            "http://r/%2B%2F%2F%2B%2Fw%3D%3D"
+        );
+        assert_eq!(
+            request.get_url("http://r/a/").unwrap(),
+            "http://r/a/%2B%2F%2F%2B%2Fw%3D%3D"
+        );
     }
 
     #[test]
     fn get_is_limited_to_255_bytes() {
         let request = Request { der: vec![0; 3] };
-        let base = format!("http://r/{}", "a".repeat(255 - "http://r/".len() - "/AAAA".len()));
+        let base = format!(
+            "http://r/{}",
+            "a".repeat(255 - "http://r/".len() - "/AAAA".len())
+        );
         assert_eq!(request.get_url(&base).unwrap().len(), MAX_GET_URL);
         assert_eq!(request.get_url(&format!("{base}a")), None);
         assert_eq!(request.get_url("http://r/?tenant=1"), None);

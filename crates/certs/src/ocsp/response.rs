@@ -72,7 +72,9 @@ pub enum ResponseError {
     NotBasic,
     #[error("the response has an unknown critical extension")]
     CriticalExtension,
-    #[error("the response is about another certificate, or its CertID has another hash than the request")]
+    #[error(
+        "the response is about another certificate, or its CertID has another hash than the request"
+    )]
     OtherCertificate,
     #[error("the response has several entries for the certificate")]
     Ambiguous,
@@ -132,7 +134,12 @@ pub fn verify(
         CertStatus::Unknown(_) => return Err(ResponseError::Unknown { this_update }),
         CertStatus::Good(_) => {}
     }
-    Ok(Staple { der: der.into(), this_update, next_update, produced_at: seconds(&data.produced_at) })
+    Ok(Staple {
+        der: der.into(),
+        this_update,
+        next_update,
+        produced_at: seconds(&data.produced_at),
+    })
 }
 
 /// thisUpdate and nextUpdate of the first entry, without verification, to detect expired files in the cache.
@@ -140,18 +147,26 @@ pub fn unverified_window(der: &[u8]) -> Option<(u64, u64)> {
     let basic = basic_response(der).ok()?;
     let signed = Signed::read(&basic).ok()?;
     let data = ResponseData::from_der(signed.message).ok()?;
-    data.responses.first().map(|single| (seconds(&single.this_update), next_update(single)))
+    data.responses
+        .first()
+        .map(|single| (seconds(&single.this_update), next_update(single)))
 }
 
 fn basic_response(der: &[u8]) -> Result<Vec<u8>, ResponseError> {
     let response = OcspResponse::from_der(der).map_err(|_| ResponseError::Malformed)?;
     match response.response_status {
         OcspResponseStatus::Successful => {}
-        OcspResponseStatus::MalformedRequest => return Err(ResponseError::Unsuccessful("malformedRequest")),
-        OcspResponseStatus::InternalError => return Err(ResponseError::Unsuccessful("internalError")),
+        OcspResponseStatus::MalformedRequest => {
+            return Err(ResponseError::Unsuccessful("malformedRequest"));
+        }
+        OcspResponseStatus::InternalError => {
+            return Err(ResponseError::Unsuccessful("internalError"));
+        }
         OcspResponseStatus::TryLater => return Err(ResponseError::Unsuccessful("tryLater")),
         OcspResponseStatus::SigRequired => return Err(ResponseError::Unsuccessful("sigRequired")),
-        OcspResponseStatus::Unauthorized => return Err(ResponseError::Unsuccessful("unauthorized")),
+        OcspResponseStatus::Unauthorized => {
+            return Err(ResponseError::Unsuccessful("unauthorized"));
+        }
     }
     let bytes = response.response_bytes.ok_or(ResponseError::Malformed)?;
     if bytes.response_type != BasicOcspResponse::OID {
@@ -161,8 +176,14 @@ fn basic_response(der: &[u8]) -> Result<Vec<u8>, ResponseError> {
 }
 
 /// The only entry for the certificate `ours`.
-fn single_response<'a>(data: &'a ResponseData, ours: &CertId) -> Result<&'a SingleResponse, ResponseError> {
-    let mut about_us = data.responses.iter().filter(|single| same_certificate(&single.cert_id, ours));
+fn single_response<'a>(
+    data: &'a ResponseData,
+    ours: &CertId,
+) -> Result<&'a SingleResponse, ResponseError> {
+    let mut about_us = data
+        .responses
+        .iter()
+        .filter(|single| same_certificate(&single.cert_id, ours));
     let single = about_us.next().ok_or(ResponseError::OtherCertificate)?;
     if about_us.next().is_some() {
         return Err(ResponseError::Ambiguous);
@@ -176,14 +197,21 @@ fn single_response<'a>(data: &'a ResponseData, ours: &CertId) -> Result<&'a Sing
 /// Compares CertIDs. Some encoders omit the NULL parameters of the hash algorithm.
 fn same_certificate(theirs: &CertId, ours: &CertId) -> bool {
     theirs.hash_algorithm.oid == ours.hash_algorithm.oid
-        && theirs.hash_algorithm.parameters.as_ref().is_none_or(|parameters| parameters.is_null())
+        && theirs
+            .hash_algorithm
+            .parameters
+            .as_ref()
+            .is_none_or(|parameters| parameters.is_null())
         && theirs.issuer_name_hash == ours.issuer_name_hash
         && theirs.issuer_key_hash == ours.issuer_key_hash
         && theirs.serial_number == ours.serial_number
 }
 
 fn has_critical(extensions: &Option<Extensions>) -> bool {
-    extensions.iter().flatten().any(|extension| extension.critical)
+    extensions
+        .iter()
+        .flatten()
+        .any(|extension| extension.critical)
 }
 
 /// Returns thisUpdate and the end of use if `now` is between them.
@@ -228,7 +256,8 @@ fn verify_signer(
             Err(fault) => refusal = signature_refusal(fault, ResponseError::IssuerUnusable),
         }
     }
-    let enclosed = certificates(signed.rest, MAX_CERTIFICATES).map_err(|_| ResponseError::Malformed)?;
+    let enclosed =
+        certificates(signed.rest, MAX_CERTIFICATES).map_err(|_| ResponseError::Malformed)?;
     // Some responders include the issuer, which was checked above.
     let delegates = enclosed.iter().filter(|&certificate| certificate != issuer);
     for delegate in delegates.filter(|certificate| is_responder(certificate, responder)) {
@@ -242,9 +271,13 @@ fn verify_signer(
 
 /// Whether `certificate` matches the responderID, by name or by key.
 fn is_responder(certificate: &CertificateDer<'_>, responder: &ResponderId) -> bool {
-    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
+    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else {
+        return false;
+    };
     match responder {
-        ResponderId::ByName(name) => name.to_der().is_ok_and(|name| name == certificate.subject().as_raw()),
+        ResponderId::ByName(name) => name
+            .to_der()
+            .is_ok_and(|name| name == certificate.subject().as_raw()),
         ResponderId::ByKey(hash) => *hash == key_hash(&certificate),
     }
 }
@@ -257,8 +290,10 @@ fn verify_delegate(
     issuer: &CertificateDer<'_>,
     now: u64,
 ) -> Result<u64, ResponseError> {
-    let anchor = webpki::anchor_from_trusted_cert(issuer).map_err(|_| ResponseError::IssuerUnusable)?;
-    let certificate = EndEntityCert::try_from(delegate).map_err(|_| ResponseError::DelegateUnusable)?;
+    let anchor =
+        webpki::anchor_from_trusted_cert(issuer).map_err(|_| ResponseError::IssuerUnusable)?;
+    let certificate =
+        EndEntityCert::try_from(delegate).map_err(|_| ResponseError::DelegateUnusable)?;
     certificate
         .verify_for_usage(
             webpki::ALL_VERIFICATION_ALGS,
@@ -270,8 +305,11 @@ fn verify_delegate(
             None,
         )
         .map_err(|error| delegate_refusal(&error))?;
-    signed.verify(delegate).map_err(|fault| signature_refusal(fault, ResponseError::DelegateUnusable))?;
-    let (_, parsed) = X509Certificate::from_der(delegate).map_err(|_| ResponseError::DelegateUnusable)?;
+    signed
+        .verify(delegate)
+        .map_err(|fault| signature_refusal(fault, ResponseError::DelegateUnusable))?;
+    let (_, parsed) =
+        X509Certificate::from_der(delegate).map_err(|_| ResponseError::DelegateUnusable)?;
     Ok(u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0))
 }
 

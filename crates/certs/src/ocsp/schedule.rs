@@ -39,7 +39,10 @@ pub fn refresh_delay(staple: &Staple, now: Duration, chance: f64) -> Duration {
 /// Delay after the `failures`-th consecutive failure: doubles from [`FIRST_RETRY`] to [`MAX_RETRY`], then is reduced
 /// by up to half. `chance` is a random number in `0.0..1.0`.
 pub fn retry_delay(failures: u32, chance: f64) -> Duration {
-    with_jitter(Backoff::new(FIRST_RETRY, MAX_RETRY).delay(failures.saturating_sub(1)), chance)
+    with_jitter(
+        Backoff::new(FIRST_RETRY, MAX_RETRY).delay(failures.saturating_sub(1)),
+        chance,
+    )
 }
 
 #[cfg(test)]
@@ -49,7 +52,12 @@ mod tests {
     use super::*;
 
     fn staple(this_update: u64, next_update: u64) -> Staple {
-        Staple { der: [].into(), this_update, next_update, produced_at: this_update }
+        Staple {
+            der: [].into(),
+            this_update,
+            next_update,
+            produced_at: this_update,
+        }
     }
 
     fn secs(seconds: u64) -> Duration {
@@ -66,14 +74,25 @@ mod tests {
 
     #[test]
     fn an_older_response_is_renewed_after_half_of_the_rest() {
-        assert_eq!(refresh_delay(&staple(1000, 2000), secs(1900), 0.5), secs(50));
-        assert_eq!(refresh_delay(&staple(1000, 2000), secs(1999), 0.5), MIN_DELAY);
+        assert_eq!(
+            refresh_delay(&staple(1000, 2000), secs(1900), 0.5),
+            secs(50)
+        );
+        assert_eq!(
+            refresh_delay(&staple(1000, 2000), secs(1999), 0.5),
+            MIN_DELAY
+        );
     }
 
     #[test]
     fn retries_double_up_to_an_hour() {
         let ceilings: Vec<u64> = (1..=14).map(|n| retry_delay(n, 1.0).as_secs()).collect();
-        assert_eq!(ceilings, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 3600, 3600]);
+        assert_eq!(
+            ceilings,
+            [
+                1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 3600, 3600
+            ]
+        );
         assert_eq!(retry_delay(3, 0.0), secs(2));
     }
 

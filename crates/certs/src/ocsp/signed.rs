@@ -36,9 +36,16 @@ impl<'a> Signed<'a> {
         let message = reader.tlv_bytes()?;
         let algorithm = self::contents(reader.tlv_bytes()?, Tag::Sequence)?;
         let bits = BitStringRef::from_der(reader.tlv_bytes()?)?;
-        let signature = bits.as_bytes().ok_or(der::ErrorKind::Value { tag: Tag::BitString })?;
+        let signature = bits.as_bytes().ok_or(der::ErrorKind::Value {
+            tag: Tag::BitString,
+        })?;
         let rest = reader.read_slice(reader.remaining_len())?;
-        Ok(Self { message, algorithm, signature, rest })
+        Ok(Self {
+            message,
+            algorithm,
+            signature,
+            rest,
+        })
     }
 
     /// Verifies the signature with the key of `signer`.
@@ -65,7 +72,10 @@ pub fn certificates(rest: &[u8], limit: usize) -> der::Result<Vec<CertificateDer
     if rest.is_empty() {
         return Ok(Vec::new());
     }
-    let tag = Tag::ContextSpecific { constructed: true, number: der::TagNumber::N0 };
+    let tag = Tag::ContextSpecific {
+        constructed: true,
+        number: der::TagNumber::N0,
+    };
     let list = contents(contents(rest, tag)?, Tag::Sequence)?;
     let mut reader = SliceReader::new(list)?;
     let mut certificates = Vec::new();

@@ -21,7 +21,10 @@ impl Stapled {
         let plain = &pair.certified;
         let mut certified = CertifiedKey::new(plain.cert.clone(), plain.key.clone());
         certified.ocsp = Some(staple.der.to_vec());
-        Self { certified: Arc::new(certified), ends: staple.next_update }
+        Self {
+            certified: Arc::new(certified),
+            ends: staple.next_update,
+        }
     }
 
     /// `None` if the response has expired at `now`, in Unix seconds.
@@ -33,6 +36,8 @@ impl Stapled {
 
 impl fmt::Debug for Stapled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Stapled").field("ends", &self.ends).finish_non_exhaustive()
+        f.debug_struct("Stapled")
+            .field("ends", &self.ends)
+            .finish_non_exhaustive()
     }
 }

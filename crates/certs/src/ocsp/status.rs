@@ -45,7 +45,10 @@ impl OcspState {
 
     /// Whether a response may arrive without a change of the configuration.
     pub fn may_become_good(self) -> bool {
-        !matches!(self, Self::Disabled | Self::NoResponder | Self::IssuerUnknown)
+        !matches!(
+            self,
+            Self::Disabled | Self::NoResponder | Self::IssuerUnknown
+        )
     }
 }
 
@@ -62,14 +65,24 @@ impl Withdrawal {
     /// `None` if the response was rejected for another reason.
     pub fn of(refusal: &ResponseError) -> Option<Self> {
         match *refusal {
-            ResponseError::Revoked { this_update } => Some(Self { revoked: true, this_update }),
-            ResponseError::Unknown { this_update } => Some(Self { revoked: false, this_update }),
+            ResponseError::Revoked { this_update } => Some(Self {
+                revoked: true,
+                this_update,
+            }),
+            ResponseError::Unknown { this_update } => Some(Self {
+                revoked: false,
+                this_update,
+            }),
             _ => None,
         }
     }
 
     pub fn state(self) -> OcspState {
-        if self.revoked { OcspState::Revoked } else { OcspState::Unknown }
+        if self.revoked {
+            OcspState::Revoked
+        } else {
+            OcspState::Unknown
+        }
     }
 
     /// Whether `staple` is not newer. Caches in front of a responder can return such responses.

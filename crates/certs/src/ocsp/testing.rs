@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, PKCS_RSA_SHA256, RsaKeySize, SigningKey,
+    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, PKCS_RSA_SHA256, RsaKeySize, SigningKey,
 };
 use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
@@ -14,8 +14,8 @@ use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::{Extension, Extensions};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_ocsp::{
-    BasicOcspResponse, CertId, CertStatus, OcspGeneralizedTime, OcspResponse, ResponderId, ResponseData,
-    RevokedInfo, SingleResponse, Version,
+    BasicOcspResponse, CertId, CertStatus, OcspGeneralizedTime, OcspResponse, ResponderId,
+    ResponseData, RevokedInfo, SingleResponse, Version,
 };
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -48,7 +48,10 @@ impl Ca {
 
     /// With an RSA key, which only OpenSSL can use for signing, not [`UnsignedResponse::sign`].
     pub fn rsa(name: &str) -> Self {
-        Self::with_key(name, KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048).unwrap())
+        Self::with_key(
+            name,
+            KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048).unwrap(),
+        )
     }
 
     fn with_key(name: &str, key: KeyPair) -> Self {
@@ -75,7 +78,12 @@ impl Ca {
 
     /// Signs with the key of the CA.
     pub fn signer(&self) -> Signer<'_> {
-        Signer { der: &self.der, key: &self.key, enclosed: vec![], by_key: false }
+        Signer {
+            der: &self.der,
+            key: &self.key,
+            enclosed: vec![],
+            by_key: false,
+        }
     }
 }
 
@@ -129,7 +137,9 @@ impl Order<'_> {
     }
 
     fn add_extension(&mut self, oid: &[u64], content: Vec<u8>) {
-        self.params.custom_extensions.push(CustomExtension::from_oid_content(oid, content));
+        self.params
+            .custom_extensions
+            .push(CustomExtension::from_oid_content(oid, content));
     }
 }
 
@@ -149,7 +159,12 @@ impl Issued {
 
     /// Signs with this key and includes the certificate in the response.
     pub fn signer(&self) -> Signer<'_> {
-        Signer { der: &self.der, key: &self.key, enclosed: vec![self.der.clone()], by_key: false }
+        Signer {
+            der: &self.der,
+            key: &self.key,
+            enclosed: vec![self.der.clone()],
+            by_key: false,
+        }
     }
 }
 
@@ -178,8 +193,15 @@ impl UnsignedResponse {
     }
 
     pub fn revoked(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: u64) -> Self {
-        let info = RevokedInfo { revocation_time: time_of(now - 60), revocation_reason: None };
-        Self::new(cert_id(leaf, issuer).unwrap(), CertStatus::Revoked(info), now)
+        let info = RevokedInfo {
+            revocation_time: time_of(now - 60),
+            revocation_reason: None,
+        };
+        Self::new(
+            cert_id(leaf, issuer).unwrap(),
+            CertStatus::Revoked(info),
+            now,
+        )
     }
 
     pub fn unknown(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: u64) -> Self {
@@ -194,7 +216,11 @@ impl UnsignedResponse {
             next_update: Some(time_of(now + 3600)),
             single_extensions: None,
         };
-        Self { produced_at: now, singles: vec![single], extensions: None }
+        Self {
+            produced_at: now,
+            singles: vec![single],
+            extensions: None,
+        }
     }
 
     /// Sets thisUpdate and nextUpdate of all entries.
@@ -226,7 +252,11 @@ impl UnsignedResponse {
             response_extensions: self.extensions.clone(),
         };
         let signature = sign(&data.to_der().unwrap());
-        let certs = signer.enclosed.iter().map(|der| Decode::from_der(der).unwrap()).collect::<Vec<_>>();
+        let certs = signer
+            .enclosed
+            .iter()
+            .map(|der| Decode::from_der(der).unwrap())
+            .collect::<Vec<_>>();
         let basic = BasicOcspResponse {
             tbs_response_data: data,
             signature_algorithm: ecdsa_with_sha256(),
@@ -239,7 +269,11 @@ impl UnsignedResponse {
 
 pub fn critical_extension() -> Extensions {
     let value = OctetString::new(Null.to_der().unwrap()).unwrap();
-    vec![Extension { extn_id: ObjectIdentifier::new_unwrap("1.2.3.4"), critical: true, extn_value: value }]
+    vec![Extension {
+        extn_id: ObjectIdentifier::new_unwrap("1.2.3.4"),
+        critical: true,
+        extn_value: value,
+    }]
 }
 
 /// A response with only an error status, such as 3 for tryLater.
@@ -252,7 +286,10 @@ pub fn time_of(seconds: u64) -> OcspGeneralizedTime {
 }
 
 fn ecdsa_with_sha256() -> AlgorithmIdentifierOwned {
-    AlgorithmIdentifierOwned { oid: ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2"), parameters: None }
+    AlgorithmIdentifierOwned {
+        oid: ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2"),
+        parameters: None,
+    }
 }
 
 fn date(seconds: u64) -> OffsetDateTime {

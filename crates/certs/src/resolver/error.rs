@@ -68,7 +68,9 @@ impl Error {
             Cause::Flaw(Flaw::Revoked) => ErrorKind::Revoked,
             Cause::Flaw(Flaw::NotForServers | Flaw::Precertificate) => ErrorKind::NotForServers,
             Cause::Flaw(Flaw::Staging | Flaw::Temporary) => ErrorKind::TestIssuer,
-            Cause::Flaw(Flaw::IntermediateMissing | Flaw::UnknownIssuer) => ErrorKind::IntermediateMissing,
+            Cause::Flaw(Flaw::IntermediateMissing | Flaw::UnknownIssuer) => {
+                ErrorKind::IntermediateMissing
+            }
             Cause::Flaw(Flaw::OtherRoot | Flaw::SelfSigned) => ErrorKind::RootChanged,
             Cause::Flaw(Flaw::OnlyCommonName) => ErrorKind::NameMissing,
             Cause::Flaw(Flaw::KeyTypeLost) => ErrorKind::KeyTypeChanged,
@@ -79,6 +81,8 @@ impl Error {
 /// Shows the message, because `unwrap` and a `main` that returns an error print this form.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Error").field(&format_args!("{self}")).finish()
+        f.debug_tuple("Error")
+            .field(&format_args!("{self}"))
+            .finish()
     }
 }

@@ -57,19 +57,34 @@ impl Gate {
         new: KeyPair,
         is_revoked: impl Fn(&KeyPair) -> bool,
     ) -> Result<Renewal, Error> {
-        let known: Vec<_> = old.chain().iter().skip(1).cloned().filter_map(CaCertificate::new).collect();
+        let known: Vec<_> = old
+            .chain()
+            .iter()
+            .skip(1)
+            .cloned()
+            .filter_map(CaCertificate::new)
+            .collect();
         let (is_new_revoked, now) = (is_revoked(&new), clock::now());
         let pair = new.inner().completed(&known).map_or(new, KeyPair::new);
         if !old.inner().is_accepted_at(now) || is_revoked(old) {
-            return Ok(Renewal { pair, warning: None });
+            return Ok(Renewal {
+                pair,
+                warning: None,
+            });
         }
         if let Some(name) = old.inner().hosts().find(|name| !pair.inner().covers(name)) {
             return Err(Error(Cause::NameMissing(name.to_string())));
         }
-        let candidate = Candidate { pair: pair.inner(), is_revoked: is_new_revoked };
+        let candidate = Candidate {
+            pair: pair.inner(),
+            is_revoked: is_new_revoked,
+        };
         match choose(&[old.inner()], candidate, self.is_strict, now) {
             Choice::Hold { flaw, .. } => Err(Error(Cause::Flaw(flaw))),
-            Choice::Serve(flaw) => Ok(Renewal { pair, warning: flaw.map(|flaw| Error(Cause::Flaw(flaw))) }),
+            Choice::Serve(flaw) => Ok(Renewal {
+                pair,
+                warning: flaw.map(|flaw| Error(Cause::Flaw(flaw))),
+            }),
         }
     }
 }

@@ -61,13 +61,26 @@ struct Leaf {
 impl Leaf {
     /// Prefers a chain with the issuer, which a request requires.
     fn request(&self) -> Option<&StapleRequest> {
-        self.uses.iter().filter_map(KeyPair::request).min_by_key(|request| request.issuer.is_none())
+        self.uses
+            .iter()
+            .filter_map(KeyPair::request)
+            .min_by_key(|request| request.issuer.is_none())
     }
 
     fn publish(&self, table: &mut Table) {
         for pair in self.uses.iter().map(KeyPair::inner) {
-            let stapled = self.status.staple.as_ref().map(|staple| Stapled::new(pair, staple));
-            table.staples.insert(pair.digest, Arc::new(Stapling { status: self.status.clone(), stapled }));
+            let stapled = self
+                .status
+                .staple
+                .as_ref()
+                .map(|staple| Stapled::new(pair, staple));
+            table.staples.insert(
+                pair.digest,
+                Arc::new(Stapling {
+                    status: self.status.clone(),
+                    stapled,
+                }),
+            );
         }
     }
 }
@@ -75,10 +88,19 @@ impl Leaf {
 // Every change adds before it removes, so that a leaf that stays keeps its staple.
 impl Inventory {
     pub fn insert(&mut self, pair: KeyPair, now: i64) {
-        let predecessors = self.by_lineage.get(&lineage(&pair)).into_iter().flat_map(Inserted::values);
-        let mut replaced: Vec<_> = predecessors.filter(|other| **other != pair).cloned().collect();
+        let predecessors = self
+            .by_lineage
+            .get(&lineage(&pair))
+            .into_iter()
+            .flat_map(Inserted::values);
+        let mut replaced: Vec<_> = predecessors
+            .filter(|other| **other != pair)
+            .cloned()
+            .collect();
         if !pair.inner().is_accepted_at(now)
-            && let Some(valid) = replaced.iter().rposition(|other| other.inner().is_accepted_at(now))
+            && let Some(valid) = replaced
+                .iter()
+                .rposition(|other| other.inner().is_accepted_at(now))
         {
             replaced.remove(valid);
         }
@@ -89,7 +111,9 @@ impl Inventory {
     }
 
     pub fn remove(&mut self, pair: &KeyPair) -> bool {
-        let Some(number) = self.sequence_numbers.remove(pair) else { return false };
+        let Some(number) = self.sequence_numbers.remove(pair) else {
+            return false;
+        };
         self.unindex(pair, number);
         self.release(pair);
         true
@@ -108,7 +132,10 @@ impl Inventory {
         let first = self.last_sequence_number + 1;
         pairs.sort_by_key(|pair| pair.inner().accepted_from);
         pairs.into_iter().for_each(|pair| self.add(pair));
-        let earlier = self.sequence_numbers.iter().filter(|(_, number)| **number < first);
+        let earlier = self
+            .sequence_numbers
+            .iter()
+            .filter(|(_, number)| **number < first);
         for pair in earlier.map(|(pair, _)| pair.clone()).collect::<Vec<_>>() {
             self.remove(&pair);
         }
@@ -129,7 +156,11 @@ impl Inventory {
     pub fn renew(&mut self, old: &KeyPair, new: &KeyPair, now: i64) {
         let is_default = self.table.default.contains(old);
         if is_default {
-            let pairs = self.table.default.iter().map(|it| if it == old { new } else { it });
+            let pairs = self
+                .table
+                .default
+                .iter()
+                .map(|it| if it == old { new } else { it });
             self.set_default(pairs.cloned().collect());
         }
         if !is_default || self.sequence_numbers.contains_key(old) {
@@ -143,8 +174,11 @@ impl Inventory {
     }
 
     pub fn pairs(&self) -> Vec<KeyPair> {
-        let ordered: BTreeMap<_, _> =
-            self.sequence_numbers.iter().map(|(pair, number)| (number, pair)).collect();
+        let ordered: BTreeMap<_, _> = self
+            .sequence_numbers
+            .iter()
+            .map(|(pair, number)| (number, pair))
+            .collect();
         ordered.into_values().cloned().collect()
     }
 
@@ -181,10 +215,16 @@ impl Inventory {
         };
         for name in &pair.inner().names {
             let algorithms = self.by_name.entry(name.clone()).or_default();
-            algorithms.entry(pair.inner().algorithm).or_default().insert(number, pair.clone());
+            algorithms
+                .entry(pair.inner().algorithm)
+                .or_default()
+                .insert(number, pair.clone());
             self.changed.push(name.clone());
         }
-        self.by_lineage.entry(lineage(&pair)).or_default().insert(number, pair.clone());
+        self.by_lineage
+            .entry(lineage(&pair))
+            .or_default()
+            .insert(number, pair.clone());
         self.sequence_numbers.insert(pair, number);
     }
 
@@ -214,26 +254,49 @@ impl Inventory {
 
     /// Closes the channel of the previous task, which then exits. `None` if a later task has started.
     pub fn connect(&mut self, task: u64) -> Option<mpsc::UnboundedReceiver<Update>> {
-        if self.task.as_ref().is_some_and(|(started, _)| *started > task) {
+        if self
+            .task
+            .as_ref()
+            .is_some_and(|(started, _)| *started > task)
+        {
             return None;
         }
         let (sender, receiver) = mpsc::unbounded_channel();
         self.task = Some((task, sender));
-        let withdrawals = self.leaves.iter().filter_map(|(id, leaf)| Some((*id, leaf.status.withdrawal?)));
+        let withdrawals = self
+            .leaves
+            .iter()
+            .filter_map(|(id, leaf)| Some((*id, leaf.status.withdrawal?)));
         self.send(Update::Withdrawn(withdrawals.collect()));
-        self.leaves.values().filter_map(Leaf::request).for_each(|it| self.send(Update::Add(it.clone())));
+        self.leaves
+            .values()
+            .filter_map(Leaf::request)
+            .for_each(|it| self.send(Update::Add(it.clone())));
         Some(receiver)
     }
 
     pub fn report(&mut self, task: u64, status: Arc<ocsp::OcspStatus>) {
-        if self.task.as_ref().is_none_or(|(started, _)| *started != task) {
+        if self
+            .task
+            .as_ref()
+            .is_none_or(|(started, _)| *started != task)
+        {
             return;
         }
-        let Some(leaf) = self.leaves.get_mut(&status.fingerprint) else { return };
+        let Some(leaf) = self.leaves.get_mut(&status.fingerprint) else {
+            return;
+        };
         // A new task does not know the staples of its predecessor. They stay until they expire or are withdrawn.
-        let held = leaf.status.staple.clone().filter(|_| status.withdrawal.is_none());
+        let held = leaf
+            .status
+            .staple
+            .clone()
+            .filter(|_| status.withdrawal.is_none());
         let staple = status.staple.clone().or(held);
-        leaf.status = Arc::new(ocsp::OcspStatus { staple, ..Arc::unwrap_or_clone(status) });
+        leaf.status = Arc::new(ocsp::OcspStatus {
+            staple,
+            ..Arc::unwrap_or_clone(status)
+        });
         leaf.publish(&mut self.table);
     }
 
@@ -244,22 +307,36 @@ impl Inventory {
         let Some(leaf) = self.leaves.get(&pair.inner().fingerprint) else {
             return Some(OcspStatus::NoResponder);
         };
-        let running = self.task.as_ref().is_some_and(|(_, sender)| !sender.is_closed());
-        let lacks_issuer = leaf.request().is_some_and(|request| request.issuer.is_none());
+        let running = self
+            .task
+            .as_ref()
+            .is_some_and(|(_, sender)| !sender.is_closed());
+        let lacks_issuer = leaf
+            .request()
+            .is_some_and(|request| request.issuer.is_none());
         Some(match OcspStatus::of(&leaf.status, running, now) {
-            OcspStatus::Pending | OcspStatus::NotRunning if lacks_issuer => OcspStatus::IssuerMissing,
+            OcspStatus::Pending | OcspStatus::NotRunning if lacks_issuer => {
+                OcspStatus::IssuerMissing
+            }
             OcspStatus::IssuerMissing if !lacks_issuer && running => OcspStatus::Pending,
             status => status,
         })
     }
 
     fn retain(&mut self, pair: &KeyPair) {
-        let Some(request) = pair.request() else { return };
-        let leaf = self.leaves.entry(request.fingerprint).or_insert_with(|| Leaf {
-            uses: Vec::new(),
-            status: Arc::new(ocsp::OcspStatus::pending(request.fingerprint)),
-        });
-        let improves = leaf.request().is_none_or(|known| known.issuer.is_none() && request.issuer.is_some());
+        let Some(request) = pair.request() else {
+            return;
+        };
+        let leaf = self
+            .leaves
+            .entry(request.fingerprint)
+            .or_insert_with(|| Leaf {
+                uses: Vec::new(),
+                status: Arc::new(ocsp::OcspStatus::pending(request.fingerprint)),
+            });
+        let improves = leaf
+            .request()
+            .is_none_or(|known| known.issuer.is_none() && request.issuer.is_some());
         leaf.uses.push(pair.clone());
         leaf.publish(&mut self.table);
         if improves {
@@ -269,7 +346,9 @@ impl Inventory {
 
     fn release(&mut self, pair: &KeyPair) {
         let fingerprint = pair.inner().fingerprint;
-        let Some(leaf) = self.leaves.get_mut(&fingerprint) else { return };
+        let Some(leaf) = self.leaves.get_mut(&fingerprint) else {
+            return;
+        };
         if let Some(position) = leaf.uses.iter().position(|used| used == pair) {
             leaf.uses.remove(position);
         }
@@ -296,11 +375,17 @@ fn candidates(algorithms: &BTreeMap<Algorithm, Inserted>, now: i64) -> Candidate
         let mut latest_first = inserted.iter().rev();
         // Even if it is expired, because there may be no other.
         candidates.extend(latest_first.next());
-        candidates
-            .extend(latest_first.filter(|(_, it)| it.inner().accepted_until >= now).take(MAX_CANDIDATES));
+        candidates.extend(
+            latest_first
+                .filter(|(_, it)| it.inner().accepted_until >= now)
+                .take(MAX_CANDIDATES),
+        );
     }
     candidates.sort_by_key(|(number, pair)| (preference(pair), Reverse(**number)));
-    candidates.into_iter().map(|(_, pair)| pair.clone()).collect()
+    candidates
+        .into_iter()
+        .map(|(_, pair)| pair.clone())
+        .collect()
 }
 
 /// Lower is preferred. Curves and parameter sets are equal, so that a renewal can change them.
@@ -309,7 +394,11 @@ fn preference(pair: &KeyPair) -> u8 {
 }
 
 /// Like `HashMap::retain`, for one key.
-fn retain_entry<K: Eq + Hash, V>(map: &mut HashMap<K, V>, key: K, keep: impl FnOnce(&mut V) -> bool) {
+fn retain_entry<K: Eq + Hash, V>(
+    map: &mut HashMap<K, V>,
+    key: K,
+    keep: impl FnOnce(&mut V) -> bool,
+) {
     if let Entry::Occupied(mut entry) = map.entry(key)
         && !keep(entry.get_mut())
     {

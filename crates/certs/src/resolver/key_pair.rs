@@ -59,8 +59,14 @@ impl KeyPair {
     ///
     /// As for `parse`.
     pub fn from_der(chain: &[CertificateDer<'_>], key: &PrivateKeyDer<'_>) -> Result<Self, Error> {
-        let chain: String = chain.iter().map(|der| pem::encode("CERTIFICATE", der)).collect();
-        Self::parse(chain, Zeroizing::new(pem::encode(keys::pem_label(key), key.secret_der())))
+        let chain: String = chain
+            .iter()
+            .map(|der| pem::encode("CERTIFICATE", der))
+            .collect();
+        Self::parse(
+            chain,
+            Zeroizing::new(pem::encode(keys::pem_label(key), key.secret_der())),
+        )
     }
 
     /// Combines a chain with any signer, such as a key in an HSM or of another crypto provider.
@@ -71,17 +77,23 @@ impl KeyPair {
     /// # Errors
     ///
     /// A certificate is malformed, or the key is of an unsupported type or matches no certificate.
-    pub fn from_signing_key(chain: &[CertificateDer<'_>], key: Arc<dyn SigningKey>) -> Result<Self, Error> {
+    pub fn from_signing_key(
+        chain: &[CertificateDer<'_>],
+        key: Arc<dyn SigningKey>,
+    ) -> Result<Self, Error> {
         Self::checked(keys::KeyPair::with_signer(chain, key))
     }
 
     fn checked(pair: Result<keys::KeyPair, keys::KeyPairError>) -> Result<Self, Error> {
-        pair.map(Self::new).map_err(|error| Error(Cause::KeyPair(error)))
+        pair.map(Self::new)
+            .map_err(|error| Error(Cause::KeyPair(error)))
     }
 
     pub(super) fn new(pair: keys::KeyPair) -> Self {
-        let request =
-            pair.ocsp_responder.as_ref().and_then(|_| StapleRequest::of(&pair.certified.cert, "".into()));
+        let request = pair
+            .ocsp_responder
+            .as_ref()
+            .and_then(|_| StapleRequest::of(&pair.certified.cert, "".into()));
         Self(Arc::new(Parsed { pair, request }))
     }
 
@@ -128,7 +140,9 @@ impl TryFrom<CertifiedKey> for KeyPair {
 
 /// Dates in certificates and OCSP responses end with the year 9999, which every platform can represent.
 pub(super) fn system_time(unix_seconds: u64) -> SystemTime {
-    UNIX_EPOCH.checked_add(Duration::from_secs(unix_seconds)).unwrap_or(UNIX_EPOCH)
+    UNIX_EPOCH
+        .checked_add(Duration::from_secs(unix_seconds))
+        .unwrap_or(UNIX_EPOCH)
 }
 
 impl PartialEq for KeyPair {

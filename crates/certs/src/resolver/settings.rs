@@ -27,10 +27,18 @@ impl OcspSettings {
     /// # Errors
     ///
     /// A network is not in CIDR notation. Write a single address as `10.1.2.3/32`.
-    pub fn allowed_cidrs(mut self, cidrs: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, Error> {
-        let parse = |text: &str| text.parse().map_err(|_| Error(Cause::Cidr(text.to_owned())));
-        self.0.allowed_cidrs =
-            cidrs.into_iter().map(|cidr| parse(cidr.as_ref())).collect::<Result<_, _>>()?;
+    pub fn allowed_cidrs(
+        mut self,
+        cidrs: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<Self, Error> {
+        let parse = |text: &str| {
+            text.parse()
+                .map_err(|_| Error(Cause::Cidr(text.to_owned())))
+        };
+        self.0.allowed_cidrs = cidrs
+            .into_iter()
+            .map(|cidr| parse(cidr.as_ref()))
+            .collect::<Result<_, _>>()?;
         Ok(self)
     }
 

@@ -39,8 +39,14 @@ pub enum OcspStatus {
 impl OcspStatus {
     /// `now` is in Unix seconds.
     pub(super) fn of(reported: &ocsp::OcspStatus, running: bool, now: u64) -> Self {
-        if let Some(staple) = reported.staple.as_ref().filter(|staple| staple.is_fresh(now)) {
-            return Self::Good { expires: system_time(staple.next_update) };
+        if let Some(staple) = reported
+            .staple
+            .as_ref()
+            .filter(|staple| staple.is_fresh(now))
+        {
+            return Self::Good {
+                expires: system_time(staple.next_update),
+            };
         }
         match reported.state {
             OcspState::NoResponder => Self::NoResponder,
@@ -51,9 +57,14 @@ impl OcspStatus {
             _ if !running => Self::NotRunning,
             OcspState::Pending => Self::Pending,
             OcspState::Good | OcspState::Error => {
-                let reason = reported.last_error.as_deref().unwrap_or("the OCSP staple has expired");
+                let reason = reported
+                    .last_error
+                    .as_deref()
+                    .unwrap_or("the OCSP staple has expired");
                 // The stapler names the setting as the gateway spells it.
-                Self::Failed { reason: reason.replace("ocsp-allowed-cidrs", "OcspSettings::allowed_cidrs") }
+                Self::Failed {
+                    reason: reason.replace("ocsp-allowed-cidrs", "OcspSettings::allowed_cidrs"),
+                }
             }
         }
     }

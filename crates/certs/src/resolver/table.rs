@@ -34,11 +34,23 @@ impl Table {
 
     /// `sni` must be canonical, `now` is in Unix seconds. Validity is checked here, so that a certificate takes over
     /// on time without a background task.
-    pub fn resolve(&self, sni: Option<&str>, client: ClientKeys, now: u64) -> Option<&Arc<CertifiedKey>> {
-        let named = sni.into_iter().flat_map(|sni| map::find(&self.exact, &self.wildcard, sni));
+    pub fn resolve(
+        &self,
+        sni: Option<&str>,
+        client: ClientKeys,
+        now: u64,
+    ) -> Option<&Arc<CertifiedKey>> {
+        let named = sni
+            .into_iter()
+            .flat_map(|sni| map::find(&self.exact, &self.wildcard, sni));
         let default = named.clone().next().is_none().then_some(&self.default);
-        let mut candidates = named.chain(default).flat_map(|candidates| candidates.iter());
-        let is_valid = |pair: &&KeyPair| pair.inner().is_accepted_at(now.try_into().unwrap_or(i64::MAX));
+        let mut candidates = named
+            .chain(default)
+            .flat_map(|candidates| candidates.iter());
+        let is_valid = |pair: &&KeyPair| {
+            pair.inner()
+                .is_accepted_at(now.try_into().unwrap_or(i64::MAX))
+        };
         let pair = map::select(candidates.clone().filter(is_valid), KeyPair::inner, client)
             .or_else(|| map::select(candidates.clone(), KeyPair::inner, client))
             // The client supports none of them: rustls then sends the right alert.

@@ -6,11 +6,13 @@ mod staples;
 use std::sync::{Arc, Mutex};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, SupportedKxGroup, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, SupportedKxGroup, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
-    ClientConfig, ClientConnection, Connection, DigitallySignedStruct, ServerConfig, ServerConnection,
-    SignatureScheme, SupportedCipherSuite,
+    ClientConfig, ClientConnection, Connection, DigitallySignedStruct, ServerConfig,
+    ServerConnection, SignatureScheme, SupportedCipherSuite,
 };
 
 use crate::crypto::provider;
@@ -42,7 +44,12 @@ impl ServerCertVerifier for Recorder {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, leaf, signature, &provider().signature_verification_algorithms)
+        verify_tls12_signature(
+            message,
+            leaf,
+            signature,
+            &provider().signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -51,7 +58,12 @@ impl ServerCertVerifier for Recorder {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, leaf, signature, &provider().signature_verification_algorithms)
+        verify_tls13_signature(
+            message,
+            leaf,
+            signature,
+            &provider().signature_verification_algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -73,23 +85,45 @@ struct Served {
 
 impl Client {
     fn new() -> Self {
-        let schemes = provider().signature_verification_algorithms.supported_schemes();
-        Self { schemes, suites: provider().cipher_suites.clone(), groups: provider().kx_groups.clone() }
+        let schemes = provider()
+            .signature_verification_algorithms
+            .supported_schemes();
+        Self {
+            schemes,
+            suites: provider().cipher_suites.clone(),
+            groups: provider().kx_groups.clone(),
+        }
     }
 
     /// An IP address as `name` sends no SNI.
     fn start(&self, name: &str) -> (Connection, Arc<Recorder>) {
-        let recorder = Arc::new(Recorder { schemes: self.schemes.clone(), staple: Mutex::default() });
+        let recorder = Arc::new(Recorder {
+            schemes: self.schemes.clone(),
+            staple: Mutex::default(),
+        });
         let crypto = CryptoProvider {
             cipher_suites: self.suites.clone(),
             kx_groups: self.groups.clone(),
             ..CryptoProvider::clone(&provider())
         };
-        let versions: Vec<_> = self.suites.iter().map(SupportedCipherSuite::version).collect();
-        let config = ClientConfig::builder_with_provider(crypto.into()).with_protocol_versions(&versions);
-        let config = config.unwrap().dangerous().with_custom_certificate_verifier(recorder.clone());
+        let versions: Vec<_> = self
+            .suites
+            .iter()
+            .map(SupportedCipherSuite::version)
+            .collect();
+        let config =
+            ClientConfig::builder_with_provider(crypto.into()).with_protocol_versions(&versions);
+        let config = config
+            .unwrap()
+            .dangerous()
+            .with_custom_certificate_verifier(recorder.clone());
         let name = name.to_owned().try_into().unwrap();
-        (ClientConnection::new(config.with_no_client_auth().into(), name).unwrap().into(), recorder)
+        (
+            ClientConnection::new(config.with_no_client_auth().into(), name)
+                .unwrap()
+                .into(),
+            recorder,
+        )
     }
 
     fn handshake(&self, resolver: &Arc<Resolver>, name: &str) -> Result<Served, rustls::Error> {
@@ -99,18 +133,28 @@ impl Client {
             receive(&mut client, &sent(&mut server))?;
         }
         let staple = recorder.staple.lock().unwrap().clone();
-        Ok(Served { chain: client.peer_certificates().unwrap().to_vec(), staple })
+        Ok(Served {
+            chain: client.peer_certificates().unwrap().to_vec(),
+            staple,
+        })
     }
 
     #[track_caller]
     fn expect(&self, resolver: &Arc<Resolver>, name: &str, pair: &KeyPair) {
-        assert!(self.handshake(resolver, name).unwrap().chain == pair.chain(), "{name} lacks {pair:?}");
+        assert!(
+            self.handshake(resolver, name).unwrap().chain == pair.chain(),
+            "{name} lacks {pair:?}"
+        );
     }
 }
 
 fn server(resolver: &Arc<Resolver>) -> Connection {
-    let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    let config = config.unwrap().with_no_client_auth().with_cert_resolver(resolver.clone());
+    let config =
+        ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let config = config
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(resolver.clone());
     ServerConnection::new(config.into()).unwrap().into()
 }
 

@@ -58,29 +58,48 @@ impl RevocationFacts {
 /// The first HTTP URL, and the other names of its distribution point in DER.
 fn crl_point(leaf: &X509Certificate<'_>) -> Option<(String, Vec<Vec<u8>>)> {
     let is_points = |it: &&X509Extension<'_>| it.oid == OID_X509_EXT_CRL_DISTRIBUTION_POINTS;
-    let points = CrlDistributionPoints::from_der(leaf.extensions().iter().find(is_points)?.value).ok()?;
-    let mut complete =
-        points.0.into_iter().filter(|point| point.reasons.is_none() && point.crl_issuer.is_none());
+    let points =
+        CrlDistributionPoints::from_der(leaf.extensions().iter().find(is_points)?.value).ok()?;
+    let mut complete = points
+        .0
+        .into_iter()
+        .filter(|point| point.reasons.is_none() && point.crl_issuer.is_none());
     complete.find_map(|point| {
-        let Some(DistributionPointName::FullName(mut names)) = point.distribution_point else { return None };
-        let (index, url) = names.iter().enumerate().find_map(|(index, name)| match name {
-            GeneralName::UniformResourceIdentifier(url) if is_http(url.as_str()) => {
-                Some((index, url.to_string()))
-            }
-            _ => None,
-        })?;
+        let Some(DistributionPointName::FullName(mut names)) = point.distribution_point else {
+            return None;
+        };
+        let (index, url) = names
+            .iter()
+            .enumerate()
+            .find_map(|(index, name)| match name {
+                GeneralName::UniformResourceIdentifier(url) if is_http(url.as_str()) => {
+                    Some((index, url.to_string()))
+                }
+                _ => None,
+            })?;
         names.remove(index);
-        Some((url, names.iter().filter_map(|name| name.to_der().ok()).collect()))
+        Some((
+            url,
+            names.iter().filter_map(|name| name.to_der().ok()).collect(),
+        ))
     })
 }
 
 fn ari_id(leaf: &X509Certificate<'_>) -> Option<String> {
-    let key = leaf.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::AuthorityKeyIdentifier(authority) => authority.key_identifier.as_ref(),
-        _ => None,
-    })?;
-    let encode =
-        |bytes: &[u8]| (1..=MAX_IDENTIFIER).contains(&bytes.len()).then(|| BASE64URL_NOPAD.encode(bytes));
+    let key =
+        leaf.extensions()
+            .iter()
+            .find_map(|extension| match extension.parsed_extension() {
+                ParsedExtension::AuthorityKeyIdentifier(authority) => {
+                    authority.key_identifier.as_ref()
+                }
+                _ => None,
+            })?;
+    let encode = |bytes: &[u8]| {
+        (1..=MAX_IDENTIFIER)
+            .contains(&bytes.len())
+            .then(|| BASE64URL_NOPAD.encode(bytes))
+    };
     Some(format!("{}.{}", encode(key.0)?, encode(leaf.raw_serial())?))
 }
 
@@ -90,11 +109,22 @@ pub fn is_publicly_trusted(pair: &KeyPair) -> bool {
 }
 
 fn chains_to(pair: &KeyPair, roots: &[TrustAnchor<'_>]) -> bool {
-    let Some((leaf, others)) = pair.certified.cert.split_first() else { return false };
+    let Some((leaf, others)) = pair.certified.cert.split_first() else {
+        return false;
+    };
     let start = Duration::from_secs(u64::try_from(pair.accepted_from).unwrap_or(0));
     let (time, usage) = (UnixTime::since_unix_epoch(start), KeyUsage::server_auth());
     EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
-        leaf.verify_for_usage(ALL_VERIFICATION_ALGS, roots, others, time, usage, None, None).is_ok()
+        leaf.verify_for_usage(
+            ALL_VERIFICATION_ALGS,
+            roots,
+            others,
+            time,
+            usage,
+            None,
+            None,
+        )
+        .is_ok()
     })
 }
 
@@ -106,25 +136,44 @@ mod tests {
     #[test]
     fn reads_the_first_http_url_and_the_identifier_for_ari() {
         let ca = Authority::new("Issuing CA");
-        let urls = ["ldap://directory/crl", "http://a.example/1.crl", "http://b.example/1.crl"];
-        let pair = ca.leaf(&["a.test"]).serial(0x8765_4321).crl_urls(&urls).issue().parse();
+        let urls = [
+            "ldap://directory/crl",
+            "http://a.example/1.crl",
+            "http://b.example/1.crl",
+        ];
+        let pair = ca
+            .leaf(&["a.test"])
+            .serial(0x8765_4321)
+            .crl_urls(&urls)
+            .issue()
+            .parse();
         let facts = RevocationFacts::read(pair.leaf()).unwrap();
         assert_eq!(facts.crl_url.as_deref(), Some(urls[1]));
         assert_eq!(facts.issuer_common_name, "Issuing CA");
         // The serial number of the example in RFC 9773, which needs a leading zero.
         assert_eq!(
-            facts.ari_id.unwrap().split_once('.').map(|(key, serial)| (key.len(), serial)),
+            facts
+                .ari_id
+                .unwrap()
+                .split_once('.')
+                .map(|(key, serial)| (key.len(), serial)),
             Some((27, "AIdlQyE"))
         );
         let only_ldap = ca.leaf(&["a.test"]).crl_urls(&urls[..1]).issue().parse();
-        assert_eq!(RevocationFacts::read(only_ldap.leaf()).unwrap().crl_url, None);
+        assert_eq!(
+            RevocationFacts::read(only_ldap.leaf()).unwrap().crl_url,
+            None
+        );
     }
 
     #[test]
     fn the_name_of_a_root_does_not_make_a_chain_trusted() {
         let root = Authority::new("ISRG Root X1");
         let (pair, der) = (root.intermediate("E7").pair(&["a.test"]), root.der());
-        assert!(chains_to(&pair, &[webpki::anchor_from_trusted_cert(&der).unwrap()]));
+        assert!(chains_to(
+            &pair,
+            &[webpki::anchor_from_trusted_cert(&der).unwrap()]
+        ));
         assert!(!is_publicly_trusted(&pair));
     }
 }

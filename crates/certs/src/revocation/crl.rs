@@ -105,10 +105,19 @@ pub(crate) fn read(
     let _algorithm = fields.tlv_bytes()?;
     check_issuer(fields.tlv_bytes()?, scope)?;
     let this_update = seconds(fields.decode()?);
-    let next_update = seconds(fields.decode::<Option<Time>>()?.ok_or(CrlError::NoNextUpdate)?);
+    let next_update = seconds(
+        fields
+            .decode::<Option<Time>>()?
+            .ok_or(CrlError::NoNextUpdate)?,
+    );
     let entries = optional(&mut fields, Tag::Sequence)?.unwrap_or_default();
-    let extensions =
-        optional(&mut fields, Tag::ContextSpecific { constructed: true, number: TagNumber::N0 })?;
+    let extensions = optional(
+        &mut fields,
+        Tag::ContextSpecific {
+            constructed: true,
+            number: TagNumber::N0,
+        },
+    )?;
     check_extensions(fields.finish(extensions)?.unwrap_or_default(), scope)?;
     if this_update > now.saturating_add(CLOCK_SKEW) {
         return Err(CrlError::NotYetValid);
@@ -116,25 +125,41 @@ pub(crate) fn read(
     if next_update <= now {
         return Err(CrlError::Expired);
     }
-    Ok(Excerpt { this_update, next_update, revoked: find(entries, serials)? })
+    Ok(Excerpt {
+        this_update,
+        next_update,
+        revoked: find(entries, serials)?,
+    })
 }
 
 fn check_issuer(name: &[u8], scope: &Scope) -> Result<(), CrlError> {
     if name.len() > MAX_PART {
         return Err(CrlError::Malformed);
     }
-    let (_, issuer) = X509Certificate::from_der(&scope.issuer).map_err(|_| CrlError::WrongIssuer)?;
+    let (_, issuer) =
+        X509Certificate::from_der(&scope.issuer).map_err(|_| CrlError::WrongIssuer)?;
     let name = X509Name::from_der(name).map_err(|_| CrlError::Malformed)?.1;
     if NameId::of(&name) != NameId::of(issuer.subject()) {
         return Err(CrlError::WrongIssuer);
     }
-    let may_sign = issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign()));
-    if may_sign { Ok(()) } else { Err(CrlError::NotCrlSigner) }
+    let may_sign = issuer
+        .key_usage()
+        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign()));
+    if may_sign {
+        Ok(())
+    } else {
+        Err(CrlError::NotCrlSigner)
+    }
 }
 
 fn check_extensions(der: &[u8], scope: &Scope) -> Result<(), CrlError> {
     let mut extensions = extensions(der)?;
-    while let Some(Extension { id, is_critical, value }) = Extension::read(&mut extensions)? {
+    while let Some(Extension {
+        id,
+        is_critical,
+        value,
+    }) = Extension::read(&mut extensions)?
+    {
         if id == ISSUING_DISTRIBUTION_POINT.as_bytes() {
             if !covers(&IssuingDistributionPoint::from_der(value)?, scope) {
                 return Err(CrlError::WrongScope);
@@ -161,14 +186,23 @@ fn covers(point: &IssuingDistributionPoint, scope: &Scope) -> bool {
     is_named && !is_for_others && !point.indirect_crl && point.only_some_reasons.is_none()
 }
 
-fn find(entries: &[u8], serials: &HashSet<Box<[u8]>>) -> Result<HashMap<Box<[u8]>, Revocation>, CrlError> {
+fn find(
+    entries: &[u8],
+    serials: &HashSet<Box<[u8]>>,
+) -> Result<HashMap<Box<[u8]>, Revocation>, CrlError> {
     let (mut entries, mut revoked) = (SliceReader::new(entries)?, HashMap::new());
     while !entries.is_finished() {
         let mut entry = SliceReader::new(required(&mut entries, Tag::Sequence)?)?;
         let (serial, time) = (required(&mut entry, Tag::Integer)?, entry.tlv_bytes()?);
         let reason = reason(entry.read_slice(entry.remaining_len())?)?;
         if let Some(serial) = serials.get(serial).filter(|_| reason != REMOVE_FROM_CRL) {
-            revoked.insert(serial.clone(), Revocation { at: seconds(Time::from_der(time)?), reason });
+            revoked.insert(
+                serial.clone(),
+                Revocation {
+                    at: seconds(Time::from_der(time)?),
+                    reason,
+                },
+            );
         }
     }
     Ok(revoked)
@@ -177,7 +211,12 @@ fn find(entries: &[u8], serials: &HashSet<Box<[u8]>>) -> Result<HashMap<Box<[u8]
 /// An unknown critical extension of one entry invalidates the whole list (section 5.3).
 fn reason(der: &[u8]) -> Result<u8, CrlError> {
     let (mut extensions, mut reason) = (extensions(der)?, None);
-    while let Some(Extension { id, is_critical, value }) = Extension::read(&mut extensions)? {
+    while let Some(Extension {
+        id,
+        is_critical,
+        value,
+    }) = Extension::read(&mut extensions)?
+    {
         if id == REASON_CODE.as_bytes() {
             reason = value.last().copied();
         } else if is_critical {
@@ -210,7 +249,11 @@ impl<'a> Extension<'a> {
         let mut fields = SliceReader::new(required(extensions, Tag::Sequence)?)?;
         let id = required(&mut fields, Tag::ObjectIdentifier)?;
         let is_critical = optional(&mut fields, Tag::Boolean)?.is_some_and(|flag| flag != [0]);
-        Ok(Some(Self { id, is_critical, value: required(&mut fields, Tag::OctetString)? }))
+        Ok(Some(Self {
+            id,
+            is_critical,
+            value: required(&mut fields, Tag::OctetString)?,
+        }))
     }
 }
 
@@ -222,7 +265,9 @@ fn required<'a>(reader: &mut SliceReader<'a>, tag: Tag) -> der::Result<&'a [u8]>
 }
 
 fn optional<'a>(reader: &mut SliceReader<'a>, tag: Tag) -> der::Result<Option<&'a [u8]>> {
-    (reader.peek_byte() == Some(tag.octet())).then(|| required(reader, tag)).transpose()
+    (reader.peek_byte() == Some(tag.octet()))
+        .then(|| required(reader, tag))
+        .transpose()
 }
 
 fn seconds(time: Time) -> i64 {

@@ -24,24 +24,40 @@ impl<'a> UnsignedList<'a> {
         let ecdsa_with_sha256 = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2");
         let fields = TbsCertList {
             version: Version::V2,
-            signature: AlgorithmIdentifierOwned { oid: ecdsa_with_sha256, parameters: None },
-            issuer: Certificate::from_der(&issuer.der()).unwrap().tbs_certificate.subject,
+            signature: AlgorithmIdentifierOwned {
+                oid: ecdsa_with_sha256,
+                parameters: None,
+            },
+            issuer: Certificate::from_der(&issuer.der())
+                .unwrap()
+                .tbs_certificate
+                .subject,
             this_update: time(this_update),
             next_update: Some(time(next_update)),
             revoked_certificates: None,
             crl_extensions: None,
         };
-        Self { signer: issuer, fields }
+        Self {
+            signer: issuer,
+            fields,
+        }
     }
 
     /// `reason` is a `CRLReason`.
     #[must_use]
     pub fn revoke(mut self, serial: u64, reason: u8) -> Self {
-        self.fields.revoked_certificates.get_or_insert_default().push(RevokedCert {
-            serial_number: serial.into(),
-            revocation_date: self.fields.this_update,
-            crl_entry_extensions: Some(vec![extension("2.5.29.21", false, vec![0x0a, 1, reason])]),
-        });
+        self.fields
+            .revoked_certificates
+            .get_or_insert_default()
+            .push(RevokedCert {
+                serial_number: serial.into(),
+                revocation_date: self.fields.this_update,
+                crl_entry_extensions: Some(vec![extension(
+                    "2.5.29.21",
+                    false,
+                    vec![0x0a, 1, reason],
+                )]),
+            });
         self
     }
 
@@ -63,13 +79,20 @@ impl<'a> UnsignedList<'a> {
 
     #[must_use]
     pub fn extension(mut self, oid: &str, critical: bool, value: Vec<u8>) -> Self {
-        self.fields.crl_extensions.get_or_insert_default().push(extension(oid, critical, value));
+        self.fields
+            .crl_extensions
+            .get_or_insert_default()
+            .push(extension(oid, critical, value));
         self
     }
 
     /// Returns DER.
     pub fn sign(self) -> Vec<u8> {
-        let signature = self.signer.key().sign(&self.fields.to_der().unwrap()).unwrap();
+        let signature = self
+            .signer
+            .key()
+            .sign(&self.fields.to_der().unwrap())
+            .unwrap();
         let list = CertificateList {
             signature_algorithm: self.fields.signature.clone(),
             signature: BitString::from_bytes(&signature).unwrap(),
@@ -80,9 +103,15 @@ impl<'a> UnsignedList<'a> {
 }
 
 fn extension(oid: &str, critical: bool, value: Vec<u8>) -> Extension {
-    Extension { extn_id: oid.parse().unwrap(), critical, extn_value: OctetString::new(value).unwrap() }
+    Extension {
+        extn_id: oid.parse().unwrap(),
+        critical,
+        extn_value: OctetString::new(value).unwrap(),
+    }
 }
 
 fn time(seconds: i64) -> Time {
-    UtcTime::from_unix_duration(std::time::Duration::from_secs(seconds.cast_unsigned())).unwrap().into()
+    UtcTime::from_unix_duration(std::time::Duration::from_secs(seconds.cast_unsigned()))
+        .unwrap()
+        .into()
 }

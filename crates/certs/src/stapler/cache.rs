@@ -56,11 +56,13 @@ impl Cache {
         issuer: &CertificateDer<'_>,
         now: u64,
     ) -> Stored {
-        let withdrawal = read_bounded(&self.path(fingerprint, WITHDRAWN)).ok().and_then(|der| {
-            // Verified at its own time, because it also counts after `nextUpdate`.
-            let (this_update, _) = unverified_window(&der)?;
-            Withdrawal::of(&verify(&der, leaf, issuer, this_update).err()?)
-        });
+        let withdrawal = read_bounded(&self.path(fingerprint, WITHDRAWN))
+            .ok()
+            .and_then(|der| {
+                // Verified at its own time, because it also counts after `nextUpdate`.
+                let (this_update, _) = unverified_window(&der)?;
+                Withdrawal::of(&verify(&der, leaf, issuer, this_update).err()?)
+            });
         let staple = self.load(fingerprint, leaf, issuer, now);
         let staple = staple.filter(|staple| !withdrawal.is_some_and(|it| it.outdates(staple)));
         Stored { staple, withdrawal }
@@ -108,10 +110,13 @@ impl Cache {
         static COUNTER: AtomicU64 = AtomicU64::new(0);
         fs::create_dir_all(&self.dir)?;
         let count = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let temporary =
-            self.dir.join(format!("{}.{}-{count}.tmp", HEXLOWER.encode(fingerprint), std::process::id()));
-        let staged =
-            state_files::stage_at(&temporary, 0o666, response).inspect_err(|_| remove(&temporary))?;
+        let temporary = self.dir.join(format!(
+            "{}.{}-{count}.tmp",
+            HEXLOWER.encode(fingerprint),
+            std::process::id()
+        ));
+        let staged = state_files::stage_at(&temporary, 0o666, response)
+            .inspect_err(|_| remove(&temporary))?;
         staged.persist(self.path(fingerprint, extension))?;
         state_files::sync_folder(&self.dir)
     }
@@ -119,14 +124,21 @@ impl Cache {
     /// Deletes expired responses and temporary files of crashed processes. `now` is in seconds since the Unix epoch.
     /// Other files are kept.
     pub fn sweep(&self, now: u64) {
-        let Ok(files) = fs::read_dir(&self.dir) else { return };
+        let Ok(files) = fs::read_dir(&self.dir) else {
+            return;
+        };
         for path in files.flatten().map(|file| file.path()) {
-            let window = || read_bounded(&path).ok().and_then(|der| unverified_window(&der));
+            let window = || {
+                read_bounded(&path)
+                    .ok()
+                    .and_then(|der| unverified_window(&der))
+            };
             let stale = match path.extension().and_then(|extension| extension.to_str()) {
                 _ if !is_ours(&path) => false,
                 Some(STAPLE) => window().is_some_and(|(_, next_update)| next_update <= now),
-                Some(WITHDRAWN) => window()
-                    .is_some_and(|(this_update, _)| this_update.saturating_add(WITHDRAWAL_KEPT) <= now),
+                Some(WITHDRAWN) => window().is_some_and(|(this_update, _)| {
+                    this_update.saturating_add(WITHDRAWAL_KEPT) <= now
+                }),
                 Some("tmp") => is_orphan(&path),
                 _ => false,
             };
@@ -137,14 +149,21 @@ impl Cache {
     }
 
     fn path(&self, fingerprint: &[u8; 32], extension: &str) -> PathBuf {
-        self.dir.join(format!("{}.{extension}", HEXLOWER.encode(fingerprint)))
+        self.dir
+            .join(format!("{}.{extension}", HEXLOWER.encode(fingerprint)))
     }
 }
 
 fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_RESPONSE as u64 + 1).read_to_end(&mut bytes)?;
-    if bytes.len() > MAX_RESPONSE { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
+    File::open(path)?
+        .take(MAX_RESPONSE as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() > MAX_RESPONSE {
+        Err(io::ErrorKind::FileTooLarge.into())
+    } else {
+        Ok(bytes)
+    }
 }
 
 fn remove(path: &Path) {
@@ -157,13 +176,19 @@ fn remove(path: &Path) {
 
 /// Whether the file name starts with a fingerprint and a dot.
 fn is_ours(path: &Path) -> bool {
-    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    name.split_once('.')
-        .is_some_and(|(stem, _)| stem.len() == 64 && stem.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    let name = path
+        .file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or_default();
+    name.split_once('.').is_some_and(|(stem, _)| {
+        stem.len() == 64 && stem.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
 }
 
 fn is_orphan(path: &Path) -> bool {
-    let age = fs::metadata(path).and_then(|metadata| metadata.modified()).map(|time| time.elapsed());
+    let age = fs::metadata(path)
+        .and_then(|metadata| metadata.modified())
+        .map(|time| time.elapsed());
     matches!(age, Ok(Ok(age)) if age > ORPHAN_AGE)
 }
 

@@ -83,7 +83,10 @@ impl OcspEntry {
     pub fn recall(&mut self, withdrawal: Withdrawal) {
         let is_newer = |known: Withdrawal| known.this_update < withdrawal.this_update;
         if !self.withdrawal.is_none_or(is_newer)
-            || self.staple.as_ref().is_some_and(|staple| !withdrawal.outdates(staple))
+            || self
+                .staple
+                .as_ref()
+                .is_some_and(|staple| !withdrawal.outdates(staple))
         {
             return;
         }
@@ -109,7 +112,9 @@ impl OcspEntry {
             (_, order) => {
                 let withdrawal = self.withdrawal;
                 *self = Self { order, ..fresh };
-                withdrawal.into_iter().for_each(|withdrawal| self.recall(withdrawal));
+                withdrawal
+                    .into_iter()
+                    .for_each(|withdrawal| self.recall(withdrawal));
                 true
             }
         }
@@ -130,9 +135,17 @@ impl OcspEntry {
             return;
         }
         let planned = responder(url, settings).and_then(|(target, trusted)| {
-            let request = Request::new(&self.wanted.leaf, issuer).map_err(|error| error.to_string())?;
+            let request =
+                Request::new(&self.wanted.leaf, issuer).map_err(|error| error.to_string())?;
             let (issuer, settings) = (issuer.clone(), settings.clone());
-            Ok(Order { target, trusted, request, post: false, issuer, settings })
+            Ok(Order {
+                target,
+                trusted,
+                request,
+                post: false,
+                issuer,
+                settings,
+            })
         });
         match planned {
             Ok(order) => self.order = Some(order),
@@ -146,7 +159,10 @@ impl OcspEntry {
     /// Alternates between GET and POST after failures, because some responders support only one of them.
     pub fn next_order(&self) -> Option<Order> {
         let order = self.order.as_ref()?;
-        Some(Order { post: self.failures % 2 == 1, ..order.clone() })
+        Some(Order {
+            post: self.failures % 2 == 1,
+            ..order.clone()
+        })
     }
 
     /// Verifies a response. `now` is in seconds since the Unix epoch.
@@ -154,7 +170,10 @@ impl OcspEntry {
         let issuer = self.wanted.issuer.as_ref().ok_or(Failure::Internal)?;
         let staple = verify(body, &self.wanted.leaf, issuer, now)?;
         // Caches and attackers can replay responses from before the withdrawal.
-        if self.withdrawal.is_some_and(|withdrawal| withdrawal.outdates(&staple)) {
+        if self
+            .withdrawal
+            .is_some_and(|withdrawal| withdrawal.outdates(&staple))
+        {
             Err(Failure::Outdated)
         } else {
             Ok(staple)
@@ -169,7 +188,12 @@ impl OcspEntry {
 
     /// Processes the result of an attempt. `now` is the time since the Unix epoch. Returns the delay until the next
     /// attempt.
-    pub fn answered(&mut self, result: Result<Staple, Failure>, now: Duration, chance: f64) -> Duration {
+    pub fn answered(
+        &mut self,
+        result: Result<Staple, Failure>,
+        now: Duration,
+        chance: f64,
+    ) -> Duration {
         let delay = match result {
             Ok(staple) => self.renewed(staple, now, chance),
             Err(failure) => self.failed(&failure, now, chance),
@@ -180,7 +204,10 @@ impl OcspEntry {
 
     fn renewed(&mut self, staple: Staple, now: Duration, chance: f64) -> Duration {
         // Caches of responders can return older responses: the newer staple stays.
-        let held = self.staple.take().filter(|held| held.is_fresh(now.as_secs()));
+        let held = self
+            .staple
+            .take()
+            .filter(|held| held.is_fresh(now.as_secs()));
         let staple = match held {
             Some(held) if held.this_update > staple.this_update => held,
             _ => Arc::new(staple),
@@ -204,7 +231,9 @@ impl OcspEntry {
         };
         match withdrawal {
             Some(withdrawal) => {
-                let newest = self.withdrawal.filter(|known| known.this_update > withdrawal.this_update);
+                let newest = self
+                    .withdrawal
+                    .filter(|known| known.this_update > withdrawal.this_update);
                 self.withdrawal = newest.or(Some(withdrawal));
                 self.staple = None;
                 self.state = withdrawal.state();
@@ -214,7 +243,10 @@ impl OcspEntry {
                 }
             }
             // A failed request does not change the status.
-            _ if matches!(self.state, OcspState::Good | OcspState::Revoked | OcspState::Unknown) => {}
+            _ if matches!(
+                self.state,
+                OcspState::Good | OcspState::Revoked | OcspState::Unknown
+            ) => {}
             _ => self.state = OcspState::Error,
         }
         retry_delay(self.failures, chance)
@@ -222,12 +254,17 @@ impl OcspEntry {
 
     /// Drops the staple if it is expired at `now` (seconds since the Unix epoch). Returns whether it was.
     pub fn expire(&mut self, now: u64) -> bool {
-        if self.staple.as_ref().is_none_or(|staple| staple.is_fresh(now)) {
+        if self
+            .staple
+            .as_ref()
+            .is_none_or(|staple| staple.is_fresh(now))
+        {
             return false;
         }
         self.staple = None;
         self.state = OcspState::Error;
-        self.last_error.get_or_insert_with(|| "the OCSP staple has expired".into());
+        self.last_error
+            .get_or_insert_with(|| "the OCSP staple has expired".into());
         true
     }
 
@@ -255,12 +292,16 @@ fn responder(url: &str, settings: &OcspSettings) -> Result<(HttpUrl, bool), Stri
     if let Some(target) = settings.overrides.get(url) {
         return Ok((target.clone(), true));
     }
-    let target = HttpUrl::parse(url).map_err(|error| format!("the responder URL is not allowed: {error}"))?;
+    let target = HttpUrl::parse(url)
+        .map_err(|error| format!("the responder URL is not allowed: {error}"))?;
     // An address in the URL can be checked now, also if a proxy would connect to it.
     if let ResponderHost::Address(address) = target.host
         && !is_permitted(address, &settings.allowed_cidrs)
     {
-        return Err(format!("the responder URL is not allowed: {}", ConnectError::AddressRefused));
+        return Err(format!(
+            "the responder URL is not allowed: {}",
+            ConnectError::AddressRefused
+        ));
     }
     Ok((target, false))
 }

@@ -56,7 +56,10 @@ impl HttpFetch {
     }
 
     pub fn with_resolver(resolve: Resolve) -> Self {
-        Self { connector: Connector::with_resolver(resolve), ..Self::new() }
+        Self {
+            connector: Connector::with_resolver(resolve),
+            ..Self::new()
+        }
     }
 
     /// Replaces the verification of HTTPS responders. The function gets the issuer of the order.
@@ -74,27 +77,53 @@ impl Default for HttpFetch {
 
 impl Fetch for HttpFetch {
     fn fetch(&self, order: Order) -> BoxFuture<'static, Result<Bytes, FetchError>> {
-        let call = Call { connector: self.connector.clone(), ..call(&order) };
+        let call = Call {
+            connector: self.connector.clone(),
+            ..call(&order)
+        };
         let verifier = self.verifier.clone();
         Box::pin(async move {
-            let (reach, deadline) =
-                (order.settings.reach(order.trusted), Deadline::Total(order.settings.timeout));
-            fetch::Fetch { reach, roots: &*verifier(order.issuer.clone()), deadline, max_body: MAX_RESPONSE }
-                .body(call)
-                .await
+            let (reach, deadline) = (
+                order.settings.reach(order.trusted),
+                Deadline::Total(order.settings.timeout),
+            );
+            fetch::Fetch {
+                reach,
+                roots: &*verifier(order.issuer.clone()),
+                deadline,
+                max_body: MAX_RESPONSE,
+            }
+            .body(call)
+            .await
         })
     }
 }
 
 /// GET with the request in the path, or POST with the request in the body.
-fn call(Order { target, request, post, .. }: &Order) -> Call {
+fn call(
+    Order {
+        target,
+        request,
+        post,
+        ..
+    }: &Order,
+) -> Call {
     let call = match request.get_url(&target.to_string()).filter(|_| !post) {
         Some(url) => {
             let path = url.strip_prefix(&target.origin()).unwrap_or(&url).into();
-            Call::new(Method::GET, HttpUrl { path, ..target.clone() })
+            Call::new(
+                Method::GET,
+                HttpUrl {
+                    path,
+                    ..target.clone()
+                },
+            )
         }
-        None => Call { body: request.der().to_vec().into(), ..Call::new(Method::POST, target.clone()) }
-            .header(CONTENT_TYPE, "application/ocsp-request"),
+        None => Call {
+            body: request.der().to_vec().into(),
+            ..Call::new(Method::POST, target.clone())
+        }
+        .header(CONTENT_TYPE, "application/ocsp-request"),
     };
     call.header(ACCEPT, "application/ocsp-response")
 }

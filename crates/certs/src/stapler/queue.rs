@@ -39,7 +39,13 @@ struct Waiting {
 
 impl Queue {
     /// `urgent` requests precede others of the namespace to the same responder.
-    pub fn push(&mut self, namespace: &Arc<str>, responder: &Arc<str>, ticket: Ticket, urgent: bool) {
+    pub fn push(
+        &mut self,
+        namespace: &Arc<str>,
+        responder: &Arc<str>,
+        ticket: Ticket,
+        urgent: bool,
+    ) {
         self.added += 1;
         let waiting = self.namespaces.entry(namespace.clone()).or_insert_with(|| {
             self.turns.push_back(namespace.clone());
@@ -68,10 +74,13 @@ impl Queue {
                 tickets.retain(&is_current);
                 !tickets.is_empty()
             });
-            waiting.turns.retain(|responder| waiting.tickets.contains_key(responder));
+            waiting
+                .turns
+                .retain(|responder| waiting.tickets.contains_key(responder));
             !waiting.tickets.is_empty()
         });
-        self.turns.retain(|namespace| self.namespaces.contains_key(namespace));
+        self.turns
+            .retain(|namespace| self.namespaces.contains_key(namespace));
     }
 
     /// The next request, if there is a free slot.
@@ -87,8 +96,14 @@ impl Queue {
             }
             if let Some(place) = place {
                 self.busy += 1;
-                *self.busy_namespaces.entry(place.namespace.clone()).or_default() += 1;
-                *self.busy_responders.entry(place.responder.clone()).or_default() += 1;
+                *self
+                    .busy_namespaces
+                    .entry(place.namespace.clone())
+                    .or_default() += 1;
+                *self
+                    .busy_responders
+                    .entry(place.responder.clone())
+                    .or_default() += 1;
                 return Some(place);
             }
         }
@@ -124,7 +139,11 @@ impl Queue {
             if waiting.tickets.is_empty() {
                 self.namespaces.remove(namespace);
             }
-            return Some(QueueSlot { ticket, namespace: namespace.clone(), responder });
+            return Some(QueueSlot {
+                ticket,
+                namespace: namespace.clone(),
+                responder,
+            });
         }
         None
     }
@@ -150,11 +169,19 @@ mod tests {
 
     impl Bench {
         fn new() -> Self {
-            Self { queue: Queue::default(), settings: OcspSettings::default() }
+            Self {
+                queue: Queue::default(),
+                settings: OcspSettings::default(),
+            }
         }
 
         fn push(&mut self, namespace: &str, responder: &str, number: u64) {
-            self.queue.push(&namespace.into(), &responder.into(), ([0; 32], number), false);
+            self.queue.push(
+                &namespace.into(),
+                &responder.into(),
+                ([0; 32], number),
+                false,
+            );
         }
 
         fn take_all(&mut self) -> Vec<QueueSlot> {
@@ -187,7 +214,11 @@ mod tests {
         }
         assert_eq!(bench.take_all().len(), 4);
         for number in 0..100 {
-            bench.push(&format!("tenant{number}"), &format!("s{number}"), 1000 + number);
+            bench.push(
+                &format!("tenant{number}"),
+                &format!("s{number}"),
+                1000 + number,
+            );
         }
         assert_eq!(numbers(&bench.take_all()), [1000, 1001, 1002, 1003]);
     }
@@ -214,7 +245,9 @@ mod tests {
     fn urgent_requests_are_sent_first() {
         let mut bench = Bench::new();
         bench.push("a", "r", 1);
-        bench.queue.push(&"a".into(), &"r".into(), ([0; 32], 2), true);
+        bench
+            .queue
+            .push(&"a".into(), &"r".into(), ([0; 32], 2), true);
         assert_eq!(numbers(&bench.take_all()), [2, 1]);
     }
 

@@ -41,7 +41,10 @@ impl OcspSettings {
         if trusted {
             Reach::Operator { proxy }
         } else {
-            Reach::Tenant { allowed: &self.allowed_cidrs, proxy }
+            Reach::Tenant {
+                allowed: &self.allowed_cidrs,
+                proxy,
+            }
         }
     }
 }

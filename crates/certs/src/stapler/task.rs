@@ -138,7 +138,11 @@ impl OcspTask {
             wanted.leaf = CertificateDer::from(Vec::new());
             wanted.issuer = None;
         }
-        if self.entries.get(&fingerprint).is_some_and(|slot| slot.entry.wanted == wanted) {
+        if self
+            .entries
+            .get(&fingerprint)
+            .is_some_and(|slot| slot.entry.wanted == wanted)
+        {
             return self.queue_event(fingerprint);
         }
         self.remove(&fingerprint);
@@ -150,7 +154,13 @@ impl OcspTask {
             // Others are reported after the on-disk cache was read.
             self.queue_event(fingerprint);
         }
-        let slot = Slot { entry, ticket: 0, timer: None, ends: None, attempt: None };
+        let slot = Slot {
+            entry,
+            ticket: 0,
+            timer: None,
+            ends: None,
+            attempt: None,
+        };
         self.entries.insert(fingerprint, slot);
         self.begin(&[fingerprint]);
     }
@@ -181,7 +191,9 @@ impl OcspTask {
 
     /// Removes an entry from all indexes.
     fn reset(&mut self, fingerprint: &Fingerprint) {
-        let Some(slot) = self.entries.get_mut(fingerprint) else { return };
+        let Some(slot) = self.entries.get_mut(fingerprint) else {
+            return;
+        };
         if let Some(attempt) = slot.attempt.take() {
             attempt.abort();
         }
@@ -197,14 +209,24 @@ impl OcspTask {
     fn begin(&mut self, fingerprints: &[Fingerprint]) {
         let mut to_load = Vec::new();
         for fingerprint in fingerprints {
-            let Some(slot) = self.entries.get_mut(fingerprint) else { continue };
+            let Some(slot) = self.entries.get_mut(fingerprint) else {
+                continue;
+            };
             self.tickets += 1;
             slot.ticket = self.tickets;
-            let (Some(order), leaf) = (&slot.entry.order, &slot.entry.wanted.leaf) else { continue };
-            to_load.push(((*fingerprint, slot.ticket), leaf.clone(), order.issuer.clone()));
+            let (Some(order), leaf) = (&slot.entry.order, &slot.entry.wanted.leaf) else {
+                continue;
+            };
+            to_load.push((
+                (*fingerprint, slot.ticket),
+                leaf.clone(),
+                order.issuer.clone(),
+            ));
         }
         let Some(cache) = &self.cache else {
-            to_load.into_iter().for_each(|(ticket, ..)| self.loaded(ticket, Stored::default()));
+            to_load
+                .into_iter()
+                .for_each(|(ticket, ..)| self.loaded(ticket, Stored::default()));
             return;
         };
         let now = (self.environment.now)().as_secs();
@@ -221,15 +243,22 @@ impl OcspTask {
 
     fn loaded(&mut self, ticket: Ticket, stored: Stored) {
         let now = (self.environment.now)();
-        let Some(slot) = current(&mut self.entries, ticket) else { return };
-        stored.withdrawal.into_iter().for_each(|withdrawal| slot.entry.recall(withdrawal));
+        let Some(slot) = current(&mut self.entries, ticket) else {
+            return;
+        };
+        stored
+            .withdrawal
+            .into_iter()
+            .for_each(|withdrawal| slot.entry.recall(withdrawal));
         let withdrawal = slot.entry.withdrawal();
         let is_good = |staple: &Staple| {
             staple.is_fresh(now.as_secs())
                 && !withdrawal.is_some_and(|withdrawal| withdrawal.outdates(staple))
         };
         let delay = match stored.staple.filter(is_good) {
-            Some(staple) => slot.entry.restored(staple, now, (self.environment.chance)()),
+            Some(staple) => slot
+                .entry
+                .restored(staple, now, (self.environment.chance)()),
             None => Duration::ZERO,
         };
         let withdrawal = slot.entry.withdrawal();
@@ -243,14 +272,26 @@ impl OcspTask {
             && due <= now
         {
             self.timers.pop_first();
-            let Some(slot) = self.entries.get_mut(&fingerprint) else { continue };
+            let Some(slot) = self.entries.get_mut(&fingerprint) else {
+                continue;
+            };
             slot.timer = None;
-            let Some(order) = &slot.entry.order else { continue };
+            let Some(order) = &slot.entry.order else {
+                continue;
+            };
             let responder = order.target.origin().into();
             let wanted = &slot.entry.wanted;
-            self.queue.push(&wanted.namespace, &responder, (fingerprint, slot.ticket), wanted.must_staple);
-            let is_current =
-                |(leaf, ticket): &Ticket| self.entries.get(leaf).is_some_and(|it| it.ticket == *ticket);
+            self.queue.push(
+                &wanted.namespace,
+                &responder,
+                (fingerprint, slot.ticket),
+                wanted.must_staple,
+            );
+            let is_current = |(leaf, ticket): &Ticket| {
+                self.entries
+                    .get(leaf)
+                    .is_some_and(|it| it.ticket == *ticket)
+            };
             self.queue.prune(self.entries.len(), is_current);
         }
     }
@@ -265,8 +306,16 @@ impl OcspTask {
                 continue;
             };
             let answer = self.environment.fetch.fetch(order);
-            let handle = self.jobs.spawn(async move { Job::Answered(answer.await.map_err(Failure::from)) });
-            self.running.insert(handle.id(), Attempt { place, started: Instant::now() });
+            let handle = self
+                .jobs
+                .spawn(async move { Job::Answered(answer.await.map_err(Failure::from)) });
+            self.running.insert(
+                handle.id(),
+                Attempt {
+                    place,
+                    started: Instant::now(),
+                },
+            );
             slot.attempt = Some(handle);
         }
     }
@@ -278,9 +327,9 @@ impl OcspTask {
             Err(error) => (error.id(), Job::Answered(Err(Failure::Internal))),
         };
         match job {
-            Job::Loaded(loaded) => {
-                loaded.into_iter().for_each(|(ticket, staple)| self.loaded(ticket, staple))
-            }
+            Job::Loaded(loaded) => loaded
+                .into_iter()
+                .for_each(|(ticket, staple)| self.loaded(ticket, staple)),
             Job::Answered(result) => {
                 if let Some(attempt) = self.running.remove(&id) {
                     self.queue.release(&attempt.place);
@@ -294,17 +343,23 @@ impl OcspTask {
     fn answered(&mut self, attempt: &Attempt, result: Result<Bytes, Failure>) {
         let now = (self.environment.now)();
         let ticket = attempt.place.ticket;
-        let Some(slot) = current(&mut self.entries, ticket) else { return };
+        let Some(slot) = current(&mut self.entries, ticket) else {
+            return;
+        };
         slot.attempt = None;
         let body = result.as_ref().ok().cloned();
         let result = result.and_then(|body| slot.entry.verify(&body, now.as_secs()));
-        let label = result.as_ref().map_or_else(|failure| failure.label(), |_| "good");
+        let label = result
+            .as_ref()
+            .map_or_else(|failure| failure.label(), |_| "good");
         (self.environment.observe)(label, attempt.started.elapsed());
         if let Err(failure) = &result {
             tracing::debug!(namespace = %slot.entry.wanted.namespace, %failure, "no OCSP staple");
         }
         let (renewed, withdrawn) = (result.is_ok(), matches!(label, "revoked" | "unknown"));
-        let delay = slot.entry.answered(result, now, (self.environment.chance)());
+        let delay = slot
+            .entry
+            .answered(result, now, (self.environment.chance)());
         let (staple, withdrawal) = (slot.entry.staple.clone(), slot.entry.withdrawal());
         self.remember(ticket.0, withdrawal);
         if let Some(response) = body.filter(|_| withdrawn) {
@@ -322,13 +377,16 @@ impl OcspTask {
             None => drop(self.withdrawals.remove(&fingerprint)),
         }
         if self.withdrawals.len() > MAX_WITHDRAWALS {
-            self.withdrawals.retain(|fingerprint, _| self.entries.contains_key(fingerprint));
+            self.withdrawals
+                .retain(|fingerprint, _| self.entries.contains_key(fingerprint));
         }
     }
 
     /// Writes to the on-disk cache. A full disk has no other effect.
     fn store(&mut self, write: impl FnOnce(&Cache) -> io::Result<()> + Send + 'static) {
-        let Some(cache) = self.cache.clone() else { return };
+        let Some(cache) = self.cache.clone() else {
+            return;
+        };
         self.jobs.spawn_blocking(move || {
             if let Err(error) = write(&cache) {
                 tracing::warn!(%error, "cannot save an OCSP response");
@@ -339,7 +397,9 @@ impl OcspTask {
 
     /// Schedules the next request and the expiry of the staple, and reports the status.
     fn schedule(&mut self, fingerprint: Fingerprint, delay: Duration) {
-        let Some(slot) = self.entries.get_mut(&fingerprint) else { return };
+        let Some(slot) = self.entries.get_mut(&fingerprint) else {
+            return;
+        };
         let due = Instant::now() + delay;
         if let Some(old) = slot.timer.replace(due) {
             self.timers.remove(&(old, fingerprint));
@@ -360,7 +420,9 @@ impl OcspTask {
             && ends <= now
         {
             self.ends.pop_first();
-            let Some(slot) = self.entries.get_mut(&fingerprint) else { continue };
+            let Some(slot) = self.entries.get_mut(&fingerprint) else {
+                continue;
+            };
             slot.ends = None;
             slot.entry.expire(now);
             // The system clock was changed, so the scheduled request would be too late.
@@ -376,9 +438,15 @@ impl OcspTask {
         let recheck = Instant::now() + RECHECK;
         let timer = self.timers.first().map(|&(due, _)| due);
         let ends = self.ends.first().map(|&(ends, _)| {
-            Instant::now() + Duration::from_secs(ends).saturating_sub((self.environment.now)()).min(RECHECK)
+            Instant::now()
+                + Duration::from_secs(ends)
+                    .saturating_sub((self.environment.now)())
+                    .min(RECHECK)
         });
-        [timer, ends].into_iter().flatten().fold(recheck, Instant::min)
+        [timer, ends]
+            .into_iter()
+            .flatten()
+            .fold(recheck, Instant::min)
     }
 
     fn queue_event(&mut self, fingerprint: Fingerprint) {
@@ -409,6 +477,11 @@ impl OcspTask {
 }
 
 /// `None` if the entry was replaced or removed.
-fn current(entries: &mut HashMap<Fingerprint, Slot>, (fingerprint, ticket): Ticket) -> Option<&mut Slot> {
-    entries.get_mut(&fingerprint).filter(|slot| slot.ticket == ticket)
+fn current(
+    entries: &mut HashMap<Fingerprint, Slot>,
+    (fingerprint, ticket): Ticket,
+) -> Option<&mut Slot> {
+    entries
+        .get_mut(&fingerprint)
+        .filter(|slot| slot.ticket == ticket)
 }

@@ -27,12 +27,20 @@ async fn staples_are_renewed_after_half_of_their_validity() {
     let wanted = pki.wanted(URL);
     let mut harness = Harness::start(defaults(), None, pki.responder());
     harness.send_update(Update::Add(wanted.clone()));
-    assert_eq!(harness.state(&wanted, OcspState::Pending).await.staple, None);
+    assert_eq!(
+        harness.state(&wanted, OcspState::Pending).await.staple,
+        None
+    );
     let first = harness.state(&wanted, OcspState::Good).await;
-    assert_eq!((first.this_update, first.next_update), (Some(NOW), Some(NOW + 3600)));
+    assert_eq!(
+        (first.this_update, first.next_update),
+        (Some(NOW), Some(NOW + 3600))
+    );
     assert_eq!(first.next_fetch, Some(NOW + 1800));
     assert_eq!(harness.elapsed(), 0);
-    let second = harness.event(&wanted, |event| event.this_update != Some(NOW)).await;
+    let second = harness
+        .event(&wanted, |event| event.this_update != Some(NOW))
+        .await;
     assert_eq!(second.this_update, Some(NOW + 1800));
     assert_eq!(second.staple.unwrap().next_update, NOW + 5400);
     assert_eq!(harness.fake.times(), [0, 1800]);
@@ -48,8 +56,16 @@ async fn failures_back_off_and_alternate_between_get_and_post() {
     let script = statuses.into_iter().chain([Ok(good)]).collect();
     let mut harness = Harness::start(defaults(), None, scripted(script));
     harness.send_update(Update::Add(wanted.clone()));
-    for name in ["malformedRequest", "internalError", "tryLater", "sigRequired", "unauthorized"] {
-        let event = harness.event(&wanted, |event| event.last_error.is_some()).await;
+    for name in [
+        "malformedRequest",
+        "internalError",
+        "tryLater",
+        "sigRequired",
+        "unauthorized",
+    ] {
+        let event = harness
+            .event(&wanted, |event| event.last_error.is_some())
+            .await;
         assert_eq!((event.state, event.staple), (OcspState::Error, None));
         assert!(event.last_error.unwrap().contains(name));
     }
@@ -57,7 +73,12 @@ async fn failures_back_off_and_alternate_between_get_and_post() {
     assert_eq!(event.last_error, None);
     // The delays are three quarters of 1, 2, 4, 8 and 16 seconds, because the random value is always 0.5.
     assert_eq!(harness.fake.times(), [0, 0, 2, 5, 11, 23]);
-    let posts: Vec<bool> = harness.fake.recorded().iter().map(|recorded| recorded.post).collect();
+    let posts: Vec<bool> = harness
+        .fake
+        .recorded()
+        .iter()
+        .map(|recorded| recorded.post)
+        .collect();
     assert_eq!(posts, [false, true, false, true, false, true]);
 }
 
@@ -87,13 +108,18 @@ async fn a_staple_is_used_until_its_next_update() {
 async fn no_requests_are_sent_without_a_responder_or_issuer() {
     let pki = Pki::new();
     let mut harness = Harness::start(defaults(), None, pki.responder());
-    let plain: Vec<StapleRequest> = (0..20).map(|_| pki.wanted_leaf(&pki.ca.leaf().issue())).collect();
+    let plain: Vec<StapleRequest> = (0..20)
+        .map(|_| pki.wanted_leaf(&pki.ca.leaf().issue()))
+        .collect();
     harness.add_all(&plain);
     for wanted in &plain {
         let event = harness.state(wanted, OcspState::NoResponder).await;
         assert_eq!((event.next_fetch, event.last_error), (None, None));
     }
-    let orphan = StapleRequest { issuer: None, ..pki.wanted(URL) };
+    let orphan = StapleRequest {
+        issuer: None,
+        ..pki.wanted(URL)
+    };
     harness.send_update(Update::Add(orphan.clone()));
     harness.state(&orphan, OcspState::IssuerUnknown).await;
     tokio::time::sleep(Duration::from_secs(86_400)).await;
@@ -104,19 +130,31 @@ async fn no_requests_are_sent_without_a_responder_or_issuer() {
 async fn only_verified_responses_withdraw_a_staple() {
     let pki = Pki::new();
     for state in [OcspState::Revoked, OcspState::Unknown] {
-        let answer =
-            if state == OcspState::Revoked { UnsignedResponse::revoked } else { UnsignedResponse::unknown };
+        let answer = if state == OcspState::Revoked {
+            UnsignedResponse::revoked
+        } else {
+            UnsignedResponse::unknown
+        };
         let wanted = pki.wanted(URL);
         let sign = |answer: UnsignedResponse| answer.sign(&pki.ca.signer());
         let good = sign(UnsignedResponse::good(&wanted.leaf, &pki.ca.der, NOW));
         let bad = sign(answer(&wanted.leaf, &pki.ca.der, NOW + 1800));
-        let forged = answer(&wanted.leaf, &pki.ca.der, NOW + 1800).sign_with(&pki.ca.signer(), |_| vec![]);
+        let forged =
+            answer(&wanted.leaf, &pki.ca.der, NOW + 1800).sign_with(&pki.ca.signer(), |_| vec![]);
         // An older response, as from an HTTP cache, and one from the same second.
         let [older, same, lifted] = [NOW, NOW + 1800, NOW + 1801].map(|time| {
             let good = UnsignedResponse::good(&wanted.leaf, &pki.ca.der, time);
             sign(good.window(time, Some(NOW + 30 * 86_400)))
         });
-        let script = scripted(vec![Ok(good), Ok(forged), Ok(bad), Err(()), Ok(older), Ok(same), Ok(lifted)]);
+        let script = scripted(vec![
+            Ok(good),
+            Ok(forged),
+            Ok(bad),
+            Err(()),
+            Ok(older),
+            Ok(same),
+            Ok(lifted),
+        ]);
         let mut harness = Harness::start(defaults(), None, script);
         harness.send_update(Update::Add(wanted.clone()));
         harness.state(&wanted, OcspState::Good).await;
@@ -145,9 +183,12 @@ async fn an_unresponsive_responder_does_not_delay_others() {
         _ => good(order),
     });
     let mut harness = Harness::start(defaults(), None, answer);
-    let mut wanted: Vec<StapleRequest> = (0..10).map(|_| pki.wanted("http://poison.example.com/")).collect();
-    let healthy: Vec<StapleRequest> =
-        (0..19).map(|i| pki.wanted(&format!("http://r{i}.example.com/"))).collect();
+    let mut wanted: Vec<StapleRequest> = (0..10)
+        .map(|_| pki.wanted("http://poison.example.com/"))
+        .collect();
+    let healthy: Vec<StapleRequest> = (0..19)
+        .map(|i| pki.wanted(&format!("http://r{i}.example.com/")))
+        .collect();
     wanted.extend(healthy.clone());
     harness.add_all(&wanted);
     let mut stapled = 0;
@@ -205,7 +246,10 @@ async fn removing_a_certificate_aborts_its_request() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     harness.send_update(Update::Remove(wanted.fingerprint));
     let gone = harness.events.recv().await;
-    assert!(matches!(gone, Some(StapleEvent::Gone(leaf)) if leaf == wanted.fingerprint), "{gone:?}");
+    assert!(
+        matches!(gone, Some(StapleEvent::Gone(leaf)) if leaf == wanted.fingerprint),
+        "{gone:?}"
+    );
     harness.send_update(Update::Add(wanted.clone()));
     harness.send_update(Update::Remove(wanted.fingerprint));
     harness.send_update(Update::Add(other.clone()));
@@ -227,7 +271,10 @@ async fn an_unchanged_certificate_is_only_reported_again() {
     harness.send_update(Update::Add(wanted.clone()));
     harness.state(&wanted, OcspState::Good).await;
     harness.send_update(Update::Add(wanted.clone()));
-    assert_eq!(harness.event(&wanted, |_| true).await.state, OcspState::Good);
+    assert_eq!(
+        harness.event(&wanted, |_| true).await.state,
+        OcspState::Good
+    );
     assert_eq!(harness.fake.times(), [0]);
 }
 
@@ -238,7 +285,10 @@ async fn stapling_can_be_disabled_and_enabled() {
     let mut harness = Harness::start(defaults(), None, pki.responder());
     harness.send_update(Update::Add(wanted.clone()));
     harness.state(&wanted, OcspState::Good).await;
-    harness.send_update(Update::Settings(OcspSettings { enabled: false, ..defaults() }));
+    harness.send_update(Update::Settings(OcspSettings {
+        enabled: false,
+        ..defaults()
+    }));
     let event = harness.state(&wanted, OcspState::Disabled).await;
     assert_eq!((event.staple, event.next_fetch), (None, None));
     tokio::time::sleep(Duration::from_secs(86_400)).await;
@@ -255,9 +305,15 @@ async fn changed_limits_do_not_affect_staples() {
     let mut harness = Harness::start(defaults(), None, pki.responder());
     harness.send_update(Update::Add(wanted.clone()));
     harness.state(&wanted, OcspState::Good).await;
-    harness.send_update(Update::Settings(OcspSettings { concurrency: 1, ..defaults() }));
+    harness.send_update(Update::Settings(OcspSettings {
+        concurrency: 1,
+        ..defaults()
+    }));
     let renewed = harness.event(&wanted, |_| true).await;
-    assert_eq!((renewed.state, renewed.this_update), (OcspState::Good, Some(NOW + 1800)));
+    assert_eq!(
+        (renewed.state, renewed.this_update),
+        (OcspState::Good, Some(NOW + 1800))
+    );
     assert_eq!(harness.fake.times(), [0, 1800]);
 }
 
@@ -266,14 +322,20 @@ async fn an_override_replaces_the_responder() {
     let pki = Pki::new();
     let inner = "http://10.0.0.7:8080/";
     let wanted = pki.wanted("http://ocsp.closed.example/");
-    let overrides = [("http://ocsp.closed.example/".to_owned(), HttpUrl::parse(inner).unwrap())];
+    let overrides = [(
+        "http://ocsp.closed.example/".to_owned(),
+        HttpUrl::parse(inner).unwrap(),
+    )];
     let trusted = Arc::new(AtomicUsize::new(0));
     let (good, counter) = (pki.responder(), trusted.clone());
     let answer: ResponseFn = Box::new(move |order| {
         counter.fetch_add(usize::from(order.trusted), Ordering::SeqCst);
         good(order)
     });
-    let settings = OcspSettings { overrides: overrides.into(), ..defaults() };
+    let settings = OcspSettings {
+        overrides: overrides.into(),
+        ..defaults()
+    };
     let mut harness = Harness::start(settings, None, answer);
     harness.send_update(Update::Add(wanted.clone()));
     harness.state(&wanted, OcspState::Good).await;
@@ -292,15 +354,24 @@ async fn a_clock_change_expires_staples_and_starts_a_request() {
     let event = harness.event(&wanted, |event| event.staple.is_none()).await;
     assert_eq!(event.state, OcspState::Error);
     harness.event(&wanted, |_| true).await;
-    assert!(matches!(harness.fake.times()[..], [0, 1..=30, ..]), "{:?}", harness.fake.times());
+    assert!(
+        matches!(harness.fake.times()[..], [0, 1..=30, ..]),
+        "{:?}",
+        harness.fake.times()
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_older_response_does_not_replace_a_newer_staple() {
     let pki = Pki::new();
     let wanted = pki.wanted(URL);
-    let as_of = |time| Ok(UnsignedResponse::good(&wanted.leaf, &pki.ca.der, time).sign(&pki.ca.signer()));
-    let mut harness = Harness::start(defaults(), None, scripted(vec![as_of(NOW), as_of(NOW - 600), Err(())]));
+    let as_of =
+        |time| Ok(UnsignedResponse::good(&wanted.leaf, &pki.ca.der, time).sign(&pki.ca.signer()));
+    let mut harness = Harness::start(
+        defaults(),
+        None,
+        scripted(vec![as_of(NOW), as_of(NOW - 600), Err(())]),
+    );
     harness.send_update(Update::Add(wanted.clone()));
     harness.state(&wanted, OcspState::Good).await;
     let event = harness.event(&wanted, |_| true).await;
@@ -325,7 +396,9 @@ async fn short_lived_staples_are_never_served_expired() {
     harness.state(&wanted, OcspState::Good).await;
     for _ in 0..50 {
         let event = harness.event(&wanted, |_| true).await;
-        let staple = event.staple.expect("a responder that answers leaves no gap");
+        let staple = event
+            .staple
+            .expect("a responder that answers leaves no gap");
         assert!(staple.is_fresh(NOW + harness.elapsed()));
     }
 }
@@ -341,7 +414,11 @@ async fn pending_events_are_merged() {
     let [_, latest] = [harness.next().await, harness.next().await];
     assert_eq!(latest.state, OcspState::Good);
     assert_eq!(latest.this_update, Some(NOW + 10 * 3600));
-    assert!(tokio::time::timeout(Duration::from_secs(60), harness.events.recv()).await.is_err());
+    assert!(
+        tokio::time::timeout(Duration::from_secs(60), harness.events.recv())
+            .await
+            .is_err()
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -383,7 +460,10 @@ async fn an_older_response_does_not_replace_a_revocation() {
         let event = harness.event(&wanted, |_| true).await;
         assert_eq!((event.state, event.staple), (OcspState::Revoked, None));
         // Waits for the older response.
-        if event.last_error.is_some_and(|error| error.contains("not newer")) {
+        if event
+            .last_error
+            .is_some_and(|error| error.contains("not newer"))
+        {
             break event.withdrawal.unwrap();
         }
     };
@@ -395,14 +475,24 @@ async fn an_older_response_does_not_replace_a_revocation() {
     let mut harness = Harness::start(defaults(), Some(cache()), scripted(script));
     harness.send_update(Update::Add(wanted.clone()));
     harness.state(&wanted, OcspState::Revoked).await;
-    harness.send_update(Update::Settings(OcspSettings { enabled: false, ..defaults() }));
+    harness.send_update(Update::Settings(OcspSettings {
+        enabled: false,
+        ..defaults()
+    }));
     harness.state(&wanted, OcspState::Disabled).await;
     harness.send_update(Update::Settings(defaults()));
     stays_revoked(&mut harness).await;
-    let other = StapleRequest { namespace: "other".into(), ..wanted.clone() };
+    let other = StapleRequest {
+        namespace: "other".into(),
+        ..wanted.clone()
+    };
     harness.send_update(Update::Add(other));
     let withdrawal = stays_revoked(&mut harness).await;
-    while cache().recall(&wanted.fingerprint, &wanted.leaf, &pki.ca.der, NOW).withdrawal != Some(withdrawal) {
+    while cache()
+        .recall(&wanted.fingerprint, &wanted.leaf, &pki.ca.der, NOW)
+        .withdrawal
+        != Some(withdrawal)
+    {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     drop(harness.updates);
@@ -411,8 +501,14 @@ async fn an_older_response_does_not_replace_a_revocation() {
     // The next process gets it from the disk or from the previous generation.
     let inherited = Update::Withdrawn([(wanted.fingerprint, withdrawal)].into());
     for (cache, update) in [(Some(cache()), None), (None, Some(inherited))] {
-        let mut harness = Harness::start(defaults(), cache, scripted(vec![good(NOW - 60), good(NOW + 1)]));
-        update.into_iter().for_each(|update| harness.send_update(update));
+        let mut harness = Harness::start(
+            defaults(),
+            cache,
+            scripted(vec![good(NOW - 60), good(NOW + 1)]),
+        );
+        update
+            .into_iter()
+            .for_each(|update| harness.send_update(update));
         harness.send_update(Update::Add(wanted.clone()));
         stays_revoked(&mut harness).await;
         assert_eq!(
@@ -453,8 +549,18 @@ async fn urls_with_internal_addresses_are_rejected() {
         let wanted = pki.wanted(url);
         harness.send_update(Update::Add(wanted.clone()));
         let event = harness.event(&wanted, |_| true).await;
-        assert_eq!((event.state, event.next_fetch), (OcspState::Error, None), "{url}");
-        assert!(event.last_error.unwrap().starts_with("the responder URL is not allowed: "), "{url}");
+        assert_eq!(
+            (event.state, event.next_fetch),
+            (OcspState::Error, None),
+            "{url}"
+        );
+        assert!(
+            event
+                .last_error
+                .unwrap()
+                .starts_with("the responder URL is not allowed: "),
+            "{url}"
+        );
     }
     tokio::time::sleep(Duration::from_secs(86_400)).await;
     assert_eq!(harness.fake.recorded(), []);
@@ -469,9 +575,18 @@ async fn a_panic_counts_as_a_failed_request() {
         0..3 => Box::pin(async { panic!("a fault of ours") }),
         _ => good(order),
     });
-    let mut harness = Harness::start(OcspSettings { concurrency: 1, ..defaults() }, None, answer);
+    let mut harness = Harness::start(
+        OcspSettings {
+            concurrency: 1,
+            ..defaults()
+        },
+        None,
+        answer,
+    );
     harness.send_update(Update::Add(wanted.clone()));
-    harness.event(&wanted, |event| event.last_error.is_some()).await;
+    harness
+        .event(&wanted, |event| event.last_error.is_some())
+        .await;
     harness.state(&wanted, OcspState::Good).await;
 }
 

@@ -1,9 +1,9 @@
 //! Certificates for tests. Functions panic on errors.
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, CustomExtension,
-    DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyUsagePurpose,
-    RevokedCertParams, SanType, SerialNumber,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
+    CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod,
+    KeyUsagePurpose, RevokedCertParams, SanType, SerialNumber,
 };
 use rustls_pki_types::CertificateDer;
 use time::{Duration, OffsetDateTime};
@@ -18,8 +18,12 @@ pub struct Authority {
 
 impl Authority {
     pub fn new(name: &str) -> Self {
-        let issuer = CertifiedIssuer::self_signed(authority_params(name), generate(Algorithm::EcdsaP256));
-        Self { issuer: issuer.expect("a root"), chain_pem: String::new() }
+        let issuer =
+            CertifiedIssuer::self_signed(authority_params(name), generate(Algorithm::EcdsaP256));
+        Self {
+            issuer: issuer.expect("a root"),
+            chain_pem: String::new(),
+        }
     }
 
     pub fn intermediate(&self, name: &str) -> Self {
@@ -53,10 +57,17 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         params.not_before = yesterday;
         params.not_after = yesterday + Duration::days(90);
-        Leaf { authority: self, params, algorithm: Algorithm::EcdsaP256 }
+        Leaf {
+            authority: self,
+            params,
+            algorithm: Algorithm::EcdsaP256,
+        }
     }
 
-    pub fn sign_request(&self, request: &rcgen::CertificateSigningRequestParams) -> rcgen::Certificate {
+    pub fn sign_request(
+        &self,
+        request: &rcgen::CertificateSigningRequestParams,
+    ) -> rcgen::Certificate {
         request.signed_by(&self.issuer).expect("a leaf")
     }
 
@@ -67,7 +78,12 @@ impl Authority {
     }
 
     /// The times are in Unix seconds.
-    pub fn revocation_list_valid(&self, serials: &[u64], this_update: i64, next_update: i64) -> String {
+    pub fn revocation_list_valid(
+        &self,
+        serials: &[u64],
+        this_update: i64,
+        next_update: i64,
+    ) -> String {
         let now = OffsetDateTime::now_utc();
         let time = |seconds| OffsetDateTime::from_unix_timestamp(seconds).expect("a time");
         let revoked = serials.iter().map(|serial| RevokedCertParams {
@@ -84,7 +100,10 @@ impl Authority {
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        params.signed_by(&self.issuer).and_then(|list| list.pem()).expect("a list")
+        params
+            .signed_by(&self.issuer)
+            .and_then(|list| list.pem())
+            .expect("a list")
     }
 
     /// Returns a CRL without extensions, as `openssl ca -gencrl` creates it without `crlnumber`. Entries of version 2
@@ -97,18 +116,31 @@ impl Authority {
         let reason = if version == 2 { ",keyCompromise" } else { "" };
         let entry = |serial: &u64| {
             let digits = format!("{serial:X}");
-            let serial = if digits.len() % 2 == 1 { format!("0{digits}") } else { digits };
+            let serial = if digits.len() % 2 == 1 {
+                format!("0{digits}")
+            } else {
+                digits
+            };
             format!("R\t491231235959Z\t250101000000Z{reason}\t{serial}\tunknown\t/CN={serial}\n")
         };
         write("index.txt", serials.iter().map(entry).collect());
         write("ca.crt", self.pem());
         write("ca.key", self.issuer.key().serialize_pem());
         let settings = "database = index.txt\ndefault_md = sha256\ndefault_crl_days = 30\n";
-        write("ca.conf", format!("[ca]\ndefault_ca = own\n[own]\n{settings}"));
+        write(
+            "ca.conf",
+            format!("[ca]\ndefault_ca = own\n[own]\n{settings}"),
+        );
         let mut command = std::process::Command::new("openssl");
-        command.args(["ca", "-gencrl", "-config", "ca.conf", "-cert", "ca.crt", "-keyfile", "ca.key"]);
+        command.args([
+            "ca", "-gencrl", "-config", "ca.conf", "-cert", "ca.crt", "-keyfile", "ca.key",
+        ]);
         let output = command.current_dir(&folder).output().expect("openssl");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8(output.stdout).expect("PEM")
     }
 
@@ -123,7 +155,9 @@ impl Authority {
 
     pub fn intermediate_of_organization(&self, name: &str, organization: &str) -> Self {
         let mut params = authority_params(name);
-        params.distinguished_name.push(DnType::OrganizationName, organization);
+        params
+            .distinguished_name
+            .push(DnType::OrganizationName, organization);
         self.sign(params)
     }
 
@@ -134,7 +168,8 @@ impl Authority {
     }
 
     fn sign(&self, params: CertificateParams) -> Self {
-        let issuer = CertifiedIssuer::signed_by(params, generate(Algorithm::EcdsaP256), &self.issuer);
+        let issuer =
+            CertifiedIssuer::signed_by(params, generate(Algorithm::EcdsaP256), &self.issuer);
         let issuer = issuer.expect("an intermediate");
         let chain_pem = format!("{}{}", issuer.pem(), self.chain_pem);
         Self { issuer, chain_pem }
@@ -187,7 +222,9 @@ impl Leaf<'_> {
 
     #[must_use]
     pub fn common_name(mut self, name: &str) -> Self {
-        self.params.distinguished_name.push(DnType::CommonName, name);
+        self.params
+            .distinguished_name
+            .push(DnType::CommonName, name);
         self
     }
 
@@ -206,15 +243,18 @@ impl Leaf<'_> {
     /// Adds an empty list of signed certificate timestamps, which marks the certificates of public CAs.
     #[must_use]
     pub fn logged(mut self) -> Self {
-        let extension =
-            CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 11129, 2, 4, 2], vec![4, 2, 0, 0]);
+        let extension = CustomExtension::from_oid_content(
+            &[1, 3, 6, 1, 4, 1, 11129, 2, 4, 2],
+            vec![4, 2, 0, 0],
+        );
         self.params.custom_extensions.push(extension);
         self
     }
 
     #[must_use]
     pub fn precertificate(mut self) -> Self {
-        let mut poison = CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 11129, 2, 4, 3], vec![5, 0]);
+        let mut poison =
+            CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 11129, 2, 4, 3], vec![5, 0]);
         poison.set_criticality(true);
         self.params.custom_extensions.push(poison);
         self
@@ -227,9 +267,16 @@ impl Leaf<'_> {
     }
 
     pub fn self_signed(self) -> PemPair {
-        let (key, params) = (generate(self.algorithm), self.common_name("self-signed").params);
+        let (key, params) = (
+            generate(self.algorithm),
+            self.common_name("self-signed").params,
+        );
         let leaf_pem = params.self_signed(&key).expect("a leaf").pem();
-        PemPair { leaf_pem, chain_pem: String::new(), key_pem: key.serialize_pem() }
+        PemPair {
+            leaf_pem,
+            chain_pem: String::new(),
+            key_pem: key.serialize_pem(),
+        }
     }
 
     fn access(mut self, method: u8, url: &str) -> Self {
@@ -253,7 +300,9 @@ impl Leaf<'_> {
     /// Adds a CRL distribution point for each URL.
     #[must_use]
     pub fn crl_urls(mut self, urls: &[&str]) -> Self {
-        let point = |url: &&str| rcgen::CrlDistributionPoint { uris: vec![(*url).to_owned()] };
+        let point = |url: &&str| rcgen::CrlDistributionPoint {
+            uris: vec![(*url).to_owned()],
+        };
         self.params.crl_distribution_points = urls.iter().map(point).collect();
         self
     }
@@ -261,34 +310,45 @@ impl Leaf<'_> {
     /// Adds the TLS feature extension that requires stapling (RFC 7633).
     #[must_use]
     pub fn must_staple(mut self) -> Self {
-        let extension =
-            CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 24], vec![0x30, 3, 2, 1, 5]);
+        let extension = CustomExtension::from_oid_content(
+            &[1, 3, 6, 1, 5, 5, 7, 1, 24],
+            vec![0x30, 3, 2, 1, 5],
+        );
         self.params.custom_extensions.push(extension);
         self
     }
 
     #[must_use]
     pub fn uri(mut self, uri: &str) -> Self {
-        self.params.subject_alt_names.push(SanType::URI(uri.try_into().expect("a URI")));
+        self.params
+            .subject_alt_names
+            .push(SanType::URI(uri.try_into().expect("a URI")));
         self
     }
 
     #[must_use]
     pub fn email(mut self, address: &str) -> Self {
-        self.params.subject_alt_names.push(SanType::Rfc822Name(address.try_into().expect("an address")));
+        self.params
+            .subject_alt_names
+            .push(SanType::Rfc822Name(address.try_into().expect("an address")));
         self
     }
 
     /// Also allows client authentication.
     #[must_use]
     pub fn for_clients(mut self) -> Self {
-        self.params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
+        self.params
+            .extended_key_usages
+            .push(ExtendedKeyUsagePurpose::ClientAuth);
         self
     }
 
     pub fn issue(self) -> PemPair {
         let key = generate(self.algorithm);
-        let leaf = self.params.signed_by(&key, &self.authority.issuer).expect("a leaf");
+        let leaf = self
+            .params
+            .signed_by(&key, &self.authority.issuer)
+            .expect("a leaf");
         PemPair {
             leaf_pem: leaf.pem(),
             chain_pem: self.authority.chain_pem.clone(),
@@ -313,11 +373,15 @@ impl PemPair {
 
     #[must_use]
     pub fn without_chain(self) -> Self {
-        Self { chain_pem: String::new(), ..self }
+        Self {
+            chain_pem: String::new(),
+            ..self
+        }
     }
 
     pub fn parse(&self) -> KeyPair {
-        KeyPair::parse(self.certificates_pem().as_bytes(), self.key_pem.as_bytes()).expect("a usable pair")
+        KeyPair::parse(self.certificates_pem().as_bytes(), self.key_pem.as_bytes())
+            .expect("a usable pair")
     }
 }
 

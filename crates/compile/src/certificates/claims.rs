@@ -23,7 +23,10 @@ use super::validity::{date, limiting_certificate, validity_at};
 #[derive(Clone, Copy)]
 pub(super) enum Claimant<'a> {
     /// `spec.tls[entry]`.
-    Routes { set: &'a Arc<RouteSet>, entry: usize },
+    Routes {
+        set: &'a Arc<RouteSet>,
+        entry: usize,
+    },
     /// A PEM file, through its own DNS names.
     PemPair,
     /// The setting `default-ssl-certificate`, or a listener.
@@ -124,7 +127,10 @@ impl<'a> Resolver<'a> {
             Some(secret) => self.served(secret).next().is_some(),
             None => !self.last_good(claim).is_empty(),
         };
-        match (self.look_up(claim).map_err(|refusal| refusal.cause), claim.claimant) {
+        match (
+            self.look_up(claim).map_err(|refusal| refusal.cause),
+            claim.claimant,
+        ) {
             (Ok(_), _) => true,
             // The DNS names of a PEM file changed on purpose.
             (Err(Cause::OtherHost), Claimant::PemPair) => false,
@@ -136,9 +142,20 @@ impl<'a> Resolver<'a> {
     /// The key type of the claim's certificate if that covers `host`, otherwise of its previous one.
     pub fn algorithm_for(&self, claim: &Claim<'_>, host: &HostPattern) -> Option<Algorithm> {
         let secret = claim.secret.as_ref()?;
-        let current = self.gate.store.secret(secret).and_then(|secret| secret.key_pair());
-        let previous = || self.served(secret).next().map(|binding| &binding.certificate.pair);
-        current.filter(|pair| pair.covers(host)).or_else(previous).map(|pair| pair.algorithm)
+        let current = self
+            .gate
+            .store
+            .secret(secret)
+            .and_then(|secret| secret.key_pair());
+        let previous = || {
+            self.served(secret)
+                .next()
+                .map(|binding| &binding.certificate.pair)
+        };
+        current
+            .filter(|pair| pair.covers(host))
+            .or_else(previous)
+            .map(|pair| pair.algorithm)
     }
 
     /// At most one certificate, unless several previous ones are the fallback. Empty if other claims keep the host.
@@ -151,9 +168,15 @@ impl<'a> Resolver<'a> {
         if self.gate.now < pair.accepted_from {
             self.recheck(pair.accepted_from);
         }
-        if self.bindings().any(|binding| Arc::ptr_eq(&binding.certificate, &fresh.certificate)) {
+        if self
+            .bindings()
+            .any(|binding| Arc::ptr_eq(&binding.certificate, &fresh.certificate))
+        {
             let is_stale = self.gate.store.unreadable().secrets.contains(secret);
-            return vec![Binding { hold: is_stale.then_some(Hold::Unreadable), ..fresh }];
+            return vec![Binding {
+                hold: is_stale.then_some(Hold::Unreadable),
+                ..fresh
+            }];
         }
         let mut kept = self.last_good(claim);
         kept.retain(|binding| self.gate.is_good(binding));
@@ -173,26 +196,47 @@ impl<'a> Resolver<'a> {
             }
         };
         // Otherwise its status would be dropped, or its issuer not downloaded.
-        if matches!(flaw, Flaw::Revoked | Flaw::IntermediateMissing | Flaw::UnknownIssuer) {
-            self.awaited.push(Awaited { since: self.waiting_since(&fresh), certificate: fresh.certificate });
+        if matches!(
+            flaw,
+            Flaw::Revoked | Flaw::IntermediateMissing | Flaw::UnknownIssuer
+        ) {
+            self.awaited.push(Awaited {
+                since: self.waiting_since(&fresh),
+                certificate: fresh.certificate,
+            });
         }
         self.recheck(until.saturating_add(1));
         let (what, advice) = (describe(flaw, claim, pair), self.gate.advice(secret));
-        let message =
-            format!("{what}: the previous certificate stays in use until {}; {advice}", date(until));
+        let message = format!(
+            "{what}: the previous certificate stays in use until {}; {advice}",
+            date(until)
+        );
         self.report(claim, Severity::Error, flaw.reason(), message);
-        kept.into_iter().map(|binding| binding.held(Hold::Replacement(flaw.reason()))).collect()
+        kept.into_iter()
+            .map(|binding| binding.held(Hold::Replacement(flaw.reason())))
+            .collect()
     }
 
     /// For a claim that has served nothing yet, while other ones have. Among those, the valid ones win anyway, and they
     /// may well have different roots and keys.
-    fn choose_beside_others(&self, claim: &Claim<'_>, secret: &ObjectName, pair: &KeyPair) -> Choice {
+    fn choose_beside_others(
+        &self,
+        claim: &Claim<'_>,
+        secret: &ObjectName,
+        pair: &KeyPair,
+    ) -> Choice {
         let namespace = |ingress: Option<&ObjectName>| ingress.map(|it| it.namespace.clone());
         let is_of_owner = |it: &&Binding| {
-            namespace(it.ingress.as_ref()).zip(namespace(claim.ingress())).is_none_or(|(a, b)| a == b)
+            namespace(it.ingress.as_ref())
+                .zip(namespace(claim.ingress()))
+                .is_none_or(|(a, b)| a == b)
         };
-        let others: Vec<_> =
-            self.bindings().filter(is_of_owner).filter(|it| self.gate.is_good(it)).cloned().collect();
+        let others: Vec<_> = self
+            .bindings()
+            .filter(is_of_owner)
+            .filter(|it| self.gate.is_good(it))
+            .cloned()
+            .collect();
         match self.gate.choose(&others, secret, pair) {
             hold @ Choice::Hold { flaw, .. }
                 if flaw == Flaw::Revoked || Flaw::inherent(pair) == Some(flaw) =>
@@ -206,10 +250,18 @@ impl<'a> Resolver<'a> {
     /// Whether `kept` stay while `fresh` is checked.
     fn waits(&mut self, claim: &Claim<'_>, fresh: &Binding, kept: &[Binding]) -> bool {
         let (pair, since) = (&fresh.certificate.pair, self.waiting_since(fresh));
-        let until = kept.first().and_then(|_| self.gate.wait_of(pair)).map(|wait| since.saturating_add(wait));
-        let Some(until) = until.filter(|until| self.gate.now < *until) else { return false };
+        let until = kept
+            .first()
+            .and_then(|_| self.gate.wait_of(pair))
+            .map(|wait| since.saturating_add(wait));
+        let Some(until) = until.filter(|until| self.gate.now < *until) else {
+            return false;
+        };
         self.recheck(until);
-        self.awaited.push(Awaited { certificate: fresh.certificate.clone(), since });
+        self.awaited.push(Awaited {
+            certificate: fresh.certificate.clone(),
+            since,
+        });
         if pair.must_staple {
             let until = date(until);
             let message = format!(
@@ -222,7 +274,9 @@ impl<'a> Resolver<'a> {
     }
 
     fn waiting_since(&self, fresh: &Binding) -> i64 {
-        let mut before = self.awaited_before().filter(|it| it.certificate.secret == fresh.certificate.secret);
+        let mut before = self
+            .awaited_before()
+            .filter(|it| it.certificate.secret == fresh.certificate.secret);
         // The successor of a revoked certificate gets its own time.
         let waiting = before.find(|it| {
             Arc::ptr_eq(&it.certificate, &fresh.certificate)
@@ -239,7 +293,9 @@ impl<'a> Resolver<'a> {
         others: impl IntoIterator<Item = Binding>,
     ) -> Arc<HostCertificates> {
         let mut bindings: Vec<_> = std::iter::once(first.clone()).chain(others).collect();
-        bindings.iter().for_each(|binding| self.watch_validity(&binding.certificate));
+        bindings
+            .iter()
+            .for_each(|binding| self.watch_validity(&binding.certificate));
         if bindings.iter().any(|binding| self.is_valid(binding)) {
             bindings.retain(|binding| self.is_valid(binding));
         }
@@ -257,13 +313,24 @@ impl<'a> Resolver<'a> {
         let known = self
             .bindings()
             .find(|b| b.certificate.secret.is_none() && Arc::ptr_eq(&b.certificate.pair, pair));
-        let new = || Arc::new(Certificate { pair: pair.clone(), secret: None, handshakes: Arc::default() });
-        Binding::new(known.map_or_else(new, |known| known.certificate.clone()), None)
+        let new = || {
+            Arc::new(Certificate {
+                pair: pair.clone(),
+                secret: None,
+                handshakes: Arc::default(),
+            })
+        };
+        Binding::new(
+            known.map_or_else(new, |known| known.certificate.clone()),
+            None,
+        )
     }
 
     /// PEM files whose certificates the host uses now.
     pub fn previous_pem_pairs(&self) -> impl Iterator<Item = ObjectName> {
-        let unnamed = self.bindings().filter(|binding| binding.ingress.is_none() && !binding.is_leftover());
+        let unnamed = self
+            .bindings()
+            .filter(|binding| binding.ingress.is_none() && !binding.is_leftover());
         unnamed.filter_map(|binding| binding.certificate.secret.clone())
     }
 
@@ -272,52 +339,81 @@ impl<'a> Resolver<'a> {
     }
 
     fn look_up(&self, claim: &Claim<'_>) -> Result<(&'a ObjectName, &'a Arc<KeyPair>), Refusal> {
-        let secret = claim.secret.as_ref().and_then(|name| self.gate.store.secret(name));
+        let secret = claim
+            .secret
+            .as_ref()
+            .and_then(|name| self.gate.store.secret(name));
         // By now, a Secret from a manifest may have this name, but it is not used for its DNS names.
         let is_meant = |secret: &&Arc<Secret>| {
             !matches!(claim.claimant, Claimant::PemPair) || secret.origin == SecretOrigin::PemPair
         };
         let secret = secret.filter(is_meant);
-        let (cause, reason, message) = match secret.map(|secret| (&secret.metadata.name, &secret.pair)) {
-            Some((name, Some(Ok(pair)))) => match self.host {
-                Some(host) if !is_for(claim, pair, host) => {
-                    let names = names_of(pair);
-                    let message = format!("the certificate of {claim} does not cover {host}: {names}");
-                    (Cause::OtherHost, Reason::HostMismatch, message)
+        let (cause, reason, message) =
+            match secret.map(|secret| (&secret.metadata.name, &secret.pair)) {
+                Some((name, Some(Ok(pair)))) => match self.host {
+                    Some(host) if !is_for(claim, pair, host) => {
+                        let names = names_of(pair);
+                        let message =
+                            format!("the certificate of {claim} does not cover {host}: {names}");
+                        (Cause::OtherHost, Reason::HostMismatch, message)
+                    }
+                    _ => return Ok((name, pair)),
+                },
+                Some((_, Some(Err(error)))) => (
+                    Cause::Unusable,
+                    error.reason(),
+                    format!("{claim} is invalid: {error}"),
+                ),
+                Some((_, None)) => {
+                    let message =
+                        format!("{claim} has no certificate: tls.crt and tls.key are missing");
+                    (Cause::Unusable, Reason::KeyPairMissing, message)
                 }
-                _ => return Ok((name, pair)),
-            },
-            Some((_, Some(Err(error)))) => {
-                (Cause::Unusable, error.reason(), format!("{claim} is invalid: {error}"))
-            }
-            Some((_, None)) => {
-                let message = format!("{claim} has no certificate: tls.crt and tls.key are missing");
-                (Cause::Unusable, Reason::KeyPairMissing, message)
-            }
-            None if claim.secret.as_ref().is_some_and(is_issued) => (
-                Cause::Missing,
-                Reason::SecretNotFound,
-                "the host no longer needs an issued certificate".into(),
-            ),
-            None => {
-                let what = if matches!(claim.claimant, Claimant::PemPair) { "PEM pair of " } else { "" };
-                (Cause::Missing, Reason::SecretNotFound, format!("the {what}{claim} does not exist"))
-            }
-        };
-        Err(Refusal { cause, reason, message })
+                None if claim.secret.as_ref().is_some_and(is_issued) => (
+                    Cause::Missing,
+                    Reason::SecretNotFound,
+                    "the host no longer needs an issued certificate".into(),
+                ),
+                None => {
+                    let what = if matches!(claim.claimant, Claimant::PemPair) {
+                        "PEM pair of "
+                    } else {
+                        ""
+                    };
+                    (
+                        Cause::Missing,
+                        Reason::SecretNotFound,
+                        format!("the {what}{claim} does not exist"),
+                    )
+                }
+            };
+        Err(Refusal {
+            cause,
+            reason,
+            message,
+        })
     }
 
     /// Reuses the `Arc` if the Secret still has the same certificate, for example after a change of labels.
     fn bind(&self, claim: &Claim<'_>, pair: &Arc<KeyPair>) -> Binding {
         let served = self.bindings().map(|binding| &binding.certificate);
         let awaited = self.awaited_before().map(|awaited| &awaited.certificate);
-        let of_the_secret = served.chain(awaited).filter(|known| known.secret == claim.secret);
+        let of_the_secret = served
+            .chain(awaited)
+            .filter(|known| known.secret == claim.secret);
         let mut before = None;
-        let known =
-            of_the_secret.inspect(|known| before = Some(*known)).find(|it| it.pair.digest == pair.digest);
+        let known = of_the_secret
+            .inspect(|known| before = Some(*known))
+            .find(|it| it.pair.digest == pair.digest);
         let certificate = known.cloned().unwrap_or_else(|| {
-            let handshakes = before.map(|before| before.handshakes.clone()).unwrap_or_default();
-            Arc::new(Certificate { pair: pair.clone(), secret: claim.secret.clone(), handshakes })
+            let handshakes = before
+                .map(|before| before.handshakes.clone())
+                .unwrap_or_default();
+            Arc::new(Certificate {
+                pair: pair.clone(),
+                secret: claim.secret.clone(),
+                handshakes,
+            })
         });
         Binding::new(certificate, claim.ingress().cloned())
     }
@@ -325,15 +421,18 @@ impl<'a> Resolver<'a> {
     fn keep_despite(&mut self, claim: &Claim<'_>, refusal: &Refusal) -> Vec<Binding> {
         let mut kept = self.last_good(claim);
         if refusal.cause == Cause::OtherHost
-            && claim.secret.as_ref().is_some_and(|it| self.gate.accepts_current(it))
+            && claim
+                .secret
+                .as_ref()
+                .is_some_and(|it| self.gate.accepts_current(it))
         {
             kept.clear();
         }
         for binding in &mut kept {
             let hold = match refusal.cause {
-                Cause::Missing if binding.certificate.secret == claim.secret => {
-                    self.is_in_unreadable_file(binding).then_some(Hold::Unreadable)
-                }
+                Cause::Missing if binding.certificate.secret == claim.secret => self
+                    .is_in_unreadable_file(binding)
+                    .then_some(Hold::Unreadable),
                 _ => Some(Hold::Replacement(refusal.reason)),
             };
             binding.hold = hold.filter(|_| self.gate.is_good(binding));
@@ -344,7 +443,9 @@ impl<'a> Resolver<'a> {
             // An unreadable file is in no index, so there is no event when it is deleted.
             self.recheck(self.gate.now.saturating_add(grace));
         }
-        let until = kept.iter().find_map(|binding| Some(binding.missing_since?.saturating_add(self.grace?)));
+        let until = kept
+            .iter()
+            .find_map(|binding| Some(binding.missing_since?.saturating_add(self.grace?)));
         let rest = match (kept.is_empty(), until) {
             (true, _) => "it is not used".to_owned(),
             (false, None) => "the previous certificate stays in use".to_owned(),
@@ -361,31 +462,56 @@ impl<'a> Resolver<'a> {
         } else {
             ""
         };
-        self.report(claim, severity, refusal.reason, format!("{}; {rest}{advice}", refusal.message));
+        self.report(
+            claim,
+            severity,
+            refusal.reason,
+            format!("{}; {rest}{advice}", refusal.message),
+        );
         kept
     }
 
     /// Whether the missing Secret of a previous certificate may be in a file that this generation has never read.
     fn is_in_unreadable_file(&self, binding: &Binding) -> bool {
-        let Unreadable { secrets, has_manifests } = self.gate.store.unreadable();
-        let is_named = binding.certificate.secret.as_ref().is_some_and(|secret| secrets.contains(secret));
+        let Unreadable {
+            secrets,
+            has_manifests,
+        } = self.gate.store.unreadable();
+        let is_named = binding
+            .certificate
+            .secret
+            .as_ref()
+            .is_some_and(|secret| secrets.contains(secret));
         binding.hold == Some(Hold::Unreadable) && (is_named || *has_manifests)
     }
 
     /// Records when the Secret was deleted and returns whether its certificate may still be used. A certificate that
     /// the claimant used before it switched to this Secret stays until this Secret is valid.
     fn is_within_grace(&mut self, claim: &Claim<'_>, binding: &mut Binding) -> bool {
-        let own = claim.secret.as_ref().filter(|secret| binding.certificate.secret.as_ref() == Some(secret));
+        let own = claim
+            .secret
+            .as_ref()
+            .filter(|secret| binding.certificate.secret.as_ref() == Some(secret));
         if binding.hold == Some(Hold::Unreadable) {
             // The deletion of such a file is no event.
             self.recheck(self.gate.now.saturating_add(RECHECK));
             return true;
         }
-        let (Some(secret), Some(grace)) = (own, self.grace) else { return true };
+        let (Some(secret), Some(grace)) = (own, self.grace) else {
+            return true;
+        };
         // A new generation adds the issued certificates after its first compile.
-        let grace = if is_issued(secret) { grace.max(1) } else { grace };
-        let served = self.served(secret).find(|b| Arc::ptr_eq(&b.certificate, &binding.certificate));
-        let since = served.and_then(|served| served.missing_since).unwrap_or(self.gate.now);
+        let grace = if is_issued(secret) {
+            grace.max(1)
+        } else {
+            grace
+        };
+        let served = self
+            .served(secret)
+            .find(|b| Arc::ptr_eq(&b.certificate, &binding.certificate));
+        let since = served
+            .and_then(|served| served.missing_since)
+            .unwrap_or(self.gate.now);
         let end = since.saturating_add(grace);
         binding.missing_since = Some(since);
         if self.gate.now < end {
@@ -397,14 +523,21 @@ impl<'a> Resolver<'a> {
     /// Fallback certificates: the previous one of the same Secret, otherwise those that the claimant, or an Ingress
     /// of its namespace that has left the host, referred to before.
     fn last_good(&self, claim: &Claim<'_>) -> Vec<Binding> {
-        let mut good: Vec<_> = claim.secret.iter().flat_map(|secret| self.served(secret)).collect();
+        let mut good: Vec<_> = claim
+            .secret
+            .iter()
+            .flat_map(|secret| self.served(secret))
+            .collect();
         if good.is_empty() {
             let dropped = |b: &&Binding| {
-                let Some(secret) = &b.certificate.secret else { return false };
+                let Some(secret) = &b.certificate.secret else {
+                    return false;
+                };
                 match (&b.ingress, claim.ingress()) {
                     (before, now) if before.as_ref() == now => claim.has_dropped(secret),
                     (Some(before), Some(now)) => {
-                        before.namespace == now.namespace && self.sets.iter().all(|set| set.name() != before)
+                        before.namespace == now.namespace
+                            && self.sets.iter().all(|set| set.name() != before)
                     }
                     // Naming a Secret ends the request for an issued certificate.
                     (None, Some(_)) => is_issued(secret),
@@ -422,21 +555,28 @@ impl<'a> Resolver<'a> {
 
     /// Current certificates of the host from this Secret.
     fn served(&self, secret: &ObjectName) -> impl Iterator<Item = &'a Binding> {
-        self.bindings().filter(move |binding| binding.certificate.secret.as_ref() == Some(secret))
+        self.bindings()
+            .filter(move |binding| binding.certificate.secret.as_ref() == Some(secret))
     }
 
     pub fn bindings(&self) -> impl Iterator<Item = &'a Binding> + use<'a> {
-        self.previous.into_iter().flat_map(|previous| previous.iter())
+        self.previous
+            .into_iter()
+            .flat_map(|previous| previous.iter())
     }
 
     /// Certificates that were waiting for a staple.
     fn awaited_before(&self) -> impl Iterator<Item = &'a Awaited> + use<'a> {
-        self.previous.into_iter().flat_map(|previous| previous.awaited())
+        self.previous
+            .into_iter()
+            .flat_map(|previous| previous.awaited())
     }
 
     /// Reports an expired or expiring certificate, and schedules the next check.
     fn watch_validity(&mut self, certificate: &Certificate) {
-        let Some(secret) = &certificate.secret else { return };
+        let Some(secret) = &certificate.secret else {
+            return;
+        };
         let validity = validity_at(&certificate.pair, self.gate.now);
         if let Some(change) = validity.next_change {
             self.recheck(change);
@@ -444,20 +584,24 @@ impl<'a> Resolver<'a> {
         if let Some((severity, reason, what)) = validity.diagnostic {
             let object = ObjectRef::new(Kind::Secret, secret);
             let field = self.gate.store.certificate_field(secret);
-            self.diagnostics.push(Diagnostic::new(severity, object, field, reason, what));
+            self.diagnostics
+                .push(Diagnostic::new(severity, object, field, reason, what));
         }
     }
 
     fn report(&mut self, claim: &Claim<'_>, severity: Severity, reason: Reason, message: String) {
         let (object, field) = match (claim.claimant, &claim.secret) {
-            (Claimant::Routes { set, entry }, _) => (set.object(), format!("spec.tls[{entry}].secretName")),
+            (Claimant::Routes { set, entry }, _) => {
+                (set.object(), format!("spec.tls[{entry}].secretName"))
+            }
             (Claimant::PemPair | Claimant::Default, Some(secret)) => {
                 (ObjectRef::new(Kind::Secret, secret), String::new())
             }
             // PEM files and settings always have a valid name here.
             (Claimant::PemPair | Claimant::Default, None) => return,
         };
-        self.diagnostics.push(Diagnostic::new(severity, object, field, reason, message));
+        self.diagnostics
+            .push(Diagnostic::new(severity, object, field, reason, message));
     }
 
     pub fn recheck(&mut self, at: i64) {
@@ -468,7 +612,9 @@ impl<'a> Resolver<'a> {
 /// The DNS names of a PEM file are compared literally: a wildcard certificate is used for the wildcard host only.
 fn is_for(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
     match claim.claimant {
-        Claimant::PemPair => pair.names.contains(host) || pair.names.is_empty() && pair.covers(host),
+        Claimant::PemPair => {
+            pair.names.contains(host) || pair.names.is_empty() && pair.covers(host)
+        }
         Claimant::Routes { .. } | Claimant::Default => pair.covers(host),
     }
 }
@@ -477,7 +623,11 @@ fn describe(flaw: Flaw, claim: &Claim<'_>, pair: &KeyPair) -> String {
     let (from, until) = (pair.accepted_from, pair.accepted_until);
     match flaw {
         Flaw::Expired => {
-            format!("{} of {claim} expired on {}", limiting_certificate(until < pair.not_after), date(until))
+            format!(
+                "{} of {claim} expired on {}",
+                limiting_certificate(until < pair.not_after),
+                date(until)
+            )
         }
         Flaw::NotYetValid => {
             format!(
@@ -492,7 +642,12 @@ fn describe(flaw: Flaw, claim: &Claim<'_>, pair: &KeyPair) -> String {
 
 /// A few names are enough for a message.
 fn names_of(pair: &KeyPair) -> String {
-    let shown: Vec<_> = pair.names.iter().take(5).map(HostPattern::to_string).collect();
+    let shown: Vec<_> = pair
+        .names
+        .iter()
+        .take(5)
+        .map(HostPattern::to_string)
+        .collect();
     match (pair.names.len(), shown.len()) {
         (0, _) => "it has no DNS names".to_owned(),
         (all, few) if all > few => format!("it covers {} and {} more", shown.join(", "), all - few),

@@ -30,6 +30,12 @@ pub struct Doubt {
 impl Doubt {
     pub(super) fn new(flaw: Flaw, before: &KeyPair, pair: &KeyPair, now: i64) -> Self {
         let (before, until) = (before.lineage.clone(), now.saturating_add(DURATION));
-        Self { leaf: pair.fingerprint, chain: pair.digest, flaw, before, until }
+        Self {
+            leaf: pair.fingerprint,
+            chain: pair.digest,
+            flaw,
+            before,
+            until,
+        }
     }
 }

@@ -44,35 +44,64 @@ impl TlsEntries {
         if set.tls.len() <= MAX_SEARCHED {
             return set.tls.iter().collect();
         }
-        let index = self.0.entry(set.name().clone()).or_insert_with(|| Index::new(store, set));
+        let index = self
+            .0
+            .entry(set.name().clone())
+            .or_insert_with(|| Index::new(store, set));
         let wildcard = host.wildcard();
-        let covering = wildcard.iter().chain([host]).filter_map(|name| index.covering.get(name));
-        let unusable = wildcard.iter().chain([&HostPattern::Any]).filter_map(|name| index.unusable.get(name));
-        let served = previous.into_iter().flat_map(|all| all.iter()).map(|it| &it.certificate.secret);
-        let served = served.chain([&None]).filter_map(|secret| index.by_secret.get(secret));
+        let covering = wildcard
+            .iter()
+            .chain([host])
+            .filter_map(|name| index.covering.get(name));
+        let unusable = wildcard
+            .iter()
+            .chain([&HostPattern::Any])
+            .filter_map(|name| index.unusable.get(name));
+        let served = previous
+            .into_iter()
+            .flat_map(|all| all.iter())
+            .map(|it| &it.certificate.secret);
+        let served = served
+            .chain([&None])
+            .filter_map(|secret| index.by_secret.get(secret));
         let mut positions: Vec<_> = covering.chain(unusable).flatten().chain(served).collect();
         positions.sort_unstable();
         positions.dedup();
-        positions.into_iter().filter_map(|position| set.tls.get(*position)).collect()
+        positions
+            .into_iter()
+            .filter_map(|position| set.tls.get(*position))
+            .collect()
     }
 }
 
 impl Index {
     fn new(store: &Store, set: &RouteSet) -> Self {
         let (mut index, mut indexed) = (Self::default(), HashSet::default());
-        let named = set.tls.iter().enumerate().filter(|(_, entry)| entry.secret != TlsSecret::Default);
+        let named = set
+            .tls
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| entry.secret != TlsSecret::Default);
         for (position, entry) in named {
             let name = entry.secret.name();
             index.by_secret.entry(name.cloned()).or_insert(position);
             match name.and_then(|name| store.secret(name)?.key_pair()) {
                 Some(pair) if indexed.insert(pair.digest) => {
-                    add(&mut index.covering, pair.names.iter(), position, MAX_COVERING);
+                    add(
+                        &mut index.covering,
+                        pair.names.iter(),
+                        position,
+                        MAX_COVERING,
+                    );
                 }
                 Some(_) => {}
                 None => {
-                    let wildcards =
-                        entry.hosts.iter().filter(|host| matches!(host, HostPattern::Wildcard(_)));
-                    let names = wildcards.chain(entry.hosts.is_empty().then_some(&HostPattern::Any));
+                    let wildcards = entry
+                        .hosts
+                        .iter()
+                        .filter(|host| matches!(host, HostPattern::Wildcard(_)));
+                    let names =
+                        wildcards.chain(entry.hosts.is_empty().then_some(&HostPattern::Any));
                     add(&mut index.unusable, names, position, MAX_UNUSABLE);
                 }
             }

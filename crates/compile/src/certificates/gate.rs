@@ -50,7 +50,10 @@ impl<'a> Gate<'a> {
 
     /// With the result of the previous compile, whose certificates follow their hosts to new objects.
     pub(crate) fn after(self, previous: &'a Snapshot) -> Self {
-        Self { previous: Some(previous), ..self }
+        Self {
+            previous: Some(previous),
+            ..self
+        }
     }
 
     /// Whether clients accept the certificate, as far as the gateway knows. Only such a one holds back another.
@@ -62,14 +65,27 @@ impl<'a> Gate<'a> {
     }
 
     /// `pair` is that of `secret`, and `serving` must be [good](Self::is_good).
-    pub(super) fn choose(&self, serving: &[Binding], secret: &ObjectName, pair: &KeyPair) -> Choice {
+    pub(super) fn choose(
+        &self,
+        serving: &[Binding],
+        secret: &ObjectName,
+        pair: &KeyPair,
+    ) -> Choice {
         if serving.is_empty() || self.accepts(secret, pair) {
             return Choice::Serve(None);
         }
-        let pairs: Vec<_> = serving.iter().map(|binding| &*binding.certificate.pair).collect();
-        let candidate = Candidate { pair, is_revoked: self.store.is_revoked(&pair.fingerprint) };
+        let pairs: Vec<_> = serving
+            .iter()
+            .map(|binding| &*binding.certificate.pair)
+            .collect();
+        let candidate = Candidate {
+            pair,
+            is_revoked: self.store.is_revoked(&pair.fingerprint),
+        };
         let is_strict = self.settings.strict_renewals;
-        let mut doubts = pairs.iter().filter_map(|it| self.doubts.get(&it.fingerprint));
+        let mut doubts = pairs
+            .iter()
+            .filter_map(|it| self.doubts.get(&it.fingerprint));
         let reverts = doubts.any(|doubt| Flaw::between(&doubt.before, &pair.lineage).is_none());
         match gate::choose(&pairs, candidate, is_strict && !reverts, self.now) {
             Choice::Serve(_) if reverts => Choice::Serve(None),
@@ -92,20 +108,29 @@ impl<'a> Gate<'a> {
 
     /// Whether the operator has accepted `pair`, which is from `secret`.
     pub(crate) fn accepts(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
-        let annotation =
-            self.store.secret(secret).and_then(|it| it.metadata.annotations.get(ACCEPT_CERTIFICATE));
+        let annotation = self
+            .store
+            .secret(secret)
+            .and_then(|it| it.metadata.annotations.get(ACCEPT_CERTIFICATE));
         let annotation = annotation.and_then(|text| Serial::parse(text));
         let mut serials = annotation.iter().chain(&self.settings.accept_certificates);
         serials.any(|serial| Serial::parse(&pair.serial).as_ref() == Some(serial))
     }
 
     pub(crate) fn accepts_current(&self, secret: &ObjectName) -> bool {
-        self.store.secret(secret).and_then(|it| it.key_pair()).is_some_and(|pair| self.accepts(secret, pair))
+        self.store
+            .secret(secret)
+            .and_then(|it| it.key_pair())
+            .is_some_and(|pair| self.accepts(secret, pair))
     }
 
     /// The end of a message about the certificate that `secret` has now.
     pub(crate) fn advice(&self, secret: &ObjectName) -> String {
-        let Some((secret, pair)) = self.store.secret(secret).and_then(|it| Some((it, it.key_pair()?))) else {
+        let Some((secret, pair)) = self
+            .store
+            .secret(secret)
+            .and_then(|it| Some((it, it.key_pair()?)))
+        else {
             return "replace it".into();
         };
         let place = match secret.origin {
@@ -123,32 +148,42 @@ impl<'a> Gate<'a> {
         doubt: Option<&Doubt>,
     ) -> Option<(Reason, String)> {
         let doubt = doubt.filter(|doubt| doubt.chain == pair.digest);
-        let flaw =
-            Flaw::inherent(pair).or(doubt.map(|doubt| doubt.flaw)).filter(|_| !self.accepts(secret, pair))?;
+        let flaw = Flaw::inherent(pair)
+            .or(doubt.map(|doubt| doubt.flaw))
+            .filter(|_| !self.accepts(secret, pair))?;
         let end = doubt
             .filter(|doubt| doubt.flaw == flaw)
             .map(|it| format!(". The warning ends on {}", date(it.until)));
         let (what, advice) = (flaw.predicate(), self.advice(secret));
         Some((
             flaw.reason(),
-            format!("the certificate is served, but it {what}: {advice}{}", end.unwrap_or_default()),
+            format!(
+                "the certificate is served, but it {what}: {advice}{}",
+                end.unwrap_or_default()
+            ),
         ))
     }
 
     /// Whether a host with routes would get the certificate for the name `pattern`.
     pub(super) fn is_needed(&self, pattern: &HostPattern, served: &CertificateMap) -> bool {
         let routed = self.routed.get_or_init(|| {
-            let of_ingresses =
-                self.store.hosts().into_iter().filter(|host| !self.store.routes_for(host).is_empty());
-            of_ingresses.chain(self.store.gateways().hosts_without_secret().cloned()).collect()
+            let of_ingresses = self
+                .store
+                .hosts()
+                .into_iter()
+                .filter(|host| !self.store.routes_for(host).is_empty());
+            of_ingresses
+                .chain(self.store.gateways().hosts_without_secret().cloned())
+                .collect()
         });
-        let inherits =
-            |host: &HostPattern| host.wildcard().as_ref() == Some(pattern) && served.get(host).is_none();
+        let inherits = |host: &HostPattern| {
+            host.wildcard().as_ref() == Some(pattern) && served.get(host).is_none()
+        };
         routed.contains(pattern)
             || match pattern {
-                HostPattern::Exact(_) => {
-                    pattern.wildcard().is_some_and(|wildcard| routed.contains(&wildcard))
-                }
+                HostPattern::Exact(_) => pattern
+                    .wildcard()
+                    .is_some_and(|wildcard| routed.contains(&wildcard)),
                 HostPattern::Wildcard(_) | HostPattern::Any => routed.iter().any(inherits),
             }
     }
@@ -160,8 +195,13 @@ impl<'a> Gate<'a> {
 }
 
 /// The certificates of a host that has none of its own.
-pub(crate) fn inherited<'a>(served: &'a CertificateMap, host: &HostPattern) -> &'a Arc<HostCertificates> {
-    host.wildcard().and_then(|wildcard| served.get(&wildcard)).unwrap_or(&served.default)
+pub(crate) fn inherited<'a>(
+    served: &'a CertificateMap,
+    host: &HostPattern,
+) -> &'a Arc<HostCertificates> {
+    host.wildcard()
+        .and_then(|wildcard| served.get(&wildcard))
+        .unwrap_or(&served.default)
 }
 
 /// The Secrets that stand for issued certificates have no namespace.

@@ -23,20 +23,28 @@ pub(super) fn keep(
     let gate = resolver.gate;
     let covers = |it: &Binding| gate.is_good(it) && it.certificate.pair.covers(host);
     let mut kept = Vec::new();
-    for binding in resolver.bindings().filter(|it| gate.is_good(it) && it.missing_since.is_none()) {
-        let Some(secret) = binding.certificate.secret.as_ref() else { continue };
+    for binding in resolver
+        .bindings()
+        .filter(|it| gate.is_good(it) && it.missing_since.is_none())
+    {
+        let Some(secret) = binding.certificate.secret.as_ref() else {
+            continue;
+        };
         if inherited(served, host).iter().any(covers) {
             break;
         }
         let until = date(binding.certificate.pair.accepted_until);
         if let Some(ingress) = &binding.ingress {
             let is_moving = |set: &&Arc<RouteSet>| set.name().namespace == ingress.namespace;
-            let Some(set) = requester.filter(is_moving).filter(|_| gate.settings.issues_certificates())
+            let Some(set) = requester
+                .filter(is_moving)
+                .filter(|_| gate.settings.issues_certificates())
             else {
                 continue;
             };
-            let message =
-                format!("{host} keeps its previous certificate until one is issued, at most until {until}");
+            let message = format!(
+                "{host} keeps its previous certificate until one is issued, at most until {until}"
+            );
             resolver.diagnostics.push(Diagnostic::new(
                 Severity::Info,
                 set.object(),
@@ -45,7 +53,9 @@ pub(super) fn keep(
                 message,
             ));
             kept.push(binding.clone().held(Hold::Moving));
-        } else if let Some(source) = source_of(gate, secret).filter(|_| gate.is_needed(host, served)) {
+        } else if let Some(source) =
+            source_of(gate, secret).filter(|_| gate.is_needed(host, served))
+        {
             let message = format!(
                 "the certificate of Secret {source} does not cover {host}: the previous certificate stays in use for \
                  that name until {until}; {}",
@@ -68,7 +78,12 @@ pub(super) fn keep(
 
 /// The file or default certificate that has replaced the one of `secret`. `None` after a withdrawal or an acceptance.
 fn source_of<'a>(gate: &Gate<'a>, secret: &'a ObjectName) -> Option<&'a ObjectName> {
-    let source = match gate.store.secret(secret).filter(|_| !is_issued(secret))?.origin {
+    let source = match gate
+        .store
+        .secret(secret)
+        .filter(|_| !is_issued(secret))?
+        .origin
+    {
         SecretOrigin::PemPair => secret,
         SecretOrigin::Object => gate.settings.default_ssl_certificate.as_ref()?,
     };

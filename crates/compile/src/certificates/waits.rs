@@ -15,7 +15,9 @@ pub(super) const FIRST_ANSWER: i64 = 2;
 impl Gate<'_> {
     /// Total delay of a rotation to `pair` in seconds; `None` if it need not wait.
     pub(super) fn wait_of(&self, pair: &KeyPair) -> Option<i64> {
-        let Self { settings, store, .. } = self;
+        let Self {
+            settings, store, ..
+        } = self;
         if pair.issuer().is_none() {
             return (settings.enable_ssl_chain_completion && pair.issuer_url.is_some())
                 .then_some(FIRST_ANSWER);
@@ -24,8 +26,11 @@ impl Gate<'_> {
             return None;
         }
         if pair.ocsp_responder.is_none() {
-            let is_checked = store.revocation(&pair.fingerprint).is_some_and(|it| it.crl_answer().is_some());
-            return (pair.has_crl && settings.enable_crl_checks && !is_checked).then_some(FIRST_ANSWER);
+            let is_checked = store
+                .revocation(&pair.fingerprint)
+                .is_some_and(|it| it.crl_answer().is_some());
+            return (pair.has_crl && settings.enable_crl_checks && !is_checked)
+                .then_some(FIRST_ANSWER);
         }
         let state = match store.staple(&pair.fingerprint) {
             Some(status) if status.staple.is_some() => return None,
@@ -33,7 +38,8 @@ impl Gate<'_> {
             None => OcspState::Pending,
         };
         if pair.must_staple {
-            let deadline = i64::try_from(settings.ocsp_must_staple_deadline.as_secs()).unwrap_or(i64::MAX);
+            let deadline =
+                i64::try_from(settings.ocsp_must_staple_deadline.as_secs()).unwrap_or(i64::MAX);
             state.may_become_good().then_some(deadline)
         } else {
             (state == OcspState::Pending).then_some(FIRST_ANSWER)

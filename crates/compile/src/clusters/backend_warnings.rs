@@ -26,35 +26,61 @@ pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, 
         let message = format!(
             "TLS to {socket} is not supported, so requests get 502. Set backend-protocol to HTTP or GRPC."
         );
-        let has_tls: Affects =
-            |set| matches!(set.effects.backend.protocol(), BackendProtocol::Https | BackendProtocol::Grpcs);
+        let has_tls: Affects = |set| {
+            matches!(
+                set.effects.backend.protocol(),
+                BackendProtocol::Https | BackendProtocol::Grpcs
+            )
+        };
         return Some((
             BackendProblem::error(Reason::UnsupportedProtocol, "TLS is not supported", message),
             has_tls,
         ));
     }
-    let (endpoint, setting) = cluster.endpoints.iter().find_map(|it| Some((it, own_port(it, settings)?)))?;
+    let (endpoint, setting) = cluster
+        .endpoints
+        .iter()
+        .find_map(|it| Some((it, own_port(it, settings)?)))?;
     let message = format!(
         "With these settings, {endpoint} is the gateway itself, so requests come back to it. Correct the port of \
          the backend, or change the setting {setting}."
     );
-    let problem = BackendProblem::error(Reason::BackendIsGateway, "the backend is the gateway", message);
+    let problem = BackendProblem::error(
+        Reason::BackendIsGateway,
+        "the backend is the gateway",
+        message,
+    );
     // With another Host, a request reaches another route.
     let keeps_host: Affects = |set| set.effects.rewriting.host.is_none();
-    Some((BackendProblem { severity: Severity::Warning, ..problem }, keeps_host))
+    Some((
+        BackendProblem {
+            severity: Severity::Warning,
+            ..problem
+        },
+        keeps_host,
+    ))
 }
 
 /// The setting that makes the gateway listen at a loopback `endpoint`.
 fn own_port(endpoint: &Endpoint, settings: &Settings) -> Option<&'static str> {
     let port = endpoint.policy_address().port();
-    let ports = [("http-port", settings.http_port), ("https-port", settings.https_port)];
+    let ports = [
+        ("http-port", settings.http_port),
+        ("https-port", settings.https_port),
+    ];
     let (setting, _) = ports.into_iter().find(|(_, own)| *own == port)?;
     let is_reached = |own: &IpAddr| match endpoint {
         Endpoint::Address(address) => {
             address.ip().is_loopback() && (own.is_unspecified() || *own == address.ip())
         }
-        Endpoint::Name { host, .. } => &**host == "localhost" && (own.is_unspecified() || own.is_loopback()),
+        Endpoint::Name { host, .. } => {
+            &**host == "localhost" && (own.is_unspecified() || own.is_loopback())
+        }
         Endpoint::Resolved(_) | Endpoint::Unix(_) => false,
     };
-    settings.bind_address.iter().any(is_reached).then_some(setting)
+    settings
+        .bind_address
+        .iter()
+        .any(is_reached)
+        .then_some(setting)
 }

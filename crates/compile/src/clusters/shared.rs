@@ -18,7 +18,9 @@ pub(super) fn of(
     let filed = key.reached(false);
     let stating = store.routes_to(&filed).filter(|set| {
         let effects = &set.effects;
-        (effects.affinity.is_some() || effects.hash_by.is_some() || effects.policy.balance.is_some())
+        (effects.affinity.is_some()
+            || effects.hash_by.is_some()
+            || effects.policy.balance.is_some())
             && classes.serves(set)
             && matches!(mention(set, key, settings), Some(Mention::Rule(_)))
     });

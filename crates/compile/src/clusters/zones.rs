@@ -23,14 +23,28 @@ pub(super) fn hints(
     if !settings.enable_topology_aware_routing {
         return None;
     }
-    let zone = settings.zone.as_deref().map(Arc::from).or_else(|| store.zone_of_node().cloned());
+    let zone = settings
+        .zone
+        .as_deref()
+        .map(Arc::from)
+        .or_else(|| store.zone_of_node().cloned());
     let (mut hinted, mut local) = (BTreeSet::new(), BTreeSet::new());
     for slice in store.endpoint_slices_of(service) {
         for port in slice_ports(slice, port) {
-            for listed in slice.endpoints.iter().filter(|it| it.ready && !it.zones.is_empty()) {
+            for listed in slice
+                .endpoints
+                .iter()
+                .filter(|it| it.ready && !it.zones.is_empty())
+            {
                 let position = |address| endpoints.binary_search(&Endpoint::Address(address)).ok();
-                let positions = listed.addresses.iter().filter_map(|it| position(SocketAddr::new(*it, port)));
-                if zone.as_deref().is_some_and(|zone| listed.zones.iter().any(|it| it == zone)) {
+                let positions = listed
+                    .addresses
+                    .iter()
+                    .filter_map(|it| position(SocketAddr::new(*it, port)));
+                if zone
+                    .as_deref()
+                    .is_some_and(|zone| listed.zones.iter().any(|it| it == zone))
+                {
                     local.extend(positions.clone());
                 }
                 hinted.extend(positions);
@@ -42,6 +56,9 @@ pub(super) fn hints(
         _ if hinted.len() < endpoints.len() => ZoneHints::Incomplete,
         None => ZoneHints::UnknownZone,
         Some(zone) if local.is_empty() => ZoneHints::NoneFor { zone },
-        Some(zone) => ZoneHints::Followed { zone, local: local.into_iter().collect() },
+        Some(zone) => ZoneHints::Followed {
+            zone,
+            local: local.into_iter().collect(),
+        },
     })
 }

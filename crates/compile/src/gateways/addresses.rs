@@ -36,11 +36,17 @@ pub(super) struct AddressPool<'a> {
 
 impl<'a> AddressPool<'a> {
     pub fn new(settings: &'a Settings, assigned: BTreeMap<ObjectName, Vec<IpAddr>>) -> Self {
-        Self { settings, taken: assigned.values().flatten().copied().collect(), assigned }
+        Self {
+            settings,
+            taken: assigned.values().flatten().copied().collect(),
+            assigned,
+        }
     }
 
     pub fn check_types(gateway: &Gateway) -> ConditionResult {
-        let Some(address) = gateway.requested.iter().find(|it| it.kind != "IPAddress") else { return Ok(()) };
+        let Some(address) = gateway.requested.iter().find(|it| it.kind != "IPAddress") else {
+            return Ok(());
+        };
         let message = format!(
             "Addresses of type {} are not supported: use IPAddress, or remove spec.addresses and point the DNS record \
              at status.addresses.",
@@ -70,13 +76,19 @@ impl<'a> AddressPool<'a> {
     }
 
     fn service(&self, gateway: &ObjectName) -> Result<Placement, GatewayProblem> {
-        let Settings { source, publish_service, watch_namespace, .. } = self.settings;
+        let Settings {
+            source,
+            publish_service,
+            watch_namespace,
+            ..
+        } = self.settings;
         let is_watched = |service: &&ObjectName| {
             source.capabilities().api_server
-                && watch_namespace.as_ref().is_none_or(|only| **only == *service.namespace)
+                && watch_namespace
+                    .as_ref()
+                    .is_none_or(|only| **only == *service.namespace)
         };
-        let message =
-            "gateway-addresses: service requires a cluster, and publish-service in a watched namespace.";
+        let message = "gateway-addresses: service requires a cluster, and publish-service in a watched namespace.";
         let published = publish_service
             .as_ref()
             .filter(is_watched)
@@ -104,9 +116,19 @@ impl<'a> AddressPool<'a> {
         };
         let mut own = requested.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         if own.is_empty() {
-            let earlier = self.assigned.get(gateway).into_iter().flatten().copied().find(is_ours);
-            let free =
-                || networks.iter().flat_map(IpNet::hosts).find(|address| !self.taken.contains(address));
+            let earlier = self
+                .assigned
+                .get(gateway)
+                .into_iter()
+                .flatten()
+                .copied()
+                .find(is_ours);
+            let free = || {
+                networks
+                    .iter()
+                    .flat_map(IpNet::hosts)
+                    .find(|address| !self.taken.contains(address))
+            };
             let message = "All addresses of gateway-addresses are in use.";
             own.push(
                 earlier
@@ -133,10 +155,15 @@ impl Placement {
             Self::Own(addresses) => Ok(own_sites(addresses, port)),
             Self::Shared => shared_sites(port, protocol, store, settings),
             Self::Service(name) => services::target_port(store, name, (transport, port))
-                .map_or(Ok(Vec::new()), |local| local_sites(local, transport, store, settings)),
+                .map_or(Ok(Vec::new()), |local| {
+                    local_sites(local, transport, store, settings)
+                }),
         };
         sites.map_err(|reason| {
-            GatewayProblem::new(Reason::PortUnavailable, format!("Port {port} is not available: {reason}."))
+            GatewayProblem::new(
+                Reason::PortUnavailable,
+                format!("Port {port} is not available: {reason}."),
+            )
         })
     }
 
@@ -166,9 +193,17 @@ fn shared_sites(
         _ if protocol.is_tls() && is(443, settings.https_port) => Ok(vec![SiteKey::Https]),
         Some(local) => local_sites(local, protocol.transport(), store, settings),
         None => {
-            let suffix = if protocol == Protocol::Udp { "/udp" } else { "" };
+            let suffix = if protocol == Protocol::Udp {
+                "/udp"
+            } else {
+                ""
+            };
             // The gateway may lack the privilege for low ports.
-            let local = if port < 1024 { format!(":{}", 10_000 + port) } else { String::new() };
+            let local = if port < 1024 {
+                format!(":{}", 10_000 + port)
+            } else {
+                String::new()
+            };
             Err(format!(
                 "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the setting gateway-ports, or set \
                  gateway-addresses to service"
@@ -187,12 +222,21 @@ fn local_sites(
     if let (PortProtocol::Tcp, Some(setting)) = (transport, taken_by(settings, port)) {
         return Err(format!("the setting {setting} uses the local port {port}"));
     }
-    match store.stream_services(transport).filter(|listed| listed.services.iter().any(|it| it.port == port)) {
-        Some(listed) => Err(format!("ConfigMap {} uses the local port {port}", listed.config_map)),
+    match store
+        .stream_services(transport)
+        .filter(|listed| listed.services.iter().any(|it| it.port == port))
+    {
+        Some(listed) => Err(format!(
+            "ConfigMap {} uses the local port {port}",
+            listed.config_map
+        )),
         None => Ok(own_sites(&settings.bind_address, port)),
     }
 }
 
 fn own_sites(addresses: &[IpAddr], port: u16) -> Vec<SiteKey> {
-    addresses.iter().map(|address| SiteKey::Own(SocketAddr::new(*address, port))).collect()
+    addresses
+        .iter()
+        .map(|address| SiteKey::Own(SocketAddr::new(*address, port)))
+        .collect()
 }

@@ -35,7 +35,12 @@ pub struct Condition {
 
 impl Condition {
     pub fn holds(name: &'static str) -> Self {
-        Self { name, holds: true, reason: None, message: String::new() }
+        Self {
+            name,
+            holds: true,
+            reason: None,
+            message: String::new(),
+        }
     }
 
     /// As in the status.
@@ -45,11 +50,21 @@ impl Condition {
 
     /// A condition that holds, with an explanation.
     pub fn notice(name: &'static str, reason: Reason, message: impl Into<String>) -> Self {
-        Self { name, holds: true, reason: Some(reason), message: message.into() }
+        Self {
+            name,
+            holds: true,
+            reason: Some(reason),
+            message: message.into(),
+        }
     }
 
     pub fn fails(name: &'static str, reason: Reason, message: impl Into<String>) -> Self {
-        Self { name, holds: false, reason: Some(reason), message: message.into() }
+        Self {
+            name,
+            holds: false,
+            reason: Some(reason),
+            message: message.into(),
+        }
     }
 }
 
@@ -70,13 +85,17 @@ pub(super) struct GatewayProblem {
 impl GatewayProblem {
     /// For the description of fields that are not understood.
     pub fn not_understood(fields: &str, consequence: &str) -> Self {
-        let message =
-            format!("{fields}. That could restrict access, so {consequence}: correct or remove the field.");
+        let message = format!(
+            "{fields}. That could restrict access, so {consequence}: correct or remove the field."
+        );
         Self::new(Reason::UnsupportedValue, message)
     }
 
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into() }
+        Self {
+            reason,
+            message: message.into(),
+        }
     }
 }
 

@@ -40,7 +40,11 @@ impl GatewayState {
                 self.record(store, &old, -1, dirty);
             }
         }
-        let mut routes: Vec<_> = dirty.routes.iter().filter_map(|key| store.gateways().route(key)).collect();
+        let mut routes: Vec<_> = dirty
+            .routes
+            .iter()
+            .filter_map(|key| store.gateways().route(key))
+            .collect();
         routes.sort_by_key(|route| route.owner.age_order());
         let (mut added, mut closed_of_namespaces, mut closed_of_files) =
             (ByHost::new(), HashMap::new(), HashMap::new());
@@ -56,8 +60,9 @@ impl GatewayState {
                 new.retain(|it| closed.len() < MAX_ATTACHMENTS && closed.insert(place(it)));
             } else if is_refused {
                 // The oldest one closes a host for its whole namespace.
-                let closed: &mut HashSet<_> =
-                    closed_of_namespaces.entry(key.1.namespace.clone()).or_default();
+                let closed: &mut HashSet<_> = closed_of_namespaces
+                    .entry(key.1.namespace.clone())
+                    .or_default();
                 new.retain(|it| closed.len() < MAX_ATTACHMENTS && closed.insert(place(it)));
                 is_incomplete |= closed.len() == MAX_ATTACHMENTS;
             }
@@ -67,16 +72,31 @@ impl GatewayState {
             if new.is_empty() {
                 continue;
             }
-            let is_oversized =
-                is_refused || file.is_some() || is_large_and_refused(route) || self.is_too_large(route, &new);
-            let route = if is_oversized { Arc::new(closed_on_all_paths(route)) } else { route.clone() };
+            let is_oversized = is_refused
+                || file.is_some()
+                || is_large_and_refused(route)
+                || self.is_too_large(route, &new);
+            let route = if is_oversized {
+                Arc::new(closed_on_all_paths(route))
+            } else {
+                route.clone()
+            };
             let new: Vec<_> = new
                 .into_iter()
-                .map(|it| Arc::new(Attachment { route: route.clone(), is_oversized, ..it }))
+                .map(|it| {
+                    Arc::new(Attachment {
+                        route: route.clone(),
+                        is_oversized,
+                        ..it
+                    })
+                })
                 .collect();
             self.record(store, &new, 1, dirty);
             for attachment in &new {
-                added.entry(attachment.host.clone()).or_default().push(attachment.clone());
+                added
+                    .entry(attachment.host.clone())
+                    .or_default()
+                    .push(attachment.clone());
             }
             self.routes.insert(key, new.into());
         }
@@ -85,13 +105,26 @@ impl GatewayState {
     }
 
     /// `unattached` are those of the dirty routes that lack attachments. Marks the hosts that they can close.
-    fn track_unattached(&mut self, unattached: &HashMap<ObjectKey, &Arc<GatewayRoute>>, dirty: &mut Dirty) {
-        let changed =
-            dirty.routes.iter().filter(|key| self.unattached.set(key, unattached.get(*key).copied()));
+    fn track_unattached(
+        &mut self,
+        unattached: &HashMap<ObjectKey, &Arc<GatewayRoute>>,
+        dirty: &mut Dirty,
+    ) {
+        let changed = dirty
+            .routes
+            .iter()
+            .filter(|key| self.unattached.set(key, unattached.get(*key).copied()));
         let namespaces: HashSet<_> = changed.map(|key| &key.1.namespace).collect();
         if !namespaces.is_empty() {
-            let routes = self.routes.iter().filter(|(key, _)| namespaces.contains(&key.1.namespace));
-            dirty.hosts.extend(routes.flat_map(|(_, all)| all.iter()).map(|it| it.host.clone()));
+            let routes = self
+                .routes
+                .iter()
+                .filter(|(key, _)| namespaces.contains(&key.1.namespace));
+            dirty.hosts.extend(
+                routes
+                    .flat_map(|(_, all)| all.iter())
+                    .map(|it| it.host.clone()),
+            );
         }
     }
 
@@ -106,12 +139,18 @@ impl GatewayState {
         let _mark = mark(route.owner.kind, &route.owner.name, Blame::Full);
         let attachments = self.attachments(store, route);
         let closed = attachments.len() * (1 + HOST_WEIGHT);
-        let served =
-            if self.is_too_large(route, &attachments) { closed } else { copies(route, &attachments) };
+        let served = if self.is_too_large(route, &attachments) {
+            closed
+        } else {
+            copies(route, &attachments)
+        };
         let hostnames = route.hostnames().len();
         let of_hosts = HOSTNAME_WEIGHT * hostnames.min(attachments.len());
         let is_free = attachments.len() <= FREE_LISTENERS * hostnames.min(FREE_HOSTNAMES);
-        (!is_free).then_some(Copies { served: served + of_hosts, closed: closed + of_hosts })
+        (!is_free).then_some(Copies {
+            served: served + of_hosts,
+            closed: closed + of_hosts,
+        })
     }
 
     /// Whether the route exceeds a limit by itself.
@@ -122,7 +161,10 @@ impl GatewayState {
     }
 
     fn excess_of_combinations(&self, route: &GatewayRoute) -> Option<GatewayProblem> {
-        let mut parents = route.parents.iter().filter_map(|reference| route.parent_key(reference));
+        let mut parents = route
+            .parents
+            .iter()
+            .filter_map(|reference| route.parent_key(reference));
         parents.find_map(|key| check_combinations(route, &key, self.parents.get(&key)?).err())
     }
 
@@ -130,50 +172,97 @@ impl GatewayState {
         if self.excess_of_combinations(route).is_some() {
             return self.attachments_by_index(store, route);
         }
-        let attached = route.parents.iter().filter_map(|parent| self.attach(store, route, parent)?.ok());
+        let attached = route
+            .parents
+            .iter()
+            .filter_map(|parent| self.attach(store, route, parent)?.ok());
         distinct(attached.flatten())
     }
 
     /// The same attachments, in a time that depends on the sum of parentRefs, hostnames and listeners.
     fn attachments_by_index(&self, store: &Store, route: &Arc<GatewayRoute>) -> Vec<Attachment> {
         let mut selections = BTreeMap::<_, HashSet<_>>::new();
-        for (key, it) in route.parents.iter().filter_map(|it| Some((route.parent_key(it)?, it))) {
-            selections.entry(key).or_default().insert((it.section.as_deref(), it.port));
+        for (key, it) in route
+            .parents
+            .iter()
+            .filter_map(|it| Some((route.parent_key(it)?, it)))
+        {
+            selections
+                .entry(key)
+                .or_default()
+                .insert((it.section.as_deref(), it.port));
         }
         let mut by_host = BTreeMap::<_, Vec<_>>::new();
         for (key, selected) in &selections {
-            for listener in self.parents.get(key).into_iter().flat_map(|parent| &parent.listeners) {
+            for listener in self
+                .parents
+                .get(key)
+                .into_iter()
+                .flat_map(|parent| &parent.listeners)
+            {
                 let (name, port) = (Some(&*listener.spec.name), Some(listener.spec.port));
                 let forms = [(None, None), (name, None), (None, port), (name, port)];
                 if forms.iter().any(|it| selected.contains(it)) && allows(store, listener, route) {
-                    by_host.entry(&listener.spec.host).or_default().push(listener);
+                    by_host
+                        .entry(&listener.spec.host)
+                        .or_default()
+                        .push(listener);
                 }
             }
         }
-        let listeners: HostTree<_> = by_host.iter().map(|(host, all)| ((*host).clone(), all)).collect();
-        let hostnames: HostTree<_> = route.hostnames().iter().map(|host| (host.clone(), host)).collect();
+        let listeners: HostTree<_> = by_host
+            .iter()
+            .map(|(host, all)| ((*host).clone(), all))
+            .collect();
+        let hostnames: HostTree<_> = route
+            .hostnames()
+            .iter()
+            .map(|host| (host.clone(), host))
+            .collect();
         let narrower = route.hostnames().iter().flat_map(|hostname| {
-            covering(&listeners, hostname).into_iter().flatten().map(move |listener| (*listener, hostname))
+            covering(&listeners, hostname)
+                .into_iter()
+                .flatten()
+                .map(move |listener| (*listener, hostname))
         });
         let wider = by_host.iter().flat_map(|(host, all)| {
             let covering = covering(&hostnames, host).into_iter();
             covering.flat_map(move |hostname| all.iter().map(move |listener| (*listener, hostname)))
         });
         distinct(
-            narrower.chain(wider).filter_map(|(listener, hostname)| attachment(route, listener, hostname)),
+            narrower
+                .chain(wider)
+                .filter_map(|(listener, hostname)| attachment(route, listener, hostname)),
         )
     }
 
     /// Adds `change` to the route count of the listeners, and marks what the attachments of one route affect.
-    fn record(&mut self, store: &Store, attachments: &[Arc<Attachment>], change: isize, dirty: &mut Dirty) {
-        for listener in attachments.iter().map(|it| &it.listener).collect::<BTreeSet<_>>() {
+    fn record(
+        &mut self,
+        store: &Store,
+        attachments: &[Arc<Attachment>],
+        change: isize,
+        dirty: &mut Dirty,
+    ) {
+        for listener in attachments
+            .iter()
+            .map(|it| &it.listener)
+            .collect::<BTreeSet<_>>()
+        {
             let routes = self.routes_of(listener);
             routes.attached = routes.attached.saturating_add_signed(change);
         }
-        dirty.hosts.extend(attachments.iter().map(|it| it.host.clone()));
-        let backends = attachments.first().into_iter().flat_map(|it| it.route.backends());
+        dirty
+            .hosts
+            .extend(attachments.iter().map(|it| it.host.clone()));
+        let backends = attachments
+            .first()
+            .into_iter()
+            .flat_map(|it| it.route.backends());
         let policies = backends.flat_map(|backend| store.gateways().tls_policies_of(&backend.name));
-        dirty.tls_policies.extend(policies.map(|policy| policy.metadata.name.clone()));
+        dirty
+            .tls_policies
+            .extend(policies.map(|policy| policy.metadata.name.clone()));
     }
 
     /// The problem of a route that is attached in its closed form.
@@ -218,12 +307,20 @@ impl GatewayState {
         reference: &ParentRef,
     ) -> Option<Result<Vec<Attachment>, GatewayProblem>> {
         let key = route.parent_key(reference)?;
-        Some(attach_to(store, route, reference, &key, self.parents.get(&key)?))
+        Some(attach_to(
+            store,
+            route,
+            reference,
+            &key,
+            self.parents.get(&key)?,
+        ))
     }
 }
 
 fn copies(route: &GatewayRoute, attachments: &[Attachment]) -> usize {
-    attachments.len().saturating_mul(route.weight().max(1).saturating_add(HOST_WEIGHT))
+    attachments
+        .len()
+        .saturating_mul(route.weight().max(1).saturating_add(HOST_WEIGHT))
 }
 
 /// No namespace is charged for a refused route. Its matches are closed one by one as far as the Gateway API allows them.
@@ -235,7 +332,11 @@ fn is_large_and_refused(route: &GatewayRoute) -> bool {
         && route.hosts.len() * matches > MAX_MATCHES
 }
 
-fn check_combinations(route: &GatewayRoute, (kind, name): &ObjectKey, parent: &Parent) -> ConditionResult {
+fn check_combinations(
+    route: &GatewayRoute,
+    (kind, name): &ObjectKey,
+    parent: &Parent,
+) -> ConditionResult {
     if (route.parents.len() * parent.listeners.len()).saturating_mul(route.hostnames().len())
         <= MAX_COMBINATIONS
     {
@@ -251,7 +352,8 @@ fn check_combinations(route: &GatewayRoute, (kind, name): &ObjectKey, parent: &P
 /// Several parentRefs can select the same listener.
 fn distinct(attachments: impl Iterator<Item = Attachment>) -> Vec<Attachment> {
     let mut seen = HashSet::new();
-    let distinct = attachments.filter(|it| seen.insert((Arc::as_ptr(&it.listener), it.hostname.clone())));
+    let distinct =
+        attachments.filter(|it| seen.insert((Arc::as_ptr(&it.listener), it.hostname.clone())));
     distinct.take(MAX_ATTACHMENTS + 1).collect()
 }
 
@@ -267,11 +369,23 @@ fn attachment(
 ) -> Option<Attachment> {
     let host = intersection(&listener.spec.host, hostname)?.clone();
     let (route, listener, hostname) = (route.clone(), listener.id.clone(), hostname.clone());
-    Some(Attachment { route, listener, hostname, host, is_oversized: false })
+    Some(Attachment {
+        route,
+        listener,
+        hostname,
+        host,
+        is_oversized: false,
+    })
 }
 
 fn covering<T: Copy>(tree: &HostTree<T>, host: &HostPattern) -> Vec<T> {
-    tree.covering(Some(host.to_string()).filter(|_| *host != HostPattern::Any).as_deref()).copied().collect()
+    tree.covering(
+        Some(host.to_string())
+            .filter(|_| *host != HostPattern::Any)
+            .as_deref(),
+    )
+    .copied()
+    .collect()
 }
 
 /// The error is about the first check that no listener passes.
@@ -285,7 +399,10 @@ fn attach_to(
     check_combinations(route, key, parent)?;
     let (kind, name) = key;
     let is_selected = |listener: &&CheckedListener| {
-        reference.section.as_ref().is_none_or(|section| **section == *listener.spec.name)
+        reference
+            .section
+            .as_ref()
+            .is_none_or(|section| **section == *listener.spec.name)
             && reference.port.is_none_or(|port| port == listener.spec.port)
     };
     let mut listeners: Vec<_> = parent.listeners.iter().filter(is_selected).collect();
@@ -296,17 +413,25 @@ fn attach_to(
     let (route_kind, namespace) = (route.owner.kind, &route.owner.name.namespace);
     listeners.retain(|listener| allows(store, listener, route));
     if listeners.is_empty() {
-        let message =
-            format!("No listener of {kind} {name} allows {route_kind}s from namespace {namespace}.");
+        let message = format!(
+            "No listener of {kind} {name} allows {route_kind}s from namespace {namespace}."
+        );
         return Err(GatewayProblem::new(Reason::NotAllowedByListeners, message));
     }
-    let attachments = listeners
-        .iter()
-        .flat_map(|listener| route.hostnames().iter().filter_map(|it| attachment(route, listener, it)));
+    let attachments = listeners.iter().flat_map(|listener| {
+        route
+            .hostnames()
+            .iter()
+            .filter_map(|it| attachment(route, listener, it))
+    });
     let attachments: Vec<_> = attachments.take(MAX_ATTACHMENTS + 1).collect();
     if attachments.is_empty() {
-        let message = format!("No listener of {kind} {name} has a hostname in common with the route.");
-        return Err(GatewayProblem::new(Reason::NoMatchingListenerHostname, message));
+        let message =
+            format!("No listener of {kind} {name} has a hostname in common with the route.");
+        return Err(GatewayProblem::new(
+            Reason::NoMatchingListenerHostname,
+            message,
+        ));
     }
     Ok(attachments)
 }
@@ -328,7 +453,11 @@ mod tests {
             ("a.test", "b.test", None),
         ] {
             let (a, b, expected) = (parse(a), parse(b), expected.map(parse));
-            assert_eq!([intersection(&a, &b), intersection(&b, &a)], [expected.as_ref(); 2], "{a} {b}");
+            assert_eq!(
+                [intersection(&a, &b), intersection(&b, &a)],
+                [expected.as_ref(); 2],
+                "{a} {b}"
+            );
         }
     }
 }

@@ -33,16 +33,27 @@ impl AuthServices<'_> {
     ) -> (Arc<ListenerFilters>, ConditionResult) {
         let service = |filter: &AuthFilterRef| {
             let port = backends::port(self.store, parent, &filter.backend)?;
-            let cluster =
-                filter.backend.cluster(false).ok_or_else(|| backends::without_port(&filter.backend))?;
+            let cluster = filter
+                .backend
+                .cluster(false)
+                .ok_or_else(|| backends::without_port(&filter.backend))?;
             self.resolve(filter, cluster, port)
         };
         let services: Result<Box<[_]>, _> = filters.iter().map(service).collect();
-        let resolved = services.as_ref().map(drop).map_err(|problem: &GatewayProblem| {
-            let message = format!("{} Requests get 500, because ExternalAuth needs it.", problem.message);
-            GatewayProblem::new(problem.reason, message)
-        });
-        let filters = ListenerFilters { namespace: parent.1.namespace.clone(), services: services.ok() };
+        let resolved = services
+            .as_ref()
+            .map(drop)
+            .map_err(|problem: &GatewayProblem| {
+                let message = format!(
+                    "{} Requests get 500, because ExternalAuth needs it.",
+                    problem.message
+                );
+                GatewayProblem::new(problem.reason, message)
+            });
+        let filters = ListenerFilters {
+            namespace: parent.1.namespace.clone(),
+            services: services.ok(),
+        };
         (filters.into(), resolved)
     }
 
@@ -54,14 +65,29 @@ impl AuthServices<'_> {
         port: Option<&ServicePort>,
     ) -> Result<AuthService<RoutePolicy>, GatewayProblem> {
         let name = port.and_then(|port| port.name.as_deref());
-        let tls = self.tls.of(self.store, &backend.name, name, self.client_certificate).transpose();
+        let tls = self
+            .tls
+            .of(self.store, &backend.name, name, self.client_certificate)
+            .transpose();
         let backend_tls = tls.map_err(|problem| {
-            let message = format!("The BackendTLSPolicy of Service {} is invalid.", backend.name);
+            let message = format!(
+                "The BackendTLSPolicy of Service {} is invalid.",
+                backend.name
+            );
             GatewayProblem::new(problem.reason, message)
         })?;
         let is_http2 = filter.protocol == AuthProtocol::Grpc || backends::expects_h2c(port);
-        let protocol = backends::protocol(is_http2, backend_tls.is_some() || backends::names_tls(port));
-        let policy = RoutePolicy { protocol, backend_tls, ..RoutePolicy::new(&self.snapshot.settings) };
-        Ok(AuthService { filter: filter.clone(), cluster: cluster.into(), policy: policy.into() })
+        let protocol =
+            backends::protocol(is_http2, backend_tls.is_some() || backends::names_tls(port));
+        let policy = RoutePolicy {
+            protocol,
+            backend_tls,
+            ..RoutePolicy::new(&self.snapshot.settings)
+        };
+        Ok(AuthService {
+            filter: filter.clone(),
+            cluster: cluster.into(),
+            policy: policy.into(),
+        })
     }
 }

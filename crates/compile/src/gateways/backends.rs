@@ -21,7 +21,10 @@ pub(super) fn resolve<'a>(
     backend: &BackendRef,
 ) -> Result<(ClusterKey, Option<&'a ServicePort>), GatewayProblem> {
     let (name, port) = (&backend.name, port(store, &route.key(), backend)?);
-    let (cluster, number) = route.cluster(backend).zip(backend.port).ok_or_else(|| without_port(backend))?;
+    let (cluster, number) = route
+        .cluster(backend)
+        .zip(backend.port)
+        .ok_or_else(|| without_port(backend))?;
     let options = &route.effects().backend;
     if options.tls.is_some()
         && options.protocol.is_none()
@@ -44,17 +47,27 @@ pub(super) fn port<'a>(
     backend: &BackendRef,
 ) -> Result<Option<&'a ServicePort>, GatewayProblem> {
     let name = &backend.name;
-    let to = Referent { group: backend.group.clone(), kind: backend.kind.clone(), name: name.clone() };
+    let to = Referent {
+        group: backend.group.clone(),
+        kind: backend.kind.clone(),
+        name: name.clone(),
+    };
     check_reference(store, from, &to, Kind::Service, Reason::InvalidKind)?;
     let Some(service) = store.service(name) else {
-        return Err(GatewayProblem::new(Reason::BackendNotFound, format!("Service {name} does not exist.")));
+        return Err(GatewayProblem::new(
+            Reason::BackendNotFound,
+            format!("Service {name} does not exist."),
+        ));
     };
     let number = backend.port.ok_or_else(|| without_port(backend))?;
     let (protocol, label) = match from.0 {
         Kind::UdpRoute => (PortProtocol::Udp, "UDP"),
         _ => (PortProtocol::Tcp, "TCP"),
     };
-    let port = service.ports.iter().find(|port| (port.protocol, port.port) == (protocol, number));
+    let port = service
+        .ports
+        .iter()
+        .find(|port| (port.protocol, port.port) == (protocol, number));
     if port.is_none() && !service.ports.is_empty() {
         let message = format!("Service {name} has no {label} port {number}.");
         return Err(GatewayProblem::new(Reason::BackendNotFound, message));
@@ -73,8 +86,12 @@ pub(super) fn expects_tls(route: &GatewayRoute, port: Option<&ServicePort>) -> b
 
 /// Whether the `appProtocol` of a port names HTTP over TLS.
 pub(super) fn names_tls(port: Option<&ServicePort>) -> bool {
-    let protocol = port.and_then(|port| port.app_protocol.as_deref()).unwrap_or_default();
-    ["https", "wss", "kubernetes.io/wss"].iter().any(|it| protocol.eq_ignore_ascii_case(it))
+    let protocol = port
+        .and_then(|port| port.app_protocol.as_deref())
+        .unwrap_or_default();
+    ["https", "wss", "kubernetes.io/wss"]
+        .iter()
+        .any(|it| protocol.eq_ignore_ascii_case(it))
 }
 
 pub(super) fn expects_h2c(port: Option<&ServicePort>) -> bool {

@@ -34,9 +34,21 @@ pub(super) struct Certificates {
 
 impl PartialEq for Certificates {
     fn eq(&self, other: &Self) -> bool {
-        (self.are_files, &self.resolved, &self.diagnostics, self.recheck_at)
-            == (other.are_files, &other.resolved, &other.diagnostics, other.recheck_at)
-            && self.served.iter().map(Arc::as_ptr).eq(other.served.iter().map(Arc::as_ptr))
+        (
+            self.are_files,
+            &self.resolved,
+            &self.diagnostics,
+            self.recheck_at,
+        ) == (
+            other.are_files,
+            &other.resolved,
+            &other.diagnostics,
+            other.recheck_at,
+        ) && self
+            .served
+            .iter()
+            .map(Arc::as_ptr)
+            .eq(other.served.iter().map(Arc::as_ptr))
     }
 }
 
@@ -62,22 +74,34 @@ impl Certificates {
         mut previous: impl Iterator<Item = &'a Arc<HostCertificates>>,
     ) -> Self {
         let previous = previous.find(|it| secret_of(it) == Some(&secret.name));
-        let (served, resolved) =
-            match (key_pair(store, gateway, secret, Reason::InvalidClientCertificateRef), previous) {
-                (Ok(pair), Some(same)) if same.first().certificate.pair.digest == pair.digest => {
-                    (Some(same.clone()), Ok(()))
-                }
-                (Ok(pair), _) => {
-                    let certificate =
-                        Certificate { pair, secret: Some(secret.name.clone()), handshakes: Arc::default() };
-                    (Some(HostCertificates::new(Binding::new(certificate.into(), None), []).into()), Ok(()))
-                }
-                (Err(problem), Some(good)) if problem.reason != Reason::RefNotPermitted => {
-                    (Some(good.clone()), Err(despite(problem)))
-                }
-                (Err(problem), _) => (None, Err(problem)),
-            };
-        Self { served: served.into_iter().collect(), resolved, ..Self::NONE }
+        let (served, resolved) = match (
+            key_pair(store, gateway, secret, Reason::InvalidClientCertificateRef),
+            previous,
+        ) {
+            (Ok(pair), Some(same)) if same.first().certificate.pair.digest == pair.digest => {
+                (Some(same.clone()), Ok(()))
+            }
+            (Ok(pair), _) => {
+                let certificate = Certificate {
+                    pair,
+                    secret: Some(secret.name.clone()),
+                    handshakes: Arc::default(),
+                };
+                (
+                    Some(HostCertificates::new(Binding::new(certificate.into(), None), []).into()),
+                    Ok(()),
+                )
+            }
+            (Err(problem), Some(good)) if problem.reason != Reason::RefNotPermitted => {
+                (Some(good.clone()), Err(despite(problem)))
+            }
+            (Err(problem), _) => (None, Err(problem)),
+        };
+        Self {
+            served: served.into_iter().collect(),
+            resolved,
+            ..Self::NONE
+        }
     }
 
     pub fn first(&self) -> Option<&KeyPair> {
@@ -121,7 +145,10 @@ pub(super) fn check_reference(
         return Err(GatewayProblem::new(wrong_kind, message));
     }
     if !store.gateways().permits(from, to) {
-        let message = format!("No ReferenceGrant permits the {} to refer to {kind} {name}.", from.0);
+        let message = format!(
+            "No ReferenceGrant permits the {} to refer to {kind} {name}.",
+            from.0
+        );
         return Err(GatewayProblem::new(Reason::RefNotPermitted, message));
     }
     Ok(())
@@ -133,28 +160,55 @@ pub(super) fn authorities(
     owner: &ObjectKey,
     references: &[Referent],
     wrong_kind: Reason,
-) -> (Result<Arc<ClientAuthorities>, GatewayProblem>, ConditionResult) {
-    let parse = |pem: &str| ClientCa::new(pem.as_bytes(), None).authorities().ok().cloned();
+) -> (
+    Result<Arc<ClientAuthorities>, GatewayProblem>,
+    ConditionResult,
+) {
+    let parse = |pem: &str| {
+        ClientCa::new(pem.as_bytes(), None)
+            .authorities()
+            .ok()
+            .cloned()
+    };
     let invalid = |message: String| GatewayProblem::new(Reason::InvalidCACertificateRef, message);
     let without_authorities = |problem: GatewayProblem| {
-        (Err(GatewayProblem::new(Reason::NoValidCACertificate, problem.message.clone())), Err(problem))
+        (
+            Err(GatewayProblem::new(
+                Reason::NoValidCACertificate,
+                problem.message.clone(),
+            )),
+            Err(problem),
+        )
     };
     let read = |to: &Referent| {
         let (kind, name) = (to.authority_kind(), &to.name);
         let (pem, field) = if kind == Kind::ConfigMap {
             check_reference(store, owner, to, kind, wrong_kind)?;
-            (store.config_map(name).and_then(|map| map.data.get(CA_KEY)), CA_KEY)
+            (
+                store.config_map(name).and_then(|map| map.data.get(CA_KEY)),
+                CA_KEY,
+            )
         } else if name.namespace.is_empty() {
-            (store.cluster_trust_bundle(name).map(|bundle| &bundle.certificates), "spec.trustBundle")
+            (
+                store
+                    .cluster_trust_bundle(name)
+                    .map(|bundle| &bundle.certificates),
+                "spec.trustBundle",
+            )
         } else {
-            let message = format!("{kind} {} has no namespace: remove it from the reference.", name.name);
+            let message = format!(
+                "{kind} {} has no namespace: remove it from the reference.",
+                name.name
+            );
             return Err(invalid(message));
         };
-        let message = || format!("{kind} {name} is missing or has no valid certificate in {field}.");
+        let message =
+            || format!("{kind} {name} is missing or has no valid certificate in {field}.");
         if let Err(error) = store.list_urls(&(kind, name.clone())) {
             return Err(invalid(format!("In {kind} {name}: {error}.")));
         }
-        pem.filter(|pem| parse(pem).is_some()).ok_or_else(|| invalid(message()))
+        pem.filter(|pem| parse(pem).is_some())
+            .ok_or_else(|| invalid(message()))
     };
     let (mut all, mut objects, mut resolved) = (String::new(), Vec::new(), Ok(()));
     if references.len() > MAX_BUNDLES {
@@ -170,8 +224,13 @@ pub(super) fn authorities(
             Err(problem) => resolved = Err(problem),
         }
     }
-    if let Some(authorities) = parse(&all).and_then(|own| store.with_downloads(&own, objects).ok()) {
+    if let Some(authorities) = parse(&all).and_then(|own| store.with_downloads(&own, objects).ok())
+    {
         return (Ok(authorities), resolved);
     }
-    without_authorities(resolved.err().unwrap_or_else(|| invalid("caCertificateRefs is empty.".into())))
+    without_authorities(
+        resolved
+            .err()
+            .unwrap_or_else(|| invalid("caCertificateRefs is empty.".into())),
+    )
 }

@@ -15,14 +15,24 @@ use super::protocol::Protocol;
 /// served; within one object, none is.
 pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
     let mut by_site = BTreeMap::<_, Vec<usize>>::new();
-    for (index, checked) in listeners.iter().enumerate().filter(|(_, checked)| checked.accepted.is_ok()) {
+    for (index, checked) in listeners
+        .iter()
+        .enumerate()
+        .filter(|(_, checked)| checked.accepted.is_ok())
+    {
         for site in &checked.sites {
-            by_site.entry((checked.protocol.map(Protocol::transport), *site)).or_default().push(index);
+            by_site
+                .entry((checked.protocol.map(Protocol::transport), *site))
+                .or_default()
+                .push(index);
         }
     }
     let (mut conflicts, mut overlaps) = (BTreeMap::new(), Vec::new());
     for indexes in by_site.values() {
-        let on_site: Vec<_> = indexes.iter().filter_map(|at| Some((*at, &**listeners.get(*at)?))).collect();
+        let on_site: Vec<_> = indexes
+            .iter()
+            .filter_map(|at| Some((*at, &**listeners.get(*at)?)))
+            .collect();
         let mut served = Rivals::default();
         for siblings in on_site.chunk_by(|(_, a), (_, b)| a.id.parent == b.id.parent) {
             let mut own = Rivals::default();
@@ -47,12 +57,15 @@ pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
         }
     }
     for (index, (rival, problem)) in conflicts {
-        let Some(checked) = listeners.get_mut(index) else { continue };
+        let Some(checked) = listeners.get_mut(index) else {
+            continue;
+        };
         checked.accepted = Err(problem);
         checked.sites.clear();
         let id = checked.id.clone();
-        if let Some(rival) =
-            listeners.get_mut(rival).filter(|it| it.id.parent.1.namespace != id.parent.1.namespace)
+        if let Some(rival) = listeners
+            .get_mut(rival)
+            .filter(|it| it.id.parent.1.namespace != id.parent.1.namespace)
         {
             rival.contested_by.get_or_insert(id);
         }
@@ -79,7 +92,10 @@ impl<'a> Rivals<'a> {
         if self.protocols.iter().all(|(known, _)| *known != protocol) {
             self.protocols.push((protocol, listener));
         }
-        let of_host = self.hosts.entry(&checked.spec.host).or_insert((listener, None));
+        let of_host = self
+            .hosts
+            .entry(&checked.spec.host)
+            .or_insert((listener, None));
         if of_host.0.0 != index {
             of_host.1.get_or_insert(listener);
         }
@@ -87,30 +103,55 @@ impl<'a> Rivals<'a> {
 
     /// HTTPS listeners whose hostname covers that of another one, or is covered by it.
     fn overlapping(&self) -> Vec<usize> {
-        let https = self.listeners.iter().filter(|(_, it)| it.protocol == Some(Protocol::Https));
-        let hosts: HostTree<_> = https.clone().map(|(index, it)| (it.spec.host.clone(), *index)).collect();
-        let covering =
-            https.map(|(_, it)| hosts.covering(Some(&it.spec.host.to_string())).copied().collect::<Vec<_>>());
-        covering.filter(|indexes| indexes.len() > 1).flatten().collect()
+        let https = self
+            .listeners
+            .iter()
+            .filter(|(_, it)| it.protocol == Some(Protocol::Https));
+        let hosts: HostTree<_> = https
+            .clone()
+            .map(|(index, it)| (it.spec.host.clone(), *index))
+            .collect();
+        let covering = https.map(|(_, it)| {
+            hosts
+                .covering(Some(&it.spec.host.to_string()))
+                .copied()
+                .collect::<Vec<_>>()
+        });
+        covering
+            .filter(|indexes| indexes.len() > 1)
+            .flatten()
+            .collect()
     }
 
     /// Also returns the index of the rival.
     fn conflict(&self, index: usize, checked: &CheckedListener) -> Option<(usize, GatewayProblem)> {
         let name = |rival: &CheckedListener| {
-            format!("Listener {} of {} {}", rival.id.name, rival.id.parent.0, rival.id.parent.1)
+            format!(
+                "Listener {} of {} {}",
+                rival.id.name, rival.id.parent.0, rival.id.parent.1
+            )
         };
         let port = checked.spec.port;
         let protocol = shared_protocol(checked);
-        if let Some((_, (at, rival))) = self.protocols.iter().find(|(other, _)| *other != protocol) {
+        if let Some((_, (at, rival))) = self.protocols.iter().find(|(other, _)| *other != protocol)
+        {
             let advice = advice(checked, rival, "port");
-            let message = format!("{} has another protocol on port {port}. {advice}", name(rival));
+            let message = format!(
+                "{} has another protocol on port {port}. {advice}",
+                name(rival)
+            );
             return Some((*at, GatewayProblem::new(Reason::ProtocolConflict, message)));
         }
         let is_named = !matches!(checked.protocol, Some(Protocol::Tcp | Protocol::Udp));
         let (first, second) = self.hosts.get(&checked.spec.host)?;
-        let (at, rival) = Some(first).filter(|(other, _)| *other != index).or(second.as_ref())?;
+        let (at, rival) = Some(first)
+            .filter(|(other, _)| *other != index)
+            .or(second.as_ref())?;
         let advice = advice(checked, rival, if is_named { "hostname" } else { "port" });
-        let message = format!("{} has the same hostname on port {port}. {advice}", name(rival));
+        let message = format!(
+            "{} has the same hostname on port {port}. {advice}",
+            name(rival)
+        );
         Some((*at, GatewayProblem::new(Reason::HostnameConflict, message)))
     }
 }
@@ -130,5 +171,11 @@ fn advice(checked: &CheckedListener, rival: &CheckedListener, field: &str) -> St
 
 /// Listeners with TLS can share a port, because the server name selects one.
 pub(super) fn shared_protocol(checked: &CheckedListener) -> Option<Protocol> {
-    checked.protocol.map(|protocol| if protocol.is_tls() { Protocol::Https } else { protocol })
+    checked.protocol.map(|protocol| {
+        if protocol.is_tls() {
+            Protocol::Https
+        } else {
+            protocol
+        }
+    })
 }

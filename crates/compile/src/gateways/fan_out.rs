@@ -37,7 +37,11 @@ pub(super) struct Copies {
 impl FanOut {
     /// Replaces the costs of routes. Returns the routes that must be attached with them: beyond a limit, those of a
     /// namespace or a file are attached together.
-    pub fn update(&mut self, store: &Store, costs: Vec<(&ObjectKey, Option<Copies>)>) -> Vec<ObjectKey> {
+    pub fn update(
+        &mut self,
+        store: &Store,
+        costs: Vec<(&ObjectKey, Option<Copies>)>,
+    ) -> Vec<ObjectKey> {
         let (before, mut namespaces) = (self.clone(), BTreeSet::new());
         for (key, cost) in costs {
             if self.charge(key, cost) {
@@ -50,12 +54,15 @@ impl FanOut {
         self.beyond_file = self.check_files(store);
         let mut affected = Vec::new();
         let beyond = || before.beyond_file.keys().chain(self.beyond_file.keys());
-        if before.beyond_file != self.beyond_file || beyond().any(|key| namespaces.contains(&key.1.namespace))
+        if before.beyond_file != self.beyond_file
+            || beyond().any(|key| namespaces.contains(&key.1.namespace))
         {
             affected.extend(beyond().cloned());
             namespaces.extend(beyond().map(|key| &key.1.namespace));
         }
-        let exceeded = namespaces.into_iter().filter(|it| before.is_exceeded(it) || self.is_exceeded(it));
+        let exceeded = namespaces
+            .into_iter()
+            .filter(|it| before.is_exceeded(it) || self.is_exceeded(it));
         let accounts = exceeded.filter_map(|namespace| self.accounts.get(namespace));
         affected.extend(accounts.flat_map(|account| account.routes.keys().cloned()));
         affected
@@ -72,7 +79,8 @@ impl FanOut {
             Some(cost) => account.routes.insert(key.clone(), cost),
             None => account.routes.remove(key),
         };
-        account.total = account.total - old.map_or(0, |it| it.served) + cost.map_or(0, |it| it.served);
+        account.total =
+            account.total - old.map_or(0, |it| it.served) + cost.map_or(0, |it| it.served);
         if account.routes.is_empty() {
             self.accounts.remove(namespace);
         }
@@ -82,7 +90,8 @@ impl FanOut {
     /// The oldest routes of a file get its room. After the first route that does not fit, none of its namespace does.
     fn check_files(&self, store: &Store) -> OrdMap<ObjectKey, FileBudget> {
         let all = self.accounts.values().flat_map(|account| &account.routes);
-        let in_file = |(key, cost)| Some((store.file_of(key)?, store.gateways().route(key)?, key, cost));
+        let in_file =
+            |(key, cost)| Some((store.file_of(key)?, store.gateways().route(key)?, key, cost));
         let mut routes: Vec<(_, _, _, &Copies)> = all.filter_map(in_file).collect();
         routes.sort_by_key(|(_, route, key, _)| (route.owner.age_order(), key.0));
         let (mut rooms, mut closed, mut full) = (HashMap::new(), HashSet::new(), HashSet::new());
@@ -95,7 +104,9 @@ impl FanOut {
                 true if closed.insert(share) => cost.closed,
                 true => 0,
             };
-            let room = rooms.entry(file).or_insert_with(|| file.limit(MAX_NAMESPACE_ROUTES));
+            let room = rooms
+                .entry(file)
+                .or_insert_with(|| file.limit(MAX_NAMESPACE_ROUTES));
             if needed <= *room && !full.contains(&share) {
                 *room -= needed;
             } else {
@@ -107,7 +118,9 @@ impl FanOut {
     }
 
     fn is_exceeded(&self, namespace: &str) -> bool {
-        self.accounts.get(namespace).is_some_and(|account| account.total > MAX_NAMESPACE_ROUTES)
+        self.accounts
+            .get(namespace)
+            .is_some_and(|account| account.total > MAX_NAMESPACE_ROUTES)
     }
 
     /// Whether the route is one of those that exceed the limit of their namespace together.
@@ -121,6 +134,8 @@ impl FanOut {
     }
 
     pub fn is_charged(&self, key: &ObjectKey) -> bool {
-        self.accounts.get(&key.1.namespace).is_some_and(|account| account.routes.contains_key(key))
+        self.accounts
+            .get(&key.1.namespace)
+            .is_some_and(|account| account.routes.contains_key(key))
     }
 }

@@ -3,7 +3,11 @@
 use portcullis_base::names::HostPattern;
 
 pub(super) fn intersection<'a>(a: &'a HostPattern, b: &'a HostPattern) -> Option<&'a HostPattern> {
-    if covers(a, b) { Some(b) } else { covers(b, a).then_some(a) }
+    if covers(a, b) {
+        Some(b)
+    } else {
+        covers(b, a).then_some(a)
+    }
 }
 
 /// A wildcard covers any number of labels.
@@ -12,7 +16,10 @@ fn covers(outer: &HostPattern, inner: &HostPattern) -> bool {
         (HostPattern::Any, _) => true,
         (HostPattern::Wildcard(parent), HostPattern::Exact(name) | HostPattern::Wildcard(name)) => {
             outer == inner
-                || name.as_str().strip_suffix(parent.as_str()).is_some_and(|rest| rest.ends_with('.'))
+                || name
+                    .as_str()
+                    .strip_suffix(parent.as_str())
+                    .is_some_and(|rest| rest.ends_with('.'))
         }
         _ => outer == inner,
     }

@@ -48,21 +48,42 @@ impl Compiled {
         dirty: &mut Dirty,
         now: i64,
     ) {
-        let Self { snapshot, gateways: state, report, rechecks, .. } = self;
+        let Self {
+            snapshot,
+            gateways: state,
+            report,
+            rechecks,
+            ..
+        } = self;
         let mut routes = RouteBuilder::new(store, snapshot);
         let mut reserved = Vec::new();
         let (mut contested, unattached) = (Vec::new(), state.unattached.clone());
         // All are cleared first: if a listener changes, the hostname of a route can move to another host.
-        let cleared: Vec<_> = dirty.hosts.iter().map(|host| (host, state.clear_host(host))).collect();
+        let cleared: Vec<_> = dirty
+            .hosts
+            .iter()
+            .map(|host| (host, state.clear_host(host)))
+            .collect();
         for (host, previous) in cleared {
-            let unchanged = previous.attachments.iter().filter(|it| !dirty.routes.contains(&it.route.key()));
-            let mut attachments: Vec<_> =
-                unchanged.cloned().chain(added.remove(host).unwrap_or_default()).collect();
+            let unchanged = previous
+                .attachments
+                .iter()
+                .filter(|it| !dirty.routes.contains(&it.route.key()));
+            let mut attachments: Vec<_> = unchanged
+                .cloned()
+                .chain(added.remove(host).unwrap_or_default())
+                .collect();
             attachments.sort_by(|a, b| order(a).cmp(&order(b)));
-            let objects = attachments.iter().map(|it| (&it.route.owner, &**it.route.effects()));
+            let objects = attachments
+                .iter()
+                .map(|it| (&it.route.owner, &**it.route.effects()));
             reserved.push((host, reserved_fields::of(objects)));
-            let largest = attachments.iter().map(|it| &it.route).max_by_key(|route| route.rules.len());
-            let _mark = largest.map(|route| mark(route.owner.kind, &route.owner.name, Blame::Partial));
+            let largest = attachments
+                .iter()
+                .map(|it| &it.route)
+                .max_by_key(|route| route.rules.len());
+            let _mark =
+                largest.map(|route| mark(route.owner.kind, &route.owner.name, Blame::Partial));
             let mut builder = HostBuilder {
                 store,
                 snapshot,
@@ -76,7 +97,13 @@ impl Compiled {
                 recheck_at: None,
             };
             let mut new = builder.add_to_listeners(state, classes, host, &attachments);
-            let HostBuilder { stats, guarded, mut found, recheck_at, .. } = builder;
+            let HostBuilder {
+                stats,
+                guarded,
+                mut found,
+                recheck_at,
+                ..
+            } = builder;
             found.sort();
             found.dedup();
             new.conflicts = found
@@ -87,9 +114,15 @@ impl Compiled {
             if previous.is_contested() || new.is_contested() {
                 contested.extend(attachments.iter().map(|it| it.route.key()));
             }
-            let attached = previous.attachments.iter().chain(&attachments).map(|it| &it.listener);
+            let attached = previous
+                .attachments
+                .iter()
+                .chain(&attachments)
+                .map(|it| &it.listener);
             let affected = attached.chain(&previous.ceding).chain(&new.ceding);
-            dirty.parents.extend(affected.map(|listener| listener.parent.clone()));
+            dirty
+                .parents
+                .extend(affected.map(|listener| listener.parent.clone()));
             report.set(Subject::GatewayHost(host.clone()), found);
             rechecks.set(Subject::GatewayHost(host.clone()), recheck_at);
             let new = HostState {
@@ -98,24 +131,39 @@ impl Compiled {
                 guarded: guarded.into(),
                 ..new
             };
-            state::set(&mut state.hosts, host, Some(new).filter(|new| !new.attachments.is_empty()));
+            state::set(
+                &mut state.hosts,
+                host,
+                Some(new).filter(|new| !new.attachments.is_empty()),
+            );
         }
-        let ReservedFields { of_routes, hosts, .. } = &mut snapshot.reserved_fields;
-        reserved.into_iter().for_each(|(host, new)| reserved_fields::set(of_routes, hosts, host, new));
+        let ReservedFields {
+            of_routes, hosts, ..
+        } = &mut snapshot.reserved_fields;
+        reserved
+            .into_iter()
+            .for_each(|(host, new)| reserved_fields::set(of_routes, hosts, host, new));
         // Their conditions name the other claims to the host.
         dirty.routes.extend(contested);
     }
 }
 
 fn order(attachment: &Attachment) -> impl Ord {
-    (&attachment.listener, attachment.route.owner.age_order(), attachment.route.owner.kind)
+    (
+        &attachment.listener,
+        attachment.route.owner.age_order(),
+        attachment.route.owner.kind,
+    )
 }
 
 impl GatewayState {
     /// Removes a host from its listeners, and returns its state.
     fn clear_host(&mut self, host: &HostPattern) -> Arc<HostState> {
         let previous = self.hosts.remove(host).unwrap_or_default();
-        for Attachment { listener, hostname, .. } in previous.attachments.iter().map(Arc::as_ref) {
+        for Attachment {
+            listener, hostname, ..
+        } in previous.attachments.iter().map(Arc::as_ref)
+        {
             let routes = self.routes_of(listener);
             routes.hosts.remove(hostname);
             routes.backends.remove(hostname);
@@ -153,14 +201,19 @@ impl HostBuilder<'_, '_> {
     ) -> HostState {
         let (parents, settings) = (state.parents.clone(), &self.snapshot.settings);
         let mut outcome = HostState::default();
-        for cession in listener_precedence::cessions(&parents, &state.by_hostname, host, attachments) {
+        for cession in
+            listener_precedence::cessions(&parents, &state.by_hostname, host, attachments)
+        {
             self.cede(state, &cession, attachments, &mut outcome);
         }
         let ingresses = HostIngresses::of(self.store, classes, settings, host);
         for attachments in attachments.chunk_by(|a, b| a.listener == b.listener) {
-            let Some(oldest) = sharing::oldest(attachments.iter()) else { continue };
+            let Some(oldest) = sharing::oldest(attachments.iter()) else {
+                continue;
+            };
             let found = state::find(&parents, &oldest.listener);
-            let Some((parent, listener)) = found.filter(|_| !outcome.ceding.contains(&oldest.listener))
+            let Some((parent, listener)) =
+                found.filter(|_| !outcome.ceding.contains(&oldest.listener))
             else {
                 continue;
             };
@@ -172,15 +225,28 @@ impl HostBuilder<'_, '_> {
                 outcome.is_kept = true;
                 continue;
             }
-            let ownership = Ownership { host, oldest: &oldest.route.owner };
-            let is_allowed =
-                |it: &Arc<Attachment>| settings.allow_shared_hosts || !ownership.is_guest(&it.route.owner);
-            let (allowed, excluded): (Vec<_>, Vec<_>) = attachments.iter().cloned().partition(is_allowed);
-            self.found
-                .extend(excluded.iter().flat_map(|it| ownership.report_excluded(&it.route.owner, HOSTNAMES)));
+            let ownership = Ownership {
+                host,
+                oldest: &oldest.route.owner,
+            };
+            let is_allowed = |it: &Arc<Attachment>| {
+                settings.allow_shared_hosts || !ownership.is_guest(&it.route.owner)
+            };
+            let (allowed, excluded): (Vec<_>, Vec<_>) =
+                attachments.iter().cloned().partition(is_allowed);
+            self.found.extend(
+                excluded
+                    .iter()
+                    .flat_map(|it| ownership.report_excluded(&it.route.owner, HOSTNAMES)),
+            );
             outcome.unserved.extend(excluded);
             let client_certificate = parent.gateway.client_certificate.first();
-            let target = RuleTarget { host, listener, client_certificate, options: &HostWide::default() };
+            let target = RuleTarget {
+                host,
+                listener,
+                client_certificate,
+                options: &HostWide::default(),
+            };
             self.add(served, target, ownership, &allowed);
         }
         outcome
@@ -189,21 +255,37 @@ impl HostBuilder<'_, '_> {
     fn cede(
         &mut self,
         state: &mut GatewayState,
-        Cession { parent, listener, keeper }: &Cession<'_>,
+        Cession {
+            parent,
+            listener,
+            keeper,
+        }: &Cession<'_>,
         attachments: &[Arc<Attachment>],
         outcome: &mut HostState,
     ) {
-        let ownership = Ownership { host: &keeper.host, oldest: &keeper.route.owner };
+        let ownership = Ownership {
+            host: &keeper.host,
+            oldest: &keeper.route.owner,
+        };
         let consequence = "does not get its requests: use another hostname";
         let index = parent.position_of(&listener.id.name).unwrap_or_default();
         let field = format!("spec.listeners[{index}]");
-        let reports = ownership.report(parent.object.object(), field, Severity::Warning, consequence);
-        state.routes_of(&listener.id).ceded.insert(keeper.host.clone(), reports[0].message.clone());
+        let reports = ownership.report(
+            parent.object.object(),
+            field,
+            Severity::Warning,
+            consequence,
+        );
+        state
+            .routes_of(&listener.id)
+            .ceded
+            .insert(keeper.host.clone(), reports[0].message.clone());
         self.found.extend(reports);
         outcome.ceding.push(listener.id.clone());
         for attachment in attachments.iter().filter(|it| it.listener == listener.id) {
             let route = attachment.route.owner.object();
-            self.found.extend(ownership.report(route, HOSTNAMES, Severity::Error, consequence));
+            self.found
+                .extend(ownership.report(route, HOSTNAMES, Severity::Error, consequence));
             outcome.unserved.push(attachment.clone());
         }
     }
@@ -220,9 +302,14 @@ impl HostBuilder<'_, '_> {
         let routes = || attachments.iter().map(|it| &it.route.owner);
         let keeper = sharing::keeper(&claims, parent, oldest, attachments);
         if let Some(keeper) = keeper {
-            let ownership = Ownership { host, oldest: &keeper.owner };
+            let ownership = Ownership {
+                host,
+                oldest: &keeper.owner,
+            };
             let consequence = "does not get its requests: use another hostname";
-            for route in routes().filter(|route| claims.iter().all(|set| !set.owner.is_beside(route))) {
+            for route in
+                routes().filter(|route| claims.iter().all(|set| !set.owner.is_beside(route)))
+            {
                 self.found.extend(ownership.report(
                     route.object(),
                     HOSTNAMES,
@@ -231,9 +318,16 @@ impl HostBuilder<'_, '_> {
                 ));
             }
         } else {
-            let ownership = Ownership { host, oldest: &oldest.route.owner };
-            let consequence = "does not get its requests on the ports of the Gateway: use another host";
-            for set in claims.iter().filter(|set| routes().all(|route| !route.is_beside(&set.owner))) {
+            let ownership = Ownership {
+                host,
+                oldest: &oldest.route.owner,
+            };
+            let consequence =
+                "does not get its requests on the ports of the Gateway: use another host";
+            for set in claims
+                .iter()
+                .filter(|set| routes().all(|route| !route.is_beside(&set.owner)))
+            {
                 self.found.extend(ownership.report(
                     set.object(),
                     "spec.rules",
@@ -254,10 +348,16 @@ impl HostBuilder<'_, '_> {
     ) {
         let mut by_hostname = BTreeMap::<_, Vec<&GatewayRoute>>::new();
         for attachment in attachments {
-            by_hostname.entry(&attachment.hostname).or_default().push(&attachment.route);
+            by_hostname
+                .entry(&attachment.hostname)
+                .or_default()
+                .push(&attachment.route);
         }
-        let oversized: Vec<_> =
-            attachments.iter().filter(|it| it.is_oversized).map(|it| &it.route.owner).collect();
+        let oversized: Vec<_> = attachments
+            .iter()
+            .filter(|it| it.is_oversized)
+            .map(|it| &it.route.owner)
+            .collect();
         for (hostname, routes) in by_hostname {
             let owners = routes.iter().map(|route| &route.owner);
             let exposed = owners.filter(|it| self.unattached.closes(&it.name.namespace, hostname));
@@ -267,14 +367,19 @@ impl HostBuilder<'_, '_> {
                 let is_of_guests = routes.iter().all(|route| ownership.is_guest(&route.owner));
                 let own = attachments.iter().map(|it| &*it.route);
                 let own = own.filter(|route| is_of_guests && !ownership.is_guest(&route.owner));
-                let sets: Vec<_> = own.chain(routes.iter().copied()).flat_map(|it| &it.annotated).collect();
+                let sets: Vec<_> = own
+                    .chain(routes.iter().copied())
+                    .flat_map(|it| &it.annotated)
+                    .collect();
                 let host = Arc::new(self.host(target, ownership, &sets, &routes, &closed));
                 self.note_guards(target, &host, &routes);
                 served.hosts.insert(hostname.clone(), host);
             } else if let Some(first) = routes.iter().copied().flat_map(Candidate::all).next() {
                 let mut backend = self.passthrough(target, first);
                 if let Some(refused) = closed.iter().find(|it| it.is_beside(&first.route.owner)) {
-                    backend.closed_by.get_or_insert(Cause::Object.of(refused.object()));
+                    backend
+                        .closed_by
+                        .get_or_insert(Cause::Object.of(refused.object()));
                 }
                 self.report_unused(target, &backend, &routes);
                 served.backends.insert(hostname.clone(), backend.into());
@@ -293,24 +398,53 @@ impl HostBuilder<'_, '_> {
         closed: &[&Owner],
     ) -> Host {
         let Snapshot { settings, tls, .. } = self.snapshot;
-        let context = ClientAuths { store: self.store, settings, tls, now: self.now };
-        let mut options =
-            HostWide::compile(context, self.routes.derived(), ownership, sets, None, &mut self.found);
-        closed.iter().for_each(|route| options.close(Cause::Object.of(route.object())));
+        let context = ClientAuths {
+            store: self.store,
+            settings,
+            tls,
+            now: self.now,
+        };
+        let mut options = HostWide::compile(
+            context,
+            self.routes.derived(),
+            ownership,
+            sets,
+            None,
+            &mut self.found,
+        );
+        closed
+            .iter()
+            .for_each(|route| options.close(Cause::Object.of(route.object())));
         self.recheck_at = self.recheck_at.into_iter().chain(options.recheck_at).min();
         let is_rest = |Candidate { matched, .. }: Candidate<'_>| {
-            (matched.kind, &*matched.path) == (PathMatch::Prefix, "/") && matched.conditions.is_empty()
+            (matched.kind, &*matched.path) == (PathMatch::Prefix, "/")
+                && matched.conditions.is_empty()
         };
-        let tenure = routes.iter().any(|route| !sharing::is_solver_route(route)).then(|| Tenure {
-            namespace: ownership.oldest.name.namespace.clone(),
-            since: ownership.oldest.age_order().0,
-            is_exclusive: !settings.allow_shared_hosts,
-            has_all_paths: routes.iter().copied().flat_map(Candidate::all).any(is_rest),
+        let tenure = routes
+            .iter()
+            .any(|route| !sharing::is_solver_route(route))
+            .then(|| Tenure {
+                namespace: ownership.oldest.name.namespace.clone(),
+                since: ownership.oldest.age_order().0,
+                is_exclusive: !settings.allow_shared_hosts,
+                has_all_paths: routes.iter().copied().flat_map(Candidate::all).any(is_rest),
+            });
+        let routes = self.paths(
+            RuleTarget {
+                options: &options,
+                ..target
+            },
+            ownership,
+            routes,
+        );
+        let location_route = options.location_route(target.host, &routes, self.store, |it| {
+            self.routes.with_refusal(it)
         });
-        let routes = self.paths(RuleTarget { options: &options, ..target }, ownership, routes);
-        let location_route =
-            options.location_route(target.host, &routes, self.store, |it| self.routes.with_refusal(it));
-        let of_listener = target.listener.clients.as_ref().map(|clients| clients.auth.clone());
+        let of_listener = target
+            .listener
+            .clients
+            .as_ref()
+            .map(|clients| clients.auth.clone());
         let client_auth = of_listener.or(options.client_auth);
         Host {
             has_tls: target.listener.terminates_tls(),
@@ -332,14 +466,29 @@ impl HostBuilder<'_, '_> {
             .or_else(|| candidate.route.http_restriction().map(requires_http))
             .or_else(|| target.listener.for_routes.as_ref()?.http_restriction())
             .or_else(|| snippets::restricting_setting(&self.snapshot.settings).map(requires_http));
-        let proxy_header =
-            candidate.route.annotated.as_ref().and_then(|set| set.host_effects.passthrough?.proxy_header);
-        Passthrough { route, proxy_header, closed_by }
+        let proxy_header = candidate
+            .route
+            .annotated
+            .as_ref()
+            .and_then(|set| set.host_effects.passthrough?.proxy_header);
+        Passthrough {
+            route,
+            proxy_header,
+            closed_by,
+        }
     }
 
     fn route(&mut self, target: RuleTarget<'_>, candidate: Candidate<'_>) -> Route {
-        let key = (candidate.route.key(), candidate.position.0, candidate.position.1);
+        let key = (
+            candidate.route.key(),
+            candidate.position.0,
+            candidate.position.1,
+        );
         let previous = |key: &MatchKey| self.previous_stats.remove(key).unwrap_or_default();
-        self.routes.build(target, candidate, self.stats.entry(key).or_insert_with_key(previous).clone())
+        self.routes.build(
+            target,
+            candidate,
+            self.stats.entry(key).or_insert_with_key(previous).clone(),
+        )
     }
 }

@@ -27,18 +27,26 @@ impl Compiled {
     /// Records what the certificates of a parent need besides its status.
     pub(super) fn track_certificates(&mut self, key: &ObjectKey) {
         let parent = self.gateways.parents.get(key);
-        let listeners =
-            parent.into_iter().flat_map(|it| &it.listeners).map(|it| (Some(&it.id), &it.certificates));
-        let client =
-            parent.filter(|it| key.1 == *it.gateway_name()).map(|it| (None, &it.gateway.client_certificate));
+        let listeners = parent
+            .into_iter()
+            .flat_map(|it| &it.listeners)
+            .map(|it| (Some(&it.id), &it.certificates));
+        let client = parent
+            .filter(|it| key.1 == *it.gateway_name())
+            .map(|it| (None, &it.gateway.client_certificate));
         let (mut last_good, mut diagnostics, mut recheck_at) = (Vec::new(), Vec::new(), None);
         for (id, certificates) in listeners.chain(client) {
             let served = certificates.served.iter();
-            let is_unsettled = served.clone().any(|it| it.first().hold.is_some() || !it.awaited().is_empty());
+            let is_unsettled = served
+                .clone()
+                .any(|it| it.first().hold.is_some() || !it.awaited().is_empty());
             if is_unsettled || certificates.resolved.is_err() {
-                last_good.extend(
-                    served.map(|it| (id.map(ToString::to_string).unwrap_or_default(), it.first().clone())),
-                );
+                last_good.extend(served.map(|it| {
+                    (
+                        id.map(ToString::to_string).unwrap_or_default(),
+                        it.first().clone(),
+                    )
+                }));
             }
             diagnostics.extend_from_slice(&certificates.diagnostics);
             recheck_at = certificates.recheck_at.into_iter().chain(recheck_at).min();

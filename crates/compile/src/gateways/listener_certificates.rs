@@ -51,30 +51,52 @@ impl<'a> ListenerCertificates<'a> {
         inherited: &'a Inherited,
     ) -> Self {
         let mut by_secret = HashMap::default();
-        for served in
-            previous.clone().flat_map(|(_, it)| &it.served).chain(inherited.get("").into_iter().flatten())
+        for served in previous
+            .clone()
+            .flat_map(|(_, it)| &it.served)
+            .chain(inherited.get("").into_iter().flatten())
         {
-            secret_of(served).into_iter().for_each(|secret| _ = by_secret.entry(secret).or_insert(served));
+            secret_of(served)
+                .into_iter()
+                .for_each(|secret| _ = by_secret.entry(secret).or_insert(served));
         }
-        Self { gate, snapshot, previous: previous.collect(), inherited, by_secret }
+        Self {
+            gate,
+            snapshot,
+            previous: previous.collect(),
+            inherited,
+            by_secret,
+        }
     }
 
     pub fn of(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> Certificates {
         let store = self.gate.store;
         let previous = self.previous.get(&*id.name);
-        let inherited = (!self.inherited.is_empty()).then(|| self.inherited.get(&id.to_string())).flatten();
+        let inherited = (!self.inherited.is_empty())
+            .then(|| self.inherited.get(&id.to_string()))
+            .flatten();
         let own = previous.map(|it| &it.served).or(inherited);
-        let predecessors = own
-            .is_none()
-            .then(|| self.gate.predecessors_of_listener(sites, &spec.host, spec.uses_default_certificate()));
+        let predecessors = own.is_none().then(|| {
+            self.gate
+                .predecessors_of_listener(sites, &spec.host, spec.uses_default_certificate())
+        });
         let was_referenced = previous.map_or(inherited.is_none(), |it| !it.are_files);
-        let mut before: Vec<_> = own.or(predecessors.as_ref()).into_iter().flatten().collect();
+        let mut before: Vec<_> = own
+            .or(predecessors.as_ref())
+            .into_iter()
+            .flatten()
+            .collect();
         // Deleting a ReferenceGrant takes effect immediately.
         before.retain(|it| {
-            let is_permitted =
-                |name: &ObjectName| store.gateways().permits(&id.parent, &Referent::secret(name.clone()));
+            let is_permitted = |name: &ObjectName| {
+                store
+                    .gateways()
+                    .permits(&id.parent, &Referent::secret(name.clone()))
+            };
             secret_of(it).is_some_and(|name| {
-                spec.uses_default_certificate() && self.is_file(name) || is_issued(name) || is_permitted(name)
+                spec.uses_default_certificate() && self.is_file(name)
+                    || is_issued(name)
+                    || is_permitted(name)
             })
         });
         let mut result = if spec.uses_default_certificate() {
@@ -83,11 +105,20 @@ impl<'a> ListenerCertificates<'a> {
             self.references(id, spec.certificates(), &mut before)
         };
         self.keep_leftovers(id, spec, &before, &mut result);
-        result.diagnostics.extend(report_other_name(id, &spec.host, &result.served));
+        result
+            .diagnostics
+            .extend(report_other_name(id, &spec.host, &result.served));
         let served = result.served.iter().map(|it| it.first());
-        result.diagnostics.extend(cipher_suites::diagnose(&self.snapshot.tls, &spec.host, served));
-        result.served.sort_by_key(|it| !it.first().certificate.pair.is_accepted_at(self.gate.now));
-        let is_settled = |it: &Arc<HostCertificates>| it.first().hold.is_none() && it.awaited().is_empty();
+        result.diagnostics.extend(cipher_suites::diagnose(
+            &self.snapshot.tls,
+            &spec.host,
+            served,
+        ));
+        result
+            .served
+            .sort_by_key(|it| !it.first().certificate.pair.is_accepted_at(self.gate.now));
+        let is_settled =
+            |it: &Arc<HostCertificates>| it.first().hold.is_none() && it.awaited().is_empty();
         if matches!(&*result.served, [only] if is_settled(only)) {
             result.recheck_at = None;
         }
@@ -95,7 +126,10 @@ impl<'a> ListenerCertificates<'a> {
     }
 
     fn is_file(&self, name: &ObjectName) -> bool {
-        self.gate.store.secret(name).is_some_and(|secret| secret.is_file())
+        self.gate
+            .store
+            .secret(name)
+            .is_some_and(|secret| secret.is_file())
     }
 
     /// Removes the certificates from `before` that are withdrawn.
@@ -112,39 +146,65 @@ impl<'a> ListenerCertificates<'a> {
                 "The listener needs tls.certificateRefs.",
             ));
         }
-        let is_named =
-            |it: &Arc<HostCertificates>| secrets.iter().any(|secret| secret_of(it) == Some(&secret.name));
+        let is_named = |it: &Arc<HostCertificates>| {
+            secrets
+                .iter()
+                .any(|secret| secret_of(it) == Some(&secret.name))
+        };
         let mut dropped = before.iter().copied().filter(|it| !is_named(it));
         let mut replaced = Vec::new();
         for secret in secrets {
-            let problem = key_pair(self.gate.store, &id.parent, secret, Reason::InvalidCertificateRef).err();
-            if let Some(problem) =
-                problem.clone().filter(|it| it.reason == Reason::RefNotPermitted || !secret.is(Kind::Secret))
+            let problem = key_pair(
+                self.gate.store,
+                &id.parent,
+                secret,
+                Reason::InvalidCertificateRef,
+            )
+            .err();
+            if let Some(problem) = problem
+                .clone()
+                .filter(|it| it.reason == Reason::RefNotPermitted || !secret.is(Kind::Secret))
             {
                 result.resolved = Err(problem);
                 continue;
             }
-            let own = before.iter().copied().find(|it| secret_of(it) == Some(&secret.name));
-            let last = own.or_else(|| dropped.next()).or_else(|| self.by_secret.get(&secret.name).copied());
+            let own = before
+                .iter()
+                .copied()
+                .find(|it| secret_of(it) == Some(&secret.name));
+            let last = own
+                .or_else(|| dropped.next())
+                .or_else(|| self.by_secret.get(&secret.name).copied());
             replaced.extend(last);
             let outcome = compile_reference(self.gate, &secret.name, last);
-            let held = outcome.diagnostics.iter().find(|it| it.severity == Severity::Error);
+            let held = outcome
+                .diagnostics
+                .iter()
+                .find(|it| it.severity == Severity::Error);
             match (problem, held) {
                 (Some(problem), _) if outcome.certificates.is_some() => {
                     result.resolved = Err(despite(problem))
                 }
                 (Some(problem), _) => result.resolved = Err(problem),
                 (None, Some(held)) => {
-                    result.resolved =
-                        Err(GatewayProblem::new(Reason::InvalidCertificateRef, sentence(&held.message)))
+                    result.resolved = Err(GatewayProblem::new(
+                        Reason::InvalidCertificateRef,
+                        sentence(&held.message),
+                    ))
                 }
                 (None, None) => {}
             }
             result.served.extend(outcome.certificates);
-            result.recheck_at = outcome.recheck_at.into_iter().chain(result.recheck_at).min();
+            result.recheck_at = outcome
+                .recheck_at
+                .into_iter()
+                .chain(result.recheck_at)
+                .min();
         }
-        let is_replaced = |it: &Arc<HostCertificates>| replaced.iter().any(|other| Arc::ptr_eq(other, it));
-        before.retain(|it| is_replaced(it) || it.first().is_leftover() && !result.served.is_empty());
+        let is_replaced =
+            |it: &Arc<HostCertificates>| replaced.iter().any(|other| Arc::ptr_eq(other, it));
+        before
+            .retain(|it| is_replaced(it) || it.first().is_leftover() && !result.served.is_empty());
         result
     }
 
@@ -156,29 +216,52 @@ impl<'a> ListenerCertificates<'a> {
         before: &mut Vec<&Arc<HostCertificates>>,
         was_referenced: bool,
     ) -> Certificates {
-        let mut result = Certificates { are_files: true, ..Certificates::NONE };
+        let mut result = Certificates {
+            are_files: true,
+            ..Certificates::NONE
+        };
         let of_secret = |it: &&Arc<HostCertificates>| {
             secret_of(it).is_some_and(|name| !is_issued(name) && !self.is_file(name))
         };
-        for secret in self.gate.store.pem_pairs_of(host).map(|secret| &secret.metadata.name) {
-            let own =
-                before.iter().find(|it| secret_of(it) == Some(secret)).or_else(|| self.by_secret.get(secret));
-            let last = own.copied().or_else(|| before.iter().copied().find(of_secret));
+        for secret in self
+            .gate
+            .store
+            .pem_pairs_of(host)
+            .map(|secret| &secret.metadata.name)
+        {
+            let own = before
+                .iter()
+                .find(|it| secret_of(it) == Some(secret))
+                .or_else(|| self.by_secret.get(secret));
+            let last = own
+                .copied()
+                .or_else(|| before.iter().copied().find(of_secret));
             let outcome = compile_reference(self.gate, secret, last);
             result.served.extend(outcome.certificates);
             result.diagnostics.extend(outcome.diagnostics);
-            result.recheck_at = outcome.recheck_at.into_iter().chain(result.recheck_at).min();
+            result.recheck_at = outcome
+                .recheck_at
+                .into_iter()
+                .chain(result.recheck_at)
+                .min();
         }
         // A new generation adds the issued certificates after its first compile.
         if !self.inherited.is_empty() && result.served.is_empty() {
-            result
-                .served
-                .extend(before.iter().copied().filter(|it| secret_of(it).is_some_and(is_issued)).cloned());
+            result.served.extend(
+                before
+                    .iter()
+                    .copied()
+                    .filter(|it| secret_of(it).is_some_and(is_issued))
+                    .cloned(),
+            );
             result.recheck_at = (!result.served.is_empty()).then_some(self.gate.now + 1);
         }
         // A deleted file looks like a deleted Secret.
-        let is_moving = |it: &Arc<HostCertificates>| was_referenced || it.first().hold == Some(Hold::Moving);
-        before.retain(|it| self.gate.settings.issues_certificates() && of_secret(it) && is_moving(it));
+        let is_moving =
+            |it: &Arc<HostCertificates>| was_referenced || it.first().hold == Some(Hold::Moving);
+        before.retain(|it| {
+            self.gate.settings.issues_certificates() && of_secret(it) && is_moving(it)
+        });
         result
     }
 
@@ -190,20 +273,33 @@ impl<'a> ListenerCertificates<'a> {
         result: &mut Certificates,
     ) {
         let is_moving = spec.uses_default_certificate();
-        let is_accepted =
-            |it: &Arc<HostCertificates>| secret_of(it).is_some_and(|name| self.gate.accepts_current(name));
+        let is_accepted = |it: &Arc<HostCertificates>| {
+            secret_of(it).is_some_and(|name| self.gate.accepts_current(name))
+        };
         let current = result.served.len();
-        for old in before.iter().map(|it| it.first()).filter(|old| self.gate.is_good(old)).take(MAX_LEFTOVERS)
+        for old in before
+            .iter()
+            .map(|it| it.first())
+            .filter(|old| self.gate.is_good(old))
+            .take(MAX_LEFTOVERS)
         {
             let is_covered = |name: &HostPattern| {
-                let common =
-                    is_moving.then(|| self.snapshot.common_certificates(&name.to_string())).flatten();
-                let inherited =
-                    is_moving.then_some(&self.snapshot.certificates.default).into_iter().chain(common);
-                let mut all = result.served.iter().chain(inherited).flat_map(|it| it.iter());
+                let common = is_moving
+                    .then(|| self.snapshot.common_certificates(&name.to_string()))
+                    .flatten();
+                let inherited = is_moving
+                    .then_some(&self.snapshot.certificates.default)
+                    .into_iter()
+                    .chain(common);
+                let mut all = result
+                    .served
+                    .iter()
+                    .chain(inherited)
+                    .flat_map(|it| it.iter());
                 all.any(|it| it.certificate.secret.is_some() && it.certificate.pair.covers(name))
             };
-            let Some(name) = self.needed_name(id, &spec.host, &old.certificate.pair, is_covered) else {
+            let Some(name) = self.needed_name(id, &spec.host, &old.certificate.pair, is_covered)
+            else {
                 continue;
             };
             let until = date(old.certificate.pair.accepted_until);
@@ -228,7 +324,9 @@ impl<'a> ListenerCertificates<'a> {
                 let Some(new) = same.or(result.served.first()).filter(|it| !is_accepted(it)) else {
                     continue;
                 };
-                let Some(secret) = secret_of(new) else { continue };
+                let Some(secret) = secret_of(new) else {
+                    continue;
+                };
                 let message = format!(
                     "The certificate of Secret {secret} does not cover {name}: the previous certificate stays in use for \
                      that name until {until}; {}.",
@@ -236,16 +334,29 @@ impl<'a> ListenerCertificates<'a> {
                 );
                 result.resolved = Err(GatewayProblem::new(Reason::InvalidCertificateRef, message));
             }
-            let kept = old.clone().held(if is_moving { Hold::Moving } else { Hold::NameLost });
-            let known = before.iter().find(|it| it.first().is_same(&kept) && it.awaited().is_empty());
-            result
-                .served
-                .push(known.map_or_else(|| HostCertificates::new(kept, []).into(), |it| Arc::clone(it)));
-            result.recheck_at = result.recheck_at.into_iter().chain([self.gate.now + RECHECK]).min();
+            let kept = old.clone().held(if is_moving {
+                Hold::Moving
+            } else {
+                Hold::NameLost
+            });
+            let known = before
+                .iter()
+                .find(|it| it.first().is_same(&kept) && it.awaited().is_empty());
+            result.served.push(known.map_or_else(
+                || HostCertificates::new(kept, []).into(),
+                |it| Arc::clone(it),
+            ));
+            result.recheck_at = result
+                .recheck_at
+                .into_iter()
+                .chain([self.gate.now + RECHECK])
+                .min();
         }
         // Clients without a server name would get a certificate that is useless here.
         if result.served.len() > current && matches!(spec.host, HostPattern::Exact(_)) {
-            result.served.retain(|it| it.first().certificate.pair.covers(&spec.host));
+            result
+                .served
+                .retain(|it| it.first().certificate.pair.covers(&spec.host));
         }
     }
 
@@ -257,8 +368,13 @@ impl<'a> ListenerCertificates<'a> {
         pair: &KeyPair,
         is_covered: impl Fn(&HostPattern) -> bool,
     ) -> Option<HostPattern> {
-        let names = pair.names.iter().filter_map(|name| intersection(host, name));
-        let lost: Vec<_> = names.filter(|name| pair.covers(name) && !is_covered(name)).collect();
+        let names = pair
+            .names
+            .iter()
+            .filter_map(|name| intersection(host, name));
+        let lost: Vec<_> = names
+            .filter(|name| pair.covers(name) && !is_covered(name))
+            .collect();
         if lost.is_empty() || matches!(host, HostPattern::Exact(_)) {
             return lost.first().copied().cloned();
         }
@@ -268,13 +384,21 @@ impl<'a> ListenerCertificates<'a> {
             _ => &objects.listener_set(&id.parent.1)?.listeners,
         };
         let has_listener = |name: &HostPattern| {
-            name != host && siblings.iter().any(|it| it.host == *name && it.protocol != "HTTP")
+            name != host
+                && siblings
+                    .iter()
+                    .any(|it| it.host == *name && it.protocol != "HTTP")
         };
         let routes = objects.routes_using(&id.parent);
-        let hostnames =
-            routes.iter().filter_map(|key| objects.route(key)).flat_map(|route| route.hostnames());
-        let mut routed = hostnames.flat_map(|it| lost.iter().filter_map(move |name| intersection(it, name)));
-        routed.find(|name| pair.covers(name) && !is_covered(name) && !has_listener(name)).cloned()
+        let hostnames = routes
+            .iter()
+            .filter_map(|key| objects.route(key))
+            .flat_map(|route| route.hostnames());
+        let mut routed =
+            hostnames.flat_map(|it| lost.iter().filter_map(move |name| intersection(it, name)));
+        routed
+            .find(|name| pair.covers(name) && !is_covered(name) && !has_listener(name))
+            .cloned()
     }
 }
 
@@ -284,15 +408,27 @@ fn report_other_name(
     host: &HostPattern,
     served: &[Arc<HostCertificates>],
 ) -> Option<Diagnostic> {
-    let is_covered = served.iter().any(|it| it.first().certificate.pair.covers(host));
-    let secret = secret_of(served.first().filter(|_| matches!(host, HostPattern::Exact(_)) && !is_covered)?)?;
+    let is_covered = served
+        .iter()
+        .any(|it| it.first().certificate.pair.covers(host));
+    let secret = secret_of(
+        served
+            .first()
+            .filter(|_| matches!(host, HostPattern::Exact(_)) && !is_covered)?,
+    )?;
     let message = format!(
         "the certificate of Secret {secret} does not cover {host}, the hostname of listener {}: correct the hostname, or \
          get a certificate for it",
         id.name
     );
     let object = ObjectRef::new(id.parent.0, &id.parent.1);
-    Some(Diagnostic::new(Severity::Warning, object, "spec.listeners", Reason::HostMismatch, message))
+    Some(Diagnostic::new(
+        Severity::Warning,
+        object,
+        "spec.listeners",
+        Reason::HostMismatch,
+        message,
+    ))
 }
 
 fn sentence(message: &str) -> String {

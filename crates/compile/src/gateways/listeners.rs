@@ -64,21 +64,32 @@ impl CheckedListener {
     ) -> Self {
         let protocol = protocol(spec);
         let sites = protocol.clone().and_then(|protocol| {
-            placement
-                .map_or(Ok(Vec::new()), |placement| placement.sites(spec.port, protocol, store, settings))
+            placement.map_or(Ok(Vec::new()), |placement| {
+                placement.sites(spec.port, protocol, store, settings)
+            })
         });
         let protocol = protocol.ok();
         let is_listed = |kind: &Kind| {
             spec.kinds.is_empty()
-                || spec.kinds.iter().any(|(group, name)| group == GROUP && name == kind.as_str())
+                || spec
+                    .kinds
+                    .iter()
+                    .any(|(group, name)| group == GROUP && name == kind.as_str())
         };
         Self {
-            id: Arc::new(ListenerId { parent: parent.clone(), name: spec.name.clone() }),
+            id: Arc::new(ListenerId {
+                parent: parent.clone(),
+                name: spec.name.clone(),
+            }),
             spec: spec.clone(),
             protocol,
             accepted: sites.clone().map(drop),
             sites: sites.unwrap_or_default(),
-            kinds: protocol.into_iter().flat_map(Protocol::route_kinds).filter(is_listed).collect(),
+            kinds: protocol
+                .into_iter()
+                .flat_map(Protocol::route_kinds)
+                .filter(is_listed)
+                .collect(),
             certificates: Certificates::NONE,
             clients: None,
             for_routes: None,
@@ -114,7 +125,9 @@ impl CheckedListener {
         }
         for site in &self.sites {
             if let (SiteKey::Own(address), Some(protocol)) = (site, self.protocol)
-                && let Err(reason) = store.gateways().listening(&(protocol.transport(), *address))?
+                && let Err(reason) = store
+                    .gateways()
+                    .listening(&(protocol.transport(), *address))?
             {
                 let message = format!("{address} cannot be opened: {reason}.");
                 return Some(Err(GatewayProblem::new(Reason::Invalid, message)));
@@ -133,7 +146,10 @@ impl CheckedListener {
     }
 
     pub fn terminates_tls(&self) -> bool {
-        matches!(self.protocol, Some(Protocol::Https | Protocol::TlsTerminate))
+        matches!(
+            self.protocol,
+            Some(Protocol::Https | Protocol::TlsTerminate)
+        )
     }
 
     /// Whether it is served, and leaves the choice of its certificates to the gateway.
@@ -146,31 +162,59 @@ impl CheckedListener {
 
     /// Whether Ingresses are served on the same port.
     pub fn is_shared(&self) -> bool {
-        self.sites.iter().any(|site| !matches!(site, SiteKey::Own(_)))
+        self.sites
+            .iter()
+            .any(|site| !matches!(site, SiteKey::Own(_)))
     }
 
     pub fn allows_namespace(&self, store: &Store, namespace: &str) -> bool {
-        store.allows_namespace(&self.spec.namespaces, &self.id.parent.1.namespace, namespace)
+        store.allows_namespace(
+            &self.spec.namespaces,
+            &self.id.parent.1.namespace,
+            namespace,
+        )
     }
 }
 
 impl Clients {
-    pub fn new(store: &Store, tls: &TlsPolicy, gateway: &ObjectKey, validation: &ClientValidation) -> Self {
-        let (authorities, resolved) =
-            authorities(store, gateway, &validation.authorities, Reason::InvalidCACertificateKind);
+    pub fn new(
+        store: &Store,
+        tls: &TlsPolicy,
+        gateway: &ObjectKey,
+        validation: &ClientValidation,
+    ) -> Self {
+        let (authorities, resolved) = authorities(
+            store,
+            gateway,
+            &validation.authorities,
+            Reason::InvalidCACertificateKind,
+        );
         let check = authorities.clone().ok().and_then(|authorities| {
             Some(ClientCheck {
-                verify: if validation.is_optional { VerifyClient::Unenforced } else { VerifyClient::On },
+                verify: if validation.is_optional {
+                    VerifyClient::Unenforced
+                } else {
+                    VerifyClient::On
+                },
                 depth: usize::MAX,
                 subject: None,
                 pass_certificate: false,
                 error_page: None,
-                policy: Some(tls.with_client_validation(&authorities, !validation.is_optional).ok()?),
+                policy: Some(
+                    tls.with_client_validation(&authorities, !validation.is_optional)
+                        .ok()?,
+                ),
                 authorities,
             })
         });
-        let auth = check.map_or(ClientAuth::Refused, ClientAuth::Checked).into();
-        Self { auth, accepted: authorities.map(drop), resolved }
+        let auth = check
+            .map_or(ClientAuth::Refused, ClientAuth::Checked)
+            .into();
+        Self {
+            auth,
+            accepted: authorities.map(drop),
+            resolved,
+        }
     }
 }
 

@@ -25,15 +25,23 @@ impl Occupancy {
         let mut occupancy = Self::default();
         for listener in parents.flat_map(|parent| &parent.listeners) {
             let host = &listener.spec.host;
-            match listener.accepted.as_ref().err().map(|problem| problem.reason) {
+            match listener
+                .accepted
+                .as_ref()
+                .err()
+                .map(|problem| problem.reason)
+            {
                 Some(Reason::ProtocolConflict) => occupancy.has_protocol_conflict = true,
                 Some(Reason::HostnameConflict) if listener.is_https() || listener.is_exact() => {
                     occupancy.contested.insert(host.clone(), ());
                 }
                 _ if listener.protocol == Some(Protocol::Udp) => {}
-                _ => occupancy
-                    .protocols
-                    .extend(listener.sites.iter().map(|it| (*it, shared_protocol(listener)))),
+                _ => occupancy.protocols.extend(
+                    listener
+                        .sites
+                        .iter()
+                        .map(|it| (*it, shared_protocol(listener))),
+                ),
             }
         }
         occupancy
@@ -43,7 +51,14 @@ impl Occupancy {
     pub fn admits(&self, listener: &CheckedListener) -> bool {
         !self.has_protocol_conflict
             && listener.is_exact()
-            && self.contested.covering(Some(&listener.spec.host.to_string())).next().is_none()
-            && listener.sites.iter().all(|site| self.protocols.get(site) == Some(&shared_protocol(listener)))
+            && self
+                .contested
+                .covering(Some(&listener.spec.host.to_string()))
+                .next()
+                .is_none()
+            && listener
+                .sites
+                .iter()
+                .all(|site| self.protocols.get(site) == Some(&shared_protocol(listener)))
     }
 }

@@ -63,32 +63,53 @@ impl Parent {
 
     /// Those of its listeners, with their names.
     pub fn certificates(&self) -> impl Iterator<Item = (&str, &Certificates)> + Clone {
-        self.listeners.iter().map(|listener| (&*listener.id.name, &listener.certificates))
+        self.listeners
+            .iter()
+            .map(|listener| (&*listener.id.name, &listener.certificates))
     }
 
     /// The time from which its listeners can have been served.
     pub fn since(&self) -> i64 {
-        self.object.age_order().0.max(self.gateway.spec.metadata.age_order().0)
+        self.object
+            .age_order()
+            .0
+            .max(self.gateway.spec.metadata.age_order().0)
     }
 
     /// Whether a route compiles to the same result with both.
     pub fn routes_like(&self, other: &Self) -> bool {
         fn relevant(listener: &CheckedListener) -> impl PartialEq {
-            (&listener.spec, &listener.sites, &listener.clients, &listener.closed_by, &listener.for_routes)
+            (
+                &listener.spec,
+                &listener.sites,
+                &listener.clients,
+                &listener.closed_by,
+                &listener.for_routes,
+            )
         }
         self.gateway_name() == other.gateway_name()
             && self.since() == other.since()
             && self.gateway.client_certificate == other.gateway.client_certificate
-            && self.listeners.iter().map(relevant).eq(other.listeners.iter().map(relevant))
+            && self
+                .listeners
+                .iter()
+                .map(relevant)
+                .eq(other.listeners.iter().map(relevant))
     }
 }
 
 pub(super) fn check_class(class: &GatewayClass) -> ConditionResult {
     if let Some(fields) = &class.not_understood {
         let fields = format!("In the GatewayClass, {fields}");
-        return Err(GatewayProblem::not_understood(&fields, "its Gateways are not served"));
+        return Err(GatewayProblem::not_understood(
+            &fields,
+            "its Gateways are not served",
+        ));
     }
-    without_parameters(class.has_parameters, "spec.parametersRef of the GatewayClass")
+    without_parameters(
+        class.has_parameters,
+        "spec.parametersRef of the GatewayClass",
+    )
 }
 
 fn without_parameters(has_parameters: bool, field: &str) -> ConditionResult {
@@ -111,26 +132,51 @@ pub(super) fn check_all(
     inherited: &Inherited,
 ) -> BTreeMap<ObjectKey, Parent> {
     let store = gate.store;
-    let classes =
-        store.gateways().classes().filter(|class| class.controller == snapshot.settings.gateway_controller);
-    let classes: BTreeMap<_, _> = classes.map(|class| (&*class.metadata.name.name, class)).collect();
+    let classes = store
+        .gateways()
+        .classes()
+        .filter(|class| class.controller == snapshot.settings.gateway_controller);
+    let classes: BTreeMap<_, _> = classes
+        .map(|class| (&*class.metadata.name.name, class))
+        .collect();
     let gateways = store.gateways().gateways().into_iter();
-    let gateways: Vec<_> = gateways.filter_map(|it| Some((it, *classes.get(&*it.class)?))).collect();
-    let checker = Checker { gate, store, snapshot, previous, inherited, tls: RefCell::default() };
+    let gateways: Vec<_> = gateways
+        .filter_map(|it| Some((it, *classes.get(&*it.class)?)))
+        .collect();
+    let checker = Checker {
+        gate,
+        store,
+        snapshot,
+        previous,
+        inherited,
+        tls: RefCell::default(),
+    };
     // Without a cluster there is no status to remember the addresses.
     let assigned = gateways.iter().map(|(gateway, _)| {
-        let last = checker.previous_gateway(gateway).and_then(|it| it.placement.as_ref().ok()?.addresses());
-        (gateway.metadata.name.clone(), last.unwrap_or_else(|| gateway.assigned.clone()))
+        let last = checker
+            .previous_gateway(gateway)
+            .and_then(|it| it.placement.as_ref().ok()?.addresses());
+        (
+            gateway.metadata.name.clone(),
+            last.unwrap_or_else(|| gateway.assigned.clone()),
+        )
     });
     let mut addresses = AddressPool::new(&snapshot.settings, assigned.collect());
-    let checked = gateways.iter().flat_map(|(gateway, class)| checker.check(gateway, class, &mut addresses));
+    let checked = gateways
+        .iter()
+        .flat_map(|(gateway, class)| checker.check(gateway, class, &mut addresses));
     let mut parents: Vec<_> = checked.collect();
     // A ListenerSet of an old Gateway must not take a hostname from a Gateway that is older than the set.
     parents.sort_by_key(|(_, parent)| parent.since());
 
-    let mut listeners: Vec<_> = parents.iter_mut().flat_map(|(_, parent)| &mut parent.listeners).collect();
+    let mut listeners: Vec<_> = parents
+        .iter_mut()
+        .flat_map(|(_, parent)| &mut parent.listeners)
+        .collect();
     conflicts::resolve(&mut listeners);
-    listeners.into_iter().for_each(|listener| listener.conclude(store));
+    listeners
+        .into_iter()
+        .for_each(|listener| listener.conclude(store));
     parents.into_iter().collect()
 }
 
@@ -145,7 +191,14 @@ pub(super) fn check_set(
     let (store, inherited) = (gate.store, &Inherited::new());
     let set = store.gateways().listener_set(name)?;
     let gateway = parents.get(&(Kind::Gateway, set.parent.name.clone()))?;
-    let checker = Checker { gate, store, snapshot, previous: parents, inherited, tls: RefCell::default() };
+    let checker = Checker {
+        gate,
+        store,
+        snapshot,
+        previous: parents,
+        inherited,
+        tls: RefCell::default(),
+    };
     Some(checker.set(set, gateway, &mut BTreeMap::new()))
 }
 
@@ -160,7 +213,12 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     fn previous_gateway(&self, gateway: &Gateway) -> Option<&CheckedGateway> {
-        Some(&self.previous.get(&(Kind::Gateway, gateway.metadata.name.clone()))?.gateway)
+        Some(
+            &self
+                .previous
+                .get(&(Kind::Gateway, gateway.metadata.name.clone()))?
+                .gateway,
+        )
     }
 
     /// Returns the Gateway, followed by its ListenerSets in order of precedence.
@@ -173,15 +231,20 @@ impl Checker<'_> {
         let (store, name) = (self.store, &spec.metadata.name);
         let key = (Kind::Gateway, name.clone());
         let accepted = check_class(class)
-            .and(without_parameters(spec.has_parameters, "spec.infrastructure.parametersRef"))
+            .and(without_parameters(
+                spec.has_parameters,
+                "spec.infrastructure.parametersRef",
+            ))
             .and(AddressPool::check_types(spec));
         let previous = self
             .previous_gateway(spec)
             .into_iter()
             .flat_map(|it| &it.client_certificate.served)
             .chain(self.inherited.get("").into_iter().flatten());
-        let client_certificate =
-            spec.client_certificate.as_ref().map(|it| Certificates::for_backends(store, &key, it, previous));
+        let client_certificate = spec
+            .client_certificate
+            .as_ref()
+            .map(|it| Certificates::for_backends(store, &key, it, previous));
         let gateway = Arc::new(CheckedGateway {
             spec: spec.clone(),
             placement: accepted.clone().and_then(|()| addresses.place(spec)),
@@ -189,32 +252,71 @@ impl Checker<'_> {
             for_routes: self.for_routes(spec),
         });
         let (object, mut clients) = (owner(Kind::Gateway, &spec.metadata), BTreeMap::new());
-        let own = self.parent(object, spec.generation, &gateway, accepted, &spec.listeners, &mut clients);
+        let own = self.parent(
+            object,
+            spec.generation,
+            &gateway,
+            accepted,
+            &spec.listeners,
+            &mut clients,
+        );
         let sets = store.gateways().sets_of(name).into_iter();
         let sets: Vec<_> = sets.map(|set| self.set(set, &own, &mut clients)).collect();
-        once(own).chain(sets).map(|it| ((it.object.kind, it.object.name.clone()), it)).collect()
+        once(own)
+            .chain(sets)
+            .map(|it| ((it.object.kind, it.object.name.clone()), it))
+            .collect()
     }
 
     /// An unchanged result keeps its address, on which the caches of verified tokens depend.
     fn for_routes(&self, gateway: &Gateway) -> Option<Arc<CheckedForRoutes>> {
-        let new = CheckedForRoutes::new(gateway.for_routes.as_ref()?, self.store, &self.snapshot.settings);
-        let previous = self.previous_gateway(gateway).and_then(|it| it.for_routes.clone());
-        Some(previous.filter(|it| **it == new).unwrap_or_else(|| new.into()))
+        let new = CheckedForRoutes::new(
+            gateway.for_routes.as_ref()?,
+            self.store,
+            &self.snapshot.settings,
+        );
+        let previous = self
+            .previous_gateway(gateway)
+            .and_then(|it| it.for_routes.clone());
+        Some(
+            previous
+                .filter(|it| **it == new)
+                .unwrap_or_else(|| new.into()),
+        )
     }
 
-    fn set(&self, set: &ListenerSet, of: &Parent, clients: &mut BTreeMap<u16, Arc<Clients>>) -> Parent {
+    fn set(
+        &self,
+        set: &ListenerSet,
+        of: &Parent,
+        clients: &mut BTreeMap<u16, Arc<Clients>>,
+    ) -> Parent {
         let (own, other) = (&of.gateway_name().namespace, &set.metadata.name.namespace);
-        let accepted = if self.store.allows_namespace(&of.gateway.spec.sets, own, other) {
-            of.accepted
-                .clone()
-                .map_err(|_| GatewayProblem::new(Reason::ParentNotAccepted, "The Gateway is not accepted."))
+        let accepted = if self
+            .store
+            .allows_namespace(&of.gateway.spec.sets, own, other)
+        {
+            of.accepted.clone().map_err(|_| {
+                GatewayProblem::new(Reason::ParentNotAccepted, "The Gateway is not accepted.")
+            })
         } else {
             let message = "spec.allowedListeners of the Gateway excludes this namespace.";
             Err(GatewayProblem::new(Reason::NotAllowed, message))
         };
-        let listeners = if accepted.is_ok() { &set.listeners[..] } else { &[] };
+        let listeners = if accepted.is_ok() {
+            &set.listeners[..]
+        } else {
+            &[]
+        };
         let object = owner(Kind::ListenerSet, &set.metadata);
-        self.parent(object, set.generation, &of.gateway, accepted, listeners, clients)
+        self.parent(
+            object,
+            set.generation,
+            &of.gateway,
+            accepted,
+            listeners,
+            clients,
+        )
     }
 
     fn parent(
@@ -229,12 +331,31 @@ impl Checker<'_> {
         #[cfg(test)]
         CHECKED.set(CHECKED.get() + 1);
         let key = (object.kind, object.name.clone());
-        let positions = Arc::new(listeners.iter().map(|it| it.name.clone()).zip(0..).collect());
-        let previous = self.previous.get(&key).into_iter().flat_map(|parent| parent.certificates());
+        let positions = Arc::new(
+            listeners
+                .iter()
+                .map(|it| it.name.clone())
+                .zip(0..)
+                .collect(),
+        );
+        let previous = self
+            .previous
+            .get(&key)
+            .into_iter()
+            .flat_map(|parent| parent.certificates());
         let served = ListenerCertificates::new(self.gate, self.snapshot, previous, self.inherited);
-        let listeners =
-            listeners.iter().map(|it| self.listener(&key, it, gateway, &served, clients)).collect();
-        Parent { object, generation, gateway: gateway.clone(), accepted, listeners, positions }
+        let listeners = listeners
+            .iter()
+            .map(|it| self.listener(&key, it, gateway, &served, clients))
+            .collect();
+        Parent {
+            object,
+            generation,
+            gateway: gateway.clone(),
+            accepted,
+            listeners,
+            positions,
+        }
     }
 
     /// `clients` is a cache by port.
@@ -246,18 +367,32 @@ impl Checker<'_> {
         served: &ListenerCertificates<'_>,
         clients: &mut BTreeMap<u16, Arc<Clients>>,
     ) -> CheckedListener {
-        let Self { store, snapshot, .. } = self;
+        let Self {
+            store, snapshot, ..
+        } = self;
         let placement = gateway.placement.as_ref().ok();
         let mut listener = CheckedListener::new(store, &snapshot.settings, parent, spec, placement);
-        let of_gateway =
-            gateway.spec.not_understood.as_ref().map(|fields| format!("In the Gateway, {fields}"));
+        let of_gateway = gateway
+            .spec
+            .not_understood
+            .as_ref()
+            .map(|fields| format!("In the Gateway, {fields}"));
         let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
-        listener.closed_by = fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
+        listener.closed_by =
+            fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
         listener.for_routes = gateway.for_routes.clone();
         listener.check_certificates(served);
         if !spec.filters.is_empty() {
-            let (tls, client_certificate) = (&mut *self.tls.borrow_mut(), gateway.client_certificate.first());
-            let mut services = AuthServices { store, snapshot, tls, client_certificate };
+            let (tls, client_certificate) = (
+                &mut *self.tls.borrow_mut(),
+                gateway.client_certificate.first(),
+            );
+            let mut services = AuthServices {
+                store,
+                snapshot,
+                tls,
+                client_certificate,
+            };
             listener.filters = Some(services.of_listener(parent, &spec.filters));
         }
         if let (Some(Protocol::Https), Some(validation)) =
@@ -272,7 +407,11 @@ impl Checker<'_> {
 }
 
 fn owner(kind: Kind, metadata: &Metadata) -> Owner {
-    Owner { kind, name: metadata.name.clone(), created: metadata.created }
+    Owner {
+        kind,
+        name: metadata.name.clone(),
+        created: metadata.created,
+    }
 }
 
 #[cfg(test)]

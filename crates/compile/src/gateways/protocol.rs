@@ -19,11 +19,18 @@ pub(super) enum Protocol {
 
 impl Protocol {
     pub fn is_tls(self) -> bool {
-        matches!(self, Self::Https | Self::TlsPassthrough | Self::TlsTerminate)
+        matches!(
+            self,
+            Self::Https | Self::TlsPassthrough | Self::TlsTerminate
+        )
     }
 
     pub fn transport(self) -> PortProtocol {
-        if self == Self::Udp { PortProtocol::Udp } else { PortProtocol::Tcp }
+        if self == Self::Udp {
+            PortProtocol::Udp
+        } else {
+            PortProtocol::Tcp
+        }
     }
 
     /// In reverse order, so that the status of a listener names HTTPRoute before GRPCRoute.
@@ -34,7 +41,9 @@ impl Protocol {
             Self::Tcp => Traffic::Tcp,
             Self::Udp => Traffic::Udp,
         };
-        Kind::routes().rev().filter(move |kind| kind.traffic() == Some(traffic))
+        Kind::routes()
+            .rev()
+            .filter(move |kind| kind.traffic() == Some(traffic))
     }
 }
 
@@ -52,7 +61,8 @@ pub(super) fn protocol(listener: &ListenerSpec) -> Result<Protocol, GatewayProbl
         ("TCP", _) => Ok(Protocol::Tcp),
         ("UDP", _) => Ok(Protocol::Udp),
         (other, _) => {
-            let message = format!("The protocol {other} is not supported: use HTTP, HTTPS, TLS, TCP or UDP.");
+            let message =
+                format!("The protocol {other} is not supported: use HTTP, HTTPS, TLS, TCP or UDP.");
             Err(GatewayProblem::new(Reason::UnsupportedProtocol, message))
         }
     }

@@ -16,16 +16,28 @@ pub(super) fn compile(
     listener: &CheckedListener,
 ) -> Option<Arc<Redirect>> {
     let filter = filters.redirect.as_ref()?;
-    let (host, path) = (filter.host.as_deref(), filter.path.as_ref().map(|path| path.for_match(matched)));
+    let (host, path) = (
+        filter.host.as_deref(),
+        filter.path.as_ref().map(|path| path.for_match(matched)),
+    );
     let location = match filter.is_https {
         Some(is_https) => Location::with_scheme(is_https, host, filter.port, path),
         None => {
             let port = |protocol| {
-                filter.port.or((listener.protocol == Some(protocol)).then_some(listener.spec.port))
+                filter
+                    .port
+                    .or((listener.protocol == Some(protocol)).then_some(listener.spec.port))
             };
-            let port = RedirectPort { http: port(Protocol::Http), https: port(Protocol::Https) };
+            let port = RedirectPort {
+                http: port(Protocol::Http),
+                https: port(Protocol::Https),
+            };
             Location::keeping_scheme(host, port, path)
         }
     };
-    Some(Arc::new(Redirect { status: filter.status, location, is_guard: true }))
+    Some(Arc::new(Redirect {
+        status: filter.status,
+        location,
+        is_guard: true,
+    }))
 }

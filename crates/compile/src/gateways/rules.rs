@@ -16,7 +16,9 @@ use portcullis_store::Store;
 use portcullis_store::routes::ServiceBackend;
 use portcullis_store::routes::effects::Effects;
 use portcullis_store::routes::effects::RouteDefaults;
-use portcullis_store::routes::gateway::{BackendRef, Filters, GatewayRoute, GatewayRule, RuleMatch};
+use portcullis_store::routes::gateway::{
+    BackendRef, Filters, GatewayRoute, GatewayRule, RuleMatch,
+};
 use portcullis_telemetry::route_stats::RouteStats;
 
 use super::auth_filters::AuthServices;
@@ -51,10 +53,19 @@ pub(super) struct Candidate<'a> {
 
 impl<'a> Candidate<'a> {
     pub fn all(route: &'a GatewayRoute) -> impl Iterator<Item = Self> {
-        route.rules.iter().enumerate().flat_map(move |(index, rule)| {
-            let matches = rule.matches.iter().enumerate();
-            matches.map(move |(at, matched)| Self { route, rule, matched, position: (index, at) })
-        })
+        route
+            .rules
+            .iter()
+            .enumerate()
+            .flat_map(move |(index, rule)| {
+                let matches = rule.matches.iter().enumerate();
+                matches.map(move |(at, matched)| Self {
+                    route,
+                    rule,
+                    matched,
+                    position: (index, at),
+                })
+            })
     }
 }
 
@@ -70,9 +81,16 @@ pub(super) struct RouteBuilder<'a> {
 impl<'a> RouteBuilder<'a> {
     pub fn new(store: &'a Store, snapshot: &'a Snapshot) -> Self {
         let settings = &snapshot.settings;
-        let defaults = PolicyDefaults::new(store, settings, RouteDefaults::of_gateway_api(settings));
+        let defaults =
+            PolicyDefaults::new(store, settings, RouteDefaults::of_gateway_api(settings));
         let policies = RoutePolicies::new(store, settings, defaults);
-        Self { store, snapshot, policies, tls: TlsPolicies::default(), with_defaults: HashMap::new() }
+        Self {
+            store,
+            snapshot,
+            policies,
+            tls: TlsPolicies::default(),
+            with_defaults: HashMap::new(),
+        }
     }
 
     pub fn with_refusal(&mut self, effects: &Arc<Effects>) -> (Arc<RoutePolicy>, Option<Cause>) {
@@ -89,10 +107,19 @@ impl<'a> RouteBuilder<'a> {
         candidate: Candidate<'_>,
         stats: Arc<RouteStats>,
     ) -> Route {
-        let Candidate { route, rule, matched, .. } = candidate;
+        let Candidate {
+            route,
+            rule,
+            matched,
+            ..
+        } = candidate;
         let effects = route.effects();
         let (policy, refusal) = self.policy(target, candidate);
-        let fallback = effects.backend.fallback.as_ref().map(ClusterKey::default_of);
+        let fallback = effects
+            .backend
+            .fallback
+            .as_ref()
+            .map(ClusterKey::default_of);
         let rewrite = Rewrite {
             pattern: matched.pattern.clone(),
             target: effects.rewriting.target.clone(),
@@ -116,24 +143,49 @@ impl<'a> RouteBuilder<'a> {
             stats,
         };
         self.apply(&rule.filters, &mut built, target, candidate);
-        let lacks_service = self.authenticate(&mut built.policy, target, candidate).is_none();
+        let lacks_service = self
+            .authenticate(&mut built.policy, target, candidate)
+            .is_none();
         let filter = redirects::compile(&rule.filters, matched, target.listener);
         let mut built = match (refusal, own_response(filter, effects)) {
-            (Some(closure), _) => Route { action: closure.into(), ..built },
-            _ if rule.unsupported.is_some() || lacks_service || target.listener.closed_by.is_some() => built,
+            (Some(closure), _) => Route {
+                action: closure.into(),
+                ..built
+            },
+            _ if rule.unsupported.is_some()
+                || lacks_service
+                || target.listener.closed_by.is_some() =>
+            {
+                built
+            }
             (None, Some(action)) => Route { action, ..built },
             (None, None) => self.forward(built, target, candidate),
         };
         if !built.action.forwards() {
-            built.withheld = rule.backends.iter().map(|backend| backend.name.clone()).collect();
+            built.withheld = rule
+                .backends
+                .iter()
+                .map(|backend| backend.name.clone())
+                .collect();
         }
         built
     }
 
-    fn with_defaults(&mut self, route: &GatewayRoute, gateway: &Arc<CheckedForRoutes>) -> Arc<Effects> {
-        let known = self.with_defaults.entry([Identity::of(route.effects()), Identity::of(gateway)]);
+    fn with_defaults(
+        &mut self,
+        route: &GatewayRoute,
+        gateway: &Arc<CheckedForRoutes>,
+    ) -> Arc<Effects> {
+        let known = self
+            .with_defaults
+            .entry([Identity::of(route.effects()), Identity::of(gateway)]);
         known
-            .or_insert_with(|| route.effects().under(gateway.effects(), route.own_annotations()).into())
+            .or_insert_with(|| {
+                route
+                    .effects()
+                    .under(gateway.effects(), route.own_annotations())
+                    .into()
+            })
             .clone()
     }
 
@@ -143,22 +195,41 @@ impl<'a> RouteBuilder<'a> {
         target: RuleTarget<'_>,
         candidate: Candidate<'_>,
     ) -> (Arc<RoutePolicy>, Option<Closure>) {
-        let Candidate { route, rule, matched, .. } = candidate;
+        let Candidate {
+            route,
+            rule,
+            matched,
+            ..
+        } = candidate;
         // `migrate` writes some paths of Ingresses as regular expressions.
-        let text = &matched.path.trim_start_matches("(?i:").replace("\\.", ".").replace("\\-", "-");
-        let (effects, path) = (route.effects(), RulePath { text, pattern: matched.pattern.as_ref() });
+        let text = &matched
+            .path
+            .trim_start_matches("(?i:")
+            .replace("\\.", ".")
+            .replace("\\-", "-");
+        let (effects, path) = (
+            route.effects(),
+            RulePath {
+                text,
+                pattern: matched.pattern.as_ref(),
+            },
+        );
         let of_gateway = target.listener.for_routes.as_ref();
-        let effects =
-            &of_gateway.map_or_else(|| effects.clone(), |gateway| self.with_defaults(route, gateway));
+        let effects = &of_gateway.map_or_else(
+            || effects.clone(),
+            |gateway| self.with_defaults(route, gateway),
+        );
         let (mut policy, mut own_refusal) = self.policies.for_path(effects, path, false);
         if let Some(gateway) = of_gateway {
             let change = Change::FromGateway(Identity::of(effects));
-            let describe =
-                |policy: &mut RoutePolicy| policy.from_gateway = Some(gateway.describe_for(route).into());
+            let describe = |policy: &mut RoutePolicy| {
+                policy.from_gateway = Some(gateway.describe_for(route).into())
+            };
             self.derived().change(&mut policy, change, describe);
         }
         if !route.is_http() {
-            self.policies.remove_global_auth(&mut policy, &mut own_refusal, effects);
+            self.policies
+                .remove_global_auth(&mut policy, &mut own_refusal, effects);
         }
         let mut refusal = target
             .options
@@ -170,15 +241,25 @@ impl<'a> RouteBuilder<'a> {
             refusal = Some(Cause::Annotation("auth-tls-secret").of(route.owner.object()));
         }
         if let Some(attempts) = &rule.attempts {
-            self.derived().change(&mut policy, Change::Attempts(Identity::of(attempts)), |policy| {
-                policy.retries.get_or_insert_default().attempts = Some(attempts.clone());
-                let timeout = attempts.request_timeout.into_iter().chain(attempts.backend_timeout).min();
-                policy.read_timeout = timeout.unwrap_or(policy.read_timeout);
-            });
+            self.derived().change(
+                &mut policy,
+                Change::Attempts(Identity::of(attempts)),
+                |policy| {
+                    policy.retries.get_or_insert_default().attempts = Some(attempts.clone());
+                    let timeout = attempts
+                        .request_timeout
+                        .into_iter()
+                        .chain(attempts.backend_timeout)
+                        .min();
+                    policy.read_timeout = timeout.unwrap_or(policy.read_timeout);
+                },
+            );
         }
         if let Some(sessions) = &rule.sessions {
             let change = Change::Affinity(Some(Identity::of(sessions)));
-            self.derived().change(&mut policy, change, |policy| policy.affinity = Some(sessions.clone()));
+            self.derived().change(&mut policy, change, |policy| {
+                policy.affinity = Some(sessions.clone())
+            });
         }
         (fit(policy, matched.kind, self.derived()), refusal)
     }
@@ -187,19 +268,33 @@ impl<'a> RouteBuilder<'a> {
     fn authenticate(
         &mut self,
         policy: &mut Arc<RoutePolicy>,
-        RuleTarget { client_certificate, .. }: RuleTarget<'_>,
+        RuleTarget {
+            client_certificate, ..
+        }: RuleTarget<'_>,
         Candidate { route, rule, .. }: Candidate<'_>,
     ) -> Option<()> {
-        let Some(first) = rule.filters.auth.first() else { return Some(()) };
+        let Some(first) = rule.filters.auth.first() else {
+            return Some(());
+        };
         let (store, snapshot) = (self.store, self.snapshot);
-        let mut services = AuthServices { store, snapshot, tls: &mut self.tls, client_certificate };
+        let mut services = AuthServices {
+            store,
+            snapshot,
+            tls: &mut self.tls,
+            client_certificate,
+        };
         let resolved = rule.filters.auth.iter().map(|filter| {
             let (cluster, port) = backends::resolve(store, route, &filter.backend).ok()?;
             services.resolve(filter, cluster, port).ok()
         });
         let resolved = resolved.collect::<Option<_>>()?;
-        let change = Change::AuthFilters(Identity::of(&first.filter), client_certificate.map(|it| it.digest));
-        self.derived().change(policy, change, |policy| policy.auth_filters = Some(resolved));
+        let change = Change::AuthFilters(
+            Identity::of(&first.filter),
+            client_certificate.map(|it| it.digest),
+        );
+        self.derived().change(policy, change, |policy| {
+            policy.auth_filters = Some(resolved)
+        });
         Some(())
     }
 
@@ -226,7 +321,9 @@ impl<'a> RouteBuilder<'a> {
         }
         if let Some(cors) = &filters.cors {
             let change = Change::Cors(Identity::of(cors));
-            self.derived().change(&mut built.policy, change, |policy| policy.cors = Some(cors.clone()));
+            self.derived().change(&mut built.policy, change, |policy| {
+                policy.cors = Some(cors.clone())
+            });
         }
         if let Some(host) = &filters.host {
             built.rewrite.get_or_insert_default().host = Some(host.clone());
@@ -238,11 +335,14 @@ impl<'a> RouteBuilder<'a> {
         }
         for mirror in &filters.mirrors {
             let mut policy = self.policies.plain().clone();
-            let Some(cluster) = self.connect(&mirror.backend, &mut policy, false, target, candidate.route)
+            let Some(cluster) =
+                self.connect(&mirror.backend, &mut policy, false, target, candidate.route)
             else {
                 continue;
             };
-            let mirrors = Arc::make_mut(&mut built.policy).mirror.get_or_insert_with(|| Mirrors::new(None));
+            let mirrors = Arc::make_mut(&mut built.policy)
+                .mirror
+                .get_or_insert_with(|| Mirrors::new(None));
             Arc::make_mut(mirrors).services.push(ServiceMirror {
                 cluster,
                 policy,
@@ -259,27 +359,44 @@ impl<'a> RouteBuilder<'a> {
                 return leg;
             }
             self.apply(&backend.filters, &mut leg, target, candidate);
-            if let Some(redirect) = redirects::compile(&backend.filters, candidate.matched, target.listener) {
-                return Route { action: RouteAction::Redirect(redirect), ..leg };
+            if let Some(redirect) =
+                redirects::compile(&backend.filters, candidate.matched, target.listener)
+            {
+                return Route {
+                    action: RouteAction::Redirect(redirect),
+                    ..leg
+                };
             }
             let is_stated = candidate.route.effects().backend.protocol.is_some();
-            let Some(cluster) = self.connect(backend, &mut leg.policy, is_stated, target, candidate.route)
+            let Some(cluster) =
+                self.connect(backend, &mut leg.policy, is_stated, target, candidate.route)
             else {
                 return leg;
             };
             if let Some(host) = &candidate.route.effects().rewriting.host {
-                let host = host
-                    .fill(&ServiceBackend { service: cluster.service.clone(), port: cluster.port.clone() });
+                let host = host.fill(&ServiceBackend {
+                    service: cluster.service.clone(),
+                    port: cluster.port.clone(),
+                });
                 let rewrite = leg.rewrite.get_or_insert_default();
                 rewrite.host = rewrite.host.take().or(host);
             }
-            Route { action: RouteAction::Forward(cluster), ..leg }
+            Route {
+                action: RouteAction::Forward(cluster),
+                ..leg
+            }
         };
         match &*candidate.rule.backends {
             [only] if only.weight > 0 => leg(only),
             backends => {
-                let legs = backends.iter().map(|backend| (backend, leg(backend))).collect();
-                Route { action: weights::split(legs, self.derived()), ..built }
+                let legs = backends
+                    .iter()
+                    .map(|backend| (backend, leg(backend)))
+                    .collect();
+                Route {
+                    action: weights::split(legs, self.derived()),
+                    ..built
+                }
             }
         }
     }
@@ -299,7 +416,9 @@ impl<'a> RouteBuilder<'a> {
         let mut is_tls = matches!(policy.protocol, Https | Grpcs)
             || !has_stated_protocol && backends::expects_tls(route, port);
         if (route.is_http() || target.listener.terminates_tls())
-            && let Some(tls) = self.tls.of(self.store, &backend.name, name, target.client_certificate)
+            && let Some(tls) =
+                self.tls
+                    .of(self.store, &backend.name, name, target.client_certificate)
         {
             Arc::make_mut(policy).backend_tls = Some(tls.ok()?);
             is_tls = true;
@@ -307,8 +426,11 @@ impl<'a> RouteBuilder<'a> {
         let is_http2 = route.owner.kind == Kind::GrpcRoute
             || matches!(policy.protocol, H2c | Grpcs)
             || backends::expects_h2c(port);
-        let protocol =
-            if is_http2 || is_tls { backends::protocol(is_http2, is_tls) } else { policy.protocol };
+        let protocol = if is_http2 || is_tls {
+            backends::protocol(is_http2, is_tls)
+        } else {
+            policy.protocol
+        };
         if protocol != policy.protocol {
             Arc::make_mut(policy).protocol = protocol;
         }

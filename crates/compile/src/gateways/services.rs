@@ -22,14 +22,28 @@ pub struct GatewayService {
 
 /// A DNS label. The digest is long enough that a tenant cannot choose the name of another Gateway's Service.
 pub(super) fn name_of(published: &ObjectName, gateway: &ObjectName) -> ObjectName {
-    let digest = HEXLOWER.encode(digest(&SHA256, format!("{published} {gateway}").as_bytes()).as_ref());
+    let digest =
+        HEXLOWER.encode(digest(&SHA256, format!("{published} {gateway}").as_bytes()).as_ref());
     let readable = format!("{}-{}", gateway.namespace, gateway.name).replace('.', "-");
-    ObjectName::new(published.namespace.clone(), format!("gateway-{readable:.34}-{digest:.20}"))
+    ObjectName::new(
+        published.namespace.clone(),
+        format!("gateway-{readable:.34}-{digest:.20}"),
+    )
 }
 
 /// `None` until the Service has the port.
-pub(super) fn target_port(store: &Store, service: &ObjectName, port: (PortProtocol, u16)) -> Option<u16> {
-    match store.service(service)?.ports.iter().find(|it| (it.protocol, it.port) == port)?.target {
+pub(super) fn target_port(
+    store: &Store,
+    service: &ObjectName,
+    port: (PortProtocol, u16),
+) -> Option<u16> {
+    match store
+        .service(service)?
+        .ports
+        .iter()
+        .find(|it| (it.protocol, it.port) == port)?
+        .target
+    {
         Some(ServicePortRef::Number(target)) => Some(target),
         _ => None,
     }
@@ -44,7 +58,10 @@ mod tests {
     #[test]
     fn names_are_distinct_labels() {
         let name = |namespace: &str, name: &str| {
-            name_of(&ObjectName::new("edge", "portcullis"), &ObjectName::new(namespace, name))
+            name_of(
+                &ObjectName::new("edge", "portcullis"),
+                &ObjectName::new(namespace, name),
+            )
         };
         assert!(is_label(&name("1", &"a.b".repeat(84)).name));
         assert_ne!(name("a-b", "c"), name("a", "b-c"));

@@ -34,9 +34,13 @@ pub(super) fn oldest<'a>(
 /// The Ingresses that claim the host themselves, the oldest first.
 pub(super) fn claims<'a>(ingresses: &HostIngresses<'a, '_>) -> Vec<&'a Arc<RouteSet>> {
     let host = ingresses.host;
-    let is_alias =
-        |set: &RouteSet| !ingresses.is_guest(set) && set.host_effects.aliases.binary_search(host).is_ok();
-    let sets = ingresses.sets.iter().filter(|set| set.has_host(host) || is_alias(set));
+    let is_alias = |set: &RouteSet| {
+        !ingresses.is_guest(set) && set.host_effects.aliases.binary_search(host).is_ok()
+    };
+    let sets = ingresses
+        .sets
+        .iter()
+        .filter(|set| set.has_host(host) || is_alias(set));
     let mut claims: Vec<_> = sets.chain(&ingresses.redirecting).copied().collect();
     claims.retain(|set| !set.index.is_solver);
     claims.sort_by_key(|set| set.owner.age_order());
@@ -53,10 +57,16 @@ pub(super) fn keeper<'a>(
 ) -> Option<&'a Arc<RouteSet>> {
     let (first, route) = (claims.first()?, &oldest.route.owner);
     // `prefer-gateway-api` moves a host to the other API, not to another namespace.
-    let is_migration = attachments.iter().any(|it| it.route.owner.is_beside(&first.owner))
+    let is_migration = attachments
+        .iter()
+        .any(|it| it.route.owner.is_beside(&first.owner))
         && claims.iter().any(|set| set.owner.is_beside(route));
     claims.iter().copied().find(|set| {
-        let since = if set.owner.is_beside(route) { route.age_order().0 } else { oldest.since(parent) };
+        let since = if set.owner.is_beside(route) {
+            route.age_order().0
+        } else {
+            oldest.since(parent)
+        };
         set.owner.age_order().0 <= since && !(is_migration && set.host_effects.prefers_gateway_api)
     })
 }
@@ -69,11 +79,15 @@ pub(super) fn challenges(
     listener: &CheckedListener,
 ) -> Vec<PathEntry> {
     let is_open = listener.is_shared() && listener.closed_by.is_none();
-    let Some(host) = ingresses.get(host).filter(|_| is_open) else { return Vec::new() };
+    let Some(host) = ingresses.get(host).filter(|_| is_open) else {
+        return Vec::new();
+    };
     let entries = host.routes.entries().filter(|(_, path, route)| {
         is_challenge(path) && listener.allows_namespace(store, &route.owner.namespace)
     });
-    entries.map(|(_, path, route)| (PathMatch::Exact, path.into(), route.clone())).collect()
+    entries
+        .map(|(_, path, route)| (PathMatch::Exact, path.into(), route.clone()))
+        .collect()
 }
 
 /// Whether the Ingresses of a host have nothing but challenges.
@@ -90,7 +104,10 @@ impl GatewayState {
         dirty: &mut Dirty,
     ) {
         for host in changed {
-            if ingresses.get(host).is_some_and(|it| it.routes.iter().any(|route| is_challenge(&route.path))) {
+            if ingresses
+                .get(host)
+                .is_some_and(|it| it.routes.iter().any(|route| is_challenge(&route.path)))
+            {
                 self.challenged.insert(host.clone());
             } else if self.challenged.remove(host).is_none() {
                 continue;

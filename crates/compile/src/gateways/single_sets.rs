@@ -36,10 +36,18 @@ impl GatewayState {
                 listener.conclude(gate.store);
             }
             // A wider listener stops overlapping with the last narrower one.
-            let overlapping = new.iter().flat_map(|set| &set.listeners).filter(|it| it.overlaps);
-            let overlapping: BTreeSet<_> = overlapping.map(|it| (&it.spec.host, &it.sites)).collect();
+            let overlapping = new
+                .iter()
+                .flat_map(|set| &set.listeners)
+                .filter(|it| it.overlaps);
+            let overlapping: BTreeSet<_> =
+                overlapping.map(|it| (&it.spec.host, &it.sites)).collect();
             let stays = |old: &CheckedListener| overlapping.contains(&(&old.spec.host, &old.sites));
-            let mut old = self.parents.get(&key).into_iter().flat_map(|set| &set.listeners);
+            let mut old = self
+                .parents
+                .get(&key)
+                .into_iter()
+                .flat_map(|set| &set.listeners);
             if !old.all(|old| self.occupancy.admits(old) && (!old.overlaps || stays(old))) {
                 return None;
             }
@@ -55,7 +63,9 @@ impl GatewayState {
         }
         let (name, mut overlaps) = (listener.spec.host.to_string(), false);
         let ids = self.by_hostname.covering(Some(&name)).flatten();
-        for id in ids.filter(|id| id.parent.0 != Kind::ListenerSet || !changed.contains(&id.parent.1)) {
+        for id in
+            ids.filter(|id| id.parent.0 != Kind::ListenerSet || !changed.contains(&id.parent.1))
+        {
             let (_, other) = state::find(&self.parents, id)?;
             if !other.sites.iter().any(|site| listener.sites.contains(site)) {
                 continue;

@@ -134,7 +134,10 @@ impl GatewayState {
     }
 }
 
-pub(super) fn find<'a>(parents: &'a Parents, id: &ListenerId) -> Option<(&'a Parent, &'a CheckedListener)> {
+pub(super) fn find<'a>(
+    parents: &'a Parents,
+    id: &ListenerId,
+) -> Option<(&'a Parent, &'a CheckedListener)> {
     let parent = parents.get(&id.parent)?;
     Some((parent, parent.listeners.get(parent.position_of(&id.name)?)?))
 }

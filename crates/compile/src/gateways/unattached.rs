@@ -32,7 +32,11 @@ impl Unattached {
             }
         }
         // In order, most insertions find their nodes in the cache.
-        let mut added: Vec<_> = route.iter().flat_map(|new| new.hostnames()).map(entry).collect();
+        let mut added: Vec<_> = route
+            .iter()
+            .flat_map(|new| new.hostnames())
+            .map(entry)
+            .collect();
         added.sort_unstable_by(|(_, one), (_, other)| one.cmp(other));
         for entry in added {
             *self.hostnames.entry(entry).or_default() += 1;
@@ -60,5 +64,10 @@ impl Unattached {
 
 /// Backwards and without `*`, so that a wildcard is the start of all names that it covers.
 fn reversed(hostname: &HostPattern) -> Box<str> {
-    hostname.to_string().trim_start_matches('*').chars().rev().collect()
+    hostname
+        .to_string()
+        .trim_start_matches('*')
+        .chars()
+        .rev()
+        .collect()
 }

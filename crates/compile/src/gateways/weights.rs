@@ -11,15 +11,27 @@ use crate::derived::{Change, Derived};
 
 /// A backend without a weight only keeps its sessions.
 pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> RouteAction {
-    let is_early = legs.iter().any(|(it, _)| it.filters.redirect.is_some() || it.filters.cors.is_some());
-    let legs = legs.into_iter().filter(|(backend, leg)| backend.weight > 0 || leg.policy.affinity.is_some());
+    let is_early = legs
+        .iter()
+        .any(|(it, _)| it.filters.redirect.is_some() || it.filters.cors.is_some());
+    let legs = legs
+        .into_iter()
+        .filter(|(backend, leg)| backend.weight > 0 || leg.policy.affinity.is_some());
     let mut legs: Vec<_> = legs.map(|(backend, leg)| (backend.weight, leg)).collect();
     let total = legs.iter().map(|(weight, _)| u64::from(*weight)).sum();
     let (mut start, mut repetitions) = (0, HashMap::new());
     for (weight, leg) in &mut legs {
         if let (Some(_), RouteAction::Forward(cluster)) = (&leg.policy.affinity, &leg.action) {
-            let repetition = *repetitions.entry(cluster.clone()).and_modify(|it| *it += 1).or_insert(0);
-            let share = WeightedShare { start, weight: *weight, total, repetition };
+            let repetition = *repetitions
+                .entry(cluster.clone())
+                .and_modify(|it| *it += 1)
+                .or_insert(0);
+            let share = WeightedShare {
+                start,
+                weight: *weight,
+                total,
+                repetition,
+            };
             derived.change(&mut leg.policy, Change::SessionShare(share), |policy| {
                 if let Some(affinity) = &mut policy.affinity {
                     Arc::make_mut(affinity).share = Some(share);
@@ -28,6 +40,10 @@ pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> Route
         }
         start += u64::from(*weight);
     }
-    let split = Split::new(legs.into_iter().map(|(weight, leg)| (weight, Arc::new(leg))), is_early);
+    let split = Split::new(
+        legs.into_iter()
+            .map(|(weight, leg)| (weight, Arc::new(leg))),
+        is_early,
+    );
     split.map_or(RouteAction::Fail, |split| RouteAction::Split(split.into()))
 }

@@ -27,9 +27,15 @@ impl HostWide {
         let own = routes.iter().filter(|route| route.owner == author.name);
         let sibling = own.min_by_key(|route| (route.path.len(), &route.path));
         let (defaults, closed) = resolve(&Arc::default());
-        let tls = self.backend_tls.as_ref().map(|tls| backend_tls::resolve(tls, store)).transpose();
-        let mut refusals =
-            self.forwarders.iter().filter_map(|set| Some(resolve(&set.effects).1?.of(set.object())));
+        let tls = self
+            .backend_tls
+            .as_ref()
+            .map(|tls| backend_tls::resolve(tls, store))
+            .transpose();
+        let mut refusals = self
+            .forwarders
+            .iter()
+            .filter_map(|set| Some(resolve(&set.effects).1?.of(set.object())));
         let refusal = self
             .refusal
             .clone()
@@ -42,10 +48,14 @@ impl HostWide {
             backend_tls: tls.clone().ok().flatten(),
             ..RoutePolicy::clone(&defaults)
         };
-        let refusal =
-            refusal.or(tls.err().map(|_| Cause::Annotation(super::SERVER_SNIPPET).of(author.object())));
+        let refusal = refusal.or(tls
+            .err()
+            .map(|_| Cause::Annotation(super::SERVER_SNIPPET).of(author.object())));
         let action = refusal.map_or(RouteAction::NotFound, RouteAction::from);
-        let mut route = Route { host: host.clone(), ..author.catch_all(action, policy.into()) };
+        let mut route = Route {
+            host: host.clone(),
+            ..author.catch_all(action, policy.into())
+        };
         if let Some(sibling) = sibling {
             (route.path, route.stats) = (sibling.path.clone(), sibling.stats.clone());
         }

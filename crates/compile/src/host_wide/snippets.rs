@@ -26,18 +26,25 @@ pub(crate) fn of_host(
     }
     let setting = settings.server_snippet.snippet();
     derived.joined(setting.iter().cloned().chain(own), |all| {
-        setting.iter().for_each(|setting| all.defer(setting, &settings.deferring_variables()))
+        setting
+            .iter()
+            .for_each(|setting| all.defer(setting, &settings.deferring_variables()))
     })
 }
 
 /// The `server-snippet` of a set, if the settings allow it.
 pub(crate) fn of_set<'a>(settings: &Settings, set: &'a RouteSet) -> Option<&'a Arc<Snippet>> {
-    set.host_effects.snippet.as_ref().filter(|_| settings.allow_snippet_annotations)
+    set.host_effects
+        .snippet
+        .as_ref()
+        .filter(|_| settings.allow_snippet_annotations)
 }
 
 /// The annotation of a set that is invalid and may restrict access to other paths of its hosts.
 pub(crate) fn refusal(settings: &Settings, set: &RouteSet) -> Option<Cause> {
-    set.host_effects.refusal.filter(|cause| settings.allow_snippet_annotations || *cause == Cause::Object)
+    set.host_effects
+        .refusal
+        .filter(|cause| settings.allow_snippet_annotations || *cause == Cause::Object)
 }
 
 /// Whether the snippet of a server has the same effect as part of a route. It has not if it takes part in the selection
@@ -64,7 +71,11 @@ pub(crate) fn prepend(policy: &mut RoutePolicy, server: &Snippet, host: Option<&
     }
     let mut all = server.clone();
     // The access rules of a route replace those of servers.
-    if policy.snippet.as_ref().is_some_and(|own| !own.access.is_empty()) {
+    if policy
+        .snippet
+        .as_ref()
+        .is_some_and(|own| !own.access.is_empty())
+    {
         all.access = Default::default();
     } else if let Some(host) = host.filter(|_| !server.access.is_empty()) {
         // In one list, an `allow` of the host would end the search before a `deny` of the server.
@@ -82,6 +93,8 @@ pub(crate) fn restricting_setting(settings: &Settings) -> Option<&'static str> {
     ]
     .into_iter()
     .find_map(|(key, snippet)| {
-        snippet.filter(|it| !it.access.is_empty() || !it.method_rules.is_empty()).map(|_| key)
+        snippet
+            .filter(|it| !it.access.is_empty() || !it.method_rules.is_empty())
+            .map(|_| key)
     })
 }

@@ -37,10 +37,14 @@ impl<'a> Hosts<'a> {
         let (mut canaries, is_nginx) = (Canaries::default(), self.is_nginx());
         let host = ingresses.host;
         for &set in &ingresses.canaries {
-            let Role::Canary(rules) = &set.role else { continue };
+            let Role::Canary(rules) = &set.role else {
+                continue;
+            };
             for rule in ingresses.rules_of(set).iter().chain(set.default.as_deref()) {
                 let patterns = syntax.has_patterns(set).then_some(&mut self.patterns);
-                let Ok(key) = paths::key(set, rule, patterns, is_nginx, found) else { continue };
+                let Ok(key) = paths::key(set, rule, patterns, is_nginx, found) else {
+                    continue;
+                };
                 let canary = CanaryRule { set, rules, rule };
                 match conflict(&canary, claims, &key) {
                     Some((reason, why)) => found.push(canary.refused(&key, host, reason, &why)),
@@ -52,8 +56,15 @@ impl<'a> Hosts<'a> {
                         }
                         Entry::Occupied(entry) => {
                             let first = entry.get().set.name();
-                            let why = format!("the canary of {first} is used, and there can be only one.");
-                            found.push(canary.refused(entry.key(), host, Reason::CanaryConflict, &why));
+                            let why = format!(
+                                "the canary of {first} is used, and there can be only one."
+                            );
+                            found.push(canary.refused(
+                                entry.key(),
+                                host,
+                                Reason::CanaryConflict,
+                                &why,
+                            ));
                         }
                     },
                 }
@@ -73,14 +84,29 @@ impl<'a> Hosts<'a> {
         let others = |set: &RouteSet| {
             let host = &set.host_effects;
             [
-                host.client_certificates.secret.as_ref().map(|_| "auth-tls-secret"),
-                host.snippet.as_ref().filter(|it| !it.is_passive()).map(|_| "server-snippet"),
+                host.client_certificates
+                    .secret
+                    .as_ref()
+                    .map(|_| "auth-tls-secret"),
+                host.snippet
+                    .as_ref()
+                    .filter(|it| !it.is_passive())
+                    .map(|_| "server-snippet"),
                 set.effects.response.as_ref().map(|_| "fixed response"),
             ]
         };
         let (defaults, _) = self.policies.with_refusal(&Arc::default());
-        let is_lost = |guard: &Guard<'_>| of_main.guards().chain(defaults.guards()).all(|it| it != *guard);
-        let lost = own.guards().find(is_lost).map(Guard::name).or(refusal.map(Cause::name));
+        let is_lost = |guard: &Guard<'_>| {
+            of_main
+                .guards()
+                .chain(defaults.guards())
+                .all(|it| it != *guard)
+        };
+        let lost = own
+            .guards()
+            .find(is_lost)
+            .map(Guard::name)
+            .or(refusal.map(Cause::name));
         let lost = lost.or_else(|| {
             others(canary)
                 .into_iter()
@@ -96,20 +122,36 @@ impl<'a> Hosts<'a> {
 }
 
 /// Why a canary cannot be used for a path.
-fn conflict(canary: &CanaryRule<'_>, claims: &PathClaims<'_>, key: &Key) -> Option<(Reason, String)> {
+fn conflict(
+    canary: &CanaryRule<'_>,
+    claims: &PathClaims<'_>,
+    key: &Key,
+) -> Option<(Reason, String)> {
     let Some(main) = claims.get(key).map(|claim| claim.set.name()) else {
         let why = "no other Ingress has this path with the same type.";
         return Some((Reason::CanaryWithoutMain, why.into()));
     };
     // Anyone could otherwise divert requests from the owner of a path.
     (main.namespace != canary.set.name().namespace).then(|| {
-        (Reason::CanaryOfOtherNamespace, format!("the path belongs to {main} in another namespace."))
+        (
+            Reason::CanaryOfOtherNamespace,
+            format!("the path belongs to {main} in another namespace."),
+        )
     })
 }
 
 impl CanaryRule<'_> {
-    fn refused(&self, (_, path): &Key, host: &HostPattern, reason: Reason, why: &str) -> Diagnostic {
-        let message = format!("The canary for path {} of host {host} is not used: {why}", quoted(path));
+    fn refused(
+        &self,
+        (_, path): &Key,
+        host: &HostPattern,
+        reason: Reason,
+        why: &str,
+    ) -> Diagnostic {
+        let message = format!(
+            "The canary for path {} of host {host} is not used: {why}",
+            quoted(path)
+        );
         self.set.warning(self.rule.field.of_path(), reason, message)
     }
 }

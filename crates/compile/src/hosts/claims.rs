@@ -56,7 +56,10 @@ impl<'a> Hosts<'a> {
         // A set that may be a canary must not take a path from another set of its namespace.
         let is_doubtful = |set: &RouteSet| {
             set.role == Role::Unreadable
-                && ingresses.sets.iter().any(|it| it.role == Role::Main && it.owner.is_beside(&set.owner))
+                && ingresses
+                    .sets
+                    .iter()
+                    .any(|it| it.role == Role::Main && it.owner.is_beside(&set.owner))
         };
         sets.sort_by_cached_key(|set| is_doubtful(set));
         for &set in &sets {
@@ -65,18 +68,28 @@ impl<'a> Hosts<'a> {
             let is_unreadable = set.host_effects.paths == PathSyntax::Unreadable;
             for rule in ingresses.rules_of(set) {
                 let rewriting = &rule.effects.rewriting;
-                if let (Some(backend_host), RuleAction::Forward(_)) = (&rewriting.host, &rule.answer)
+                if let (Some(backend_host), RuleAction::Forward(_)) =
+                    (&rewriting.host, &rule.answer)
                     && backend_host.of(&rule.answer).is_none()
                 {
                     found.push(paths::unknown_port(set, rule));
                 }
-                let claim = || PathClaim { set, claimed: Claimed::Rule(rule) };
+                let claim = || PathClaim {
+                    set,
+                    claimed: Claimed::Rule(rule),
+                };
                 let patterns = (has_patterns || is_unreadable).then_some(&mut self.patterns);
                 let key = match paths::key(set, rule, patterns, is_nginx, found) {
                     Ok(key) => key,
                     Err(covering) => {
                         if self.policies.of(&rule.effects).restricts_access {
-                            refusals.push((covering, PathClaim { set, claimed: Claimed::Refusal(rule) }));
+                            refusals.push((
+                                covering,
+                                PathClaim {
+                                    set,
+                                    claimed: Claimed::Refusal(rule),
+                                },
+                            ));
                         }
                         continue;
                     }
@@ -86,18 +99,37 @@ impl<'a> Hosts<'a> {
                 }
                 match claims.entry(key) {
                     Entry::Vacant(entry) => _ = entry.insert(claim()),
-                    Entry::Occupied(entry) => report_taken(ingresses, &claim(), entry.get().set, found),
+                    Entry::Occupied(entry) => {
+                        report_taken(ingresses, &claim(), entry.get().set, found)
+                    }
                 }
             }
         }
         // Default backends serve the remaining requests for the hosts of their set, or for unknown hosts if it has no
         // rules.
-        for (set, rule) in sets.into_iter().filter_map(|set| Some((set, set.default.as_ref()?))) {
+        for (set, rule) in sets
+            .into_iter()
+            .filter_map(|set| Some((set, set.default.as_ref()?)))
+        {
             if ingresses.is_guest(set) && *host != HostPattern::Any {
-                let consequence = "has no effect there. To serve the remaining requests, add the path /";
-                found.extend(ingresses.report(set, rule.field.to_string(), Severity::Warning, consequence));
+                let consequence =
+                    "has no effect there. To serve the remaining requests, add the path /";
+                found.extend(ingresses.report(
+                    set,
+                    rule.field.to_string(),
+                    Severity::Warning,
+                    consequence,
+                ));
             } else {
-                claim_rest(ingresses, &mut claims, PathClaim { set, claimed: Claimed::Rule(rule) }, found);
+                claim_rest(
+                    ingresses,
+                    &mut claims,
+                    PathClaim {
+                        set,
+                        claimed: Claimed::Rule(rule),
+                    },
+                    found,
+                );
                 found.extend(self.outranked_default(host, set, rule, &claims));
             }
         }
@@ -109,7 +141,10 @@ impl<'a> Hosts<'a> {
         if let Some((set, annotation)) = ingresses.closed_by() {
             claims.insert(
                 (PathMatch::Prefix, "/".into()),
-                PathClaim { set, claimed: Claimed::Closed(annotation) },
+                PathClaim {
+                    set,
+                    claimed: Claimed::Closed(annotation),
+                },
             );
         }
         claims
@@ -123,13 +158,25 @@ impl<'a> Hosts<'a> {
         rule: &Rule,
         claims: &PathClaims<'a>,
     ) -> Option<Diagnostic> {
-        let winner = claims.get(&(PathMatch::Prefix, "/".into())).filter(|it| it.set.name() != set.name())?;
-        let Claimed::Rule(serving @ Rule { answer: RuleAction::Forward(_), .. }) = winner.claimed else {
+        let winner = claims
+            .get(&(PathMatch::Prefix, "/".into()))
+            .filter(|it| it.set.name() != set.name())?;
+        let Claimed::Rule(
+            serving @ Rule {
+                answer: RuleAction::Forward(_),
+                ..
+            },
+        ) = winner.claimed
+        else {
             return None;
         };
         let (own, _) = self.policies.with_refusal(&rule.effects);
-        let (other, None) = self.policies.with_refusal(&serving.effects) else { return None };
-        let guard = own.guards().find(|guard| other.guards().all(|it| it != *guard))?;
+        let (other, None) = self.policies.with_refusal(&serving.effects) else {
+            return None;
+        };
+        let guard = own
+            .guards()
+            .find(|guard| other.guards().all(|it| it != *guard))?;
         Some(warning(
             (set.object(), rule.field.to_string()),
             guard,
@@ -139,8 +186,16 @@ impl<'a> Hosts<'a> {
         ))
     }
 
-    pub(super) fn pattern_of(&self, (kind, path): &Key, claim: &PathClaim<'a>) -> Option<&Arc<PathPattern>> {
-        if *kind == PathMatch::Pattern { self.patterns.get(claim.set, path) } else { None }
+    pub(super) fn pattern_of(
+        &self,
+        (kind, path): &Key,
+        claim: &PathClaim<'a>,
+    ) -> Option<&Arc<PathPattern>> {
+        if *kind == PathMatch::Pattern {
+            self.patterns.get(claim.set, path)
+        } else {
+            None
+        }
     }
 
     /// Rejects requests that invalid paths could have matched. This can affect more than the rule, so only paths of
@@ -157,26 +212,40 @@ impl<'a> Hosts<'a> {
         let served = self.serving(ingresses, claims);
         let (mut closing, mut allowance) = (Vec::new(), Allowance::default());
         let mut texts = HashMap::<_, Vec<_>>::default();
-        for (kind, text, claim) in served.entries().filter(|(kind, ..)| *kind == PathMatch::Text) {
-            texts.entry(&claim.set.name().namespace).or_default().push((kind, text.into(), ()));
+        for (kind, text, claim) in served
+            .entries()
+            .filter(|(kind, ..)| *kind == PathMatch::Text)
+        {
+            texts
+                .entry(&claim.set.name().namespace)
+                .or_default()
+                .push((kind, text.into(), ()));
         }
-        let texts: HashMap<_, _> =
-            texts.into_iter().map(|(namespace, all)| (namespace, PathMap::new(all))).collect();
+        let texts: HashMap<_, _> = texts
+            .into_iter()
+            .map(|(namespace, all)| (namespace, PathMap::new(all)))
+            .collect();
         for ((kind, path), claim) in refusals {
-            let literal =
-                if kind == PathMatch::Pattern { self.patterns.cover(&path).into() } else { path.clone() };
+            let literal = if kind == PathMatch::Pattern {
+                self.patterns.cover(&path).into()
+            } else {
+                path.clone()
+            };
             // A younger path of another namespace may match only a part of the requests.
             let keeps = |other: &&PathClaim<'_>| {
                 let is_own = |it: &PathClaim<'_>| it.set.owner.is_beside(&claim.set.owner);
                 let texts = texts.get(&claim.set.name().namespace);
                 let exposes = || {
-                    served.find_map(&literal, |it| is_own(it).then_some(())).is_some()
+                    served
+                        .find_map(&literal, |it| is_own(it).then_some(()))
+                        .is_some()
                         || texts.is_some_and(|texts| texts.find(&literal).is_some())
                 };
                 outranks(other.set, claim.set) || !is_own(other) && !exposes()
             };
             if allowance.is_exhausted()
-                || !allowance.meter(|| served.find(&literal).is_some_and(keeps) && !work::is_exhausted())
+                || !allowance
+                    .meter(|| served.find(&literal).is_some_and(keeps) && !work::is_exhausted())
             {
                 closing.push(((kind, path), claim));
             }
@@ -192,7 +261,9 @@ fn path_conflict(set: &RouteSet, rule: &Rule, host: &HostPattern, winner: &Route
     let (reason, message) = if winner.name() == set.name() {
         (
             Reason::DuplicatePath,
-            format!("Path {path} of host {host} is a duplicate in this Ingress; only the first one is used."),
+            format!(
+                "Path {path} of host {host} is a duplicate in this Ingress; only the first one is used."
+            ),
         )
     } else {
         let winner = winner.name();

@@ -27,7 +27,10 @@ impl<'a> Hosts<'a> {
         let is_needed = self.is_nginx()
             && *ingresses.host != HostPattern::Any
             && !claims.contains_key(&(PathMatch::Prefix, "/".into()));
-        ingresses.own().filter(|_| is_needed).min_by_key(|set| set.index.is_solver)
+        ingresses
+            .own()
+            .filter(|_| is_needed)
+            .min_by_key(|set| set.index.is_solver)
     }
 
     /// Redirects `/docs` to `/docs/` if only that has a rule.
@@ -39,10 +42,21 @@ impl<'a> Hosts<'a> {
             let bare = path.strip_suffix('/').filter(|bare| !bare.is_empty())?;
             let is_literal = *kind != PathMatch::Pattern;
             let kinds = [PathMatch::Exact, PathMatch::Prefix, PathMatch::Text];
-            let is_served = kinds.iter().any(|kind| claims.contains_key(&(*kind, bare.into())));
-            let location = Location::parse(&format!("{path}$is_args$args")).ok()?.absolute();
-            let redirect = Redirect { status: StatusCode::MOVED_PERMANENTLY, location, is_guard: false };
-            let claim = PathClaim { set: claim.set, claimed: Claimed::Redirect(redirect.into()) };
+            let is_served = kinds
+                .iter()
+                .any(|kind| claims.contains_key(&(*kind, bare.into())));
+            let location = Location::parse(&format!("{path}$is_args$args"))
+                .ok()?
+                .absolute();
+            let redirect = Redirect {
+                status: StatusCode::MOVED_PERMANENTLY,
+                location,
+                is_guard: false,
+            };
+            let claim = PathClaim {
+                set: claim.set,
+                claimed: Claimed::Redirect(redirect.into()),
+            };
             (is_literal && !is_served).then(|| ((PathMatch::Exact, bare.into()), claim))
         };
         let added: Vec<_> = claims.iter().filter_map(with_slash).collect();

@@ -24,15 +24,24 @@ const SSL_PASSTHROUGH: &str = "ssl-passthrough";
 
 /// Reports the annotation if passthrough is disabled.
 pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic> {
-    set.host_effects.passthrough.filter(|_| !settings.enable_ssl_passthrough)?;
+    set.host_effects
+        .passthrough
+        .filter(|_| !settings.enable_ssl_passthrough)?;
     let mut message =
         "It has no effect without the flag --enable-ssl-passthrough (setting enable-ssl-passthrough): the \
                        gateway terminates TLS."
             .to_owned();
     if has_tls_backend(set, settings) {
-        message += " It connects to the backend with TLS; for one without, set backend-protocol to HTTP.";
+        message +=
+            " It connects to the backend with TLS; for one without, set backend-protocol to HTTP.";
     }
-    Some(about(set, settings, Severity::Warning, Reason::PassthroughDisabled, message))
+    Some(about(
+        set,
+        settings,
+        Severity::Warning,
+        Reason::PassthroughDisabled,
+        message,
+    ))
 }
 
 /// The backends of a host that terminate TLS, for all rules that name them.
@@ -50,7 +59,13 @@ pub(super) fn tls_backends<'a>(
         RuleAction::Forward(backend) => Some(backend),
         RuleAction::NotFound | RuleAction::Refuse => None,
     };
-    ingresses.sets.iter().copied().filter(|set| has_tls_backend(set, settings)).filter_map(root).collect()
+    ingresses
+        .sets
+        .iter()
+        .copied()
+        .filter(|set| has_tls_backend(set, settings))
+        .filter_map(root)
+        .collect()
 }
 
 impl Hosts<'_> {
@@ -63,7 +78,10 @@ impl Hosts<'_> {
         found: &mut Vec<Diagnostic>,
     ) {
         let passes = |set: &&Arc<RouteSet>| set.host_effects.passthrough.is_some();
-        for guest in ingresses.guests().filter(|set| self.settings.enable_ssl_passthrough && passes(set)) {
+        for guest in ingresses
+            .guests()
+            .filter(|set| self.settings.enable_ssl_passthrough && passes(set))
+        {
             options.close(Cause::Annotation(SSL_PASSTHROUGH).of(guest.object()));
             let field = annotations::field_in(guest, SSL_PASSTHROUGH, self.settings);
             found.extend(ingresses.report(guest, field, Severity::Error, CLOSES));
@@ -82,8 +100,11 @@ impl Hosts<'_> {
         }
         let mut result = None;
         for set in ingresses.own() {
-            let Some(stated) = set.host_effects.passthrough else { continue };
-            let route = root(&host.routes, &set.name().namespace).filter(|route| route.owner == *set.name());
+            let Some(stated) = set.host_effects.passthrough else {
+                continue;
+            };
+            let route = root(&host.routes, &set.name().namespace)
+                .filter(|route| route.owner == *set.name());
             let is_named = host.pattern != HostPattern::Any;
             let Some(route) = route.filter(|_| is_named) else {
                 let why = if is_named {
@@ -91,8 +112,10 @@ impl Hosts<'_> {
                 } else {
                     "passthrough selects the backend by SNI, so the rule needs a host"
                 };
-                let message =
-                    format!("TLS connections for host {} are not passed through: {why}.", host.pattern);
+                let message = format!(
+                    "TLS connections for host {} are not passed through: {why}.",
+                    host.pattern
+                );
                 found.push(about(
                     set,
                     self.settings,
@@ -102,23 +125,34 @@ impl Hosts<'_> {
                 ));
                 continue;
             };
-            let script =
-                if set.effects.snippet.is_some() { "configuration-snippet" } else { "location-snippet" };
-            let closed_by = route
-                .action
-                .closure()
-                .cloned()
-                .or_else(|| Some(Cause::RequiresHttp(http_guard(host, route, script)?).of(set.object())));
+            let script = if set.effects.snippet.is_some() {
+                "configuration-snippet"
+            } else {
+                "location-snippet"
+            };
+            let closed_by = route.action.closure().cloned().or_else(|| {
+                Some(Cause::RequiresHttp(http_guard(host, route, script)?).of(set.object()))
+            });
             if let Some(annotation) = closed_by.as_ref().map(|it| it.cause.name()) {
                 let message = format!(
                     "TLS connections for host {} are closed: {annotation} restricts access, and cannot be enforced for \
                      connections that are passed through. Remove one of the two.",
                     host.pattern
                 );
-                found.push(about(set, self.settings, Severity::Error, Reason::PassthroughRefused, message));
+                found.push(about(
+                    set,
+                    self.settings,
+                    Severity::Error,
+                    Reason::PassthroughRefused,
+                    message,
+                ));
             }
             let (route, proxy_header) = (route.clone(), stated.proxy_header);
-            result = Some(Arc::new(Passthrough { route, proxy_header, closed_by }));
+            result = Some(Arc::new(Passthrough {
+                route,
+                proxy_header,
+                closed_by,
+            }));
         }
         result
     }
@@ -128,13 +162,20 @@ impl Hosts<'_> {
 fn root<'a>(routes: &'a PathMap<Arc<Route>>, namespace: &str) -> Option<&'a Arc<Route>> {
     let is_served = |route: &&Arc<Route>| {
         *route.owner.namespace == *namespace
-            && matches!(route.action, RouteAction::Forward(_) | RouteAction::Refuse(_))
+            && matches!(
+                route.action,
+                RouteAction::Forward(_) | RouteAction::Refuse(_)
+            )
     };
     let of_root = |wanted| {
         let mut entries = routes.entries();
-        entries.find(|(kind, path, _)| *kind == wanted && *path == "/").map(|(.., route)| route)
+        entries
+            .find(|(kind, path, _)| *kind == wanted && *path == "/")
+            .map(|(.., route)| route)
     };
-    of_root(PathMatch::Prefix).filter(is_served).or_else(|| of_root(PathMatch::Exact).filter(is_served))
+    of_root(PathMatch::Prefix)
+        .filter(is_served)
+        .or_else(|| of_root(PathMatch::Exact).filter(is_served))
 }
 
 /// An annotation that restricts access to `route` by more than the client address. `script` names its snippet.
@@ -149,7 +190,10 @@ fn http_guard(host: &Host, route: &Route, script: &'static str) -> Option<&'stat
         Guard::Addresses(_) | Guard::Rate(_) => None,
     };
     let own = route.guards().find_map(|guard| annotation(guard, script));
-    own.or_else(|| host.guards().find_map(|guard| annotation(guard, "server-snippet")))
+    own.or_else(|| {
+        host.guards()
+            .find_map(|guard| annotation(guard, "server-snippet"))
+    })
 }
 
 fn about(

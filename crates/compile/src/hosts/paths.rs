@@ -26,26 +26,37 @@ pub(super) struct Patterns {
 impl Patterns {
     /// Reuses the patterns of `host`.
     pub fn keep(&mut self, host: &Host) {
-        for (text, pattern) in
-            host.routes.patterns().filter(|(_, it)| !it.is_covering() && it.regex().is_none())
+        for (text, pattern) in host
+            .routes
+            .patterns()
+            .filter(|(_, it)| !it.is_covering() && it.regex().is_none())
         {
-            self.simple.entry(text.into()).or_insert_with(|| Ok(pattern.clone()));
+            self.simple
+                .entry(text.into())
+                .or_insert_with(|| Ok(pattern.clone()));
         }
     }
 
     fn compile<'a>(&'a mut self, set: &'a RouteSet, text: &str) -> &'a Parsed {
         let parsed = set.patterns.get(text).unwrap_or_else(|| {
-            self.simple.entry(text.into()).or_insert_with(|| PathPattern::new(text).map(Arc::new))
+            self.simple
+                .entry(text.into())
+                .or_insert_with(|| PathPattern::new(text).map(Arc::new))
         });
-        parsed.iter().filter_map(|pattern| pattern.regex()).for_each(|regex| regex.compile());
+        parsed
+            .iter()
+            .filter_map(|pattern| pattern.regex())
+            .for_each(|regex| regex.compile());
         parsed
     }
 
     /// Adds a replacement for the invalid expression `text`, which [`get`](Self::get) then returns. It matches all
     /// paths that start with the result.
     pub fn cover(&mut self, text: &str) -> Box<str> {
-        let pattern =
-            self.covering.entry(text.into()).or_insert_with(|| Arc::new(PathPattern::covering(text)));
+        let pattern = self
+            .covering
+            .entry(text.into())
+            .or_insert_with(|| Arc::new(PathPattern::covering(text)));
         pattern.prefix().into()
     }
 
@@ -70,14 +81,21 @@ pub(super) fn key(
     found: &mut Vec<Diagnostic>,
 ) -> Result<Key, Key> {
     let path = &rule.path;
-    let Some(patterns) = patterns else { return literal(set, rule, is_nginx, found) };
+    let Some(patterns) = patterns else {
+        return literal(set, rule, is_nginx, found);
+    };
     // `/` as a regular expression would match all paths too.
     if **path == *"/" {
         return Ok((PathMatch::Prefix, path.clone()));
     }
     match patterns.compile(set, path) {
         Ok(compiled) => {
-            let target = rule.effects.rewriting.target.as_ref().filter(|_| !set.is_canary());
+            let target = rule
+                .effects
+                .rewriting
+                .target
+                .as_ref()
+                .filter(|_| !set.is_canary());
             let wanted = target.map_or(0, |target| target.groups());
             if compiled.groups() < wanted {
                 found.push(missing_group(set, rule, wanted, compiled.groups()));
@@ -94,7 +112,13 @@ pub(super) fn key(
                     "{} is not a valid regular expression: {error}. The path is not served.",
                     quoted(path)
                 );
-                found.push(about_path(set, rule, Severity::Error, Reason::InvalidPattern, message));
+                found.push(about_path(
+                    set,
+                    rule,
+                    Severity::Error,
+                    Reason::InvalidPattern,
+                    message,
+                ));
             }
             Err((PathMatch::Pattern, path.clone()))
         }
@@ -103,12 +127,20 @@ pub(super) fn key(
 
 /// Key for a valid path if it is not a regular expression.
 pub(super) fn literal_key(rule: &Rule, is_nginx: bool) -> Option<Key> {
-    canonical_path(&rule.path)
-        .ok()
-        .map(|canonical| (match_of(rule, &canonical, is_nginx), shared_name(&canonical)))
+    canonical_path(&rule.path).ok().map(|canonical| {
+        (
+            match_of(rule, &canonical, is_nginx),
+            shared_name(&canonical),
+        )
+    })
 }
 
-fn literal(set: &RouteSet, rule: &Rule, is_nginx: bool, found: &mut Vec<Diagnostic>) -> Result<Key, Key> {
+fn literal(
+    set: &RouteSet,
+    rule: &Rule,
+    is_nginx: bool,
+    found: &mut Vec<Diagnostic>,
+) -> Result<Key, Key> {
     let path = &*rule.path;
     let mut report = |severity, reason, message: String| {
         // The decoder has already reported it.
@@ -134,7 +166,10 @@ fn literal(set: &RouteSet, rule: &Rule, is_nginx: bool, found: &mut Vec<Diagnost
             Ok((match_of(rule, &canonical, is_nginx), canonical.into()))
         }
         Err(error) => {
-            let message = format!("{} is not a valid path: {error}. The path is not served.", quoted(path));
+            let message = format!(
+                "{} is not a valid path: {error}. The path is not served.",
+                quoted(path)
+            );
             report(Severity::Error, Reason::InvalidPath, message);
             Err((PathMatch::Prefix, covering_path(path).into()))
         }
@@ -156,7 +191,13 @@ fn about_path(
     reason: Reason,
     message: String,
 ) -> Diagnostic {
-    Diagnostic::new(severity, set.object(), format!("{}.path", rule.field), reason, message)
+    Diagnostic::new(
+        severity,
+        set.object(),
+        format!("{}.path", rule.field),
+        reason,
+        message,
+    )
 }
 
 /// `rewrite-target` refers to a capture group that the path does not have.
@@ -180,7 +221,13 @@ fn rest_dropped(set: &RouteSet, rule: &Rule) -> Option<Diagnostic> {
         quoted(prefix),
         quoted(&format!("{}(/|$)(.*)", prefix.trim_end_matches('/')))
     );
-    Some(about_path(set, rule, Severity::Warning, Reason::RewriteDropsPath, message))
+    Some(about_path(
+        set,
+        rule,
+        Severity::Warning,
+        Reason::RewriteDropsPath,
+        message,
+    ))
 }
 
 /// The prefix `/` matches the same paths as a regular expression.
@@ -196,7 +243,9 @@ pub(super) fn turned_into_patterns(
 ) -> Option<Diagnostic> {
     let mut rules = set.rules_of(host).iter();
     let affected = rules.find(|rule| depends_on_syntax(rule))?;
-    let RuleField::Path { rule, .. } = affected.field else { return None };
+    let RuleField::Path { rule, .. } = affected.field else {
+        return None;
+    };
     let message = format!(
         "Ingress {cause} uses use-regex or rewrite-target, so all paths of host {host} are regular expressions. \
          They match case-insensitively at the start of a path."

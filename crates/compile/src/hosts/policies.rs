@@ -40,9 +40,19 @@ pub(crate) struct PolicyDefaults {
 
 impl PolicyDefaults {
     pub fn new(store: &Store, settings: &Settings, options: RouteDefaults) -> Arc<Self> {
-        let options = RouteDefaults { headers: header_fields::defaults(store, settings), ..options };
+        let options = RouteDefaults {
+            headers: header_fields::defaults(store, settings),
+            ..options
+        };
         let policy = Effects::default().over(&options).into();
-        Arc::new(Self { plain: Resolved { policy, refusal: None, restricts_access: false }, options })
+        Arc::new(Self {
+            plain: Resolved {
+                policy,
+                refusal: None,
+                restricts_access: false,
+            },
+            options,
+        })
     }
 
     /// The rules of `add-headers` and `proxy-set-headers`.
@@ -87,13 +97,18 @@ impl<'a> RoutePolicies<'a> {
         is_nginx: bool,
     ) -> (Arc<RoutePolicy>, Option<Cause>) {
         let (mut policy, mut refusal) = self.with_refusal(effects);
-        let is_listed = |locations: &[String]| locations.iter().any(|location| path.is_below(location));
+        let is_listed =
+            |locations: &[String]| locations.iter().any(|location| path.is_below(location));
         if is_listed(&self.settings.no_tls_redirect_locations) {
             let is_challenge = path.is_below(CHALLENGES);
-            self.derived.change(&mut policy, Change::Unredirected { is_challenge }, |policy| {
-                (policy.redirect, policy.is_challenge) = (HttpsRedirect::Exempt, is_challenge);
-                policy.snippet.take_if(|_| is_challenge);
-            });
+            self.derived.change(
+                &mut policy,
+                Change::Unredirected { is_challenge },
+                |policy| {
+                    (policy.redirect, policy.is_challenge) = (HttpsRedirect::Exempt, is_challenge);
+                    policy.snippet.take_if(|_| is_challenge);
+                },
+            );
         }
         if is_listed(&self.settings.no_auth_locations) {
             if is_nginx {
@@ -112,8 +127,9 @@ impl<'a> RoutePolicies<'a> {
     ) {
         refusal.take_if(|setting| *setting == GLOBAL_AUTH);
         if self.global_auth.is_some() && effects.login.is_none() {
-            self.derived
-                .change(policy, Change::NoGlobalAuth, |policy| policy.authentication.remove_service());
+            self.derived.change(policy, Change::NoGlobalAuth, |policy| {
+                policy.authentication.remove_service()
+            });
         }
     }
 
@@ -123,9 +139,16 @@ impl<'a> RoutePolicies<'a> {
         }
         self.derived.change(policy, Change::NoLogin, |policy| {
             // The backend trusts these fields, so a client must not send them on this path either.
-            for name in policy.authentication.service().iter().flat_map(|auth| &auth.response_fields) {
+            for name in policy
+                .authentication
+                .service()
+                .iter()
+                .flat_map(|auth| &auth.response_fields)
+            {
                 let rules = Arc::make_mut(policy.headers.get_or_insert_default());
-                rules.request.insert(0, (name.clone(), RequestText::literal("")));
+                rules
+                    .request
+                    .insert(0, (name.clone(), RequestText::literal("")));
             }
             policy.authentication.remove_password();
             policy.authentication.remove_service();
@@ -142,7 +165,9 @@ impl<'a> RoutePolicies<'a> {
             let resolved = self.resolve(effects);
             self.resolved.insert(Identity::of(effects), resolved);
         }
-        self.resolved.get(&Identity::of(effects)).unwrap_or(&self.defaults.plain)
+        self.resolved
+            .get(&Identity::of(effects))
+            .unwrap_or(&self.defaults.plain)
     }
 
     /// The policy for `effects`, and the annotation that closes their routes.
@@ -154,7 +179,9 @@ impl<'a> RoutePolicies<'a> {
     /// `effects` for a backend that terminates TLS.
     pub fn with_tls(&mut self, effects: &Arc<Effects>) -> Arc<Effects> {
         let known = self.with_tls.entry(Identity::of(effects));
-        known.or_insert_with(|| backend_tls::with_tls(effects).into()).clone()
+        known
+            .or_insert_with(|| backend_tls::with_tls(effects).into())
+            .clone()
     }
 
     fn resolve(&self, effects: &Effects) -> Resolved {
@@ -163,14 +190,17 @@ impl<'a> RoutePolicies<'a> {
         }
         // A forbidden snippet must not answer requests before the route refuses them.
         let mut policy = match &effects.snippet {
-            Some(_) if !self.settings.allow_snippet_annotations => {
-                Effects { snippet: None, ..effects.clone() }.over(&self.defaults.options)
+            Some(_) if !self.settings.allow_snippet_annotations => Effects {
+                snippet: None,
+                ..effects.clone()
             }
+            .over(&self.defaults.options),
             _ => effects.over(&self.defaults.options),
         };
         let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
         let mut refusal = effects.refusal.or(missing.map(Cause::Annotation));
-        policy.states_identity = effects.sources.allowed.is_some() || !policy.authentication.is_empty();
+        policy.states_identity =
+            effects.sources.allowed.is_some() || !policy.authentication.is_empty();
         let is_global = effects.login.is_none() && effects.global_login.unwrap_or(true);
         match self.global_auth.as_ref().filter(|_| is_global) {
             None => {}
@@ -182,9 +212,19 @@ impl<'a> RoutePolicies<'a> {
         let restricts_access = refusal.is_some()
             || effects.redirect.is_some()
             || effects.response.is_some()
-            || policy.guards().any(|guard| plain.guards().all(|default| default != guard));
-        let policy = if policy == **plain { plain.clone() } else { policy.into() };
-        Resolved { policy, refusal, restricts_access }
+            || policy
+                .guards()
+                .any(|guard| plain.guards().all(|default| default != guard));
+        let policy = if policy == **plain {
+            plain.clone()
+        } else {
+            policy.into()
+        };
+        Resolved {
+            policy,
+            refusal,
+            restricts_access,
+        }
     }
 }
 
@@ -199,9 +239,14 @@ impl RulePath<'_> {
     /// All matches of a regular expression must start with `location` too: `/healthz|/` would exempt the whole host.
     fn is_below(self, location: &str) -> bool {
         let stays_below = |pattern: &Arc<PathPattern>| {
-            pattern.stem().get(..location.len()).is_some_and(|start| start.eq_ignore_ascii_case(location))
+            pattern
+                .stem()
+                .get(..location.len())
+                .is_some_and(|start| start.eq_ignore_ascii_case(location))
         };
-        let wider = self.pattern.filter(|it| it.regex().is_some() || it.is_covering());
+        let wider = self
+            .pattern
+            .filter(|it| it.regex().is_some() || it.is_covering());
         !location.is_empty() && self.text.starts_with(location) && wider.is_none_or(stays_below)
     }
 }

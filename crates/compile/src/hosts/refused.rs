@@ -24,7 +24,9 @@ impl<'a> Hosts<'a> {
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> Option<Arc<Host>> {
-        let [set] = ingresses.sets[..] else { return None };
+        let [set] = ingresses.sets[..] else {
+            return None;
+        };
         let is_shared = set.is_refused()
             && set.hosts.len() + set.host_effects.aliases.len() > MAX_LISTED_HOSTS
             && *ingresses.host != HostPattern::Any
@@ -39,7 +41,12 @@ impl<'a> Hosts<'a> {
             Some(route) => route.clone(),
             None => {
                 let (host, options) = (&HostPattern::Any, &HostWide::default());
-                let shared = SharedByRoutes { host, options, tls_backends: Default::default(), clusters };
+                let shared = SharedByRoutes {
+                    host,
+                    options,
+                    tls_backends: Default::default(),
+                    clusters,
+                };
                 let route = self.unmatched(set, &shared, previous);
                 self.refused.insert(Identity::of(set), route.clone());
                 route
@@ -48,7 +55,10 @@ impl<'a> Hosts<'a> {
         let host = Host {
             unmatched: Some(route),
             has_tls: !set.tls.is_empty(),
-            owner: Some(HostOwner { namespace: set.name().namespace.clone(), ..HostOwner::default() }),
+            owner: Some(HostOwner {
+                namespace: set.name().namespace.clone(),
+                ..HostOwner::default()
+            }),
             ..Host::new(ingresses.host.clone(), PathMap::default(), None, None)
         };
         Some(reuse_host(host, previous, &self.policies.derived))

@@ -45,8 +45,9 @@ impl<'a> Hosts<'a> {
         previous: Option<&Arc<Host>>,
     ) -> PathMap<Arc<Route>> {
         let entries = previous.into_iter().flat_map(|host| host.routes.entries());
-        let before: HashMap<_, _> =
-            entries.map(|(kind, path, route)| ((kind, path, &route.owner), route)).collect();
+        let before: HashMap<_, _> = entries
+            .map(|(kind, path, route)| ((kind, path, &route.owner), route))
+            .collect();
         let mut routes = Vec::with_capacity(claims.len());
         let mut patterns = HashMap::default();
         for (key, claim) in claims {
@@ -78,7 +79,10 @@ impl<'a> Hosts<'a> {
             answer: RuleAction::NotFound,
             effects: set.effects.clone(),
         };
-        let claim = PathClaim { set, claimed: Claimed::Rule(&rule) };
+        let claim = PathClaim {
+            set,
+            claimed: Claimed::Rule(&rule),
+        };
         let mut route = self.route(&(PathMatch::Prefix, "/".into()), &claim, None, common);
         // A fixed response covers only the paths of its rules.
         if let RouteAction::Respond(_) = route.action {
@@ -88,7 +92,8 @@ impl<'a> Hosts<'a> {
         if let (RouteAction::NotFound, Some(service)) =
             (&route.action, &self.settings.default_backend_service)
         {
-            route.action = RouteAction::Forward(shared(ClusterKey::default_of(service), common.clusters));
+            route.action =
+                RouteAction::Forward(shared(ClusterKey::default_of(service), common.clusters));
             // These options describe the Services of the Ingress.
             derived.change(&mut route.policy, Change::DefaultBackend, |policy| {
                 (policy.protocol, policy.backend_mtls) = (BackendProtocol::Http1, false);
@@ -96,7 +101,11 @@ impl<'a> Hosts<'a> {
             });
         }
         let previous = previous.and_then(|host| host.unmatched.as_ref());
-        reuse_route(route, previous.filter(|it| it.owner == *set.name() && it.host == *common.host), derived)
+        reuse_route(
+            route,
+            previous.filter(|it| it.owner == *set.name() && it.host == *common.host),
+            derived,
+        )
     }
 
     fn route(
@@ -117,21 +126,33 @@ impl<'a> Hosts<'a> {
             }
             _ => effects.clone(),
         };
-        let (exempted, is_nginx) = (RulePath { text: path, pattern }, self.is_nginx());
+        let (exempted, is_nginx) = (
+            RulePath {
+                text: path,
+                pattern,
+            },
+            self.is_nginx(),
+        );
         let (mut policy, own_refusal) = self.policies.for_path(effects, exempted, is_nginx);
         let (owner, derived) = (claim.set.name(), &self.policies.derived);
-        let own_refusal =
-            own_refusal.or(common.options.inherit_backend_tls(effects, self.store, &mut policy, derived));
+        let own_refusal = own_refusal.or(common.options.inherit_backend_tls(
+            effects,
+            self.store,
+            &mut policy,
+            derived,
+        ));
         let refusal = common.options.apply(owner, &mut policy, derived);
         let refusal = refusal.or_else(|| Some(own_refusal?.of(claim.set.object())));
         let action = refusal.map_or_else(|| self.action(claim, common.clusters), RouteAction::from);
         let withheld = match &claim.claimed {
-            Claimed::Rule(Rule { answer: RuleAction::Forward(backend), .. })
-            | Claimed::Refusal(Rule { answer: RuleAction::Forward(backend), .. })
-                if !action.forwards() =>
-            {
-                [backend.service.clone()].into()
-            }
+            Claimed::Rule(Rule {
+                answer: RuleAction::Forward(backend),
+                ..
+            })
+            | Claimed::Refusal(Rule {
+                answer: RuleAction::Forward(backend),
+                ..
+            }) if !action.forwards() => [backend.service.clone()].into(),
             _ => Box::default(),
         };
         Route {
@@ -160,13 +181,20 @@ impl<'a> Hosts<'a> {
         clusters: &ClusterMap,
         previous: Option<&Arc<Route>>,
     ) -> Option<Box<Canary>> {
-        let RuleAction::Forward(backend) = &canary.rule.answer else { return None };
+        let RuleAction::Forward(backend) = &canary.rule.answer else {
+            return None;
+        };
         let effects = &canary.rule.effects;
-        let by_service = effects.backend.by_service.unwrap_or(self.settings.service_upstream);
+        let by_service = effects
+            .backend
+            .by_service
+            .unwrap_or(self.settings.service_upstream);
         let (mut policy, derived) = (main.policy.clone(), &self.policies.derived);
         if !canary.rules.sticky {
             let change = Change::Affinity(effects.affinity.as_ref().map(Identity::of));
-            derived.change(&mut policy, change, |policy| policy.affinity.clone_from(&effects.affinity));
+            derived.change(&mut policy, change, |policy| {
+                policy.affinity.clone_from(&effects.affinity)
+            });
             policy = fit(policy, kind, derived);
         }
         // A client that the main route denies is denied here too.
@@ -179,7 +207,10 @@ impl<'a> Hosts<'a> {
         };
         let previous = previous.and_then(|route| route.canary.as_ref());
         let route = reuse_route(route, previous.map(|canary| &canary.route), derived);
-        Some(Box::new(Canary { rules: canary.rules.clone(), route }))
+        Some(Box::new(Canary {
+            rules: canary.rules.clone(),
+            route,
+        }))
     }
 
     fn action(&self, claim: &PathClaim<'_>, clusters: &ClusterMap) -> RouteAction {
@@ -197,7 +228,11 @@ impl<'a> Hosts<'a> {
             }
             (Some(response), _) => response,
             (None, RuleAction::Forward(backend)) => {
-                let by_service = rule.effects.backend.by_service.unwrap_or(self.settings.service_upstream);
+                let by_service = rule
+                    .effects
+                    .backend
+                    .by_service
+                    .unwrap_or(self.settings.service_upstream);
                 forward(backend, by_service, clusters)
             }
             (None, RuleAction::NotFound) => RouteAction::NotFound,
@@ -212,15 +247,32 @@ impl<'a> Hosts<'a> {
         policy: &RoutePolicy,
     ) -> Option<Box<Rewrite>> {
         let rewriting = &rule.effects.rewriting;
-        let host = rewriting.host.as_ref().and_then(|host| host.of(&rule.answer));
-        let target = rewriting.target.as_ref().filter(|target| target.as_str() != &*rule.path).cloned();
+        let host = rewriting
+            .host
+            .as_ref()
+            .and_then(|host| host.of(&rule.answer));
+        let target = rewriting
+            .target
+            .as_ref()
+            .filter(|target| target.as_str() != &*rule.path)
+            .cloned();
         let prefix = rewriting.prefix.clone();
         let groups = target.as_ref().map_or(0, |target| target.groups());
         let groups = groups.max(prefix.as_ref().map_or(0, |prefix| prefix.groups()));
         let redirect = rewriting.redirect.clone();
-        let mut rewrite = Rewrite { pattern: None, target, redirect, path: None, host, prefix };
+        let mut rewrite = Rewrite {
+            pattern: None,
+            target,
+            redirect,
+            path: None,
+            host,
+            prefix,
+        };
         let reads_groups = policy.snippet.as_ref().is_some_and(|it| it.reads_groups)
-            || policy.hash_by.as_ref().is_some_and(|it| it.key.has_groups());
+            || policy
+                .hash_by
+                .as_ref()
+                .is_some_and(|it| it.key.has_groups());
         let has_readers = reads_groups && pattern.is_some_and(|it| it.groups() > 0);
         if groups > 0 || rewrite.redirect.is_some() || has_readers {
             rewrite.pattern = pattern.cloned();
@@ -230,14 +282,28 @@ impl<'a> Hosts<'a> {
 }
 
 /// What a route that is not closed sends in place of its backend. `filter` is a redirect of the Gateway API.
-pub(crate) fn own_response(filter: Option<Arc<Redirect>>, effects: &Effects) -> Option<RouteAction> {
+pub(crate) fn own_response(
+    filter: Option<Arc<Redirect>>,
+    effects: &Effects,
+) -> Option<RouteAction> {
     let redirect = filter.or_else(|| effects.redirect.clone());
-    redirect.map(RouteAction::Redirect).or_else(|| effects.response.clone().map(RouteAction::Respond))
+    redirect
+        .map(RouteAction::Redirect)
+        .or_else(|| effects.response.clone().map(RouteAction::Respond))
 }
 
 /// Adapts a policy to the kind of path: a cookie cannot have a regular expression as its path, so it gets `/`.
-pub(crate) fn fit(mut policy: Arc<RoutePolicy>, kind: PathMatch, derived: &Derived) -> Arc<RoutePolicy> {
-    if kind == PathMatch::Pattern && policy.affinity.as_ref().is_some_and(|it| it.cookie.path.is_none()) {
+pub(crate) fn fit(
+    mut policy: Arc<RoutePolicy>,
+    kind: PathMatch,
+    derived: &Derived,
+) -> Arc<RoutePolicy> {
+    if kind == PathMatch::Pattern
+        && policy
+            .affinity
+            .as_ref()
+            .is_some_and(|it| it.cookie.path.is_none())
+    {
         derived.change(&mut policy, Change::CookieOfRoot, |policy| {
             if let Some(affinity) = &mut policy.affinity {
                 Arc::make_mut(affinity).cookie.path = Some("/".into());
@@ -253,7 +319,9 @@ fn forward(backend: &ServiceBackend, by_service: bool, clusters: &ClusterMap) ->
 
 /// The backend that is used while the rule's Service has no endpoints.
 fn fallback(rule: &Rule, clusters: &ClusterMap) -> Option<Arc<ClusterKey>> {
-    let RuleAction::Forward(_) = rule.answer else { return None };
+    let RuleAction::Forward(_) = rule.answer else {
+        return None;
+    };
     let service = rule.effects.backend.fallback.as_ref()?;
     Some(shared(ClusterKey::default_of(service), clusters))
 }
@@ -275,7 +343,9 @@ pub(crate) fn shared(key: ClusterKey, clusters: &ClusterMap) -> Arc<ClusterKey> 
 }
 
 fn reuse_route(new: Route, previous: Option<&Arc<Route>>, derived: &Derived) -> Arc<Route> {
-    let Some(previous) = previous else { return Arc::new(new) };
+    let Some(previous) = previous else {
+        return Arc::new(new);
+    };
     let acts_alike = previous.action == new.action
         && derived.equal(&previous.policy, &new.policy)
         && previous.withheld == new.withheld
@@ -287,15 +357,23 @@ fn reuse_route(new: Route, previous: Option<&Arc<Route>>, derived: &Derived) -> 
     {
         return previous.clone();
     }
-    Arc::new(Route { stats: previous.stats.clone(), ..new })
+    Arc::new(Route {
+        stats: previous.stats.clone(),
+        ..new
+    })
 }
 
 pub(super) fn reuse_host(new: Host, previous: Option<&Arc<Host>>, derived: &Derived) -> Arc<Host> {
     let is_unchanged = |previous: &&Arc<Host>| {
         let of_locations = |host: &Host| {
-            host.location_route
-                .as_ref()
-                .map(|it| (it.action.clone(), it.policy.clone(), Arc::as_ptr(&it.stats), it.created))
+            host.location_route.as_ref().map(|it| {
+                (
+                    it.action.clone(),
+                    it.policy.clone(),
+                    Arc::as_ptr(&it.stats),
+                    it.created,
+                )
+            })
         };
         previous.has_tls == new.has_tls
             && of_locations(previous) == of_locations(&new)

@@ -25,13 +25,23 @@ impl<'a> Syntax<'a> {
     pub fn of(ingresses: &HostIngresses<'a, '_>, found: &mut Vec<Diagnostic>) -> Self {
         let requests = |set: &&Arc<RouteSet>| makes_patterns(ingresses, set);
         let of_owner = ingresses.own().find(requests).map(Arc::as_ref);
-        let mut syntax = Self { of_owner, of_guests: HashMap::default() };
-        for guest in ingresses.guests().filter(|set| of_owner.is_none() && requests(set)) {
-            syntax.of_guests.entry(&guest.name().namespace).or_insert(guest);
+        let mut syntax = Self {
+            of_owner,
+            of_guests: HashMap::default(),
+        };
+        for guest in ingresses
+            .guests()
+            .filter(|set| of_owner.is_none() && requests(set))
+        {
+            syntax
+                .of_guests
+                .entry(&guest.name().namespace)
+                .or_insert(guest);
         }
         for set in ingresses.sets.iter().filter(|set| !requests(set)) {
-            let report =
-                |cause: &RouteSet| paths::turned_into_patterns(set, ingresses.name_in(set), cause.name());
+            let report = |cause: &RouteSet| {
+                paths::turned_into_patterns(set, ingresses.name_in(set), cause.name())
+            };
             found.extend(syntax.cause(set).and_then(report));
         }
         for guest in syntax.of_guests.values() {
@@ -45,18 +55,29 @@ impl<'a> Syntax<'a> {
     }
 
     fn cause(&self, set: &RouteSet) -> Option<&'a RouteSet> {
-        self.of_owner.or_else(|| self.of_guests.get(&*set.name().namespace).copied())
+        self.of_owner
+            .or_else(|| self.of_guests.get(&*set.name().namespace).copied())
     }
 
     /// Reports a guest whose annotation would change the paths of other namespaces.
-    fn report_limit(&self, ingresses: &HostIngresses<'_, '_>, guest: &RouteSet, found: &mut Vec<Diagnostic>) {
+    fn report_limit(
+        &self,
+        ingresses: &HostIngresses<'_, '_>,
+        guest: &RouteSet,
+        found: &mut Vec<Diagnostic>,
+    ) {
         let literal = ingresses.sets.iter().filter(|set| !self.has_patterns(set));
         let rules = literal.flat_map(|set| ingresses.rules_of(set));
         // A path with operators relies on the guest, and a shorter path now serves its requests.
         let has_operators = |path: &str| path.contains(|char| r"\+*?()|[]{}^$".contains(char));
         let severities = rules.filter(|rule| paths::depends_on_syntax(rule));
-        let severities = severities
-            .map(|rule| if has_operators(&rule.path) { Severity::Error } else { Severity::Warning });
+        let severities = severities.map(|rule| {
+            if has_operators(&rule.path) {
+                Severity::Error
+            } else {
+                Severity::Warning
+            }
+        });
         if let Some(severity) = severities.max() {
             let consequence = "has regular expressions (use-regex, rewrite-target) only for the paths of its own \
                                namespace. If other paths are regular expressions too, set use-regex on their Ingresses";
@@ -69,8 +90,12 @@ impl<'a> Syntax<'a> {
 fn makes_patterns(ingresses: &HostIngresses<'_, '_>, set: &RouteSet) -> bool {
     set.host_effects.paths == PathSyntax::Patterns
         || set.effects.rewriting.redirect.is_some()
-        || ingresses.rules_of(set).iter().chain(set.default.as_deref()).any(|rule| {
-            let target = rule.effects.rewriting.target.as_ref();
-            target.is_some_and(|target| target.as_str() != &*rule.path)
-        })
+        || ingresses
+            .rules_of(set)
+            .iter()
+            .chain(set.default.as_deref())
+            .any(|rule| {
+                let target = rule.effects.rewriting.target.as_ref();
+                target.is_some_and(|target| target.as_str() != &*rule.path)
+            })
 }

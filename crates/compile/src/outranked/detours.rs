@@ -29,53 +29,97 @@ pub(super) struct Rules<'a> {
 impl<'a> Rules<'a> {
     /// `None` if no rule rewrites paths.
     pub fn of(host: &'a Host) -> Option<Self> {
-        let all: Vec<_> =
-            matches(host).map(|(_, route)| &**route).filter(|it| it.action.forwards()).collect();
-        let rewriting: Vec<_> = all.iter().copied().filter(|route| written(route).is_some()).collect();
-        (!rewriting.is_empty()).then_some(Self { host, all, rewriting })
+        let all: Vec<_> = matches(host)
+            .map(|(_, route)| &**route)
+            .filter(|it| it.action.forwards())
+            .collect();
+        let rewriting: Vec<_> = all
+            .iter()
+            .copied()
+            .filter(|route| written(route).is_some())
+            .collect();
+        (!rewriting.is_empty()).then_some(Self {
+            host,
+            all,
+            rewriting,
+        })
     }
 
     /// Finds another way to the path that the backend of `guarded` gets for the example.
     pub fn detour(&self, guarded: &'a Route, example: &Example) -> Option<Detour<'a>> {
-        let select = |path: &str| self.host.route_for(path, &example.request).map(|route| &**route);
+        let select = |path: &str| {
+            self.host
+                .route_for(path, &example.request)
+                .map(|route| &**route)
+        };
         select(&example.path).filter(|route| std::ptr::eq(*route, guarded))?;
         let wanted = forwarded(guarded, &example.path);
         let services = guarded.backends();
-        let rivals = if written(guarded).is_some() { &self.all } else { &self.rewriting };
-        rivals.iter().take_while(|_| work::spend(PAIR_COST)).find_map(|&via| {
-            let shares_service = via.backends().iter().any(|key| services.contains(key));
-            if !shares_service || !work::spend(TRIAL_COST) || via.is_entrance_beside(guarded.guards()) {
-                return None;
-            }
-            let is_refused = |guard: Guard<'_>| {
-                let is_guarded = |path: &str| select(path).is_some_and(|route| route.has_guard(guard));
-                written(via)
-                    .is_some_and(|start| start != wanted && is_guarded(&wanted) && !is_guarded(&start))
-            };
-            let guard = guarded.guards().find(|&guard| match guard {
-                Guard::Rate(_) => via.policy.limits.is_none(),
-                _ => guard.requires_identity() && !via.has_guard(guard) && !is_refused(guard),
-            })?;
-            let arrives = |path: &String| {
-                select(path).is_some_and(|route| std::ptr::eq(route, via)) && forwarded(via, path) == wanted
-            };
-            self.candidates(via, &wanted).iter().any(arrives).then_some(Detour { guard, via })
-        })
+        let rivals = if written(guarded).is_some() {
+            &self.all
+        } else {
+            &self.rewriting
+        };
+        rivals
+            .iter()
+            .take_while(|_| work::spend(PAIR_COST))
+            .find_map(|&via| {
+                let shares_service = via.backends().iter().any(|key| services.contains(key));
+                if !shares_service
+                    || !work::spend(TRIAL_COST)
+                    || via.is_entrance_beside(guarded.guards())
+                {
+                    return None;
+                }
+                let is_refused = |guard: Guard<'_>| {
+                    let is_guarded =
+                        |path: &str| select(path).is_some_and(|route| route.has_guard(guard));
+                    written(via).is_some_and(|start| {
+                        start != wanted && is_guarded(&wanted) && !is_guarded(&start)
+                    })
+                };
+                let guard = guarded.guards().find(|&guard| match guard {
+                    Guard::Rate(_) => via.policy.limits.is_none(),
+                    _ => guard.requires_identity() && !via.has_guard(guard) && !is_refused(guard),
+                })?;
+                let arrives = |path: &String| {
+                    select(path).is_some_and(|route| std::ptr::eq(route, via))
+                        && forwarded(via, path) == wanted
+                };
+                self.candidates(via, &wanted)
+                    .iter()
+                    .any(arrives)
+                    .then_some(Detour { guard, via })
+            })
     }
 
     /// Paths that `via` may turn into `wanted`.
     fn candidates(&self, via: &Route, wanted: &str) -> Vec<String> {
-        let Some(start) = written(via) else { return vec![wanted.to_owned()] };
-        let Some(rest) = wanted.strip_prefix(start.trim_end_matches('/')) else { return Vec::new() };
+        let Some(start) = written(via) else {
+            return vec![wanted.to_owned()];
+        };
+        let Some(rest) = wanted.strip_prefix(start.trim_end_matches('/')) else {
+            return Vec::new();
+        };
         let stem = self.host.routes.stem(&via.path);
-        vec![format!("{stem}{rest}"), format!("{stem}{}", rest.trim_start_matches('/'))]
+        vec![
+            format!("{stem}{rest}"),
+            format!("{stem}{}", rest.trim_start_matches('/')),
+        ]
     }
 }
 
 fn written(route: &Route) -> Option<String> {
-    Some(format!("/{}", route.rewrite.as_ref()?.written()?.trim_start_matches('/')))
+    Some(format!(
+        "/{}",
+        route.rewrite.as_ref()?.written()?.trim_start_matches('/')
+    ))
 }
 
 fn forwarded(route: &Route, path: &str) -> String {
-    route.rewrite.as_ref().and_then(|rewrite| rewrite.example_path(path)).unwrap_or_else(|| path.to_owned())
+    route
+        .rewrite
+        .as_ref()
+        .and_then(|rewrite| rewrite.example_path(path))
+        .unwrap_or_else(|| path.to_owned())
 }

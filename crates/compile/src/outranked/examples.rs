@@ -59,38 +59,65 @@ pub(super) fn of_route(host: &Host, kind: PathMatch, route: &Route) -> Vec<Examp
             let Some((text, pattern)) = patterns.find(|(text, _)| **text == *route.path) else {
                 return Vec::new();
             };
-            let start = pattern.regex().map_or_else(|| Some(text.to_owned()), |regex| regex.example());
-            let paths = start.into_iter().map(absolute).flat_map(|start| [below(&start), start]);
+            let start = pattern
+                .regex()
+                .map_or_else(|| Some(text.to_owned()), |regex| regex.example());
+            let paths = start
+                .into_iter()
+                .map(absolute)
+                .flat_map(|start| [below(&start), start]);
             paths.filter(|path| pattern.matches(path)).collect()
         }
     };
     let Some(request) = request_for(route).filter(|_| work::spend(COST + route.path.len())) else {
         return Vec::new();
     };
-    let example = |(index, path)| Example { path, request: request.clone(), is_start: index > 0 };
+    let example = |(index, path)| Example {
+        path,
+        request: request.clone(),
+        is_start: index > 0,
+    };
     paths.into_iter().enumerate().map(example).collect()
 }
 
 /// For the locations of the host's snippet that forward.
 pub(super) fn of_locations(host: &Host) -> Vec<Example> {
-    let mut open: Vec<&Snippet> =
-        host.location_route.as_ref().and(host.snippet.as_deref()).into_iter().collect();
+    let mut open: Vec<&Snippet> = host
+        .location_route
+        .as_ref()
+        .and(host.snippet.as_deref())
+        .into_iter()
+        .collect();
     let mut examples = Vec::new();
     while let Some(snippet) = open.pop() {
         open.extend(snippet.locations.iter().map(|location| &*location.snippet));
-        for location in snippet.locations.iter().filter(|it| it.snippet.pass.is_some() && work::spend(COST)) {
+        for location in snippet
+            .locations
+            .iter()
+            .filter(|it| it.snippet.pass.is_some() && work::spend(COST))
+        {
             let path = match &location.path {
-                LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => Some(path.to_string()),
+                LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => {
+                    Some(path.to_string())
+                }
                 LocationPath::Pattern(pattern) => pattern.example().map(absolute),
             };
-            examples.extend(path.map(|path| Example { path, request: Request::new(()), is_start: false }));
+            examples.extend(path.map(|path| Example {
+                path,
+                request: Request::new(()),
+                is_start: false,
+            }));
         }
     }
     examples
 }
 
 fn absolute(path: String) -> String {
-    if path.starts_with('/') { path } else { format!("/{path}") }
+    if path.starts_with('/') {
+        path
+    } else {
+        format!("/{path}")
+    }
 }
 
 /// Meets the conditions of the route, and no others.
@@ -99,19 +126,27 @@ fn request_for(route: &Route) -> Option<Request<()>> {
     // No match can name this method.
     *request.method_mut() = Method::from_bytes(b"OTHER").ok()?;
     if route.kind == Kind::GrpcRoute {
-        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        request
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     }
-    let Some(conditions) = route.conditional.as_ref().map(|it| &it.conditions) else { return Some(request) };
+    let Some(conditions) = route.conditional.as_ref().map(|it| &it.conditions) else {
+        return Some(request);
+    };
     if let Some(method) = &conditions.method {
         *request.method_mut() = method.clone();
     }
     for (name, wanted) in &conditions.headers {
-        request.headers_mut().insert(name, HeaderValue::try_from(value(wanted)?).ok()?);
+        request
+            .headers_mut()
+            .insert(name, HeaderValue::try_from(value(wanted)?).ok()?);
     }
     let mut target = "/?".to_owned();
     for (name, wanted) in &conditions.query {
         for (text, end) in [(&**name, '='), (&value(wanted)?, '&')] {
-            text.bytes().try_for_each(|byte| write!(target, "%{byte:02X}")).ok()?;
+            text.bytes()
+                .try_for_each(|byte| write!(target, "%{byte:02X}"))
+                .ok()?;
             target.push(end);
         }
     }

@@ -20,12 +20,18 @@ pub(crate) struct GuardedHost {
 }
 
 pub(crate) fn has_guards(host: &Host) -> bool {
-    host.routes.iter().flat_map(Route::with_alternatives).any(|route| guards(host, route).next().is_some())
+    host.routes
+        .iter()
+        .flat_map(Route::with_alternatives)
+        .any(|route| guards(host, route).next().is_some())
 }
 
 /// A closed route has an error of its own.
 pub(super) fn guards<'a>(host: &'a Host, route: &'a Route) -> impl Iterator<Item = Guard<'a>> {
-    route.guards().chain(host.guards()).filter(|guard| !matches!(guard, Guard::Closed(_)))
+    route
+        .guards()
+        .chain(host.guards())
+        .filter(|guard| !matches!(guard, Guard::Closed(_)))
 }
 
 /// `requests` are those that `guard` is meant for.
@@ -36,7 +42,15 @@ pub(crate) fn warning(
     winner: impl Display,
     advice: &str,
 ) -> Diagnostic {
-    let message =
-        format!("The {} for {requests} is bypassed: {winner} takes precedence. {advice}.", guard.name());
-    Diagnostic::new(Severity::Warning, object, field, Reason::GuardOutranked, message)
+    let message = format!(
+        "The {} for {requests} is bypassed: {winner} takes precedence. {advice}.",
+        guard.name()
+    );
+    Diagnostic::new(
+        Severity::Warning,
+        object,
+        field,
+        Reason::GuardOutranked,
+        message,
+    )
 }

@@ -29,22 +29,37 @@ pub(super) enum Via<'a> {
 pub(super) fn hosts<'a>(snapshot: &'a Snapshot, site: SiteKey, name: &str) -> Vec<&'a Arc<Host>> {
     match snapshot.listener(site, Some(name)) {
         Some(listener) => listener.serving(Some(name)).collect(),
-        None => snapshot.hosts.find(name).filter(|_| !matches!(site, SiteKey::Own(_))).into_iter().collect(),
+        None => snapshot
+            .hosts
+            .find(name)
+            .filter(|_| !matches!(site, SiteKey::Own(_)))
+            .into_iter()
+            .collect(),
     }
 }
 
 impl<'a> Winner<'a> {
     /// `None` if the request reaches no backend.
-    pub fn of(snapshot: &'a Snapshot, site: SiteKey, name: &str, example: &Example) -> Option<Self> {
+    pub fn of(
+        snapshot: &'a Snapshot,
+        site: SiteKey,
+        name: &str,
+        example: &Example,
+    ) -> Option<Self> {
         let Example { path, request, .. } = example;
         let (host, route) = match snapshot.listener(site, Some(name)) {
-            Some(listener) if listener.mode == ListenerMode::Http => {
-                listener.find(Some(name), path, request).map(|found| (found.host, found.route))?
-            }
+            Some(listener) if listener.mode == ListenerMode::Http => listener
+                .find(Some(name), path, request)
+                .map(|found| (found.host, found.route))?,
             Some(listener) => return Self::relayed(listener.backends.covering(Some(name)).next()?),
             None => {
-                let host = snapshot.hosts.find(name).filter(|_| !matches!(site, SiteKey::Own(_)))?;
-                if let Some(passthrough) = host.passthrough.as_ref().filter(|_| site == SiteKey::Https) {
+                let host = snapshot
+                    .hosts
+                    .find(name)
+                    .filter(|_| !matches!(site, SiteKey::Own(_)))?;
+                if let Some(passthrough) =
+                    host.passthrough.as_ref().filter(|_| site == SiteKey::Https)
+                {
                     return Self::relayed(passthrough);
                 }
                 (host, host.routes.find(path))
@@ -53,17 +68,35 @@ impl<'a> Winner<'a> {
         let has_snippet = route.is_none_or(|route| route.policy.redirect != HttpsRedirect::Exempt);
         let Some(outer) = host.location_for(path, route).filter(|_| has_snippet) else {
             let route = route.filter(|route| route.action.forwards())?;
-            return Some(Self { route, via: Via::Route(host) });
+            return Some(Self {
+                route,
+                via: Via::Route(host),
+            });
         };
-        let location =
-            successors(Some(outer), |it| locations::find(&it.snippet.locations, path, None)).last()?;
-        let route = host.location_route.as_ref().filter(|it| !matches!(it.action, RouteAction::Refuse(_)))?;
+        let location = successors(Some(outer), |it| {
+            locations::find(&it.snippet.locations, path, None)
+        })
+        .last()?;
+        let route = host
+            .location_route
+            .as_ref()
+            .filter(|it| !matches!(it.action, RouteAction::Refuse(_)))?;
         let is_open = location.snippet.pass.is_some() && !location.snippet.is_internal;
-        is_open.then_some(Self { route, via: Via::Location(host, location) })
+        is_open.then_some(Self {
+            route,
+            via: Via::Location(host, location),
+        })
     }
 
-    fn relayed(Passthrough { route, closed_by, .. }: &'a Passthrough) -> Option<Self> {
-        (closed_by.is_none() && route.action.forwards()).then_some(Self { route, via: Via::Passthrough })
+    fn relayed(
+        Passthrough {
+            route, closed_by, ..
+        }: &'a Passthrough,
+    ) -> Option<Self> {
+        (closed_by.is_none() && route.action.forwards()).then_some(Self {
+            route,
+            via: Via::Passthrough,
+        })
     }
 
     /// The copies of a rule for several listeners share their counters.
@@ -88,7 +121,10 @@ impl<'a> Winner<'a> {
 
 /// At any depth.
 pub(super) fn has_location(snippet: &Snippet, location: &LocationBlock) -> bool {
-    snippet.locations.iter().any(|it| it.path == location.path || has_location(&it.snippet, location))
+    snippet
+        .locations
+        .iter()
+        .any(|it| it.path == location.path || has_location(&it.snippet, location))
 }
 
 pub(super) fn path_of(location: &LocationBlock) -> &str {

@@ -36,7 +36,10 @@ pub(crate) fn reserve<'a>(
         return reservations;
     }
     // Exact paths take precedence anyway.
-    let mut paths: Vec<_> = paths.filter(|it| it.kind != PathMatch::Exact).map(|it| (stem(it), it)).collect();
+    let mut paths: Vec<_> = paths
+        .filter(|it| it.kind != PathMatch::Exact)
+        .map(|it| (stem(it), it))
+        .collect();
     paths.sort_by(|(a, one), (b, other)| (a, one.path, one.kind).cmp(&(b, other.path, other.kind)));
 
     let seniority = |holder: &'a Owner| (ownership.is_guest(holder), holder.age_order());
@@ -44,8 +47,9 @@ pub(crate) fn reserve<'a>(
     let mut holders: Vec<_> = paths.iter().map(|(_, held)| held.holder).collect();
     holders.sort_by_key(|holder| seniority(holder));
     let runs = holders.chunk_by(|a, b| a.is_beside(b)).enumerate();
-    let runs: HashMap<_, _> =
-        runs.flat_map(|(run, all)| all.iter().map(move |it| (seniority(it), run))).collect();
+    let runs: HashMap<_, _> = runs
+        .flat_map(|(run, all)| all.iter().map(move |it| (seniority(it), run)))
+        .collect();
     let mut known = HashMap::default();
     let mut allowance = Allowance::fraction(16);
     for (stem, guest) in paths.iter().filter(|(_, held)| yields(held)) {
@@ -54,17 +58,26 @@ pub(crate) fn reserve<'a>(
             !other.holder.is_beside(guest.holder)
                 && (is_longer_prefix || seniority(other.holder) < seniority(guest.holder))
         };
-        let entry = known.entry((stem, runs.get(&seniority(guest.holder)))).or_insert_with(|| {
-            let from = paths.iter().skip(paths.partition_point(|(other, _)| other < stem));
-            let reserved = from.take_while(|(other, _)| other.starts_with(stem)).filter(precedes);
-            let first: Vec<_> = reserved.clone().take(MAX_COMPARED).collect();
-            (!first.is_empty()).then(|| (path_map(reserved), first))
-        });
+        let entry = known
+            .entry((stem, runs.get(&seniority(guest.holder))))
+            .or_insert_with(|| {
+                let from = paths
+                    .iter()
+                    .skip(paths.partition_point(|(other, _)| other < stem));
+                let reserved = from
+                    .take_while(|(other, _)| other.starts_with(stem))
+                    .filter(precedes);
+                let first: Vec<_> = reserved.clone().take(MAX_COMPARED).collect();
+                (!first.is_empty()).then(|| (path_map(reserved), first))
+            });
         let Some((map, first)) = entry else { continue };
         reservations.insert(guest.path.into(), map.clone());
 
         let overlaps = |(other_stem, other): &&(String, HeldPath<'_>)| {
-            other_stem == stem || guest.pattern.is_some_and(|it| allowance.meter(|| it.matches(other.path)))
+            other_stem == stem
+                || guest
+                    .pattern
+                    .is_some_and(|it| allowance.meter(|| it.matches(other.path)))
         };
         if let Some((_, other)) = first.iter().copied().find(overlaps) {
             let consequence = format!(
@@ -84,13 +97,23 @@ pub(crate) fn reserve<'a>(
 /// Limits the time for the diagnostic of one expression.
 const MAX_COMPARED: usize = 16;
 
-fn path_map<'p, 'a: 'p>(paths: impl Iterator<Item = &'p (String, HeldPath<'a>)> + Clone) -> Arc<PathMap<()>> {
-    let patterns: HashMap<_, _> = paths.clone().filter_map(|(_, it)| Some((it.path, it.pattern?))).collect();
+fn path_map<'p, 'a: 'p>(
+    paths: impl Iterator<Item = &'p (String, HeldPath<'a>)> + Clone,
+) -> Arc<PathMap<()>> {
+    let patterns: HashMap<_, _> = paths
+        .clone()
+        .filter_map(|(_, it)| Some((it.path, it.pattern?)))
+        .collect();
     let entries = paths.map(|(_, held)| (held.kind, held.path.into(), ()));
-    Arc::new(PathMap::with_patterns(entries, |text| patterns.get(text).copied().cloned()))
+    Arc::new(PathMap::with_patterns(entries, |text| {
+        patterns.get(text).copied().cloned()
+    }))
 }
 
 /// In lower case, because expressions of Ingresses ignore case.
 fn stem(held: HeldPath<'_>) -> String {
-    held.pattern.map_or(held.path, |pattern| pattern.stem()).trim_end_matches('/').to_ascii_lowercase()
+    held.pattern
+        .map_or(held.path, |pattern| pattern.stem())
+        .trim_end_matches('/')
+        .to_ascii_lowercase()
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_snapshot::policies::{
-    Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch, Values,
-    canonical_network,
+    Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch,
+    Values, canonical_network,
 };
 use portcullis_store::objects::{
     AuthorizationPolicy, Clause, ClauseValues, Kind, ObjectName, PolicyAction, PolicyRule, Term,
@@ -32,30 +32,62 @@ pub(super) fn compile(mesh: &Mesh, policy: &AuthorizationPolicy) -> Option<Autho
         _ => groups(mesh, policy),
     };
     let name = policy.metadata.name.clone();
-    let scope = match (policy.selector.is_empty(), *name.namespace == *mesh.root_namespace) {
+    let scope = match (
+        policy.selector.is_empty(),
+        *name.namespace == *mesh.root_namespace,
+    ) {
         (false, _) => Scope::WorkloadSelector,
         (true, true) => Scope::Global,
         (true, false) => Scope::Namespace,
     };
-    Some(Authorization { name, scope, action, groups, dry_run: policy.dry_run })
+    Some(Authorization {
+        name,
+        scope,
+        action,
+        groups,
+        dry_run: policy.dry_run,
+    })
 }
 
 fn groups(mesh: &Mesh, policy: &AuthorizationPolicy) -> Box<[Group]> {
-    let kept =
-        |rule: &&PolicyRule| policy.action == PolicyAction::Deny || http_attributes(rule).next().is_none();
-    policy.rules.iter().filter(kept).map(|rule| group(mesh, rule)).collect()
+    let kept = |rule: &&PolicyRule| {
+        policy.action == PolicyAction::Deny || http_attributes(rule).next().is_none()
+    };
+    policy
+        .rules
+        .iter()
+        .filter(kept)
+        .map(|rule| group(mesh, rule))
+        .collect()
 }
 
 /// One rule each for `to`, `from` and each `when`, in the order of istiod.
 fn group(mesh: &Mesh, rule: &PolicyRule) -> Group {
-    let rule_of = |terms: &[Term]| Rule { matches: terms.iter().map(|term| match_of(mesh, term)).collect() };
-    let alternatives = [&rule.to, &rule.from].into_iter().filter(|terms| !terms.is_empty());
-    let when = rule.when.iter().map(|term| rule_of(std::slice::from_ref(term)));
-    Group { rules: alternatives.map(|terms| rule_of(terms)).chain(when).collect() }
+    let rule_of = |terms: &[Term]| Rule {
+        matches: terms.iter().map(|term| match_of(mesh, term)).collect(),
+    };
+    let alternatives = [&rule.to, &rule.from]
+        .into_iter()
+        .filter(|terms| !terms.is_empty());
+    let when = rule
+        .when
+        .iter()
+        .map(|term| rule_of(std::slice::from_ref(term)));
+    Group {
+        rules: alternatives
+            .map(|terms| rule_of(terms))
+            .chain(when)
+            .collect(),
+    }
 }
 
 fn match_of(mesh: &Mesh, term: &Term) -> Match {
-    Match { conditions: term.iter().filter_map(|clause| condition(mesh, clause)).collect() }
+    Match {
+        conditions: term
+            .iter()
+            .filter_map(|clause| condition(mesh, clause))
+            .collect(),
+    }
 }
 
 /// `None` for HTTP attributes.
@@ -90,7 +122,10 @@ pub(super) fn condition(mesh: &Mesh, clause: &Clause) -> Option<Condition> {
         }
         ClauseValues::Http(..) => return None,
     };
-    Some(Condition { negated: clause.negated, values })
+    Some(Condition {
+        negated: clause.negated,
+        values,
+    })
 }
 
 pub(super) fn string_match(text: &str) -> StringMatch {
@@ -107,7 +142,9 @@ impl Mesh {
     /// (`TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`) and prefixes such as `TRUST-DOMAIN/ns/NAMESPACE/*` are expanded. In a
     /// complete one, as in Istio, the trust domain can be a pattern for one of the names.
     fn principals(&self, principal: &str) -> Vec<String> {
-        let Some((trust_domain, rest)) = principal.split_once('/') else { return vec![principal.into()] };
+        let Some((trust_domain, rest)) = principal.split_once('/') else {
+            return vec![principal.into()];
+        };
         let is_complete = rest.split('/').count() == 4;
         let with_rest = |name: &str| format!("{name}/{rest}");
         let ours = || self.trust_domains(OWN_TRUST_DOMAIN);
@@ -115,12 +152,17 @@ impl Mesh {
             StringMatch::Exact(_) if is_complete || rest.ends_with('*') => {
                 self.trust_domains(trust_domain).map(with_rest).collect()
             }
-            StringMatch::Prefix(start) if is_complete && ours().any(|name| name.starts_with(&*start)) => {
+            StringMatch::Prefix(start)
+                if is_complete && ours().any(|name| name.starts_with(&*start)) =>
+            {
                 ours().map(with_rest).collect()
             }
             StringMatch::Suffix(end) if is_complete && ours().any(|name| name.ends_with(&*end)) => {
                 let others = ours().filter(|name| !name.ends_with(&*end));
-                std::iter::once(trust_domain).chain(others).map(with_rest).collect()
+                std::iter::once(trust_domain)
+                    .chain(others)
+                    .map(with_rest)
+                    .collect()
             }
             _ => vec![principal.into()],
         }
@@ -129,8 +171,14 @@ impl Mesh {
     /// All names of the own trust domain if `name` is one of them, otherwise only `name`. Without duplicates.
     fn trust_domains<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let aliases = self.trust_domain_aliases.iter().map(String::as_str);
-        let ours: Vec<&str> = std::iter::once(self.trust_domain.as_str()).chain(aliases).collect();
-        let names = if name == OWN_TRUST_DOMAIN || ours.contains(&name) { ours } else { vec![name] };
+        let ours: Vec<&str> = std::iter::once(self.trust_domain.as_str())
+            .chain(aliases)
+            .collect();
+        let names = if name == OWN_TRUST_DOMAIN || ours.contains(&name) {
+            ours
+        } else {
+            vec![name]
+        };
         let mut seen = BTreeSet::new();
         names.into_iter().filter(move |name| seen.insert(*name))
     }
@@ -161,11 +209,15 @@ impl Acceptance {
         let (accepted, reason, message, field) = match (policy.refused, action) {
             (_, Some(action)) => {
                 let message = format!("ztunnel does not support the {action} action");
-                (false, Some(Reason::UnsupportedValue), message, "spec.action")
+                (
+                    false,
+                    Some(Reason::UnsupportedValue),
+                    message,
+                    "spec.action",
+                )
             }
             (true, None) => {
-                let message =
-                    "the policy is invalid: all connections to its workloads are denied until it is fixed";
+                let message = "the policy is invalid: all connections to its workloads are denied until it is fixed";
                 (false, Some(Reason::Invalid), message.into(), "spec")
             }
             (false, None) if http.is_empty() => (true, None, "attached to ztunnel".into(), ""),
@@ -179,7 +231,12 @@ impl Acceptance {
                 (true, Some(Reason::UnsupportedValue), message, "spec.rules")
             }
         };
-        Self { accepted, reason, message, field }
+        Self {
+            accepted,
+            reason,
+            message,
+            field,
+        }
     }
 
     pub(super) fn diagnostic(&self, policy: &ObjectName) -> Option<Diagnostic> {
@@ -188,7 +245,13 @@ impl Acceptance {
             _ => Severity::Warning,
         };
         let object = ObjectRef::new(Kind::AuthorizationPolicy, policy);
-        Some(Diagnostic::new(severity, object, self.field, self.reason?, self.message.clone()))
+        Some(Diagnostic::new(
+            severity,
+            object,
+            self.field,
+            self.reason?,
+            self.message.clone(),
+        ))
     }
 }
 
@@ -199,7 +262,9 @@ fn consequence(policy: &AuthorizationPolicy) -> &'static str {
     // A rule can match if each of its parts can.
     let effective = |rule: &PolicyRule| {
         let alternatives = [&rule.from, &rule.to].into_iter();
-        alternatives.filter(|terms| !terms.is_empty()).all(|terms| terms.iter().any(says_something))
+        alternatives
+            .filter(|terms| !terms.is_empty())
+            .all(|terms| terms.iter().any(says_something))
             && rule.when.iter().all(says_something)
     };
     match policy.action {

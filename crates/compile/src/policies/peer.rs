@@ -49,7 +49,10 @@ impl Selecting {
 
 impl Levels {
     /// Also reports objects without effect.
-    pub fn new(mesh: &Mesh, peer_authentications: &[PeerAuthentication]) -> (Self, Vec<Diagnostic>) {
+    pub fn new(
+        mesh: &Mesh,
+        peer_authentications: &[PeerAuthentication],
+    ) -> (Self, Vec<Diagnostic>) {
         let mut levels = Self {
             static_strict: ObjectName::new(mesh.root_namespace.as_str(), STATIC_STRICT),
             any: !peer_authentications.is_empty(),
@@ -59,7 +62,10 @@ impl Levels {
         };
         let mut by_age: Vec<_> = peer_authentications.iter().collect();
         by_age.sort_by_key(|pa| pa.metadata.age_order());
-        let ignored = by_age.into_iter().filter_map(|pa| levels.add(mesh, pa)).collect();
+        let ignored = by_age
+            .into_iter()
+            .filter_map(|pa| levels.add(mesh, pa))
+            .collect();
         (levels, ignored)
     }
 
@@ -68,27 +74,43 @@ impl Levels {
         let namespace = &pa.metadata.name.namespace;
         let counts = match (**namespace == *mesh.root_namespace, pa.selector.is_empty()) {
             (true, true) => self.mesh.get_or_insert_with(|| pa.clone()),
-            (false, true) => self.namespaces.entry(namespace.clone()).or_insert_with(|| pa.clone()),
+            (false, true) => self
+                .namespaces
+                .entry(namespace.clone())
+                .or_insert_with(|| pa.clone()),
             (false, false) => {
-                self.selecting.entry(namespace.clone()).or_default().push(Selecting::new(pa));
+                self.selecting
+                    .entry(namespace.clone())
+                    .or_default()
+                    .push(Selecting::new(pa));
                 return None;
             }
             (true, false) => {
-                let message = "selectors are not supported in the root namespace; the object is ignored";
-                return Some(ignored(pa, "spec.selector", Reason::SelectorIgnored, message.into()));
+                let message =
+                    "selectors are not supported in the root namespace; the object is ignored";
+                return Some(ignored(
+                    pa,
+                    "spec.selector",
+                    Reason::SelectorIgnored,
+                    message.into(),
+                ));
             }
         };
         let counting = &counts.metadata.name;
         (*counting != pa.metadata.name).then(|| {
-            let message =
-                format!("the older {counting} applies to the same workloads; the object is ignored");
+            let message = format!(
+                "the older {counting} applies to the same workloads; the object is ignored"
+            );
             ignored(pa, "", Reason::Outranked, message)
         })
     }
 
     pub fn transport(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Transport<'_> {
         let own = self.selecting.get(namespace).into_iter().flatten();
-        self.resolve(namespace, own.clone().find(|it| selects(&it.object.selector, labels)))
+        self.resolve(
+            namespace,
+            own.clone().find(|it| selects(&it.object.selector, labels)),
+        )
     }
 
     /// Namespaces with a PeerAuthentication for the whole namespace.
@@ -98,7 +120,9 @@ impl Levels {
 
     /// All policies that workloads can refer to.
     pub fn authorizations(&self) -> impl Iterator<Item = Authorization> {
-        let strict = self.any.then(|| deny(self.static_strict.clone(), [group([plaintext()])].into()));
+        let strict = self
+            .any
+            .then(|| deny(self.static_strict.clone(), [group([plaintext()])].into()));
         let converted = self
             .selecting
             .iter()
@@ -110,12 +134,27 @@ impl Levels {
     fn resolve<'a>(&'a self, namespace: &str, selecting: Option<&'a Selecting>) -> Transport<'a> {
         let selected = selecting.map(|it| &it.object);
         let set = |pa: &&PeerAuthentication| pa.mode != MtlsMode::Unset;
-        let parent = self.namespaces.get(namespace).filter(set).or(self.mesh.as_ref().filter(set));
+        let parent = self
+            .namespaces
+            .get(namespace)
+            .filter(set)
+            .or(self.mesh.as_ref().filter(set));
         let base = selected.filter(set).or(parent);
         let strict = base.is_some_and(is_strict);
-        let has_exceptions =
-            selecting.is_some_and(|it| if strict { it.has_plaintext_port } else { it.has_strict_port });
-        Transport { static_strict: &self.static_strict, selected, parent, base, has_exceptions }
+        let has_exceptions = selecting.is_some_and(|it| {
+            if strict {
+                it.has_plaintext_port
+            } else {
+                it.has_strict_port
+            }
+        });
+        Transport {
+            static_strict: &self.static_strict,
+            selected,
+            parent,
+            base,
+            has_exceptions,
+        }
     }
 }
 
@@ -149,7 +188,9 @@ impl Transport<'_> {
     }
 
     pub(crate) fn has_own_mode(&self, port: u16) -> bool {
-        self.selected.and_then(|pa| pa.ports.get(&port)).is_some_and(|mode| *mode != MtlsMode::Unset)
+        self.selected
+            .and_then(|pa| pa.ports.get(&port))
+            .is_some_and(|mode| *mode != MtlsMode::Unset)
     }
 
     /// Ports whose mode differs from the others.
@@ -171,7 +212,10 @@ impl Transport<'_> {
 
     fn converted_name(&self) -> Option<ObjectName> {
         let name = &self.selected?.metadata.name;
-        Some(ObjectName::new(name.namespace.clone(), format!("{CONVERTED_PREFIX}{}", name.name)))
+        Some(ObjectName::new(
+            name.namespace.clone(),
+            format!("{CONVERTED_PREFIX}{}", name.name),
+        ))
     }
 
     /// The policy for the selected object, if a port differs. Groups and rules have the order of istiod, so that
@@ -184,7 +228,10 @@ impl Transport<'_> {
         let groups = if self.strict() {
             [self.strict_except(&exceptions)].into()
         } else {
-            exceptions.into_iter().map(|port| group([plaintext_to(port)])).collect()
+            exceptions
+                .into_iter()
+                .map(|port| group([plaintext_to(port)]))
+                .collect()
         };
         Some(deny(self.converted_name()?, groups))
     }
@@ -195,7 +242,11 @@ impl Transport<'_> {
     fn strict_except(&self, exempt: &[u16]) -> Group {
         let own = self.selected.is_some_and(is_strict).then(plaintext);
         let inherited = self.parent.is_some_and(is_strict).then(plaintext);
-        group(own.into_iter().chain(exempt.iter().map(|port| other_than(*port))).chain(inherited))
+        group(
+            own.into_iter()
+                .chain(exempt.iter().map(|port| other_than(*port)))
+                .chain(inherited),
+        )
     }
 }
 
@@ -209,11 +260,19 @@ fn is_strict(pa: &PeerAuthentication) -> bool {
 }
 
 fn deny(name: ObjectName, groups: Box<[Group]>) -> Authorization {
-    Authorization { name, scope: Scope::WorkloadSelector, action: Action::Deny, groups, dry_run: false }
+    Authorization {
+        name,
+        scope: Scope::WorkloadSelector,
+        action: Action::Deny,
+        groups,
+        dry_run: false,
+    }
 }
 
 fn group(rules: impl IntoIterator<Item = Rule>) -> Group {
-    Group { rules: rules.into_iter().collect() }
+    Group {
+        rules: rules.into_iter().collect(),
+    }
 }
 
 fn plaintext() -> Rule {
@@ -221,17 +280,34 @@ fn plaintext() -> Rule {
 }
 
 fn plaintext_to(port: u16) -> Rule {
-    rule([no_identity(), Condition { negated: false, values: Values::DestinationPorts([port].into()) }])
+    rule([
+        no_identity(),
+        Condition {
+            negated: false,
+            values: Values::DestinationPorts([port].into()),
+        },
+    ])
 }
 
 fn other_than(port: u16) -> Rule {
-    rule([Condition { negated: true, values: Values::DestinationPorts([port].into()) }])
+    rule([Condition {
+        negated: true,
+        values: Values::DestinationPorts([port].into()),
+    }])
 }
 
 fn no_identity() -> Condition {
-    Condition { negated: true, values: Values::Principals([StringMatch::Presence].into()) }
+    Condition {
+        negated: true,
+        values: Values::Principals([StringMatch::Presence].into()),
+    }
 }
 
 fn rule<const N: usize>(conditions: [Condition; N]) -> Rule {
-    Rule { matches: [Match { conditions: conditions.into() }].into() }
+    Rule {
+        matches: [Match {
+            conditions: conditions.into(),
+        }]
+        .into(),
+    }
 }

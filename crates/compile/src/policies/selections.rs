@@ -34,7 +34,10 @@ impl Selections {
     ) -> Self {
         let mut by_selector = BTreeMap::<_, Vec<_>>::new();
         for (selector, policy) in policies {
-            by_selector.entry((&policy.name.namespace, selector)).or_default().push(policy.clone());
+            by_selector
+                .entry((&policy.name.namespace, selector))
+                .or_default()
+                .push(policy.clone());
         }
         let mut uses = HashMap::<_, usize>::new();
         for label in by_selector.keys().flat_map(|(_, selector)| *selector) {
@@ -44,16 +47,34 @@ impl Selections {
         for ((namespace, selector), mut policies) in by_selector {
             policies.sort_by(|one, other| one.name.cmp(&other.name));
             let rarest = selector.iter().min_by_key(|label| uses.get(label));
-            let Some(((key, value), first)) = rarest.zip(policies.first()) else { continue };
-            let (first, group) = (first.name.clone().into(), set.group(policies.iter().cloned()));
-            let selection = Arc::new(Selection { first, group, selector: selector.clone() });
-            all.by_policy.extend(policies.iter().map(|policy| (policy.name.clone(), selection.clone())));
+            let Some(((key, value), first)) = rarest.zip(policies.first()) else {
+                continue;
+            };
+            let (first, group) = (
+                first.name.clone().into(),
+                set.group(policies.iter().cloned()),
+            );
+            let selection = Arc::new(Selection {
+                first,
+                group,
+                selector: selector.clone(),
+            });
+            all.by_policy.extend(
+                policies
+                    .iter()
+                    .map(|policy| (policy.name.clone(), selection.clone())),
+            );
             let index = if **namespace == *root_namespace {
                 &mut all.mesh_wide
             } else {
                 all.by_namespace.entry(namespace.clone()).or_default()
             };
-            index.entry(key.clone()).or_default().entry(value.clone()).or_default().push(selection);
+            index
+                .entry(key.clone())
+                .or_default()
+                .entry(value.clone())
+                .or_default()
+                .push(selection);
         }
         all
     }
@@ -68,13 +89,23 @@ impl Selections {
         namespace: &str,
         labels: &'a Labels,
     ) -> impl Iterator<Item = &'a Selection> + use<'a> {
-        let indexes = [&self.mesh_wide].into_iter().chain(self.by_namespace.get(namespace));
-        let candidates = indexes
-            .flat_map(move |index| labels.iter().filter_map(|(key, value)| index.get(key)?.get(value)));
-        candidates.flatten().map(Arc::as_ref).filter(move |selection| selects(&selection.selector, labels))
+        let indexes = [&self.mesh_wide]
+            .into_iter()
+            .chain(self.by_namespace.get(namespace));
+        let candidates = indexes.flat_map(move |index| {
+            labels
+                .iter()
+                .filter_map(|(key, value)| index.get(key)?.get(value))
+        });
+        candidates
+            .flatten()
+            .map(Arc::as_ref)
+            .filter(move |selection| selects(&selection.selector, labels))
     }
 }
 
 pub(super) fn selects(selector: &Labels, labels: &Labels) -> bool {
-    selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+    selector
+        .iter()
+        .all(|(key, value)| labels.get(key) == Some(value))
 }

@@ -10,13 +10,13 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quot
 use portcullis_snapshot::paths::normalise_escapes;
 use portcullis_snapshot::paths::readings::unescape_reserved;
 use portcullis_snapshot::policies::{
-    Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, Readings, RequestMatch, Rule,
-    Scope, Values, canonical_network,
+    Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, Readings,
+    RequestMatch, Rule, Scope, Values, canonical_network,
 };
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
-    AuthorizationPolicy, Clause, ClauseValues, HttpValues, Kind, ObjectName, PolicyAction, PolicyRule, Term,
-    is_subdomain,
+    AuthorizationPolicy, Clause, ClauseValues, HttpValues, Kind, ObjectName, PolicyAction,
+    PolicyRule, Term, is_subdomain,
 };
 use portcullis_store::routes::gateway::GROUP;
 
@@ -49,14 +49,20 @@ impl Target {
         targets: &[Referent],
         found: &mut Vec<Diagnostic>,
     ) -> Vec<Self> {
-        let parsed =
-            targets.iter().map(|target| (target, Self::of(root_namespace, &policy.namespace, target)));
-        let invalid = parsed.clone().filter_map(|(target, parsed)| Some((target, parsed.err()?)));
+        let parsed = targets
+            .iter()
+            .map(|target| (target, Self::of(root_namespace, &policy.namespace, target)));
+        let invalid = parsed
+            .clone()
+            .filter_map(|(target, parsed)| Some((target, parsed.err()?)));
         found.extend(invalid.take(MAX_REPORTED).map(|(target, why)| {
             unenforced(
                 kind,
                 policy,
-                &format!("the target {} has no effect: {why}", quoted(&target.name.name)),
+                &format!(
+                    "the target {} has no effect: {why}",
+                    quoted(&target.name.name)
+                ),
             )
         }));
         parsed.filter_map(|(_, parsed)| parsed.ok()).collect()
@@ -78,7 +84,9 @@ impl Target {
             }
             (_, "Gateway" | "GatewayClass") => Err("set its group to gateway.networking.k8s.io"),
             (_, "Service") => Err("the group of a Service is empty"),
-            _ => Err("this gateway enforces policies for the kinds Service, Gateway and GatewayClass"),
+            _ => Err(
+                "this gateway enforces policies for the kinds Service, Gateway and GatewayClass",
+            ),
         }
     }
 }
@@ -86,23 +94,53 @@ impl Target {
 /// The warning about a policy that does not apply to a target.
 pub(crate) fn unenforced(kind: Kind, policy: &ObjectName, message: &str) -> Diagnostic {
     let object = ObjectRef::new(kind, policy);
-    Diagnostic::new(Severity::Warning, object, "spec.targetRefs", Reason::UnenforcedPolicy, message)
+    Diagnostic::new(
+        Severity::Warning,
+        object,
+        "spec.targetRefs",
+        Reason::UnenforcedPolicy,
+        message,
+    )
 }
 
 impl TargetedPolicy {
     pub(super) fn new(mesh: &Mesh, policy: &AuthorizationPolicy) -> Self {
-        let action = if policy.action == PolicyAction::Allow { Action::Allow } else { Action::Deny };
+        let action = if policy.action == PolicyAction::Allow {
+            Action::Allow
+        } else {
+            Action::Deny
+        };
         let [http, tcp] = [true, false].map(|is_http| {
-            let compiler = Compiler { mesh, action, is_http };
+            let compiler = Compiler {
+                mesh,
+                action,
+                is_http,
+            };
             let groups = match policy.action {
                 PolicyAction::Audit => Box::default(),
-                PolicyAction::Deny | PolicyAction::Custom if policy.refused => [Group::default()].into(),
-                _ => policy.rules.iter().filter_map(|rule| compiler.group(rule)).collect(),
+                PolicyAction::Deny | PolicyAction::Custom if policy.refused => {
+                    [Group::default()].into()
+                }
+                _ => policy
+                    .rules
+                    .iter()
+                    .filter_map(|rule| compiler.group(rule))
+                    .collect(),
             };
             let (name, dry_run) = (policy.metadata.name.clone(), policy.dry_run);
-            Arc::new(Authorization { name, scope: Scope::WorkloadSelector, action, groups, dry_run })
+            Arc::new(Authorization {
+                name,
+                scope: Scope::WorkloadSelector,
+                action,
+                groups,
+                dry_run,
+            })
         });
-        Self { http, tcp, diagnostics: diagnose(policy) }
+        Self {
+            http,
+            tcp,
+            diagnostics: diagnose(policy),
+        }
     }
 }
 
@@ -114,17 +152,26 @@ struct Compiler<'a> {
 
 impl Compiler<'_> {
     fn group(&self, rule: &PolicyRule) -> Option<Group> {
-        if self.action == Action::Allow && clauses(rule).any(|clause| self.condition(clause).is_none()) {
+        if self.action == Action::Allow
+            && clauses(rule).any(|clause| self.condition(clause).is_none())
+        {
             return None;
         }
-        let parts = [rule.to.as_slice(), &rule.from].into_iter().chain(rule.when.chunks(1));
-        Some(Group { rules: parts.filter_map(|terms| self.rule(terms)).collect() })
+        let parts = [rule.to.as_slice(), &rule.from]
+            .into_iter()
+            .chain(rule.when.chunks(1));
+        Some(Group {
+            rules: parts.filter_map(|terms| self.rule(terms)).collect(),
+        })
     }
 
     /// `None` if the alternatives always match.
     fn rule(&self, alternatives: &[Term]) -> Option<Rule> {
         let match_of = |term: &Term| {
-            let conditions: Box<[_]> = term.iter().filter_map(|clause| self.condition(clause)).collect();
+            let conditions: Box<[_]> = term
+                .iter()
+                .filter_map(|clause| self.condition(clause))
+                .collect();
             (!conditions.is_empty()).then_some(Match { conditions })
         };
         let matches: Box<[_]> = alternatives.iter().map(match_of).collect::<Option<_>>()?;
@@ -137,34 +184,48 @@ impl Compiler<'_> {
             return condition(self.mesh, clause).filter(|_| unsupported(clause).is_none());
         };
         let allows = (self.action == Action::Deny) == clause.negated;
-        let effect = if allows { MatchEffect::Allows } else { MatchEffect::Denies };
+        let effect = if allows {
+            MatchEffect::Allows
+        } else {
+            MatchEffect::Denies
+        };
         let values = match values {
             HttpValues::RemoteIps(networks) => {
                 Values::SourceIps(networks.iter().copied().map(canonical_network).collect())
             }
             HttpValues::Unsupported => return None,
             _ if !self.is_http => return None,
-            HttpValues::Hosts(texts) => {
-                each(texts, |text| RequestMatch::Host(string_match(&text.to_ascii_lowercase()), effect))
+            HttpValues::Hosts(texts) => each(texts, |text| {
+                RequestMatch::Host(string_match(&text.to_ascii_lowercase()), effect)
+            }),
+            HttpValues::Methods(texts) => {
+                each(texts, |text| RequestMatch::Method(string_match(text)))
             }
-            HttpValues::Methods(texts) => each(texts, |text| RequestMatch::Method(string_match(text))),
-            HttpValues::Paths(texts) => {
-                Values::Request(texts.iter().flat_map(|text| path_matches(text, effect)).collect())
-            }
+            HttpValues::Paths(texts) => Values::Request(
+                texts
+                    .iter()
+                    .flat_map(|text| path_matches(text, effect))
+                    .collect(),
+            ),
             HttpValues::Header(name, texts) => each(texts, |text| RequestMatch::Header {
                 name: name.clone(),
                 value: string_match(text),
                 effect,
             }),
-            HttpValues::TokenPrincipals(texts) => {
-                each(texts, |text| RequestMatch::TokenPrincipal(string_match(text), effect))
-            }
+            HttpValues::TokenPrincipals(texts) => each(texts, |text| {
+                RequestMatch::TokenPrincipal(string_match(text), effect)
+            }),
             HttpValues::Claim(path, texts) => {
                 let path: Arc<[_]> = path.as_slice().into();
-                each(texts, |text| RequestMatch::Claim(path.clone(), string_match(text)))
+                each(texts, |text| {
+                    RequestMatch::Claim(path.clone(), string_match(text))
+                })
             }
         };
-        Some(Condition { negated: clause.negated, values })
+        Some(Condition {
+            negated: clause.negated,
+            values,
+        })
     }
 }
 
@@ -183,10 +244,13 @@ fn path_matches(text: &str, effect: MatchEffect) -> impl Iterator<Item = Request
     let text = segments.collect::<Vec<String>>().join("/");
     let readings = Readings::of(&text, effect);
     let unescaped = unescape_reserved(&text).filter(|_| effect == MatchEffect::Denies);
-    [text].into_iter().chain(unescaped).map(move |text| match PathTemplate::parse(&text) {
-        Some(template) => RequestMatch::PathTemplate(template, readings),
-        None => RequestMatch::Path(string_match(&text), readings),
-    })
+    [text]
+        .into_iter()
+        .chain(unescaped)
+        .map(move |text| match PathTemplate::parse(&text) {
+            Some(template) => RequestMatch::PathTemplate(template, readings),
+            None => RequestMatch::Path(string_match(&text), readings),
+        })
 }
 
 /// Why no request has a path that matches the pattern `text`.
@@ -222,13 +286,22 @@ fn unsupported(clause: &Clause) -> Option<&str> {
 fn diagnose(policy: &AuthorizationPolicy) -> Vec<Diagnostic> {
     let warning = |field, message: &str| {
         let object = ObjectRef::new(Kind::AuthorizationPolicy, &policy.metadata.name);
-        Diagnostic::new(Severity::Warning, object, field, Reason::UnsupportedValue, message)
+        Diagnostic::new(
+            Severity::Warning,
+            object,
+            field,
+            Reason::UnsupportedValue,
+            message,
+        )
     };
     let consequence = match policy.action {
         PolicyAction::Allow => "rules with it allow nothing",
         PolicyAction::Deny => "rules with it deny regardless of its value",
         PolicyAction::Audit => {
-            return vec![warning("spec.action", "the waypoint ignores AUDIT: use its access log")];
+            return vec![warning(
+                "spec.action",
+                "the waypoint ignores AUDIT: use its access log",
+            )];
         }
         PolicyAction::Custom => {
             return vec![warning(
@@ -250,8 +323,17 @@ fn diagnose(policy: &AuthorizationPolicy) -> Vec<Diagnostic> {
     });
     let about_path = |text: &String| {
         let why = unmatchable(text)?;
-        Some(warning("spec.rules", &format!("the path {} matches no request: {why}", quoted(text))))
+        Some(warning(
+            "spec.rules",
+            &format!("the path {} matches no request: {why}", quoted(text)),
+        ))
     };
-    let attributes = all.filter_map(unsupported).collect::<BTreeSet<_>>().into_iter().map(about);
-    attributes.chain(paths.filter_map(about_path).take(MAX_REPORTED)).collect()
+    let attributes = all
+        .filter_map(unsupported)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .map(about);
+    attributes
+        .chain(paths.filter_map(about_path).take(MAX_REPORTED))
+        .collect()
 }

@@ -22,11 +22,23 @@ use serde_json::Value;
 use super::*;
 
 /// Parses YAML documents into objects and diagnostics.
-fn decode(yaml: &str) -> (Vec<PeerAuthentication>, Vec<AuthorizationPolicy>, Vec<Diagnostic>) {
+fn decode(
+    yaml: &str,
+) -> (
+    Vec<PeerAuthentication>,
+    Vec<AuthorizationPolicy>,
+    Vec<Diagnostic>,
+) {
     let (mut peer, mut authorization, mut diagnostics) = (Vec::new(), Vec::new(), Vec::new());
     for value in serde_saphyr::from_multiple::<Value>(yaml).unwrap() {
         let kind = value["kind"].as_str().unwrap();
-        decode_value(kind, &value, &mut peer, &mut authorization, &mut diagnostics);
+        decode_value(
+            kind,
+            &value,
+            &mut peer,
+            &mut authorization,
+            &mut diagnostics,
+        );
     }
     (peer, authorization, diagnostics)
 }
@@ -59,7 +71,10 @@ fn compiled(yaml: &str) -> Policies {
 }
 
 fn labels(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
+    pairs
+        .iter()
+        .map(|(key, value)| ((*key).into(), (*value).into()))
+        .collect()
 }
 
 fn app_a() -> BTreeMap<String, String> {
@@ -67,11 +82,20 @@ fn app_a() -> BTreeMap<String, String> {
 }
 
 fn keys(policies: &Policies, namespace: &str, labels: &BTreeMap<String, String>) -> Vec<String> {
-    policies.keys(namespace, labels).iter().map(ToString::to_string).collect()
+    policies
+        .keys(namespace, labels)
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 fn connection(principal: Option<&SpiffeId>, port: u16) -> ConnectionAttributes<'_> {
-    ConnectionAttributes { principal, source: ip("10.0.0.5"), destination: ip("10.0.1.9"), port }
+    ConnectionAttributes {
+        principal,
+        source: ip("10.0.0.5"),
+        destination: ip("10.0.1.9"),
+        port,
+    }
 }
 
 fn ip(text: &str) -> IpAddr {

@@ -21,9 +21,18 @@ pub fn view(host: &Host) -> String {
         None => String::new(),
         Some(ClientAuth::Refused) => "clients refused".into(),
         Some(ClientAuth::Checked(check)) => {
-            let ClientCheck { verify, depth, subject, pass_certificate, error_page, authorities, policy } =
-                check;
-            let policy = policy.as_ref().map(|policy| policy.authorities().unwrap().is_same(authorities));
+            let ClientCheck {
+                verify,
+                depth,
+                subject,
+                pass_certificate,
+                error_page,
+                authorities,
+                policy,
+            } = check;
+            let policy = policy
+                .as_ref()
+                .map(|policy| policy.authorities().unwrap().is_same(authorities));
             assert_eq!(policy, (*verify != VerifyClient::Off).then_some(true));
             format!(
                 "clients {verify:?} {depth} {subject:?} {pass_certificate} {error_page:?} {authorities:?}"
@@ -33,8 +42,10 @@ pub fn view(host: &Host) -> String {
 }
 
 fn world<const N: usize>(objects: [Object; N]) -> World {
-    let backend =
-        [Object::Service(service("web")), Object::EndpointSlice(slice("web-1", "web", &["10.0.0.1"]))];
+    let backend = [
+        Object::Service(service("web")),
+        Object::EndpointSlice(slice("web-1", "web", &["10.0.0.1"])),
+    ];
     World::new(backend.into_iter().chain(objects))
 }
 
@@ -73,19 +84,32 @@ pub fn authorities(name: &str) -> Object {
 }
 
 fn auth<'a>(world: &'a World, host: &str) -> Option<&'a Arc<ClientAuth>> {
-    world.compiled.snapshot.hosts.find(host)?.client_auth.as_ref()
+    world
+        .compiled
+        .snapshot
+        .hosts
+        .find(host)?
+        .client_auth
+        .as_ref()
 }
 
 fn check<'a>(world: &'a World, host: &str) -> &'a ClientCheck {
-    auth(world, host).and_then(|auth| auth.check()).expect("clients can be checked")
+    auth(world, host)
+        .and_then(|auth| auth.check())
+        .expect("clients can be checked")
 }
 
 fn is_refused(world: &World, host: &str) -> bool {
-    matches!(auth(world, host).map(|auth| &**auth), Some(ClientAuth::Refused))
+    matches!(
+        auth(world, host).map(|auth| &**auth),
+        Some(ClientAuth::Refused)
+    )
 }
 
 fn policy<'a>(snapshot: &'a Snapshot, host: &str) -> &'a Arc<TlsPolicy> {
-    snapshot.tls_policy(TlsPort::Https, snapshot.hosts.for_handshake(Some(host))).unwrap()
+    snapshot
+        .tls_policy(TlsPort::Https, snapshot.hosts.for_handshake(Some(host)))
+        .unwrap()
 }
 
 #[test]
@@ -93,8 +117,14 @@ fn client_authentication_follows_changes_of_the_secret() {
     let (one, two) = (Authority::new("one").pem(), Authority::new("two").pem());
     let mut world = world([
         secret("ca", Some(&one), None),
-        web("a", "a.test").path("b.test", "/", "web").auth_tls("secret", "a/ca").object(),
-        web("c", "c.test").auth_tls("secret", "ca").auth_tls("verify-client", "off").object(),
+        web("a", "a.test")
+            .path("b.test", "/", "web")
+            .auth_tls("secret", "a/ca")
+            .object(),
+        web("c", "c.test")
+            .auth_tls("secret", "ca")
+            .auth_tls("verify-client", "off")
+            .object(),
         web("d", "d.test").object(),
     ]);
     assert_eq!(world.diagnostics(), [] as [&str; 0]);
@@ -105,13 +135,24 @@ fn client_authentication_follows_changes_of_the_secret() {
         Arc::ptr_eq(policy(&snapshot, "a.test"), policy(&snapshot, "b.test")),
         "hosts with the same CA share a policy"
     );
-    assert!(policy(&snapshot, "a.test").admits(plain) && !plain.admits(policy(&snapshot, "a.test")));
+    assert!(
+        policy(&snapshot, "a.test").admits(plain) && !plain.admits(policy(&snapshot, "a.test"))
+    );
     let before = check(&world, "a.test").authorities.clone();
-    assert_eq!((check(&world, "a.test").verify, check(&world, "a.test").depth), (VerifyClient::On, 1));
+    assert_eq!(
+        (
+            check(&world, "a.test").verify,
+            check(&world, "a.test").depth
+        ),
+        (VerifyClient::On, 1)
+    );
 
     // Recompiling unchanged objects keeps the policy.
     let kept = auth(&world, "a.test").unwrap().clone();
-    world.apply([web("a", "a.test").path("b.test", "/x", "web").auth_tls("secret", "a/ca").object()]);
+    world.apply([web("a", "a.test")
+        .path("b.test", "/x", "web")
+        .auth_tls("secret", "a/ca")
+        .object()]);
     assert!(Arc::ptr_eq(&kept, auth(&world, "a.test").unwrap()));
 
     world.apply([secret("ca", Some(&two), None)]);
@@ -120,11 +161,18 @@ fn client_authentication_follows_changes_of_the_secret() {
     let list = Authority::new("else").revocation_list(&[]);
     let changed = check(&world, "b.test").authorities.clone();
     world.apply([secret("ca", Some(&two), Some(&list))]);
-    assert!(!check(&world, "b.test").authorities.is_same(&changed), "the CRL is part of the policy");
+    assert!(
+        !check(&world, "b.test").authorities.is_same(&changed),
+        "the CRL is part of the policy"
+    );
 
     world.apply([web("a", "a.test").object()]);
     assert!(auth(&world, "a.test").is_none());
-    assert!(policy(&world.compiled.snapshot, "a.test").authorities().is_none());
+    assert!(
+        policy(&world.compiled.snapshot, "a.test")
+            .authorities()
+            .is_none()
+    );
 }
 
 #[test]
@@ -133,18 +181,33 @@ fn invalid_client_authentication_rejects_all_requests() {
     let with_secret = |secret: &str| web("a", "a.test").auth_tls("secret", secret).object();
     let mut world = world([with_secret("a/ca")]);
     let finds = |world: &World, reason: &str| world.reasons().contains(&(reason, "a".into()));
-    assert!(is_refused(&world, "a.test") && finds(&world, "SecretNotFound"), "{:?}", world.diagnostics());
+    assert!(
+        is_refused(&world, "a.test") && finds(&world, "SecretNotFound"),
+        "{:?}",
+        world.diagnostics()
+    );
     assert!(
         world.diagnostics()[0]
             .contains("metadata.annotations[\"nginx.ingress.kubernetes.io/auth-tls-secret\"]")
     );
-    assert!(world.diagnostics()[0].contains("all requests to the host get 403"), "{:?}", world.diagnostics());
+    assert!(
+        world.diagnostics()[0].contains("all requests to the host get 403"),
+        "{:?}",
+        world.diagnostics()
+    );
 
     world.apply([secret("ca", None, None)]);
-    assert!(is_refused(&world, "a.test") && finds(&world, "ClientCaMissing"), "{:?}", world.diagnostics());
-    for (certificates, lists) in
-        [("", None), ("nonsense", None), (&*root, Some("")), (&*root, Some("nonsense"))]
-    {
+    assert!(
+        is_refused(&world, "a.test") && finds(&world, "ClientCaMissing"),
+        "{:?}",
+        world.diagnostics()
+    );
+    for (certificates, lists) in [
+        ("", None),
+        ("nonsense", None),
+        (&*root, Some("")),
+        (&*root, Some("nonsense")),
+    ] {
         world.apply([secret("ca", Some(certificates), lists)]);
         assert!(
             is_refused(&world, "a.test") && finds(&world, "InvalidClientCa"),
@@ -154,24 +217,41 @@ fn invalid_client_authentication_rejects_all_requests() {
         assert!(world.reasons().contains(&("InvalidClientCa", "ca".into())));
     }
     world.apply([secret("ca", Some(&root), None)]);
-    assert!(!is_refused(&world, "a.test") && world.diagnostics().is_empty(), "{:?}", world.diagnostics());
+    assert!(
+        !is_refused(&world, "a.test") && world.diagnostics().is_empty(),
+        "{:?}",
+        world.diagnostics()
+    );
     world.delete(Kind::Secret, "a", "ca");
     assert!(is_refused(&world, "a.test") && finds(&world, "SecretNotFound"));
 
     world.apply([secret("ca", Some(&root), None)]);
-    for (name, reason) in
-        [("b/ca", "is in another namespace"), ("a/", "not a valid name"), ("a/b/c", "not a valid name")]
-    {
+    for (name, reason) in [
+        ("b/ca", "is in another namespace"),
+        ("a/", "not a valid name"),
+        ("a/b/c", "not a valid name"),
+    ] {
         world.apply([with_secret(name)]);
         assert!(
             is_refused(&world, "a.test") && finds(&world, "InvalidSecretName"),
             "{:?}",
             world.diagnostics()
         );
-        assert!(world.diagnostics()[0].contains(reason), "{:?}", world.diagnostics());
+        assert!(
+            world.diagnostics()[0].contains(reason),
+            "{:?}",
+            world.diagnostics()
+        );
     }
-    world.apply([web("a", "a.test").auth_tls("secret", "ca").auth_tls("match-cn", "(?=a)").object()]);
-    assert!(is_refused(&world, "a.test") && finds(&world, "InvalidAnnotation"), "{:?}", world.diagnostics());
+    world.apply([web("a", "a.test")
+        .auth_tls("secret", "ca")
+        .auth_tls("match-cn", "(?=a)")
+        .object()]);
+    assert!(
+        is_refused(&world, "a.test") && finds(&world, "InvalidAnnotation"),
+        "{:?}",
+        world.diagnostics()
+    );
 
     // Without any Secret there is nothing to verify with.
     for (name, value, closes) in [
@@ -183,7 +263,10 @@ fn invalid_client_authentication_rejects_all_requests() {
     ] {
         world.apply([web("a", "a.test").auth_tls(name, value).object()]);
         assert_eq!(
-            (is_refused(&world, "a.test"), finds(&world, "ClientCaMissing")),
+            (
+                is_refused(&world, "a.test"),
+                finds(&world, "ClientCaMissing")
+            ),
             (closes, true),
             "{name}"
         );
@@ -193,24 +276,42 @@ fn invalid_client_authentication_rejects_all_requests() {
 #[test]
 fn the_oldest_ingress_with_a_secret_configures_client_authentication() {
     let (one, two) = (Authority::new("one").pem(), Authority::new("two").pem());
-    let (same, other) =
-        (web("z", "a.test").auth_tls("secret", "a/one"), web("y", "a.test").auth_tls("secret", "a/two"));
+    let (same, other) = (
+        web("z", "a.test").auth_tls("secret", "a/one"),
+        web("y", "a.test").auth_tls("secret", "a/two"),
+    );
     let mut world = world([
         secret("one", Some(&one), None),
         secret("two", Some(&two), None),
-        ingress("open").created(1).path("a.test", "/open", "web").object(),
-        ingress("old").created(2).path("a.test", "/old", "web").auth_tls("secret", "a/one").object(),
+        ingress("open")
+            .created(1)
+            .path("a.test", "/open", "web")
+            .object(),
+        ingress("old")
+            .created(2)
+            .path("a.test", "/old", "web")
+            .auth_tls("secret", "a/one")
+            .object(),
         same.created(3).object(),
         other.clone().created(4).object(),
-        ingress("part").created(5).path("a.test", "/part", "web").auth_tls("verify-client", "off").object(),
+        ingress("part")
+            .created(5)
+            .path("a.test", "/part", "web")
+            .auth_tls("verify-client", "off")
+            .object(),
     ]);
     let is_one = |world: &World| {
         let wanted = ClientCa::new(one.as_bytes(), None);
-        check(world, "a.test").authorities.is_same(wanted.authorities().unwrap())
+        check(world, "a.test")
+            .authorities
+            .is_same(wanted.authorities().unwrap())
     };
     assert!(is_one(&world));
     let conflicts = |world: &World| {
-        let found = world.reasons().into_iter().filter(|(reason, _)| *reason == "ClientAuthConflict");
+        let found = world
+            .reasons()
+            .into_iter()
+            .filter(|(reason, _)| *reason == "ClientAuthConflict");
         found.map(|(_, name)| name).collect::<Vec<_>>()
     };
     assert_eq!(conflicts(&world), ["part", "y"]);
@@ -244,7 +345,11 @@ fn expired_authorities_are_reported() {
         .auth_tls("secret", "ca")
         .auth_tls("verify-client", "optional_no_ca")
         .object()]);
-    assert!(world.reasons().contains(&("UnverifiedClients", "a".into())), "{:?}", world.diagnostics());
+    assert!(
+        world.reasons().contains(&("UnverifiedClients", "a".into())),
+        "{:?}",
+        world.diagnostics()
+    );
 }
 
 #[test]
@@ -256,18 +361,48 @@ fn changed_tls_settings_apply_to_hosts_with_client_authentication() {
         ingress("any").default_service("web").object(),
     ]);
     let before = world.compiled.snapshot.clone();
-    world.set(Settings { use_http2: false, ..Settings::default() });
+    world.set(Settings {
+        use_http2: false,
+        ..Settings::default()
+    });
     let after = &world.compiled.snapshot;
-    assert!(!Arc::ptr_eq(policy(&before, "a.test"), policy(after, "a.test")));
+    assert!(!Arc::ptr_eq(
+        policy(&before, "a.test"),
+        policy(after, "a.test")
+    ));
     assert!(policy(&before, "a.test").admits(policy(after, "a.test")));
     // Clients without SNI get the rules without a host.
-    assert!(after.hosts.for_handshake(None).is_some_and(|host| host.client_auth.is_none()));
-    let any = ingress("any").default_service("web").auth_tls("secret", "ca");
-    world.apply([any.object()]);
-    assert!(world.compiled.snapshot.hosts.for_handshake(Some("unknown.test")).unwrap().client_auth.is_some());
-    world.apply([web("a", "a.test").object(), ingress("any").default_service("web").object()]);
     assert!(
-        world.compiled.snapshot.hosts.for_handshake(Some("a.test")).is_none(),
+        after
+            .hosts
+            .for_handshake(None)
+            .is_some_and(|host| host.client_auth.is_none())
+    );
+    let any = ingress("any")
+        .default_service("web")
+        .auth_tls("secret", "ca");
+    world.apply([any.object()]);
+    assert!(
+        world
+            .compiled
+            .snapshot
+            .hosts
+            .for_handshake(Some("unknown.test"))
+            .unwrap()
+            .client_auth
+            .is_some()
+    );
+    world.apply([
+        web("a", "a.test").object(),
+        ingress("any").default_service("web").object(),
+    ]);
+    assert!(
+        world
+            .compiled
+            .snapshot
+            .hosts
+            .for_handshake(Some("a.test"))
+            .is_none(),
         "no host requests client certificates"
     );
 }

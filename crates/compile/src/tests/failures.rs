@@ -27,7 +27,13 @@ fn guarded(path: &str) -> Ingress {
 }
 
 fn beside_open(admin: Ingress) -> World {
-    World::new([ingress("open").created(1).path("a.test", "/", "open").object(), admin.object()])
+    World::new([
+        ingress("open")
+            .created(1)
+            .path("a.test", "/", "open")
+            .object(),
+        admin.object(),
+    ])
 }
 
 impl World {
@@ -49,37 +55,85 @@ fn a_last_good_version_stays_unless_it_lacks_a_guard() {
         (admin("/a"), timeout(admin("/b")), [ADMIN, OPEN]),
         (guarded("/a"), timeout(guarded("/a")), [ADMIN, OPEN]),
         (guarded("/a"), admin("/b"), [ADMIN, OPEN]),
-        (guarded("/a"), admin("/a").annotation(ALLOW, &abbreviated("10.0.0.0/8\n")), [ADMIN, OPEN]),
-        (guarded("/a"), unknown().annotation(ALLOW, "10.0.0.0/8"), [ADMIN, OPEN]),
+        (
+            guarded("/a"),
+            admin("/a").annotation(ALLOW, &abbreviated("10.0.0.0/8\n")),
+            [ADMIN, OPEN],
+        ),
+        (
+            guarded("/a"),
+            unknown().annotation(ALLOW, "10.0.0.0/8"),
+            [ADMIN, OPEN],
+        ),
         (admin("/a"), guarded("/a"), [CLOSED, OPEN]),
         (admin("/a"), guarded("/b"), [OPEN, CLOSED]),
-        (admin("/a"), admin("/a").annotation("portcullis.dev/auth-secret", "users"), [CLOSED, OPEN]),
-        (admin("/a"), admin("/a").annotation("portcullis.dev/jwt-isuer", "https://a.test"), [CLOSED, OPEN]),
-        (admin("/a"), unknown().annotation(ALLOW, "10.0.0.0/8"), [CLOSED, OPEN]),
-        (guarded("/a"), admin("/a").annotation(ALLOW, "10.1.0.0/16"), [CLOSED, OPEN]),
+        (
+            admin("/a"),
+            admin("/a").annotation("portcullis.dev/auth-secret", "users"),
+            [CLOSED, OPEN],
+        ),
+        (
+            admin("/a"),
+            admin("/a").annotation("portcullis.dev/jwt-isuer", "https://a.test"),
+            [CLOSED, OPEN],
+        ),
+        (
+            admin("/a"),
+            unknown().annotation(ALLOW, "10.0.0.0/8"),
+            [CLOSED, OPEN],
+        ),
+        (
+            guarded("/a"),
+            admin("/a").annotation(ALLOW, "10.1.0.0/16"),
+            [CLOSED, OPEN],
+        ),
         (guarded("/a"), guarded("/b"), [CLOSED, CLOSED]),
-        (guarded("/a"), guarded("/a").path("b.test", "/a", "admin"), [CLOSED, OPEN]),
+        (
+            guarded("/a"),
+            guarded("/a").path("b.test", "/a", "admin"),
+            [CLOSED, OPEN],
+        ),
     ] {
         let mut world = beside_open(old.clone());
         world.close(refused.clone().object());
-        assert_eq!(["/a", "/b"].map(|path| world.serves("a.test", path)), expected, "{old:?}\n{refused:?}");
+        assert_eq!(
+            ["/a", "/b"].map(|path| world.serves("a.test", path)),
+            expected,
+            "{old:?}\n{refused:?}"
+        );
         assert_eq!(world.has("GuardNotApplied"), expected.contains(&CLOSED));
         world.close(old.clone().object());
-        assert_eq!(["/a", "/b"].map(|path| world.serves("a.test", path)), [ADMIN, OPEN], "{refused:?}");
+        assert_eq!(
+            ["/a", "/b"].map(|path| world.serves("a.test", path)),
+            [ADMIN, OPEN],
+            "{refused:?}"
+        );
         assert!(!world.has("GuardNotApplied"));
     }
 }
 
 #[test]
 fn a_guard_of_an_object_beyond_its_budget_closes_it_until_it_fits() {
-    let path =
-        |ingress: Ingress, number| ingress.path("a.test", &format!("/a/{number}/[a-z]{{9300}}"), "admin");
+    let path = |ingress: Ingress, number| {
+        ingress.path("a.test", &format!("/a/{number}/[a-z]{{9300}}"), "admin")
+    };
     let mut world = beside_open(admin("/a"));
     world.apply([(0..100).fold(guarded("/a"), path).object()]);
-    assert_eq!(["/a", "/b"].map(|path| world.serves("a.test", path)), [CLOSED, OPEN]);
-    assert!(world.diagnostics().iter().any(|it| it.contains("adds or changes allowlist-source-range")));
+    assert_eq!(
+        ["/a", "/b"].map(|path| world.serves("a.test", path)),
+        [CLOSED, OPEN]
+    );
+    assert!(
+        world
+            .diagnostics()
+            .iter()
+            .any(|it| it.contains("adds or changes allowlist-source-range"))
+    );
     world.apply([guarded("/a").object()]);
-    assert_eq!((&*world.serves("a.test", "/a"), world.has("OverBudget")), (ADMIN, false));
+    assert_eq!(
+        (&*world.serves("a.test", "/a"), world.has("OverBudget")),
+        (ADMIN, false)
+    );
 }
 
 #[test]
@@ -93,8 +147,10 @@ fn a_last_good_version_of_the_same_batch_counts_even_if_it_waits_for_its_budget(
 
 #[test]
 fn a_stand_in_of_another_class_closes_nothing_and_one_without_a_class_keeps_the_old_one() {
-    let of_class =
-        |class: Option<&str>, ingress: Ingress| Ingress { class: class.map(Into::into), ..ingress };
+    let of_class = |class: Option<&str>, ingress: Ingress| Ingress {
+        class: class.map(Into::into),
+        ..ingress
+    };
     let mut world = beside_open(of_class(Some("portcullis"), guarded("/a")));
     world.close(of_class(None, guarded("/a")).object());
     assert_eq!(world.serves("a.test", "/a"), ADMIN);
@@ -114,17 +170,37 @@ fn a_removed_guard_is_reported_for_a_day() {
     for (old, new, is_reported) in [
         (claims("sub, groups = admins"), claims("sub, groups"), true),
         (claims("sub, groups = admins"), claims("sub,"), true),
-        (claims("sub, groups = admins"), claims("groups = staff, sub = ann"), false),
+        (
+            claims("sub, groups = admins"),
+            claims("groups = staff, sub = ann"),
+            false,
+        ),
         (guarded("/a"), admin("/a"), true),
         (guarded("/a"), guarded("/b"), true),
-        (guarded("/a"), ingress("admin").path("b.test", "/a", "admin").annotation(ALLOW, "10.0.0.0/8"), true),
+        (
+            guarded("/a"),
+            ingress("admin")
+                .path("b.test", "/a", "admin")
+                .annotation(ALLOW, "10.0.0.0/8"),
+            true,
+        ),
         (snippet("deny all;"), admin("/a"), true),
         (snippet("more_set_headers \"A: b\";"), admin("/a"), false),
-        (guarded("/a"), admin("/a").annotation(ALLOW, "10.1.0.0/16").path("a.test", "/b", "admin"), false),
+        (
+            guarded("/a"),
+            admin("/a")
+                .annotation(ALLOW, "10.1.0.0/16")
+                .path("a.test", "/b", "admin"),
+            false,
+        ),
         (admin("/a"), admin("/b"), false),
         (guarded("/a/b"), guarded("/a"), false),
         (guarded("/ab"), guarded("/a"), true),
-        (guarded("/a").path("a.test", "/a/b/c", "admin"), guarded("/a"), true),
+        (
+            guarded("/a").path("a.test", "/a/b/c", "admin"),
+            guarded("/a"),
+            true,
+        ),
     ] {
         let mut world = beside_open(old);
         world.apply([new.clone().object()]);
@@ -145,7 +221,8 @@ fn the_warning_about_a_typo_outlasts_a_restart_and_ends_with_the_repair() {
     first.apply([guarded("/amdin").object()]);
     for (path, is_reported) in [("/amdin", true), ("/admin", false)] {
         let mut next = beside_open(guarded(path));
-        next.store.restore_removed_guards(first.store.save_removed_guards());
+        next.store
+            .restore_removed_guards(first.store.save_removed_guards());
         next.compile();
         assert_eq!(next.has("GuardRemoved"), is_reported);
         next.apply([guarded("/admin").object()]);
@@ -158,8 +235,7 @@ fn auth_filter() -> Value {
 }
 
 fn route(kind: Kind, name: &str, matched: &Value, filters: &Value) -> Object {
-    let rule =
-        json!({ "matches": [matched], "filters": filters, "backendRefs": [{ "name": "web", "port": 80 }] });
+    let rule = json!({ "matches": [matched], "filters": filters, "backendRefs": [{ "name": "web", "port": 80 }] });
     decoded(
         kind,
         &json!({ "metadata": { "name": name }, "spec": { "parentRefs": [{ "name": "web" }], "rules": [rule] } }),
@@ -168,7 +244,10 @@ fn route(kind: Kind, name: &str, matched: &Value, filters: &Value) -> Object {
 
 fn gateway(hostname: Option<&str>, filters: &Value) -> Object {
     let listener = json!({ "name": "http", "protocol": "HTTP", "port": 80, "hostname": hostname, "filters": { "requests": filters } });
-    object(Kind::Gateway, json!({ "gatewayClassName": "web", "listeners": [listener] }))
+    object(
+        Kind::Gateway,
+        json!({ "gatewayClassName": "web", "listeners": [listener] }),
+    )
 }
 
 /// The open route `a` takes precedence among equal matches.
@@ -193,43 +272,98 @@ fn an_invalid_match_with_a_guard_keeps_its_precedence() {
         (http, &prefix, pattern("(?i)/(admin"), None),
         (http, &all, pattern("/admin(?!x).*"), Some("/shop")),
         (http, &all, json!({ "headers": invalid }), Some("/admin/x")),
-        (http, &all, json!({ "queryParams": invalid }), Some("/admin/x")),
-        (http, &all, json!({ "headers": [{ "name": "a", "vaule": "b" }] }), Some("/admin/x")),
-        (http, &all, json!({ "headers": [{ "name": "a b", "value": "b" }] }), None),
+        (
+            http,
+            &all,
+            json!({ "queryParams": invalid }),
+            Some("/admin/x"),
+        ),
+        (
+            http,
+            &all,
+            json!({ "headers": [{ "name": "a", "vaule": "b" }] }),
+            Some("/admin/x"),
+        ),
+        (
+            http,
+            &all,
+            json!({ "headers": [{ "name": "a b", "value": "b" }] }),
+            None,
+        ),
         (http, &all, json!({ "method": "GTE" }), None),
-        (http, &all, json!({ "pth": { "value": "/admin" } }), Some("/shop")),
+        (
+            http,
+            &all,
+            json!({ "pth": { "value": "/admin" } }),
+            Some("/shop"),
+        ),
         (http, &all, json!({ "path": "/admin" }), Some("/shop")),
         (http, &all, json!({ "path": { "value": 1 } }), None),
-        (http, &pattern("/.*"), json!({ "path": { "type": "Exct", "value": "/admin/x" } }), Some("/shop")),
+        (
+            http,
+            &pattern("/.*"),
+            json!({ "path": { "type": "Exct", "value": "/admin/x" } }),
+            Some("/shop"),
+        ),
         (
             grpc,
             &all,
             json!({ "method": { "type": "RegularExpression", "service": "admin(?!x)" } }),
             Some("/shop/x"),
         ),
-        (grpc, &all, json!({ "method": { "type": "Exct", "service": "admin" } }), Some("/shop/x")),
+        (
+            grpc,
+            &all,
+            json!({ "method": { "type": "Exct", "service": "admin" } }),
+            Some("/shop/x"),
+        ),
     ] {
         let mut world = with_open_route(kind, open);
         let is_closed = |world: &World| {
-            let request = http::Request::get("/admin/x?a=b").header("a", "b").body(()).unwrap();
-            let listener = world.compiled.snapshot.listener(SiteKey::Http, None).unwrap();
-            let found = listener.find(None, "/admin/x", &Request::from(request)).unwrap().route.unwrap();
+            let request = http::Request::get("/admin/x?a=b")
+                .header("a", "b")
+                .body(())
+                .unwrap();
+            let listener = world
+                .compiled
+                .snapshot
+                .listener(SiteKey::Http, None)
+                .unwrap();
+            let found = listener
+                .find(None, "/admin/x", &Request::from(request))
+                .unwrap()
+                .route
+                .unwrap();
             matches!(found.action, RouteAction::Fail)
         };
         assert!(!is_closed(&world));
         world.apply([route(kind, "b", &matched, &auth_filter())]);
         assert!(is_closed(&world), "{matched}");
-        assert_eq!(spared.map(|path| status(&world, path)), spared.map(|_| 200), "{matched}");
+        assert_eq!(
+            spared.map(|path| status(&world, path)),
+            spared.map(|_| 200),
+            "{matched}"
+        );
     }
     let mut world = with_open_route(http, &all);
     world.apply([route(http, "b", &pattern("/(?!public).*"), &Value::Null)]);
-    assert_eq!(status(&world, "/admin"), 200, "without a guard, it takes no requests of other routes");
+    assert_eq!(
+        status(&world, "/admin"),
+        200,
+        "without a guard, it takes no requests of other routes"
+    );
 }
 
 #[test]
 fn a_filter_of_a_refused_route_counts_for_its_own_matches() {
-    let version =
-        |path, filters: &Value| route(Kind::HttpRoute, "b", &json!({ "path": { "value": path } }), filters);
+    let version = |path, filters: &Value| {
+        route(
+            Kind::HttpRoute,
+            "b",
+            &json!({ "path": { "value": path } }),
+            filters,
+        )
+    };
     let (none, auth) = (Value::Null, auth_filter());
     for (old, refused, expected) in [
         (version("/a", &auth), version("/a", &auth), [200, 200, 200]),
@@ -239,7 +373,10 @@ fn a_filter_of_a_refused_route_counts_for_its_own_matches() {
         let mut world = with_open_route(Kind::HttpRoute, &json!({}));
         world.apply([old]);
         world.close(refused);
-        assert_eq!(["/a", "/b", "/c"].map(|path| status(&world, path)), expected);
+        assert_eq!(
+            ["/a", "/b", "/c"].map(|path| status(&world, path)),
+            expected
+        );
     }
 }
 
@@ -252,10 +389,16 @@ fn a_filter_of_a_refused_gateway_closes_its_listener() {
     assert_eq!(status(&world, "/"), 500);
     world.apply([gateway(None, &auth_filter())]);
     world.close(gateway(None, &auth_filter()));
-    assert_eq!((status(&world, "/"), world.has("GuardRemoved")), (200, false));
+    assert_eq!(
+        (status(&world, "/"), world.has("GuardRemoved")),
+        (200, false)
+    );
     world.apply([gateway(Some("a.test"), &auth_filter())]);
     assert!(world.has("GuardRemoved"));
     world.delete(Kind::Gateway, "default", "web");
     world.close(gateway(None, &Value::Null));
-    assert_eq!((status(&world, "/"), world.has("GuardRemoved")), (500, false));
+    assert_eq!(
+        (status(&world, "/"), world.has("GuardRemoved")),
+        (500, false)
+    );
 }

@@ -9,15 +9,35 @@ use super::*;
 const HOST: &str = "www.shop.test";
 
 fn grpc(year: u8, matched: Value) -> Value {
-    with(with(route("a", year, "a", "/"), "kind", json!("GRPCRoute")), "spec/rules/0/matches/0", matched)
+    with(
+        with(route("a", year, "a", "/"), "kind", json!("GRPCRoute")),
+        "spec/rules/0/matches/0",
+        matched,
+    )
 }
 
 /// The namespaces of the routes for a gRPC call, a gRPC-Web call and a page.
 fn routed(world: &World, path: &str) -> [String; 3] {
-    let listener = world.compiled.snapshot.listener(SiteKey::Http, Some(HOST)).unwrap();
-    ["application/grpc+proto", "application/grpc-web", "text/html"].map(|content_type| {
-        let request = http::Request::builder().header("content-type", content_type).body(()).unwrap();
-        let route = listener.find(Some(HOST), path, &request.into()).unwrap().route.unwrap();
+    let listener = world
+        .compiled
+        .snapshot
+        .listener(SiteKey::Http, Some(HOST))
+        .unwrap();
+    [
+        "application/grpc+proto",
+        "application/grpc-web",
+        "text/html",
+    ]
+    .map(|content_type| {
+        let request = http::Request::builder()
+            .header("content-type", content_type)
+            .body(())
+            .unwrap();
+        let route = listener
+            .find(Some(HOST), path, &request.into())
+            .unwrap()
+            .route
+            .unwrap();
         route.owner.namespace.to_string()
     })
 }
@@ -26,14 +46,21 @@ fn routed(world: &World, path: &str) -> [String; 3] {
 fn an_older_grpc_route_leaves_other_requests_to_an_http_route() {
     let any_service = json!({ "method": { "type": "RegularExpression", "service": ".*" } });
     for matched in [json!({}), any_service] {
-        for (year, hostnames) in
-            [(2, json!([HOST])), (4, json!([HOST])), (2, json!(["*.shop.test"])), (2, json!([]))]
-        {
+        for (year, hostnames) in [
+            (2, json!([HOST])),
+            (4, json!([HOST])),
+            (2, json!(["*.shop.test"])),
+            (2, json!([])),
+        ] {
             let pages = with(route("b", 3, "a", "/"), "spec/hostnames", hostnames.clone());
             let world = world([gateway("a", 1, None), grpc(year, matched.clone()), pages]);
             // A guest gets no calls on the paths of the owner.
             let expected = if year == 4 { "b" } else { "a" };
-            assert_eq!(routed(&world, "/x/y"), [expected, "b", "b"], "{matched} {year} {hostnames}");
+            assert_eq!(
+                routed(&world, "/x/y"),
+                [expected, "b", "b"],
+                "{matched} {year} {hostnames}"
+            );
         }
     }
 }
@@ -41,18 +68,31 @@ fn an_older_grpc_route_leaves_other_requests_to_an_http_route() {
 #[test]
 fn a_grpc_route_keeps_the_requests_that_no_http_route_matches() {
     let wider = with(
-        with(grpc(3, json!({ "method": { "service": "x" } })), "spec/hostnames", json!([])),
+        with(
+            grpc(3, json!({ "method": { "service": "x" } })),
+            "spec/hostnames",
+            json!([]),
+        ),
         "metadata/namespace",
         json!("c"),
     );
-    let world = world([gateway("a", 1, None), grpc(2, json!({})), route("b", 3, "a", "/pages"), wider]);
+    let world = world([
+        gateway("a", 1, None),
+        grpc(2, json!({})),
+        route("b", 3, "a", "/pages"),
+        wider,
+    ]);
     assert_eq!(routed(&world, "/x/y"), ["a"; 3]);
 }
 
 #[test]
 fn another_content_type_does_not_evade_the_route_of_a_service_or_its_access_rules() {
     let allowlist = json!({ "portcullis.dev/allowlist-source-range": "192.0.2.0/24" });
-    let by_method = with(grpc(2, json!({ "method": { "method": "y" } })), "metadata/annotations", allowlist);
+    let by_method = with(
+        grpc(2, json!({ "method": { "method": "y" } })),
+        "metadata/annotations",
+        allowlist,
+    );
     for calls in [grpc(2, json!({ "method": { "service": "x" } })), by_method] {
         let world = world([gateway("a", 1, None), calls, route("b", 3, "a", "/")]);
         assert_eq!(routed(&world, "/x/y"), ["a"; 3]);

@@ -17,8 +17,10 @@ fn with_listeners(hostnames: impl Iterator<Item = String>) -> World {
         json!({ "name": format!("l{number}"), "hostname": hostname, "protocol": "HTTP", "port": 80, "allowedRoutes": allowed })
     };
     let listeners: Value = hostnames.enumerate().map(listener).collect();
-    let gateway =
-        gateways::object(Kind::Gateway, json!({ "gatewayClassName": "web", "listeners": listeners }));
+    let gateway = gateways::object(
+        Kind::Gateway,
+        json!({ "gatewayClassName": "web", "listeners": listeners }),
+    );
     World::new([gateways::class(&Value::Null), gateway])
 }
 
@@ -29,9 +31,16 @@ fn hosts(count: usize) -> impl Iterator<Item = String> {
 /// `name` is `namespace/name`. It redirects `/namespace` and further paths, so it needs no Service.
 fn route(name: &str, hostnames: &[String], parents: &Value, matches: usize) -> Object {
     let (namespace, name) = name.split_once('/').unwrap();
-    let path =
-        |number| if number == 0 { format!("/{namespace}") } else { format!("/{namespace}/{name}{number}") };
-    let matches: Value = (0..matches).map(|number| json!({ "path": { "value": path(number) } })).collect();
+    let path = |number| {
+        if number == 0 {
+            format!("/{namespace}")
+        } else {
+            format!("/{namespace}/{name}{number}")
+        }
+    };
+    let matches: Value = (0..matches)
+        .map(|number| json!({ "path": { "value": path(number) } }))
+        .collect();
     let filter = json!({ "type": "RequestRedirect", "requestRedirect": { "scheme": "https" } });
     let spec = json!({ "parentRefs": parents, "hostnames": hostnames, "rules": [{ "matches": matches, "filters": [filter] }] });
     gateways::decoded(
@@ -45,8 +54,14 @@ fn parents(count: usize) -> Value {
 }
 
 fn status(world: &World, host: &str, path: &str) -> u16 {
-    let listener = world.compiled.snapshot.listener(SiteKey::Http, Some(host)).unwrap();
-    let route = listener.find(Some(host), path, &Request::new(())).and_then(|it| it.route);
+    let listener = world
+        .compiled
+        .snapshot
+        .listener(SiteKey::Http, Some(host))
+        .unwrap();
+    let route = listener
+        .find(Some(host), path, &Request::new(()))
+        .and_then(|it| it.route);
     match route.map(|route| &route.action) {
         Some(RouteAction::Redirect(_)) => 302,
         Some(RouteAction::Refuse(_)) => 503,
@@ -56,34 +71,56 @@ fn status(world: &World, host: &str, path: &str) -> u16 {
 }
 
 fn refusals(world: &World, limit: &str) -> usize {
-    world.diagnostics().iter().filter(|it| it.contains(limit)).count()
+    world
+        .diagnostics()
+        .iter()
+        .filter(|it| it.contains(limit))
+        .count()
 }
 
 #[test]
 fn a_route_with_too_many_combinations_closes_its_hostnames() {
     let mut world = with_listeners(hosts(100).chain(["*.test".into(), "a.wild.test".into()]));
-    let hostnames: Vec<_> = hosts(40).chain(["other.test".into(), "*.wild.test".into()]).collect();
+    let hostnames: Vec<_> = hosts(40)
+        .chain(["other.test".into(), "*.wild.test".into()])
+        .collect();
     world.apply([
         route("a/wider", &[], &parents(1), 1),
         route("b/guest", &["h0.test".into()], &parents(1), 1),
         route("a/large", &hostnames, &parents(250), 1),
     ]);
     assert!(refusals(&world, "limit of 1000000") > 0);
-    for host in ["h0.test", "h39.test", "other.test", "a.wild.test", "b.wild.test"] {
+    for host in [
+        "h0.test",
+        "h39.test",
+        "other.test",
+        "a.wild.test",
+        "b.wild.test",
+    ] {
         assert_eq!(status(&world, host, "/a"), 503, "{host}");
     }
-    assert_eq!([status(&world, "h40.test", "/a"), status(&world, "h0.test", "/b")], [302; 2]);
+    assert_eq!(
+        [
+            status(&world, "h40.test", "/a"),
+            status(&world, "h0.test", "/b")
+        ],
+        [302; 2]
+    );
 }
 
 #[test]
 fn a_route_with_too_many_combinations_closes_only_the_listeners_that_it_selects() {
     let mut world = with_listeners(hosts(100));
-    let first = vec![json!({ "name": "web", "namespace": "default", "sectionName": "l0" }); 250].into();
+    let first =
+        vec![json!({ "name": "web", "namespace": "default", "sectionName": "l0" }); 250].into();
     world.apply([
         route("a/wider", &[], &parents(1), 1),
         route("a/large", &Vec::from_iter(hosts(41)), &first, 1),
     ]);
-    assert_eq!(["h0.test", "h1.test"].map(|host| status(&world, host, "/a")), [503, 302]);
+    assert_eq!(
+        ["h0.test", "h1.test"].map(|host| status(&world, host, "/a")),
+        [503, 302]
+    );
 }
 
 #[test]
@@ -97,8 +134,12 @@ fn hostnames_beyond_the_limit_for_attachments_close_the_wider_routes_of_their_na
         narrow("b/wider", "*.shop.test"),
     ]);
     let statuses = |world: &World| {
-        [("last.shop.test", "/a"), ("x.blog.test", "/a"), ("last.shop.test", "/b")]
-            .map(|(host, path)| status(world, host, path))
+        [
+            ("last.shop.test", "/a"),
+            ("x.blog.test", "/a"),
+            ("last.shop.test", "/b"),
+        ]
+        .map(|(host, path)| status(world, host, path))
     };
     world.apply([route("a/large", &hostnames, &parents(1), 1)]);
     assert_eq!(statuses(&world), [503, 302, 302]);
@@ -114,12 +155,21 @@ fn long_lists_of_hostnames_are_added_up_for_a_namespace() {
         route(&format!("a/{name}"), &hostnames, &parents(1), 1)
     };
     let wider = route("a/wider", &["*.h3999.test".into()], &parents(1), 1);
-    world.apply([with_names("x", 4000), with_names("y", 4000), with_names("usual", 16), wider]);
-    let statuses =
-        |world: &World| ["x.h0.test", "z.h3999.test", "usual.h0.test"].map(|host| status(world, host, "/a"));
+    world.apply([
+        with_names("x", 4000),
+        with_names("y", 4000),
+        with_names("usual", 16),
+        wider,
+    ]);
+    let statuses = |world: &World| {
+        ["x.h0.test", "z.h3999.test", "usual.h0.test"].map(|host| status(world, host, "/a"))
+    };
     assert_eq!(statuses(&world), [302; 3]);
     world.apply([with_names("z", 4000)]);
-    assert_eq!((statuses(&world), refusals(&world, "limit of 60000")), ([503, 503, 302], 3));
+    assert_eq!(
+        (statuses(&world), refusals(&world, "limit of 60000")),
+        ([503, 503, 302], 3)
+    );
     world.delete(Kind::HttpRoute, "a", "z");
     assert_eq!(statuses(&world), [302; 3]);
 }
@@ -134,11 +184,20 @@ fn the_copies_on_many_listeners_are_added_up_for_a_file() {
     let first = json!([{ "name": "web", "namespace": "default", "sectionName": "l0" }]);
     world.apply([route("e/small", &[], &first, 1)]);
     world.store.apply(file(1_000_000));
-    world.apply(namespaces.map(|namespace| route(&format!("{namespace}/large"), &[], &parents(1), 350)));
-    let statuses =
-        |world: &World| namespaces.map(|namespace| status(world, "h0.test", &format!("/{namespace}")));
-    assert_eq!((statuses(&world), refusals(&world, "of its file")), ([302, 302, 302, 503, 503], 2));
+    world.apply(
+        namespaces.map(|namespace| route(&format!("{namespace}/large"), &[], &parents(1), 350)),
+    );
+    let statuses = |world: &World| {
+        namespaces.map(|namespace| status(world, "h0.test", &format!("/{namespace}")))
+    };
+    assert_eq!(
+        (statuses(&world), refusals(&world, "of its file")),
+        ([302, 302, 302, 503, 503], 2)
+    );
     world.store.apply(file(2_000_000));
     world.compile();
-    assert_eq!((statuses(&world), refusals(&world, "of its file")), ([302; 5], 0));
+    assert_eq!(
+        (statuses(&world), refusals(&world, "of its file")),
+        ([302; 5], 0)
+    );
 }

@@ -28,8 +28,7 @@ fn listeners(hostname: Option<&str>) -> Value {
 
 pub fn gateway(namespace: &str, year: u8, hostname: Option<&str>) -> Value {
     let sets = json!({ "namespaces": { "from": "All" } });
-    let spec =
-        json!({ "gatewayClassName": "web", "listeners": listeners(hostname), "allowedListeners": sets });
+    let spec = json!({ "gatewayClassName": "web", "listeners": listeners(hostname), "allowedListeners": sets });
     document(Kind::Gateway, namespace, year, spec)
 }
 
@@ -45,7 +44,11 @@ pub fn listener_set(namespace: &str, year: u8, gateway: &str, hostname: &str) ->
 
 /// A route for [`HOST`] on the Gateway in the namespace `gateway`.
 pub fn route(namespace: &str, year: u8, gateway: &str, path: &str) -> Value {
-    let kind = if path.contains('*') { "RegularExpression" } else { "PathPrefix" };
+    let kind = if path.contains('*') {
+        "RegularExpression"
+    } else {
+        "PathPrefix"
+    };
     let matches = json!([{ "path": { "type": kind, "value": path } }]);
     let spec = json!({
         "parentRefs": [{ "name": "web", "namespace": gateway }], "hostnames": [HOST],
@@ -69,15 +72,28 @@ pub fn with(mut document: Value, pointer: &str, value: Value) -> Value {
 
 pub fn world(documents: impl IntoIterator<Item = Value>) -> World {
     let class = json!({ "controllerName": Settings::default().gateway_controller });
-    let service = |namespace| document(Kind::Service, namespace, 0, json!({ "ports": [{ "port": 80 }] }));
-    let given = [document(Kind::GatewayClass, "", 0, class), service("a"), service("b")];
+    let service = |namespace| {
+        document(
+            Kind::Service,
+            namespace,
+            0,
+            json!({ "ports": [{ "port": 80 }] }),
+        )
+    };
+    let given = [
+        document(Kind::GatewayClass, "", 0, class),
+        service("a"),
+        service("b"),
+    ];
     World::new(given.into_iter().chain(documents).map(|it| decode(&it)))
 }
 
 /// The namespace of the backend for a request on the HTTP port, or the status.
 pub fn answer(world: &World, host: &str, path: &str) -> String {
     let route = match world.compiled.snapshot.listener(SiteKey::Http, Some(host)) {
-        Some(listener) => listener.find(Some(host), path, &Request::new(())).and_then(|it| it.route),
+        Some(listener) => listener
+            .find(Some(host), path, &Request::new(()))
+            .and_then(|it| it.route),
         None => world.route(host, path),
     };
     match route.map(|route| &route.action) {
@@ -90,16 +106,23 @@ pub fn answer(world: &World, host: &str, path: &str) -> String {
 }
 
 fn find(conditions: &[Condition], name: &str) -> Option<(bool, &'static str)> {
-    conditions.iter().find(|it| it.name == name).map(|it| (it.holds, it.reason_name()))
+    conditions
+        .iter()
+        .find(|it| it.name == name)
+        .map(|it| (it.holds, it.reason_name()))
 }
 
 fn of_route(world: &World, namespace: &str, name: &str) -> Option<(bool, &'static str)> {
     let key = (Kind::HttpRoute, ObjectName::new(namespace, "web"));
-    find(&world.compiled.gateway_assessments().routes[&key].parents[0].conditions, name)
+    find(
+        &world.compiled.gateway_assessments().routes[&key].parents[0].conditions,
+        name,
+    )
 }
 
 pub fn of_listener(world: &World, namespace: &str, name: &str) -> Option<(bool, &'static str)> {
-    let gateway = &world.compiled.gateway_assessments().gateways[&ObjectName::new(namespace, "web")];
+    let gateway =
+        &world.compiled.gateway_assessments().gateways[&ObjectName::new(namespace, "web")];
     find(&gateway.listeners[0].conditions, name)
 }
 
@@ -110,8 +133,9 @@ fn reported(world: &World) -> Vec<String> {
         .report
         .all()
         .filter(|it| ["HostNotOwned", "HostContested"].contains(&it.reason.as_str()));
-    let mut found: Vec<_> =
-        found.map(|it| format!("{} {}", it.object.as_ref().unwrap(), it.reason.as_str())).collect();
+    let mut found: Vec<_> = found
+        .map(|it| format!("{} {}", it.object.as_ref().unwrap(), it.reason.as_str()))
+        .collect();
     found.dedup();
     found
 }
@@ -137,15 +161,30 @@ fn both_sides_of_a_ceded_host_are_reported_until_the_owner_leaves() {
         gateway("b", 2, Some("*.shop.test")),
         route("b", 2, "b", "/"),
     ]);
-    let expected =
-        ["Gateway b/web HostNotOwned", "HTTPRoute a/web HostContested", "HTTPRoute b/web HostNotOwned"];
+    let expected = [
+        "Gateway b/web HostNotOwned",
+        "HTTPRoute a/web HostContested",
+        "HTTPRoute b/web HostNotOwned",
+    ];
     assert_eq!(reported(&world), expected);
-    assert_eq!(of_route(&world, "a", HOST_CONFLICT), Some((true, "HostContested")));
-    assert_eq!(of_route(&world, "b", "Accepted"), Some((false, "HostNotOwned")));
-    assert_eq!(of_listener(&world, "b", HOST_CONFLICT), Some((true, "HostNotOwned")));
+    assert_eq!(
+        of_route(&world, "a", HOST_CONFLICT),
+        Some((true, "HostContested"))
+    );
+    assert_eq!(
+        of_route(&world, "b", "Accepted"),
+        Some((false, "HostNotOwned"))
+    );
+    assert_eq!(
+        of_listener(&world, "b", HOST_CONFLICT),
+        Some((true, "HostNotOwned"))
+    );
 
     world.delete(Kind::HttpRoute, "a", "web");
-    assert_eq!((answer(&world, HOST, "/").as_str(), reported(&world)), ("b", Vec::new()));
+    assert_eq!(
+        (answer(&world, HOST, "/").as_str(), reported(&world)),
+        ("b", Vec::new())
+    );
     assert_eq!(of_route(&world, "b", "Accepted"), Some((true, "Accepted")));
     assert_eq!(of_listener(&world, "b", HOST_CONFLICT), None);
 }
@@ -153,19 +192,32 @@ fn both_sides_of_a_ceded_host_are_reported_until_the_owner_leaves() {
 #[test]
 fn a_listener_with_the_same_hostname_is_reported_to_the_older_one() {
     let world = world([gateway("a", 1, Some(HOST)), gateway("b", 2, Some(HOST))]);
-    assert_eq!(of_listener(&world, "b", "Accepted"), Some((false, "HostnameConflict")));
-    assert_eq!(of_listener(&world, "a", HOST_CONFLICT), Some((true, "HostContested")));
+    assert_eq!(
+        of_listener(&world, "b", "Accepted"),
+        Some((false, "HostnameConflict"))
+    );
+    assert_eq!(
+        of_listener(&world, "a", HOST_CONFLICT),
+        Some((true, "HostContested"))
+    );
     assert_eq!(reported(&world), ["Gateway a/web HostContested"]);
 }
 
 #[test]
 fn a_listener_keeps_its_hostname_from_younger_routes_and_within_its_namespace() {
-    let younger = world([gateway("c", 0, None), gateway("a", 1, Some(HOST)), route("b", 2, "c", "/")]);
+    let younger = world([
+        gateway("c", 0, None),
+        gateway("a", 1, Some(HOST)),
+        route("b", 2, "c", "/"),
+    ]);
     assert_eq!(answer(&younger, HOST, "/"), "404");
     for namespace in ["a", "c"] {
         let set = listener_set(namespace, 2, "c", HOST);
         let world = world([gateway("c", 0, None), route("a", 1, "c", "/"), set]);
-        assert_eq!((answer(&world, HOST, "/").as_str(), reported(&world)), ("404", Vec::new()));
+        assert_eq!(
+            (answer(&world, HOST, "/").as_str(), reported(&world)),
+            ("404", Vec::new())
+        );
     }
 }
 
@@ -174,7 +226,12 @@ fn a_younger_listener_set_does_not_take_a_host() {
     let set = || listener_set("b", 2, "c", HOST);
     let on_one_gateway = world([gateway("c", 0, None), route("a", 1, "c", "/"), set()]);
     assert_eq!(answer(&on_one_gateway, HOST, "/"), "a");
-    let on_two = world([gateway("c", 0, None), gateway("a", 1, Some(HOST)), route("a", 1, "a", "/"), set()]);
+    let on_two = world([
+        gateway("c", 0, None),
+        gateway("a", 1, Some(HOST)),
+        route("a", 1, "a", "/"),
+        set(),
+    ]);
     assert_eq!(answer(&on_two, HOST, "/"), "a");
 }
 
@@ -188,8 +245,17 @@ fn an_ingress_keeps_its_host_from_another_namespace() {
         let mut world = world([gateway("b", 2, None), route("b", created, "b", "/")]);
         world.apply([ingress.object()]);
         assert_eq!(answer(&world, HOST, "/"), "a");
-        assert_eq!(reported(&world), ["HTTPRoute b/web HostNotOwned", "Ingress a/old HostContested"]);
-        assert_eq!(of_route(&world, "b", HOST_CONFLICT), Some((true, "HostNotOwned")));
+        assert_eq!(
+            reported(&world),
+            [
+                "HTTPRoute b/web HostNotOwned",
+                "Ingress a/old HostContested"
+            ]
+        );
+        assert_eq!(
+            of_route(&world, "b", HOST_CONFLICT),
+            Some((true, "HostNotOwned"))
+        );
     }
 }
 
@@ -198,7 +264,13 @@ fn a_younger_ingress_of_another_namespace_is_reported() {
     let mut world = world([gateway("b", 1, None), route("b", 1, "b", "/")]);
     world.apply([ingress("late").path(HOST, "/cart", "web").object()]);
     assert_eq!(answer(&world, HOST, "/cart"), "b");
-    assert_eq!(reported(&world), ["HTTPRoute b/web HostContested", "Ingress a/late HostNotOwned"]);
+    assert_eq!(
+        reported(&world),
+        [
+            "HTTPRoute b/web HostContested",
+            "Ingress a/late HostNotOwned"
+        ]
+    );
 }
 
 #[test]
@@ -213,8 +285,17 @@ fn routes_on_one_gateway_merge_by_specificity() {
         ("(?i:/blog)?.*", ["a", "a", "a"]),
     ] {
         let cart = with(route("a", 1, "c", "/cart"), "metadata/name", json!("cart"));
-        let world = world([gateway("c", 0, None), route("a", 1, "c", "/"), cart, route("b", 2, "c", path)]);
-        assert_eq!(["/", "/cart/1", "/blog"].map(|path| answer(&world, HOST, path)), expected, "{path}");
+        let world = world([
+            gateway("c", 0, None),
+            route("a", 1, "c", "/"),
+            cart,
+            route("b", 2, "c", path),
+        ]);
+        assert_eq!(
+            ["/", "/cart/1", "/blog"].map(|path| answer(&world, HOST, path)),
+            expected,
+            "{path}"
+        );
         assert_eq!(of_route(&world, "b", "Accepted"), Some((true, "Accepted")));
     }
 }
@@ -229,28 +310,59 @@ fn annotations_of_a_guest_route_affect_only_its_own_paths() {
         ("app-root", "/blog", "b"),
     ] {
         let annotations = json!({ format!("portcullis.dev/{name}"): value });
-        let guest = with(route("b", 2, "c", "/blog"), "metadata/annotations", annotations);
+        let guest = with(
+            route("b", 2, "c", "/blog"),
+            "metadata/annotations",
+            annotations,
+        );
         let world = world([gateway("c", 0, None), route("a", 1, "c", "/"), guest]);
-        assert_eq!(["/", "/blog"].map(|path| answer(&world, HOST, path)), ["a", expected], "{name}");
+        assert_eq!(
+            ["/", "/blog"].map(|path| answer(&world, HOST, path)),
+            ["a", expected],
+            "{name}"
+        );
         let host = world.compiled.snapshot.gateways.hosts().next().unwrap();
-        assert!(host.snippet.is_none() && host.client_auth.is_none() && host.tls.is_none(), "{name}");
-        assert_eq!(reported(&world), ["HTTPRoute a/web HostContested", "HTTPRoute b/web HostNotOwned"]);
-        assert_eq!(of_route(&world, "a", HOST_CONFLICT), Some((true, "HostContested")), "{name}");
+        assert!(
+            host.snippet.is_none() && host.client_auth.is_none() && host.tls.is_none(),
+            "{name}"
+        );
+        assert_eq!(
+            reported(&world),
+            [
+                "HTTPRoute a/web HostContested",
+                "HTTPRoute b/web HostNotOwned"
+            ]
+        );
+        assert_eq!(
+            of_route(&world, "a", HOST_CONFLICT),
+            Some((true, "HostContested")),
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn a_setting_keeps_the_routes_of_guests_off_the_host() {
-    let mut world = world([gateway("c", 0, None), route("a", 1, "c", "/"), route("b", 2, "c", "/blog")]);
+    let mut world = world([
+        gateway("c", 0, None),
+        route("a", 1, "c", "/"),
+        route("b", 2, "c", "/blog"),
+    ]);
     let challenge = "/.well-known/acme-challenge/token";
     let mut solver = ingress("solver").path(HOST, challenge, "web");
     solver.metadata.name = ObjectName::new("b", solver.metadata.name.name.clone());
     world.apply([solver.object()]);
     assert_eq!(answer(&world, HOST, challenge), "b");
-    world.set(Settings { allow_shared_hosts: false, ..Settings::default() });
+    world.set(Settings {
+        allow_shared_hosts: false,
+        ..Settings::default()
+    });
     assert_eq!(answer(&world, HOST, challenge), "a");
     assert_eq!(answer(&world, HOST, "/blog"), "a");
-    assert_eq!(of_route(&world, "b", "Accepted"), Some((false, "HostNotOwned")));
+    assert_eq!(
+        of_route(&world, "b", "Accepted"),
+        Some((false, "HostNotOwned"))
+    );
     world.delete(Kind::HttpRoute, "a", "web");
     assert_eq!(answer(&world, HOST, "/blog"), "b");
 }

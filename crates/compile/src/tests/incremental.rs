@@ -12,14 +12,22 @@ use super::objects::*;
 use crate::Scope;
 
 fn host(world: &World, name: &str) -> Arc<Host> {
-    world.compiled.snapshot.hosts.find_named(name).unwrap().clone()
+    world
+        .compiled
+        .snapshot
+        .hosts
+        .find_named(name)
+        .unwrap()
+        .clone()
 }
 
 #[test]
 fn a_change_to_one_host_does_not_affect_others() {
     let mut world = World::new((0..50).map(|number| {
         let name = format!("h{number}");
-        ingress(&name).path(&format!("{name}.test"), "/", "web").object()
+        ingress(&name)
+            .path(&format!("{name}.test"), "/", "web")
+            .object()
     }));
     let (one, two) = (host(&world, "h1.test"), host(&world, "h2.test"));
     let earlier = world.compiled.clone();
@@ -33,27 +41,48 @@ fn a_change_to_one_host_does_not_affect_others() {
 
 #[test]
 fn unchanged_hosts_keep_their_arc() {
-    let objects = || [ingress("one").path("a.test", "/", "web").object(), Object::Service(service("web"))];
+    let objects = || {
+        [
+            ingress("one").path("a.test", "/", "web").object(),
+            Object::Service(service("web")),
+        ]
+    };
     let mut world = World::new(objects());
     let before = host(&world, "a.test");
     world.apply(objects());
     assert!(Arc::ptr_eq(&before, &host(&world, "a.test")));
-    world.set(Settings { http_redirect_code: 301, ..Settings::default() });
-    assert!(Arc::ptr_eq(&before, &host(&world, "a.test")), "a setting that no route depends on");
+    world.set(Settings {
+        http_redirect_code: 301,
+        ..Settings::default()
+    });
+    assert!(
+        Arc::ptr_eq(&before, &host(&world, "a.test")),
+        "a setting that no route depends on"
+    );
 }
 
 #[test]
 fn metrics_survive_changes_of_policy_and_backend() {
-    let mut world =
-        World::new([ingress("one").path("a.test", "/", "web").path("a.test", "/x", "x").object()]);
-    let (root, other) =
-        (world.route("a.test", "/").unwrap().clone(), world.route("a.test", "/x").unwrap().clone());
-    world.apply([ingress("one").path("a.test", "/", "moved").path("a.test", "/x", "x").object()]);
+    let mut world = World::new([ingress("one")
+        .path("a.test", "/", "web")
+        .path("a.test", "/x", "x")
+        .object()]);
+    let (root, other) = (
+        world.route("a.test", "/").unwrap().clone(),
+        world.route("a.test", "/x").unwrap().clone(),
+    );
+    world.apply([ingress("one")
+        .path("a.test", "/", "moved")
+        .path("a.test", "/x", "x")
+        .object()]);
     let moved = world.route("a.test", "/").unwrap();
     assert!(!Arc::ptr_eq(&root, moved) && Arc::ptr_eq(&root.stats, &moved.stats));
     assert!(Arc::ptr_eq(&other, world.route("a.test", "/x").unwrap()));
 
-    world.set(Settings { proxy_body_size: None, ..Settings::default() });
+    world.set(Settings {
+        proxy_body_size: None,
+        ..Settings::default()
+    });
     let limited = world.route("a.test", "/").unwrap();
     assert_eq!(limited.policy.max_body, None);
     assert!(Arc::ptr_eq(&root.stats, &limited.stats));
@@ -61,24 +90,37 @@ fn metrics_survive_changes_of_policy_and_backend() {
     world.apply([ingress("two").path("a.test", "/", "web").object()]);
     world.delete(Kind::Ingress, "a", "one");
     let taken_over = world.route("a.test", "/").unwrap();
-    assert!(!Arc::ptr_eq(&root.stats, &taken_over.stats), "another Ingress has its own counters");
+    assert!(
+        !Arc::ptr_eq(&root.stats, &taken_over.stats),
+        "another Ingress has its own counters"
+    );
 }
 
 #[test]
 fn routes_share_the_key_of_their_cluster() {
-    let world = World::new([ingress("one").path("a.test", "/", "web").path("b.test", "/", "web").object()]);
+    let world = World::new([ingress("one")
+        .path("a.test", "/", "web")
+        .path("b.test", "/", "web")
+        .object()]);
     let key = |host| match &world.route(host, "/").unwrap().action {
         RouteAction::Forward(key) => key.clone(),
         other => panic!("{other:?}"),
     };
     assert!(Arc::ptr_eq(&key("a.test"), &key("b.test")));
-    let cluster = world.compiled.snapshot.clusters.get(&key("a.test")).unwrap();
+    let cluster = world
+        .compiled
+        .snapshot
+        .clusters
+        .get(&key("a.test"))
+        .unwrap();
     assert!(Arc::ptr_eq(&cluster.key, &key("a.test")));
 }
 
 #[test]
 fn diagnostics_disappear_with_their_cause() {
-    let bad = ingress("one").annotation("portcullis.dev/ssl-redirekt", "true").path("a.test", "/", "web");
+    let bad = ingress("one")
+        .annotation("portcullis.dev/ssl-redirekt", "true")
+        .path("a.test", "/", "web");
     let mut world = World::new([bad.object()]);
     assert_eq!(world.reasons().len(), 2, "{:?}", world.diagnostics());
     world.apply([ingress("one").path("a.test", "/", "web").object()]);
@@ -97,7 +139,10 @@ fn the_diagnostics_of_one_object_are_limited() {
     let world = World::new([flood.object(), Object::Service(service("web"))]);
     assert!(world.diagnostics().len() < 110);
     assert!(
-        world.diagnostics().iter().any(|found| found.contains("4900 more problems")),
+        world
+            .diagnostics()
+            .iter()
+            .any(|found| found.contains("4900 more problems")),
         "{:?}",
         world.diagnostics()
     );
@@ -114,10 +159,36 @@ fn unrelated_classes_and_settings_compile_no_host() {
         };
         world.store.apply(Event::Apply(Object::IngressClass(class)));
         let changes = world.store.take_changes();
-        Scope::new(&world.store, &changes, &Arc::new(settings), &world.compiled, 0).hosts.len()
+        Scope::new(
+            &world.store,
+            &changes,
+            &Arc::new(settings),
+            &world.compiled,
+            0,
+        )
+        .hosts
+        .len()
     };
-    assert_eq!(compiled_hosts(false, Settings { use_gzip: true, ..Settings::default() }), 0);
-    assert_eq!(compiled_hosts(false, Settings { ssl_redirect: false, ..Settings::default() }), 1);
+    assert_eq!(
+        compiled_hosts(
+            false,
+            Settings {
+                use_gzip: true,
+                ..Settings::default()
+            }
+        ),
+        0
+    );
+    assert_eq!(
+        compiled_hosts(
+            false,
+            Settings {
+                ssl_redirect: false,
+                ..Settings::default()
+            }
+        ),
+        1
+    );
     assert_eq!(compiled_hosts(true, Settings::default()), 1);
     assert_eq!(compiled_hosts(true, Settings::default()), 0);
 }

@@ -11,8 +11,15 @@ use super::workloads::decode;
 use super::*;
 use crate::gateways::CHECKED;
 
-const HOSTS: &[&str] =
-    &["www.shop.test", "b.shop.test", "c.shop.test", "d.test", "e.test", "f.test", "g.test"];
+const HOSTS: &[&str] = &[
+    "www.shop.test",
+    "b.shop.test",
+    "c.shop.test",
+    "d.test",
+    "e.test",
+    "f.test",
+    "g.test",
+];
 
 fn listener(name: usize, protocol: &str, hostname: &str) -> Value {
     let (port, tls) = match protocol {
@@ -20,19 +27,29 @@ fn listener(name: usize, protocol: &str, hostname: &str) -> Value {
         "TLS" => (443, json!({ "mode": "Passthrough" })),
         _ => (443, Value::Null),
     };
-    let (name, allowed) = (format!("l{name}"), json!({ "namespaces": { "from": "All" } }));
+    let (name, allowed) = (
+        format!("l{name}"),
+        json!({ "namespaces": { "from": "All" } }),
+    );
     json!({ "name": name, "protocol": protocol, "port": port, "hostname": hostname, "tls": tls, "allowedRoutes": allowed })
 }
 
 fn set(name: &str, namespace: &str, year: u8, listeners: &[Value]) -> Value {
     let spec = json!({ "parentRef": { "name": "web", "namespace": "a" }, "listeners": listeners });
-    with(document(Kind::ListenerSet, namespace, year, spec), "metadata/name", name.into())
+    with(
+        document(Kind::ListenerSet, namespace, year, spec),
+        "metadata/name",
+        name.into(),
+    )
 }
 
 /// With HTTP for all hosts, and HTTPS for a wildcard.
 fn shared_gateway() -> Value {
     let gateway = gateway("a", 1, None);
-    let listeners = json!([gateway["spec"]["listeners"][0], listener(1, "HTTPS", "*.shop.test")]);
+    let listeners = json!([
+        gateway["spec"]["listeners"][0],
+        listener(1, "HTTPS", "*.shop.test")
+    ]);
     with(gateway, "spec/listeners", listeners)
 }
 
@@ -40,31 +57,76 @@ fn shared_gateway() -> Value {
 fn a_change_of_one_set_checks_no_other() {
     let numbered = |number: usize, domain: &str| {
         let host = format!("h{number}.{domain}");
-        set(&format!("s{number}"), "a", 2, &[listener(0, "HTTP", &host), listener(1, "HTTPS", &host)])
+        set(
+            &format!("s{number}"),
+            "a",
+            2,
+            &[listener(0, "HTTP", &host), listener(1, "HTTPS", &host)],
+        )
     };
-    let mut world = world((0..50).map(|number| numbered(number, "shop.test")).chain([shared_gateway()]));
+    let mut world = world(
+        (0..50)
+            .map(|number| numbered(number, "shop.test"))
+            .chain([shared_gateway()]),
+    );
     let mut checked = |change: &dyn Fn(&mut World)| {
         CHECKED.set(0);
         change(&mut world);
         (
             CHECKED.get(),
-            world.compiled.gateway_assessments().gateways.values().map(|it| it.sets).sum::<usize>(),
+            world
+                .compiled
+                .gateway_assessments()
+                .gateways
+                .values()
+                .map(|it| it.sets)
+                .sum::<usize>(),
         )
     };
-    assert_eq!(checked(&|world| world.apply([decode(&numbered(50, "shop.test"))])), (1, 51));
-    assert_eq!(checked(&|world| world.apply([decode(&numbered(51, "other.test"))])), (1, 52));
-    assert_eq!(checked(&|world| world.apply([decode(&numbered(51, "moved.test"))])), (1, 52));
-    assert_eq!(checked(&|world| world.delete(Kind::ListenerSet, "a", "s51")), (0, 51));
+    assert_eq!(
+        checked(&|world| world.apply([decode(&numbered(50, "shop.test"))])),
+        (1, 51)
+    );
+    assert_eq!(
+        checked(&|world| world.apply([decode(&numbered(51, "other.test"))])),
+        (1, 52)
+    );
+    assert_eq!(
+        checked(&|world| world.apply([decode(&numbered(51, "moved.test"))])),
+        (1, 52)
+    );
+    assert_eq!(
+        checked(&|world| world.delete(Kind::ListenerSet, "a", "s51")),
+        (0, 51)
+    );
     let rival = with(numbered(7, "shop.test"), "metadata/name", "younger".into());
-    assert_eq!(checked(&|world| world.apply([decode(&rival)])), (1 + 53, 51), "a conflict checks all");
+    assert_eq!(
+        checked(&|world| world.apply([decode(&rival)])),
+        (1 + 53, 51),
+        "a conflict checks all"
+    );
 }
 
 fn outcome(world: &World) -> impl PartialEq + std::fmt::Debug + use<> {
     let served = HOSTS.iter().map(|host| {
-        let id = |site| world.compiled.snapshot.listener(site, Some(host)).map(|it| it.id.to_string());
-        (id(SiteKey::Http), id(SiteKey::Https), answer(world, host, "/"))
+        let id = |site| {
+            world
+                .compiled
+                .snapshot
+                .listener(site, Some(host))
+                .map(|it| it.id.to_string())
+        };
+        (
+            id(SiteKey::Http),
+            id(SiteKey::Https),
+            answer(world, host, "/"),
+        )
     });
-    (served.collect::<Vec<_>>(), world.compiled.gateway_assessments().clone(), world.diagnostics())
+    (
+        served.collect::<Vec<_>>(),
+        world.compiled.gateway_assessments().clone(),
+        world.diagnostics(),
+    )
 }
 
 proptest! {

@@ -14,17 +14,29 @@ fn marked(document: Value, place: &str, key: &str) -> Value {
 
 fn in_cluster(documents: impl IntoIterator<Item = Value>) -> World {
     let mut world = world(documents);
-    world.set(Settings { source: Source::Kubernetes, ..Settings::default() });
+    world.set(Settings {
+        source: Source::Kubernetes,
+        ..Settings::default()
+    });
     world
 }
 
 fn misplaced(world: &World) -> Vec<Kind> {
-    let found = world.compiled.report.all().filter(|it| it.reason.as_str() == "MisplacedAnnotation");
+    let found = world
+        .compiled
+        .report
+        .all()
+        .filter(|it| it.reason.as_str() == "MisplacedAnnotation");
     found.map(|it| it.object.as_ref().unwrap().kind).collect()
 }
 
 fn class(controller: &str) -> Value {
-    document(Kind::GatewayClass, "", 0, json!({ "controllerName": controller }))
+    document(
+        Kind::GatewayClass,
+        "",
+        0,
+        json!({ "controllerName": controller }),
+    )
 }
 
 #[test]
@@ -36,18 +48,33 @@ fn a_guard_on_an_object_without_routes_is_reported_until_it_is_removed() {
         (Kind::GatewayClass, class(&settings.gateway_controller)),
         (
             Kind::IngressClass,
-            document(Kind::IngressClass, "", 0, json!({ "controller": settings.controller_class })),
+            document(
+                Kind::IngressClass,
+                "",
+                0,
+                json!({ "controller": settings.controller_class }),
+            ),
         ),
         (Kind::Namespace, document(Kind::Namespace, "", 0, json!({}))),
-        (Kind::Service, document(Kind::Service, "a", 0, json!({ "ports": [{ "port": 80 }] }))),
+        (
+            Kind::Service,
+            document(Kind::Service, "a", 0, json!({ "ports": [{ "port": 80 }] })),
+        ),
     ] {
         for (place, key) in [
             ("metadata/annotations", ALLOWLIST),
-            ("metadata/annotations", "nginx.ingress.kubernetes.io/whitelist-sourcerange"),
+            (
+                "metadata/annotations",
+                "nginx.ingress.kubernetes.io/whitelist-sourcerange",
+            ),
             ("metadata/annotations", "portcullis.dev/jwt-isuer"),
             ("metadata/labels", ALLOWLIST),
         ] {
-            let mut world = in_cluster([gateway("a", 1, None), route("a", 1, "a", "/"), plain.clone()]);
+            let mut world = in_cluster([
+                gateway("a", 1, None),
+                route("a", 1, "a", "/"),
+                plain.clone(),
+            ]);
             world.apply([decode(&marked(plain.clone(), place, key))]);
             assert_eq!(misplaced(&world), [kind], "{place} {key}");
             world.apply([decode(&plain)]);
@@ -58,7 +85,11 @@ fn a_guard_on_an_object_without_routes_is_reported_until_it_is_removed() {
 
 #[test]
 fn in_a_cluster_the_gateways_of_other_controllers_are_not_reported() {
-    let mut world = in_cluster([marked(gateway("a", 1, None), "spec/infrastructure/annotations", ALLOWLIST)]);
+    let mut world = in_cluster([marked(
+        gateway("a", 1, None),
+        "spec/infrastructure/annotations",
+        ALLOWLIST,
+    )]);
     assert_eq!(misplaced(&world), [Kind::Gateway]);
     world.apply([decode(&class("other.example/controller"))]);
     assert_eq!(misplaced(&world), []);
@@ -70,11 +101,21 @@ fn in_a_cluster_the_gateways_of_other_controllers_are_not_reported() {
 
 #[test]
 fn a_guard_among_the_labels_of_a_route_or_an_ingress_is_reported() {
-    let backend = json!({ "defaultBackend": { "service": { "name": "web", "port": { "number": 80 } } } });
-    let ingress =
-        with(document(Kind::Ingress, "a", 1, backend), "spec/ingressClassName", json!("portcullis"));
-    for (kind, object) in [(Kind::HttpRoute, route("a", 1, "a", "/")), (Kind::Ingress, ingress)] {
-        let world = in_cluster([gateway("a", 1, None), marked(object, "metadata/labels", ALLOWLIST)]);
+    let backend =
+        json!({ "defaultBackend": { "service": { "name": "web", "port": { "number": 80 } } } });
+    let ingress = with(
+        document(Kind::Ingress, "a", 1, backend),
+        "spec/ingressClassName",
+        json!("portcullis"),
+    );
+    for (kind, object) in [
+        (Kind::HttpRoute, route("a", 1, "a", "/")),
+        (Kind::Ingress, ingress),
+    ] {
+        let world = in_cluster([
+            gateway("a", 1, None),
+            marked(object, "metadata/labels", ALLOWLIST),
+        ]);
         assert_eq!(misplaced(&world), [kind]);
     }
 }
@@ -85,13 +126,34 @@ fn a_near_miss_closes_a_route_of_the_gateway_api() {
         ("portcullis.dev/apikey-secret", json!("keys"), "503"),
         ("portcullis.dev/jwt-required-claim", json!(true), "503"),
         ("portculis.dev/api-key-secret", json!("keys"), "503"),
-        ("nginx.ingress.kubernetes.io/api-key-secret", json!("keys"), "503"),
-        ("nginx.ingress.kubernetes.io/auth-secret", json!("users"), "a"),
+        (
+            "nginx.ingress.kubernetes.io/api-key-secret",
+            json!("keys"),
+            "503",
+        ),
+        (
+            "nginx.ingress.kubernetes.io/auth-secret",
+            json!("users"),
+            "a",
+        ),
         ("example.com/api-key-secret", json!("keys"), "a"),
     ] {
-        let annotated = with(route("a", 1, "a", "/"), "metadata/annotations", json!({ key: value }));
+        let annotated = with(
+            route("a", 1, "a", "/"),
+            "metadata/annotations",
+            json!({ key: value }),
+        );
         let world = world([gateway("a", 1, None), annotated]);
         assert_eq!(answer(&world, "www.shop.test", "/"), expected, "{key}");
-        assert_eq!(world.compiled.report.all().filter(|it| it.field.contains(key)).count(), 1, "{key}");
+        assert_eq!(
+            world
+                .compiled
+                .report
+                .all()
+                .filter(|it| it.field.contains(key))
+                .count(),
+            1,
+            "{key}"
+        );
     }
 }

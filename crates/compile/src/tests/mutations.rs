@@ -9,8 +9,8 @@ use portcullis_certs::testing::certificates::Authority;
 use portcullis_settings::places::TrustLocation;
 use portcullis_store::objects::{
     AuthorizationPolicy, Clause, ConfigMap, EndpointPort, EndpointSlice, Ingress, IngressBackend,
-    IngressClass, IngressPath, IngressRule, IngressTls, Metadata, Namespace, PeerAuthentication, Pod,
-    PolicyRule, ReadyPolicy, Secret, Service, ServicePort, SliceEndpoint, TlsHost,
+    IngressClass, IngressPath, IngressRule, IngressTls, Metadata, Namespace, PeerAuthentication,
+    Pod, PolicyRule, ReadyPolicy, Secret, Service, ServicePort, SliceEndpoint, TlsHost,
 };
 use serde_json::{Value, json};
 
@@ -26,7 +26,8 @@ static PAIRS: LazyLock<[(String, String); 3]> = LazyLock::new(|| {
     })
 });
 /// Root certificates of two meshes.
-static ROOTS: LazyLock<[String; 2]> = LazyLock::new(|| ["one", "two"].map(|name| Authority::new(name).pem()));
+static ROOTS: LazyLock<[String; 2]> =
+    LazyLock::new(|| ["one", "two"].map(|name| Authority::new(name).pem()));
 
 fn object(api: &str, kind: &str, name: &str, rest: Value) -> Value {
     let mut object = json!({
@@ -40,7 +41,12 @@ fn object(api: &str, kind: &str, name: &str, rest: Value) -> Value {
 
 fn tls_secret(name: &str, (certificates, key): &(String, String)) -> Value {
     let data = json!({ "tls.crt": certificates, "tls.key": key });
-    object("v1", "Secret", name, json!({ "type": "kubernetes.io/tls", "stringData": data }))
+    object(
+        "v1",
+        "Secret",
+        name,
+        json!({ "type": "kubernetes.io/tls", "stringData": data }),
+    )
 }
 
 fn one_ingress(name: &str, class: Option<&str>, host: &str, path: &str) -> Value {
@@ -173,60 +179,210 @@ type Mutation = (&'static str, &'static str, &'static str, Value);
 
 fn mutations() -> Vec<Mutation> {
     vec![
-        ("Metadata.created", "Ingress/rival", "/metadata/creationTimestamp", json!("2026-01-01T00:00:00Z")),
-        ("Metadata.labels", "Pod/web-1", "/metadata/labels/app", json!("other")),
+        (
+            "Metadata.created",
+            "Ingress/rival",
+            "/metadata/creationTimestamp",
+            json!("2026-01-01T00:00:00Z"),
+        ),
+        (
+            "Metadata.labels",
+            "Pod/web-1",
+            "/metadata/labels/app",
+            json!("other"),
+        ),
         (
             "Metadata.annotations",
             "Ingress/web",
             "/metadata/annotations",
             json!({ "nginx.ingress.kubernetes.io/proxy-body-size": "7m" }),
         ),
-        ("IngressClass.controller", "IngressClass/edge", "/spec/controller", json!("example.com/other")),
+        (
+            "IngressClass.controller",
+            "IngressClass/edge",
+            "/spec/controller",
+            json!("example.com/other"),
+        ),
         (
             "IngressClass.default",
             "IngressClass/edge",
             "/metadata/annotations",
             json!({ "ingressclass.kubernetes.io/is-default-class": "true" }),
         ),
-        ("Ingress.class", "Ingress/web", "/spec/ingressClassName", json!("other")),
-        ("Ingress.default_backend", "Ingress/fallback", "/spec/defaultBackend/service/name", json!("web2")),
-        ("IngressTls.hosts", "Ingress/web", "/spec/tls/0/hosts", json!(["b.test"])),
-        ("TlsHost.host", "Ingress/web", "/spec/tls/0/hosts/0", json!("b.test")),
-        ("IngressTls.secret", "Ingress/web", "/spec/tls/0/secretName", json!("tls2")),
-        ("IngressRule.host", "Ingress/web", "/spec/rules/0/host", json!("c.test")),
-        ("IngressPath.path", "Ingress/web", "/spec/rules/0/http/paths/0/path", json!("/x")),
-        ("IngressPath.kind", "Ingress/web", "/spec/rules/0/http/paths/0/pathType", json!("Exact")),
-        ("Backend.name", "Ingress/web", "/spec/rules/0/http/paths/0/backend/service/name", json!("web2")),
-        ("Backend.port", "Ingress/web", "/spec/rules/0/http/paths/0/backend/service/port/number", json!(81)),
-        ("Secret.pair", "Secret/tls", "/stringData", json!({ "tls.crt": PAIRS[1].0, "tls.key": PAIRS[1].1 })),
-        ("Service.addresses", "Service/web", "/spec/clusterIP", json!("10.96.0.7")),
-        ("Service.kind", "Service/web", "/spec/type", json!("ExternalName")),
-        ("ServicePort.name", "Service/web", "/spec/ports/0/name", json!("other")),
-        ("ServicePort.port", "Service/web", "/spec/ports/0/port", json!(81)),
-        ("ServicePort.protocol", "Service/web", "/spec/ports/0/protocol", json!("UDP")),
-        ("ServicePort.target", "Service/web", "/spec/ports/0/targetPort", json!(9090)),
+        (
+            "Ingress.class",
+            "Ingress/web",
+            "/spec/ingressClassName",
+            json!("other"),
+        ),
+        (
+            "Ingress.default_backend",
+            "Ingress/fallback",
+            "/spec/defaultBackend/service/name",
+            json!("web2"),
+        ),
+        (
+            "IngressTls.hosts",
+            "Ingress/web",
+            "/spec/tls/0/hosts",
+            json!(["b.test"]),
+        ),
+        (
+            "TlsHost.host",
+            "Ingress/web",
+            "/spec/tls/0/hosts/0",
+            json!("b.test"),
+        ),
+        (
+            "IngressTls.secret",
+            "Ingress/web",
+            "/spec/tls/0/secretName",
+            json!("tls2"),
+        ),
+        (
+            "IngressRule.host",
+            "Ingress/web",
+            "/spec/rules/0/host",
+            json!("c.test"),
+        ),
+        (
+            "IngressPath.path",
+            "Ingress/web",
+            "/spec/rules/0/http/paths/0/path",
+            json!("/x"),
+        ),
+        (
+            "IngressPath.kind",
+            "Ingress/web",
+            "/spec/rules/0/http/paths/0/pathType",
+            json!("Exact"),
+        ),
+        (
+            "Backend.name",
+            "Ingress/web",
+            "/spec/rules/0/http/paths/0/backend/service/name",
+            json!("web2"),
+        ),
+        (
+            "Backend.port",
+            "Ingress/web",
+            "/spec/rules/0/http/paths/0/backend/service/port/number",
+            json!(81),
+        ),
+        (
+            "Secret.pair",
+            "Secret/tls",
+            "/stringData",
+            json!({ "tls.crt": PAIRS[1].0, "tls.key": PAIRS[1].1 }),
+        ),
+        (
+            "Service.addresses",
+            "Service/web",
+            "/spec/clusterIP",
+            json!("10.96.0.7"),
+        ),
+        (
+            "Service.kind",
+            "Service/web",
+            "/spec/type",
+            json!("ExternalName"),
+        ),
+        (
+            "ServicePort.name",
+            "Service/web",
+            "/spec/ports/0/name",
+            json!("other"),
+        ),
+        (
+            "ServicePort.port",
+            "Service/web",
+            "/spec/ports/0/port",
+            json!(81),
+        ),
+        (
+            "ServicePort.protocol",
+            "Service/web",
+            "/spec/ports/0/protocol",
+            json!("UDP"),
+        ),
+        (
+            "ServicePort.target",
+            "Service/web",
+            "/spec/ports/0/targetPort",
+            json!(9090),
+        ),
         (
             "EndpointSlice.service",
             "EndpointSlice/web-1",
             "/metadata/labels/kubernetes.io~1service-name",
             json!("web2"),
         ),
-        ("EndpointPort.name", "EndpointSlice/web-1", "/ports/0/name", json!("other")),
-        ("EndpointPort.port", "EndpointSlice/web-1", "/ports/0/port", json!(8081)),
-        ("EndpointPort.protocol", "EndpointSlice/web-1", "/ports/0/protocol", json!("UDP")),
-        ("SliceEndpoint.addresses", "EndpointSlice/web-1", "/endpoints/0/addresses/0", json!("10.0.0.2")),
-        ("SliceEndpoint.ready", "EndpointSlice/web-1", "/endpoints/0/conditions/ready", json!(false)),
-        ("Pod.addresses", "Pod/web-1", "/status", json!({ "podIP": "10.0.0.7" })),
-        ("Pod.host_network", "Pod/web-1", "/spec/hostNetwork", json!(true)),
-        ("Pod.hbone", "Pod/web-1", "/metadata/labels/networking.istio.io~1tunnel", json!("http")),
-        ("Pod.service_account", "Pod/web-1", "/spec/serviceAccountName", json!("other")),
+        (
+            "EndpointPort.name",
+            "EndpointSlice/web-1",
+            "/ports/0/name",
+            json!("other"),
+        ),
+        (
+            "EndpointPort.port",
+            "EndpointSlice/web-1",
+            "/ports/0/port",
+            json!(8081),
+        ),
+        (
+            "EndpointPort.protocol",
+            "EndpointSlice/web-1",
+            "/ports/0/protocol",
+            json!("UDP"),
+        ),
+        (
+            "SliceEndpoint.addresses",
+            "EndpointSlice/web-1",
+            "/endpoints/0/addresses/0",
+            json!("10.0.0.2"),
+        ),
+        (
+            "SliceEndpoint.ready",
+            "EndpointSlice/web-1",
+            "/endpoints/0/conditions/ready",
+            json!(false),
+        ),
+        (
+            "Pod.addresses",
+            "Pod/web-1",
+            "/status",
+            json!({ "podIP": "10.0.0.7" }),
+        ),
+        (
+            "Pod.host_network",
+            "Pod/web-1",
+            "/spec/hostNetwork",
+            json!(true),
+        ),
+        (
+            "Pod.hbone",
+            "Pod/web-1",
+            "/metadata/labels/networking.istio.io~1tunnel",
+            json!("http"),
+        ),
+        (
+            "Pod.service_account",
+            "Pod/web-1",
+            "/spec/serviceAccountName",
+            json!("other"),
+        ),
         (
             "PeerAuthentication.selector",
             "PeerAuthentication/strict",
             "/spec/selector/matchLabels/app",
             json!("other"),
         ),
-        ("PeerAuthentication.mode", "PeerAuthentication/strict", "/spec/mtls/mode", json!("PERMISSIVE")),
+        (
+            "PeerAuthentication.mode",
+            "PeerAuthentication/strict",
+            "/spec/mtls/mode",
+            json!("PERMISSIVE"),
+        ),
         (
             "PeerAuthentication.ports",
             "PeerAuthentication/strict",
@@ -239,7 +395,12 @@ fn mutations() -> Vec<Mutation> {
             "/spec/selector/matchLabels/app",
             json!("other"),
         ),
-        ("AuthorizationPolicy.action", "AuthorizationPolicy/some", "/spec/action", json!("DENY")),
+        (
+            "AuthorizationPolicy.action",
+            "AuthorizationPolicy/some",
+            "/spec/action",
+            json!("DENY"),
+        ),
         (
             "AuthorizationPolicy.dry_run",
             "AuthorizationPolicy/some",
@@ -252,54 +413,155 @@ fn mutations() -> Vec<Mutation> {
             "/spec/targetRefs",
             json!([{ "group": "gateway.networking.k8s.io", "kind": "Gateway", "name": "g" }]),
         ),
-        ("PolicyRule.from", "AuthorizationPolicy/some", "/spec/rules/0/from", json!([])),
-        ("PolicyRule.to", "AuthorizationPolicy/some", "/spec/rules/0/to", json!([])),
-        ("PolicyRule.when", "AuthorizationPolicy/some", "/spec/rules/0/when", json!([])),
-        ("Clause.values", "AuthorizationPolicy/some", "/spec/rules/0/to/0/operation/ports/0", json!("81")),
+        (
+            "PolicyRule.from",
+            "AuthorizationPolicy/some",
+            "/spec/rules/0/from",
+            json!([]),
+        ),
+        (
+            "PolicyRule.to",
+            "AuthorizationPolicy/some",
+            "/spec/rules/0/to",
+            json!([]),
+        ),
+        (
+            "PolicyRule.when",
+            "AuthorizationPolicy/some",
+            "/spec/rules/0/when",
+            json!([]),
+        ),
+        (
+            "Clause.values",
+            "AuthorizationPolicy/some",
+            "/spec/rules/0/to/0/operation/ports/0",
+            json!("81"),
+        ),
         (
             "Clause.negated",
             "AuthorizationPolicy/some",
             "/spec/rules/0/to/0/operation",
             json!({ "notPorts": ["80"] }),
         ),
-        ("ConfigMap.data", "ConfigMap/roots", "/data/root-cert.pem", json!(&ROOTS[1])),
+        (
+            "ConfigMap.data",
+            "ConfigMap/roots",
+            "/data/root-cert.pem",
+            json!(&ROOTS[1]),
+        ),
         // Items are tested by their own fields; these mutations test the lists themselves.
         ("Ingress.tls", "Ingress/web", "/spec/tls", json!([])),
-        ("Ingress.rules", "Ingress/web", "/spec/rules", json!([{ "host": "d.test" }])),
-        ("IngressRule.paths", "Ingress/web", "/spec/rules/0/http/paths", json!([])),
+        (
+            "Ingress.rules",
+            "Ingress/web",
+            "/spec/rules",
+            json!([{ "host": "d.test" }]),
+        ),
+        (
+            "IngressRule.paths",
+            "Ingress/web",
+            "/spec/rules/0/http/paths",
+            json!([]),
+        ),
         ("Service.ports", "Service/web", "/spec/ports", json!([])),
-        ("EndpointSlice.ports", "EndpointSlice/web-1", "/ports", json!([])),
-        ("EndpointSlice.endpoints", "EndpointSlice/web-1", "/endpoints", json!([])),
-        ("AuthorizationPolicy.rules", "AuthorizationPolicy/some", "/spec/rules", json!([])),
+        (
+            "EndpointSlice.ports",
+            "EndpointSlice/web-1",
+            "/ports",
+            json!([]),
+        ),
+        (
+            "EndpointSlice.endpoints",
+            "EndpointSlice/web-1",
+            "/endpoints",
+            json!([]),
+        ),
+        (
+            "AuthorizationPolicy.rules",
+            "AuthorizationPolicy/some",
+            "/spec/rules",
+            json!([]),
+        ),
     ]
 }
 
 /// Fields that do not affect this snapshot, with the reason.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
-    ("Metadata.name", "a new name is a new object; creation and deletion are tested for every kind"),
+    (
+        "Metadata.name",
+        "a new name is a new object; creation and deletion are tested for every kind",
+    ),
     ("Secret.fields", "only used in messages"),
-    ("Secret.kind", "only used in messages; `data` determines how a Secret is used"),
-    ("Secret.ticket_keys", "not part of the snapshot; tested with replicas that share ticket keys"),
-    ("Secret.authorities", "only used if a setting names the Secret; tested with the mesh roots"),
-    ("Secret.users", "only used if an annotation names the Secret; tested with routes"),
-    ("Secret.account", "not part of the snapshot; tested with replicas that share rate limits"),
-    ("Secret.client_ca", "only used if an annotation names the Secret; tested with client certificates"),
+    (
+        "Secret.kind",
+        "only used in messages; `data` determines how a Secret is used",
+    ),
+    (
+        "Secret.ticket_keys",
+        "not part of the snapshot; tested with replicas that share ticket keys",
+    ),
+    (
+        "Secret.authorities",
+        "only used if a setting names the Secret; tested with the mesh roots",
+    ),
+    (
+        "Secret.users",
+        "only used if an annotation names the Secret; tested with routes",
+    ),
+    (
+        "Secret.account",
+        "not part of the snapshot; tested with replicas that share rate limits",
+    ),
+    (
+        "Secret.client_ca",
+        "only used if an annotation names the Secret; tested with client certificates",
+    ),
     ("Secret.origin", "set by the source, not by the manifest"),
-    ("ServicePort.app_protocol", "an annotation sets the backend protocol"),
-    ("EndpointPort.app_protocol", "an annotation sets the backend protocol"),
-    ("SliceEndpoint.serving", "only used if no endpoint is ready; tested with backends"),
-    ("SliceEndpoint.terminating", "only used if no endpoint is ready; tested with backends"),
-    ("SliceEndpoint.zones", "only used if a setting enables it; tested with backends"),
-    ("Pod.listed", "no API server has it; it is tested with ready policies"),
-    ("Service.external", "only used for publish-service; tested with subrequests"),
+    (
+        "ServicePort.app_protocol",
+        "an annotation sets the backend protocol",
+    ),
+    (
+        "EndpointPort.app_protocol",
+        "an annotation sets the backend protocol",
+    ),
+    (
+        "SliceEndpoint.serving",
+        "only used if no endpoint is ready; tested with backends",
+    ),
+    (
+        "SliceEndpoint.terminating",
+        "only used if no endpoint is ready; tested with backends",
+    ),
+    (
+        "SliceEndpoint.zones",
+        "only used if a setting enables it; tested with backends",
+    ),
+    (
+        "Pod.listed",
+        "no API server has it; it is tested with ready policies",
+    ),
+    (
+        "Service.external",
+        "only used for publish-service; tested with subrequests",
+    ),
     ("Pod.uid", "only used by the CA"),
     ("Pod.node", "only used by the CA"),
     ("Pod.failed", "only used by the CA"),
     ("Namespace.terminating", "only used by the CA"),
-    ("ReadyPolicy.policy", "no API server has the kind; it is tested by itself"),
+    (
+        "ReadyPolicy.policy",
+        "no API server has the kind; it is tested by itself",
+    ),
     ("ReadyPolicy.refused", "marks an unreadable policy"),
-    ("PeerAuthentication.refused", "marks the other fields as unreadable"),
-    ("AuthorizationPolicy.refused", "marks the other fields as unreadable"),
+    (
+        "PeerAuthentication.refused",
+        "marks the other fields as unreadable",
+    ),
+    (
+        "AuthorizationPolicy.refused",
+        "marks the other fields as unreadable",
+    ),
 ];
 
 /// All fields. The patterns have no `..`, so that none can be forgotten.
@@ -361,25 +623,40 @@ fn world(objects: &[Value]) -> World {
 fn seen(world: &World) -> Vec<String> {
     let mut seen = world.view();
     let workloads = &world.compiled.snapshot.workloads;
-    let mut by_address: Vec<_> =
-        workloads.by_address.iter().map(|(address, workloads)| format!("{address} {workloads:?}")).collect();
+    let mut by_address: Vec<_> = workloads
+        .by_address
+        .iter()
+        .map(|(address, workloads)| format!("{address} {workloads:?}"))
+        .collect();
     by_address.sort();
     seen.extend(by_address);
-    let mut services: Vec<_> = workloads.services.iter().map(|service| format!("{service:?}")).collect();
+    let mut services: Vec<_> = workloads
+        .services
+        .iter()
+        .map(|service| format!("{service:?}"))
+        .collect();
     services.sort();
     seen.extend(services);
-    seen.push(format!("{:?}", world.compiled.snapshot.trust.as_ref().map(Arc::as_ptr)));
+    seen.push(format!(
+        "{:?}",
+        world.compiled.snapshot.trust.as_ref().map(Arc::as_ptr)
+    ));
     seen
 }
 
 fn is(object: &Value, name: &str) -> bool {
-    name.split_once('/') == object["kind"].as_str().zip(object["metadata"]["name"].as_str())
+    name.split_once('/')
+        == object["kind"]
+            .as_str()
+            .zip(object["metadata"]["name"].as_str())
 }
 
 /// Sets the value at a JSON pointer, creating the last segment if needed.
 fn set(object: &mut Value, pointer: &str, value: Value) {
     let (parent, last) = pointer.rsplit_once('/').unwrap();
-    let parent = object.pointer_mut(parent).unwrap_or_else(|| panic!("nothing at {pointer}"));
+    let parent = object
+        .pointer_mut(parent)
+        .unwrap_or_else(|| panic!("nothing at {pointer}"));
     let last = last.replace("~1", "/");
     match parent {
         Value::Array(items) => items[last.parse::<usize>().unwrap()] = value,
@@ -395,7 +672,11 @@ fn a_change_of_any_field_is_applied() {
         assert!(covered.insert(field), "{field} twice");
         let mut world = world(&objects);
         let before = seen(&world);
-        let mut changed = objects.iter().find(|object| is(object, name)).expect(name).clone();
+        let mut changed = objects
+            .iter()
+            .find(|object| is(object, name))
+            .expect(name)
+            .clone();
         set(&mut changed, pointer, value);
         if field == "Service.kind" {
             changed["spec"]["externalName"] = json!("elsewhere.example.com");
@@ -406,7 +687,13 @@ fn a_change_of_any_field_is_applied() {
             missed.push(format!("{field}: not noticed"));
             continue;
         }
-        world.compiled = compile(&world.store, &changes, &world.settings, &world.compiled, world.now);
+        world.compiled = compile(
+            &world.store,
+            &changes,
+            &world.settings,
+            &world.compiled,
+            world.now,
+        );
         if seen(&world) == before {
             missed.push(format!("{field}: not applied"));
         }
@@ -430,7 +717,11 @@ fn added_and_deleted_objects_of_all_kinds_are_applied() {
         "AuthorizationPolicy/some",
     ] {
         let object = objects.iter().find(|object| is(object, name)).unwrap();
-        let others: Vec<_> = objects.iter().filter(|object| !is(object, name)).cloned().collect();
+        let others: Vec<_> = objects
+            .iter()
+            .filter(|object| !is(object, name))
+            .cloned()
+            .collect();
         let mut world = world(&others);
         let without = seen(&world);
         world.apply([decode(object)]);
@@ -452,11 +743,19 @@ fn settings_that_are_marked_as_not_compiled_change_no_result() {
     let before = world.settings.clone();
     let mut after_full_compile = |field: Option<&portcullis_settings::field::Field>| {
         let mut settings = Settings::clone(&before);
-        field.iter().for_each(|it| (it.set)(&mut settings, &Raw::Text(it.example.into())).unwrap());
+        field
+            .iter()
+            .for_each(|it| (it.set)(&mut settings, &Raw::Text(it.example.into())).unwrap());
         world.settings = Arc::new(settings);
         let mut changes = world.store.take_changes();
         changes.all_hosts = true;
-        world.compiled = compile(&world.store, &changes, &world.settings, &world.compiled, world.now);
+        world.compiled = compile(
+            &world.store,
+            &changes,
+            &world.settings,
+            &world.compiled,
+            world.now,
+        );
         seen(&world)
     };
     let usual = after_full_compile(None);

@@ -1,9 +1,9 @@
 //! Builders for test objects. The default namespace is `a`.
 
 use portcullis_store::objects::{
-    EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressClass, IngressPath, IngressRule, IngressTls,
-    Metadata, Object, ObjectName, PathType, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef,
-    SliceEndpoint, TlsSecretName,
+    EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressClass, IngressPath, IngressRule,
+    IngressTls, Metadata, Object, ObjectName, PathType, PortProtocol, Service, ServiceKind,
+    ServicePort, ServicePortRef, SliceEndpoint, TlsSecretName,
 };
 
 pub fn metadata(name: &str) -> Metadata {
@@ -16,7 +16,10 @@ pub fn metadata(name: &str) -> Metadata {
 }
 
 pub fn service_backend(service: &str) -> IngressBackend {
-    IngressBackend::Service { name: service.into(), port: ServicePortRef::Number(80) }
+    IngressBackend::Service {
+        name: service.into(),
+        port: ServicePortRef::Number(80),
+    }
 }
 
 pub fn ingress(name: &str) -> Ingress {
@@ -48,12 +51,25 @@ impl IngressBuilder for Ingress {
 
     fn path_of(mut self, kind: PathType, host: &str, path: &str, backend: IngressBackend) -> Self {
         let host = (!host.is_empty()).then(|| host.to_string());
-        let index = self.rules.iter().position(|rule| rule.host == host).unwrap_or(self.rules.len());
+        let index = self
+            .rules
+            .iter()
+            .position(|rule| rule.host == host)
+            .unwrap_or(self.rules.len());
         if index == self.rules.len() {
-            self.rules.push(IngressRule { index, host, paths: Vec::new() });
+            self.rules.push(IngressRule {
+                index,
+                host,
+                paths: Vec::new(),
+            });
         }
         let paths = &mut self.rules[index].paths;
-        paths.push(IngressPath { index: paths.len(), path: path.into(), kind, backend });
+        paths.push(IngressPath {
+            index: paths.len(),
+            path: path.into(),
+            kind,
+            backend,
+        });
         self
     }
 
@@ -64,7 +80,11 @@ impl IngressBuilder for Ingress {
 
     fn tls(mut self) -> Self {
         let index = self.tls.len();
-        self.tls.push(IngressTls { index, hosts: Vec::new(), secret: TlsSecretName::Named("tls".into()) });
+        self.tls.push(IngressTls {
+            index,
+            hosts: Vec::new(),
+            secret: TlsSecretName::Named("tls".into()),
+        });
         self
     }
 
@@ -91,7 +111,10 @@ impl IngressBuilder for Ingress {
 pub fn class(name: &str, controller: &str, default: bool) -> Object {
     let name = ObjectName::new("", name);
     Object::IngressClass(IngressClass {
-        metadata: Metadata { name, ..metadata("") },
+        metadata: Metadata {
+            name,
+            ..metadata("")
+        },
         controller: controller.into(),
         default,
     })
@@ -115,7 +138,10 @@ pub fn service(name: &str) -> Service {
 }
 
 pub fn external(name: &str, target: &str) -> Object {
-    Object::Service(Service { kind: ServiceKind::ExternalName(target.into()), ..service(name) })
+    Object::Service(Service {
+        kind: ServiceKind::ExternalName(target.into()),
+        ..service(name)
+    })
 }
 
 /// A slice of `service` with the port `http`, 8080, and ready endpoints.
@@ -129,7 +155,10 @@ pub fn slice(name: &str, service: &str, addresses: &[&str]) -> EndpointSlice {
             protocol: PortProtocol::Tcp,
             app_protocol: None,
         }],
-        endpoints: addresses.iter().map(|address| endpoint(address, true, true, false)).collect(),
+        endpoints: addresses
+            .iter()
+            .map(|address| endpoint(address, true, true, false))
+            .collect(),
     }
 }
 

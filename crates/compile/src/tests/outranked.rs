@@ -10,7 +10,11 @@ const HOST: &str = "www.shop.test";
 
 /// In the namespace `a`. Objects are as old as their names are early in the alphabet.
 fn named(kind: Kind, name: &str, spec: Value) -> Value {
-    with(document(kind, "a", name.as_bytes()[0] - b'a', spec), "metadata/name", json!(name))
+    with(
+        document(kind, "a", name.as_bytes()[0] - b'a', spec),
+        "metadata/name",
+        json!(name),
+    )
 }
 
 fn annotated(mut document: Value, name: &str, value: &str) -> Value {
@@ -28,7 +32,11 @@ fn backend(service: &str) -> Value {
 
 fn ingress_to(name: &str, host: &str, path: &str, service: &str) -> Value {
     let paths = json!([{ "path": path, "pathType": "Prefix", "backend": backend(service) }]);
-    named(Kind::Ingress, name, json!({ "rules": [{ "host": host, "http": { "paths": paths } }] }))
+    named(
+        Kind::Ingress,
+        name,
+        json!({ "rules": [{ "host": host, "http": { "paths": paths } }] }),
+    )
 }
 
 fn ingress(name: &str, path: &str) -> Value {
@@ -40,12 +48,17 @@ fn rule(matched: Value) -> Value {
 }
 
 fn route_with(name: &str, matched: Value) -> Value {
-    let spec = json!({ "parentRefs": [{ "name": "web" }], "hostnames": [HOST], "rules": [rule(matched)] });
+    let spec =
+        json!({ "parentRefs": [{ "name": "web" }], "hostnames": [HOST], "rules": [rule(matched)] });
     named(Kind::HttpRoute, name, spec)
 }
 
 fn route(name: &str, path: &str) -> Value {
-    let kind = if path.contains(['*', '+']) { "RegularExpression" } else { "PathPrefix" };
+    let kind = if path.contains(['*', '+']) {
+        "RegularExpression"
+    } else {
+        "PathPrefix"
+    };
     route_with(name, json!({ "path": { "type": kind, "value": path } }))
 }
 
@@ -59,13 +72,22 @@ fn on(route: Value, listener: &str) -> Value {
 
 fn world(documents: &[Value]) -> World {
     let mut world = gateway_owners::world([gateway("a", 0, None)]);
-    world.set(Settings { enable_ssl_passthrough: true, ..Settings::default() });
+    world.set(Settings {
+        enable_ssl_passthrough: true,
+        ..Settings::default()
+    });
     world.apply(documents.iter().map(decode));
     world
 }
 
 fn found(world: &World, reason: &str) -> Vec<String> {
-    world.compiled.report.all().filter(|it| it.reason.as_str() == reason).map(ToString::to_string).collect()
+    world
+        .compiled
+        .report
+        .all()
+        .filter(|it| it.reason.as_str() == reason)
+        .map(ToString::to_string)
+        .collect()
 }
 
 /// Adds `winner` to the `others`, and removes it again. Only then is the object `guarded` reported, with these words.
@@ -90,9 +112,17 @@ fn assert_outranks(winner: Value, others: &[Value], words: &str) {
 fn a_route_takes_the_host_or_the_alias_of_an_ingress() {
     let admin = guarded(ingress("guarded", "/admin"));
     for path in ["/", "/admin/users"] {
-        assert_outranks(route("b", path), std::slice::from_ref(&admin), "of HTTPRoute a/b (spec.rules[0])");
+        assert_outranks(
+            route("b", path),
+            std::slice::from_ref(&admin),
+            "of HTTPRoute a/b (spec.rules[0])",
+        );
     }
-    let aliased = annotated(guarded(ingress_to("guarded", "shop.test", "/", "web")), "server-alias", HOST);
+    let aliased = annotated(
+        guarded(ingress_to("guarded", "shop.test", "/", "web")),
+        "server-alias",
+        HOST,
+    );
     assert_outranks(route("b", "/"), &[aliased], "host www.shop.test");
     let certificates = annotated(ingress("guarded", "/"), "auth-tls-secret", "ca");
     assert_outranks(route("b", "/"), &[certificates], "The client certificate");
@@ -101,8 +131,11 @@ fn a_route_takes_the_host_or_the_alias_of_an_ingress() {
 #[test]
 fn a_rewrite_gives_the_service_the_same_path() {
     let rewriting = |name, path, target| {
-        let ingress =
-            with(ingress(name, path), "spec/rules/0/http/paths/0/pathType", json!("ImplementationSpecific"));
+        let ingress = with(
+            ingress(name, path),
+            "spec/rules/0/http/paths/0/pathType",
+            json!("ImplementationSpecific"),
+        );
         annotated(ingress, "rewrite-target", target)
     };
     let replacing = |name, path, prefix: &str| {
@@ -113,34 +146,70 @@ fn a_rewrite_gives_the_service_the_same_path() {
     let language = rewriting("b", "/en(/|$)(.*)", "/$2");
     for (other, protected) in [
         (language.clone(), guarded(ingress("guarded", "/"))),
-        (language.clone(), annotated(ingress("guarded", "/login"), "limit-rpm", "5")),
+        (
+            language.clone(),
+            annotated(ingress("guarded", "/login"), "limit-rpm", "5"),
+        ),
         (replacing("b", "/en", "/"), guarded(route("guarded", "/"))),
-        (route("b", "/"), guarded(replacing("guarded", "/v1/admin", "/admin"))),
-        (rewriting("b", "/app/?(.*)", "/$1"), guarded(rewriting("guarded", "/app/(admin.*)", "/$1"))),
+        (
+            route("b", "/"),
+            guarded(replacing("guarded", "/v1/admin", "/admin")),
+        ),
+        (
+            rewriting("b", "/app/?(.*)", "/$1"),
+            guarded(rewriting("guarded", "/app/(admin.*)", "/$1")),
+        ),
     ] {
         assert_outranks(other, &[protected], "gives the Service the same paths");
     }
-    let of_api = with(language.clone(), "spec/rules/0/http/paths/0/backend", backend("api"));
+    let of_api = with(
+        language.clone(),
+        "spec/rules/0/http/paths/0/backend",
+        backend("api"),
+    );
     for (other, protected) in [
         // The gateway refuses `/en/admin`.
         (language.clone(), guarded(ingress("guarded", "/admin"))),
         (guarded(language.clone()), guarded(ingress("guarded", "/"))),
-        (annotated(language, "allowlist-source-range", "10.0.0.0/8"), guarded(ingress("guarded", "/"))),
+        (
+            annotated(language, "allowlist-source-range", "10.0.0.0/8"),
+            guarded(ingress("guarded", "/")),
+        ),
         (of_api, guarded(ingress("guarded", "/"))),
-        (rewriting("b", "/assets/(.*)", "/static/$1"), guarded(ingress("guarded", "/"))),
-        (rewriting("b", "/health", "/"), guarded(ingress("guarded", "/"))),
-        (rewriting("b", "/app/(.*)", "/$1"), guarded(rewriting("guarded", "/app/(admin.*)", "/$1"))),
+        (
+            rewriting("b", "/assets/(.*)", "/static/$1"),
+            guarded(ingress("guarded", "/")),
+        ),
+        (
+            rewriting("b", "/health", "/"),
+            guarded(ingress("guarded", "/")),
+        ),
+        (
+            rewriting("b", "/app/(.*)", "/$1"),
+            guarded(rewriting("guarded", "/app/(admin.*)", "/$1")),
+        ),
     ] {
-        assert_eq!(found(&world(&[other, protected]), "GuardOutranked"), [""; 0]);
+        assert_eq!(
+            found(&world(&[other, protected]), "GuardOutranked"),
+            [""; 0]
+        );
     }
 }
 
 #[test]
 fn an_expression_for_files_or_another_listener_takes_the_requests() {
-    assert_outranks(route("b", r"/.*\.(php|css)"), &[guarded(route("guarded", "/admin"))], "HTTPRoute a/b");
+    assert_outranks(
+        route("b", r"/.*\.(php|css)"),
+        &[guarded(route("guarded", "/admin"))],
+        "HTTPRoute a/b",
+    );
     let snippet = r"location ~ \.php$ { proxy_pass http://web.a.svc; }";
     let scripts = annotated(ingress("b", "/"), "server-snippet", snippet);
-    assert_outranks(scripts, &[guarded(ingress("guarded", "/admin"))], "location");
+    assert_outranks(
+        scripts,
+        &[guarded(ingress("guarded", "/admin"))],
+        "location",
+    );
 
     let listeners = with_listeners(json!([
         { "name": "http", "protocol": "HTTP", "port": 80 },
@@ -170,14 +239,26 @@ fn an_older_route_has_the_same_match() {
 
 #[test]
 fn an_earlier_rule_hides_a_filter_of_the_same_route() {
-    let auth = json!({ "protocol": "HTTP", "backendRef": { "name": "web", "port": 80 }, "http": {} });
+    let auth =
+        json!({ "protocol": "HTTP", "backendRef": { "name": "web", "port": 80 }, "http": {} });
     let open = rule(json!({ "path": { "value": "/admin" } }));
-    let filtered = with(open.clone(), "filters", json!([{ "type": "ExternalAuth", "externalAuth": auth }]));
-    let reported =
-        |rules| found(&world(&[with(route("b", "/"), "spec/rules", rules)]), "GuardOutranked").concat();
+    let filtered = with(
+        open.clone(),
+        "filters",
+        json!([{ "type": "ExternalAuth", "externalAuth": auth }]),
+    );
+    let reported = |rules| {
+        found(
+            &world(&[with(route("b", "/"), "spec/rules", rules)]),
+            "GuardOutranked",
+        )
+        .concat()
+    };
     let text = reported(json!([open, filtered]));
     assert!(
-        ["spec.rules[1]", "ExternalAuth filter", "(spec.rules[0])"].iter().all(|it| text.contains(it)),
+        ["spec.rules[1]", "ExternalAuth filter", "(spec.rules[0])"]
+            .iter()
+            .all(|it| text.contains(it)),
         "{text}"
     );
     assert_eq!(reported(json!([filtered, open])), "");
@@ -185,24 +266,44 @@ fn an_earlier_rule_hides_a_filter_of_the_same_route() {
 
 #[test]
 fn a_wider_expression_or_a_final_slash_wins() {
-    for (winner, path) in
-        [("/.*", "/admin"), ("/[a-z]+", "/admin"), ("/admin/", "/admin"), ("/[a-z]+/.*", "/api/.*")]
-    {
-        assert_outranks(route("z", winner), &[guarded(route("guarded", path))], winner);
+    for (winner, path) in [
+        ("/.*", "/admin"),
+        ("/[a-z]+", "/admin"),
+        ("/admin/", "/admin"),
+        ("/[a-z]+/.*", "/api/.*"),
+    ] {
+        assert_outranks(
+            route("z", winner),
+            &[guarded(route("guarded", path))],
+            winner,
+        );
     }
     let expression = annotated(ingress("z", "/(.*)"), "use-regex", "true");
-    assert_outranks(expression, &[guarded(ingress("guarded", "/api"))], "spec.rules[0].http.paths[0].path");
+    assert_outranks(
+        expression,
+        &[guarded(ingress("guarded", "/api"))],
+        "spec.rules[0].http.paths[0].path",
+    );
 }
 
 #[test]
 fn another_listener_or_a_more_specific_hostname_takes_the_host() {
-    let listener =
-        |name, host: Option<&str>| json!({ "name": name, "protocol": "HTTP", "port": 80, "hostname": host });
-    let both = with_listeners(json!([listener("all", None), listener("shop", Some("*.shop.test"))]));
+    let listener = |name, host: Option<&str>| json!({ "name": name, "protocol": "HTTP", "port": 80, "hostname": host });
+    let both = with_listeners(json!([
+        listener("all", None),
+        listener("shop", Some("*.shop.test"))
+    ]));
     let for_all = |route| with(route, "spec/hostnames", Value::Null);
     let others = [both, on(guarded(route("guarded", "/admin")), "all")];
-    assert_outranks(on(for_all(route("z", "/")), "shop"), &others, "takes the host");
-    let others = [gateway("a", 0, Some(HOST)), for_all(guarded(route("guarded", "/admin")))];
+    assert_outranks(
+        on(for_all(route("z", "/")), "shop"),
+        &others,
+        "takes the host",
+    );
+    let others = [
+        gateway("a", 0, Some(HOST)),
+        for_all(guarded(route("guarded", "/admin"))),
+    ];
     assert_outranks(route("z", "/"), &others, "takes the host");
 }
 
@@ -227,18 +328,29 @@ fn connections_are_passed_through() {
         )
     };
     assert_outranks(relay("b"), &[tls.clone(), admin[0].clone()], "TLSRoute a/b");
-    assert_outranks(relay("b"), &[tls, guarded(relay("guarded"))], "the older TLSRoute a/b");
+    assert_outranks(
+        relay("b"),
+        &[tls, guarded(relay("guarded"))],
+        "the older TLSRoute a/b",
+    );
 }
 
 #[test]
 fn a_location_of_the_host_forwards() {
     const PASS: &str = "proxy_pass http://web.a.svc;";
-    let snippet =
-        |text: &str| annotated(ingress("z", "/other"), "server-snippet", &text.replace("PASS", PASS));
+    let snippet = |text: &str| {
+        annotated(
+            ingress("z", "/other"),
+            "server-snippet",
+            &text.replace("PASS", PASS),
+        )
+    };
     let root = [guarded(ingress("guarded", "/"))];
-    for text in
-        ["location /admin { PASS }", r"location ~ \.php$ { PASS }", "location /a { location /a/b { PASS } }"]
-    {
+    for text in [
+        "location /admin { PASS }",
+        r"location ~ \.php$ { PASS }",
+        "location /a { location /a/b { PASS } }",
+    ] {
         assert_outranks(snippet(text), &root, "in the server-snippet of Ingress a/z");
     }
     for text in [
@@ -249,7 +361,11 @@ fn a_location_of_the_host_forwards() {
     ] {
         let world = world(&[root[0].clone(), snippet(text)]);
         assert_eq!(
-            [found(&world, "GuardOutranked"), found(&world, "SnippetRefused")].concat(),
+            [
+                found(&world, "GuardOutranked"),
+                found(&world, "SnippetRefused")
+            ]
+            .concat(),
             [""; 0],
             "{text}"
         );
@@ -258,35 +374,84 @@ fn a_location_of_the_host_forwards() {
 
 #[test]
 fn a_default_backend_loses_to_another_ingress() {
-    let default = |name| named(Kind::Ingress, name, json!({ "defaultBackend": backend("web") }));
-    assert_outranks(default("b"), &[guarded(default("guarded"))], "Ingress a/b (spec.defaultBackend)");
+    let default = |name| {
+        named(
+            Kind::Ingress,
+            name,
+            json!({ "defaultBackend": backend("web") }),
+        )
+    };
+    assert_outranks(
+        default("b"),
+        &[guarded(default("guarded"))],
+        "Ingress a/b (spec.defaultBackend)",
+    );
 }
 
 #[test]
 fn exceptions_and_equal_guards_are_not_reported() {
-    let redirect =
-        json!([{ "filters": [{ "type": "RequestRedirect", "requestRedirect": { "scheme": "https" } }] }]);
-    let wildcard = with(guarded(route("guarded", "/")), "spec/hostnames/0", json!("*.shop.test"));
+    let redirect = json!([{ "filters": [{ "type": "RequestRedirect", "requestRedirect": { "scheme": "https" } }] }]);
+    let wildcard = with(
+        guarded(route("guarded", "/")),
+        "spec/hostnames/0",
+        json!("*.shop.test"),
+    );
     let admin = || guarded(route("guarded", "/admin"));
-    let limited =
-        |document| annotated(annotated(document, "limit-rps", "5"), "auth-url", "http://login.a.svc/");
+    let limited = |document| {
+        annotated(
+            annotated(document, "limit-rps", "5"),
+            "auth-url",
+            "http://login.a.svc/",
+        )
+    };
     for documents in [
         [guarded(ingress("guarded", "/")), ingress("b", "/public")],
         [guarded(ingress("guarded", "/admin")), ingress("b", "/")],
-        [guarded(ingress("guarded", "/")), annotated(ingress("b", "/public(/|$)(.*)"), "use-regex", "true")],
-        [guarded(ingress_to("guarded", "*.shop.test", "/", "web")), ingress("b", "/")],
-        [limited(guarded(ingress("guarded", "/"))), limited(guarded(route("b", "/")))],
-        [guarded(ingress("guarded", "/")), with(route("b", "/"), "spec/rules", redirect)],
+        [
+            guarded(ingress("guarded", "/")),
+            annotated(ingress("b", "/public(/|$)(.*)"), "use-regex", "true"),
+        ],
+        [
+            guarded(ingress_to("guarded", "*.shop.test", "/", "web")),
+            ingress("b", "/"),
+        ],
+        [
+            limited(guarded(ingress("guarded", "/"))),
+            limited(guarded(route("b", "/"))),
+        ],
+        [
+            guarded(ingress("guarded", "/")),
+            with(route("b", "/"), "spec/rules", redirect),
+        ],
         [admin(), route("b", "/admin/public")],
         [admin(), route("b", "/admin/public/.*")],
         [admin(), route("b", r"/.*\.css")],
-        [admin(), route_with("b", json!({ "path": { "type": "Exact", "value": "/admin" } }))],
-        [admin(), route_with("b", json!({ "path": { "value": "/admin" }, "method": "GET" }))],
+        [
+            admin(),
+            route_with(
+                "b",
+                json!({ "path": { "type": "Exact", "value": "/admin" } }),
+            ),
+        ],
+        [
+            admin(),
+            route_with(
+                "b",
+                json!({ "path": { "value": "/admin" }, "method": "GET" }),
+            ),
+        ],
         [admin(), guarded(route("b", "/admin"))],
-        [guarded(route("guarded", "/(public|admin)/.*")), route("b", "/public/[a-z0-9/._-]*")],
+        [
+            guarded(route("guarded", "/(public|admin)/.*")),
+            route("b", "/public/[a-z0-9/._-]*"),
+        ],
         [wildcard, route("b", "/")],
     ] {
-        assert_eq!(found(&world(&documents), "GuardOutranked"), [""; 0], "{documents:?}");
+        assert_eq!(
+            found(&world(&documents), "GuardOutranked"),
+            [""; 0],
+            "{documents:?}"
+        );
     }
 }
 
@@ -298,11 +463,20 @@ fn the_application_answers_its_own_auth_url() {
     for (protected, public) in [
         (own.clone(), ingress("b", "/")),
         (own.clone(), ingress_to("b", HOST, "/", "front")),
-        (protected("https://open.test/app/check"), ingress_to("b", "open.test", "/app", "web")),
-        (annotated(route("guarded", "/admin"), "auth-url", "http://$host/check"), route("b", "/")),
+        (
+            protected("https://open.test/app/check"),
+            ingress_to("b", "open.test", "/app", "web"),
+        ),
+        (
+            annotated(route("guarded", "/admin"), "auth-url", "http://$host/check"),
+            route("b", "/"),
+        ),
     ] {
         let all = found(&world(&[protected, public]), REASON);
-        assert!(matches!(&all[..], [only] if only.contains("a/guarded") && only.contains("a/b")), "{all:?}");
+        assert!(
+            matches!(&all[..], [only] if only.contains("a/guarded") && only.contains("a/b")),
+            "{all:?}"
+        );
     }
     for (protected, service) in [
         (own.clone(), ingress_to("c", HOST, "/oauth2", "proxy")),
@@ -315,15 +489,30 @@ fn the_application_answers_its_own_auth_url() {
             ),
         ),
         (own, ingress("c", "/oauth2/auth")),
-        (protected("https://login.test/check"), ingress_to("c", "login.test", "/", "proxy")),
+        (
+            protected("https://login.test/check"),
+            ingress_to("c", "login.test", "/", "proxy"),
+        ),
     ] {
-        assert_eq!(found(&world(&[protected, ingress("b", "/"), service]), REASON), [""; 0]);
+        assert_eq!(
+            found(&world(&[protected, ingress("b", "/"), service]), REASON),
+            [""; 0]
+        );
     }
 
-    let mut world =
-        world(&[ingress("a", "/admin"), annotated(ingress("b", "/"), "enable-global-auth", "false")]);
-    world.set(Settings { global_auth_url: Some("https://$host/oauth2/auth".into()), ..Settings::default() });
-    assert!(found(&world, REASON).concat().contains("global-auth-url"), "{:?}", world.diagnostics());
+    let mut world = world(&[
+        ingress("a", "/admin"),
+        annotated(ingress("b", "/"), "enable-global-auth", "false"),
+    ]);
+    world.set(Settings {
+        global_auth_url: Some("https://$host/oauth2/auth".into()),
+        ..Settings::default()
+    });
+    assert!(
+        found(&world, REASON).concat().contains("global-auth-url"),
+        "{:?}",
+        world.diagnostics()
+    );
     world.apply([decode(&annotated(
         ingress_to("c", HOST, "/oauth2", "proxy"),
         "enable-global-auth",

@@ -39,7 +39,10 @@ fn owner(path: &str) -> Ingress {
 }
 
 fn guest(path: &str) -> Ingress {
-    ingress("guest").within("b").created(2).path(HOST, path, "web")
+    ingress("guest")
+        .within("b")
+        .created(2)
+        .path(HOST, path, "web")
 }
 
 fn world_with<const N: usize>(settings: Settings, ingresses: [Ingress; N]) -> World {
@@ -51,7 +54,10 @@ fn world<const N: usize>(ingresses: [Ingress; N]) -> World {
 }
 
 fn as_nginx() -> Settings {
-    Settings { controller_class: NGINX_CONTROLLER.into(), ..Settings::default() }
+    Settings {
+        controller_class: NGINX_CONTROLLER.into(),
+        ..Settings::default()
+    }
 }
 
 fn host(world: &World) -> &Host {
@@ -61,11 +67,23 @@ fn host(world: &World) -> &Host {
 /// The highest severity for the guest. Both sides must have a diagnostic, or none.
 fn conflict(world: &World) -> Option<Severity> {
     let severity = |name: &str, reason| {
-        let found = world.compiled.report.all().filter(|it| it.reason.as_str() == reason);
-        found.filter(|it| *it.object.as_ref().unwrap().name == *name).map(|it| it.severity).max()
+        let found = world
+            .compiled
+            .report
+            .all()
+            .filter(|it| it.reason.as_str() == reason);
+        found
+            .filter(|it| *it.object.as_ref().unwrap().name == *name)
+            .map(|it| it.severity)
+            .max()
     };
     let of_guest = severity("guest", "HostNotOwned");
-    assert_eq!(severity("owner", "HostContested"), of_guest.map(|_| Warning), "{:#?}", world.diagnostics());
+    assert_eq!(
+        severity("owner", "HostContested"),
+        of_guest.map(|_| Warning),
+        "{:#?}",
+        world.diagnostics()
+    );
     of_guest
 }
 
@@ -77,7 +95,9 @@ fn client_ca(namespace: &str) -> Object {
 }
 
 fn certificate(namespace: &str, name: &str, host: &str) -> Object {
-    let Object::Secret(mut secret) = tls_secret(name, &[host]) else { panic!("not a Secret") };
+    let Object::Secret(mut secret) = tls_secret(name, &[host]) else {
+        panic!("not a Secret")
+    };
     secret.metadata.name = ObjectName::new(namespace, secret.metadata.name.name.clone());
     Object::Secret(secret)
 }
@@ -85,13 +105,19 @@ fn certificate(namespace: &str, name: &str, host: &str) -> Object {
 #[test]
 fn a_guest_adds_paths_without_a_diagnostic() {
     let world = world([owner("/"), guest("/blog")]);
-    assert_eq!(["/", "/blog/1"].map(|path| world.serves(HOST, path)), [OWN, GUEST]);
+    assert_eq!(
+        ["/", "/blog/1"].map(|path| world.serves(HOST, path)),
+        [OWN, GUEST]
+    );
     assert_eq!(conflict(&world), None);
 }
 
 #[test]
 fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
-    let settings = || Settings { enable_ssl_passthrough: true, ..as_nginx() };
+    let settings = || Settings {
+        enable_ssl_passthrough: true,
+        ..as_nginx()
+    };
     let of_owner = |world: &World| {
         let Host {
             has_tls,
@@ -107,28 +133,73 @@ fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
             owner: _,
             tenure: _,
         } = host(world);
-        let options =
-            [*has_tls, tls.is_some(), client_auth.is_some(), passthrough.is_some(), snippet.is_some()];
-        let route =
-            |path| format!("{} {:?}", world.serves(HOST, path), world.route(HOST, path).unwrap().policy);
+        let options = [
+            *has_tls,
+            tls.is_some(),
+            client_auth.is_some(),
+            passthrough.is_some(),
+            snippet.is_some(),
+        ];
+        let route = |path| {
+            format!(
+                "{} {:?}",
+                world.serves(HOST, path),
+                world.route(HOST, path).unwrap().policy
+            )
+        };
         (options, ["/", "/cart", "/CART", "/cartx"].map(route))
     };
     let owner = || owner("/").path(HOST, "/cart", "cart");
     let alone = of_owner(&world_with(settings(), [owner()]));
     for (name, value, answer, severity) in [
         ("server-snippet", "add_header X-Blog 1;", GUEST, Warning),
-        ("server-snippet", "return 302 https://blog.test/;", GUEST, Error),
+        (
+            "server-snippet",
+            "return 302 https://blog.test/;",
+            GUEST,
+            Error,
+        ),
         ("server-snippet", "deny all;", GUEST, Error),
-        ("server-snippet", "location /cart { return 403; }", "503 server-snippet", Error),
-        ("server-snippet", "rewrite ^ /blog last;", "503 server-snippet", Error),
-        ("server-snippet", "if ($host) { break; }", "503 server-snippet", Error),
-        ("server-snippet", "unknown_directive on;", "503 server-snippet", Error),
-        ("ssl-ciphers", "ECDHE-RSA-AES256-GCM-SHA384", "503 ssl-ciphers", Error),
+        (
+            "server-snippet",
+            "location /cart { return 403; }",
+            "503 server-snippet",
+            Error,
+        ),
+        (
+            "server-snippet",
+            "rewrite ^ /blog last;",
+            "503 server-snippet",
+            Error,
+        ),
+        (
+            "server-snippet",
+            "if ($host) { break; }",
+            "503 server-snippet",
+            Error,
+        ),
+        (
+            "server-snippet",
+            "unknown_directive on;",
+            "503 server-snippet",
+            Error,
+        ),
+        (
+            "ssl-ciphers",
+            "ECDHE-RSA-AES256-GCM-SHA384",
+            "503 ssl-ciphers",
+            Error,
+        ),
         ("ssl-prefer-server-ciphers", "false", GUEST, Warning),
         ("ssl-passthrough", "true", "503 ssl-passthrough", Error),
         ("auth-tls-secret", "missing", "503 auth-tls-secret", Error),
         ("auth-tls-secret", "a/ca", "503 auth-tls-secret", Error),
-        ("auth-tls-verify-client", "on", "503 auth-tls-verify-client", Error),
+        (
+            "auth-tls-verify-client",
+            "on",
+            "503 auth-tls-verify-client",
+            Error,
+        ),
         ("auth-tls-match-cn", "(?!x)", "503 auth-tls-match-cn", Error),
         ("use-regex", "true", GUEST, Warning),
         ("rewrite-target", "/", GUEST, Warning),
@@ -143,15 +214,25 @@ fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
 
 #[test]
 fn options_of_the_owner_affect_guests() {
-    let closed = world([owner("/").with("server-snippet", "unknown_directive on;"), guest("/blog")]);
+    let closed = world([
+        owner("/").with("server-snippet", "unknown_directive on;"),
+        guest("/blog"),
+    ]);
     assert_eq!(closed.serves(HOST, "/blog"), "503 server-snippet");
     let patterns = world([owner("/").with("use-regex", "true"), guest("/blog")]);
-    assert_eq!((patterns.serves(HOST, "/BLOGS").as_str(), conflict(&patterns)), (GUEST, None));
+    assert_eq!(
+        (
+            patterns.serves(HOST, "/BLOGS").as_str(),
+            conflict(&patterns)
+        ),
+        (GUEST, None)
+    );
 }
 
 #[test]
 fn the_same_snippet_in_both_namespaces_is_no_conflict() {
-    let world = world([owner("/"), guest("/blog")].map(|it| it.with("server-snippet", "deny all;")));
+    let world =
+        world([owner("/"), guest("/blog")].map(|it| it.with("server-snippet", "deny all;")));
     assert!(host(&world).snippet.is_some() && conflict(&world).is_none());
 }
 
@@ -160,12 +241,26 @@ fn the_snippet_of_a_guest_covers_its_namespace_and_keeps_the_rules_of_the_owner(
     let world = world([
         owner("/").with("server-snippet", "deny 192.0.2.1;"),
         guest("/blog").with("server-snippet", "allow 192.0.2.0/24; deny all;"),
-        ingress("sibling").within("b").created(3).path(HOST, "/news", "web"),
-        ingress("third").within("c").created(3).path(HOST, "/wiki", "web"),
+        ingress("sibling")
+            .within("b")
+            .created(3)
+            .path(HOST, "/news", "web"),
+        ingress("third")
+            .within("c")
+            .created(3)
+            .path(HOST, "/wiki", "web"),
     ]);
     for path in ["/blog", "/news"] {
-        let access = &world.route(HOST, path).unwrap().policy.snippet.as_ref().unwrap().access;
-        let allowed = ["192.0.2.1", "192.0.2.2", "198.51.100.1"].map(|it| access.admit(it.parse().unwrap()));
+        let access = &world
+            .route(HOST, path)
+            .unwrap()
+            .policy
+            .snippet
+            .as_ref()
+            .unwrap()
+            .access;
+        let allowed =
+            ["192.0.2.1", "192.0.2.2", "198.51.100.1"].map(|it| access.admit(it.parse().unwrap()));
         assert_eq!(allowed, [false, true, false], "{path}");
     }
     assert!(world.route(HOST, "/wiki").unwrap().policy.snippet.is_none());
@@ -178,35 +273,73 @@ fn options_that_cannot_lift_the_rules_of_the_owner_are_reported() {
         (restricting, guest("/blog"), None),
         (restricting, guest("/admin/blog"), None),
         (restricting, guest("/admin"), Some(Error)),
-        (restricting, guest("/blog").with("configuration-snippet", "add_header X-Blog 1;"), None),
-        (restricting, guest("/blog").with("configuration-snippet", "allow all;"), Some(Warning)),
-        (restricting, guest("/blog").with("whitelist-source-range", "0.0.0.0/0"), Some(Warning)),
-        (restricting, guest("/blog").with("satisfy", "any"), Some(Warning)),
-        ("location /admin { deny all; }", guest("/blog").with("whitelist-source-range", "0.0.0.0/0"), None),
-        ("add_header X-Shop 1;", guest("/blog").with("configuration-snippet", "allow all;"), None),
+        (
+            restricting,
+            guest("/blog").with("configuration-snippet", "add_header X-Blog 1;"),
+            None,
+        ),
+        (
+            restricting,
+            guest("/blog").with("configuration-snippet", "allow all;"),
+            Some(Warning),
+        ),
+        (
+            restricting,
+            guest("/blog").with("whitelist-source-range", "0.0.0.0/0"),
+            Some(Warning),
+        ),
+        (
+            restricting,
+            guest("/blog").with("satisfy", "any"),
+            Some(Warning),
+        ),
+        (
+            "location /admin { deny all; }",
+            guest("/blog").with("whitelist-source-range", "0.0.0.0/0"),
+            None,
+        ),
+        (
+            "add_header X-Shop 1;",
+            guest("/blog").with("configuration-snippet", "allow all;"),
+            None,
+        ),
     ] {
         let world = world([owner("/").with("server-snippet", of_owner), guest]);
-        assert_eq!(conflict(&world), expected, "{of_owner} {:?}", world.diagnostics());
+        assert_eq!(
+            conflict(&world),
+            expected,
+            "{of_owner} {:?}",
+            world.diagnostics()
+        );
     }
 }
 
 #[test]
 fn an_expression_of_a_guest_is_exempt_only_if_all_its_matches_are() {
     const TOKEN: &str = "/.well-known/acme-challenge/token";
-    for (pattern, is_exempt) in
-        [(TOKEN, true), ("/.well-known/acme-challenge/.*", true), ("/.well-known/acme-challenge|/", false)]
-    {
-        let guest = guest(pattern).with("use-regex", "true").with("auth-url", "http://login.test/");
+    for (pattern, is_exempt) in [
+        (TOKEN, true),
+        ("/.well-known/acme-challenge/.*", true),
+        ("/.well-known/acme-challenge|/", false),
+    ] {
+        let guest = guest(pattern)
+            .with("use-regex", "true")
+            .with("auth-url", "http://login.test/");
         let world = world_with(as_nginx(), [owner("/cart"), guest]);
         let policy = &world.route(HOST, TOKEN).unwrap().policy;
-        let exemptions = [policy.redirect == HttpsRedirect::Exempt, policy.authentication.is_empty()];
+        let exemptions = [
+            policy.redirect == HttpsRedirect::Exempt,
+            policy.authentication.is_empty(),
+        ];
         assert_eq!(exemptions, [is_exempt; 2], "{pattern}");
     }
 }
 
 #[test]
 fn an_acme_solver_does_not_own_a_host() {
-    let solver = guest("/.well-known/acme-challenge/token").created(0).with("server-snippet", "deny all;");
+    let solver = guest("/.well-known/acme-challenge/token")
+        .created(0)
+        .with("server-snippet", "deny all;");
     let mut world = world([owner("/"), solver]);
     assert!(host(&world).snippet.is_none());
     world.delete(Kind::Ingress, "a", "owner");
@@ -217,7 +350,11 @@ fn an_acme_solver_does_not_own_a_host() {
 fn expressions_of_a_guest_get_only_requests_for_which_they_are_more_specific() {
     let paths = ["/", "/cart/1", "/blog/1", "/blogroll/1"];
     for is_regex in ["false", "true"] {
-        let owner = || owner("/").path(HOST, "/cart", "web").path(HOST, "/blogroll", "web");
+        let owner = || {
+            owner("/")
+                .path(HOST, "/cart", "web")
+                .path(HOST, "/blogroll", "web")
+        };
         for (pattern, expected) in [
             ("/.*", [OWN; 4]),
             ("/(cart|blog|anything-long)/.*", [OWN; 4]),
@@ -229,94 +366,168 @@ fn expressions_of_a_guest_get_only_requests_for_which_they_are_more_specific() {
             ("/cart/[0-9]+", [OWN; 4]),
             ("/cart/1", [OWN, GUEST, OWN, OWN]),
         ] {
-            let world =
-                world([owner().with("use-regex", is_regex), guest(pattern).with("use-regex", "true")]);
-            assert_eq!(paths.map(|path| world.serves(HOST, path)), expected, "{pattern} {is_regex}");
-            assert!(expected != [OWN; 4] || conflict(&world).is_some(), "{pattern} {is_regex}");
+            let world = world([
+                owner().with("use-regex", is_regex),
+                guest(pattern).with("use-regex", "true"),
+            ]);
+            assert_eq!(
+                paths.map(|path| world.serves(HOST, path)),
+                expected,
+                "{pattern} {is_regex}"
+            );
+            assert!(
+                expected != [OWN; 4] || conflict(&world).is_some(),
+                "{pattern} {is_regex}"
+            );
         }
     }
     let world = world([owner("/api"), guest("/(.*)").with("rewrite-target", "/$1")]);
-    assert_eq!(["/api/1", "/other"].map(|path| world.serves(HOST, path)), [OWN, GUEST]);
+    assert_eq!(
+        ["/api/1", "/other"].map(|path| world.serves(HOST, path)),
+        [OWN, GUEST]
+    );
 }
 
 #[test]
 fn expressions_of_the_owner_that_relied_on_a_guest_are_an_error() {
-    let world =
-        world([owner("/").path(HOST, "/admin/.*", "admin"), guest("/blog").with("use-regex", "true")]);
+    let world = world([
+        owner("/").path(HOST, "/admin/.*", "admin"),
+        guest("/blog").with("use-regex", "true"),
+    ]);
     assert_eq!(conflict(&world), Some(Error));
 }
 
 #[test]
 fn another_spelling_does_not_take_a_path() {
-    for (kind, path) in [(PathType::Prefix, "/cart/"), (PathType::ImplementationSpecific, "/cart/")] {
+    for (kind, path) in [
+        (PathType::Prefix, "/cart/"),
+        (PathType::ImplementationSpecific, "/cart/"),
+    ] {
         let guest = guest("/blog").path_of(kind, HOST, path, service_backend("web"));
         let world = world_with(as_nginx(), [owner("/cart"), guest]);
-        assert_eq!((world.serves(HOST, "/cart/1").as_str(), conflict(&world)), (OWN, Some(Error)));
+        assert_eq!(
+            (world.serves(HOST, "/cart/1").as_str(), conflict(&world)),
+            (OWN, Some(Error))
+        );
     }
 }
 
 #[test]
 fn the_default_backend_of_a_host_is_that_of_its_owner() {
     let taken = world([owner("/cart").default_service("web"), guest("/")]);
-    assert_eq!((taken.serves(HOST, "/other").as_str(), conflict(&taken)), (OWN, Some(Error)));
+    assert_eq!(
+        (taken.serves(HOST, "/other").as_str(), conflict(&taken)),
+        (OWN, Some(Error))
+    );
     let added = world([owner("/cart"), guest("/blog").default_service("web")]);
-    assert_eq!((added.serves(HOST, "/other").as_str(), conflict(&added)), ("404", Some(Warning)));
-    let of_cluster = ingress("guest").within("b").created(2).default_service("web");
-    let hostless = world([ingress("owner").created(1).path("", "/cart", "web"), of_cluster]);
-    assert_eq!((hostless.serves(HOST, "/other").as_str(), conflict(&hostless)), (GUEST, None));
+    assert_eq!(
+        (added.serves(HOST, "/other").as_str(), conflict(&added)),
+        ("404", Some(Warning))
+    );
+    let of_cluster = ingress("guest")
+        .within("b")
+        .created(2)
+        .default_service("web");
+    let hostless = world([
+        ingress("owner").created(1).path("", "/cart", "web"),
+        of_cluster,
+    ]);
+    assert_eq!(
+        (
+            hostless.serves(HOST, "/other").as_str(),
+            conflict(&hostless)
+        ),
+        (GUEST, None)
+    );
 }
 
 #[test]
 fn a_guest_does_not_open_what_an_invalid_path_closes() {
     let admin = ingress("admin").created(1).path(HOST, "/admin#", "web");
     let exact = guest("/blog").path_of(PathType::Exact, HOST, "/admin", service_backend("web"));
-    let world = world([owner("/"), admin.with("whitelist-source-range", "192.0.2.0/24"), exact]);
+    let world = world([
+        owner("/"),
+        admin.with("whitelist-source-range", "192.0.2.0/24"),
+        exact,
+    ]);
     assert_eq!(world.serves(HOST, "/admin/users"), "503 path");
 }
 
 #[test]
 fn invalid_ingresses_of_a_guest_close_no_path_of_the_owner() {
     for guest in [
-        guest("/(?<!x)").with("use-regex", "true").with("auth-secret", "missing"),
-        guest("/.*").with("use-regex", "maybe").with("auth-secret", "missing"),
+        guest("/(?<!x)")
+            .with("use-regex", "true")
+            .with("auth-secret", "missing"),
+        guest("/.*")
+            .with("use-regex", "maybe")
+            .with("auth-secret", "missing"),
         guest("/cart").with("canary", "maybe"),
-        guest("/cart").with("canary", "true").with("canary-weight", "100"),
+        guest("/cart")
+            .with("canary", "true")
+            .with("canary-weight", "100"),
         guest("/blog")
             .path_of(PathType::Prefix, HOST, "/cart#", IngressBackend::Invalid)
             .with("auth-secret", "x"),
     ] {
         let world = world([owner("/cart"), guest]);
-        assert_eq!(world.serves(HOST, "/cart/1"), OWN, "{:?}", world.diagnostics());
+        assert_eq!(
+            world.serves(HOST, "/cart/1"),
+            OWN,
+            "{:?}",
+            world.diagnostics()
+        );
         assert!(world.route(HOST, "/cart/1").unwrap().canary.is_none());
     }
 }
 
 #[test]
 fn a_guest_does_not_end_the_passthrough_of_the_owner() {
-    let owner = ingress("owner").created(1).path_of(PathType::Exact, HOST, "/", service_backend("web"));
-    let settings = Settings { enable_ssl_passthrough: true, ..Settings::default() };
-    let guest = guest("/").with("server-snippet", "deny all;").with("auth-tls-secret", "missing");
+    let owner =
+        ingress("owner")
+            .created(1)
+            .path_of(PathType::Exact, HOST, "/", service_backend("web"));
+    let settings = Settings {
+        enable_ssl_passthrough: true,
+        ..Settings::default()
+    };
+    let guest = guest("/")
+        .with("server-snippet", "deny all;")
+        .with("auth-tls-secret", "missing");
     let world = world_with(settings, [owner.with("ssl-passthrough", "true"), guest]);
     let passthrough = host(&world).passthrough.as_ref().unwrap();
-    assert_eq!((&*passthrough.route.owner.name, &passthrough.closed_by), ("owner", &None));
+    assert_eq!(
+        (&*passthrough.route.owner.name, &passthrough.closed_by),
+        ("owner", &None)
+    );
 }
 
 #[test]
 fn tls_of_a_guest_redirects_only_its_own_paths() {
     let world = world([owner("/"), guest("/blog").tls()]);
     let redirects = ["/", "/blog"].map(|path| world.route(HOST, path).unwrap().policy.redirect);
-    assert_eq!((host(&world).has_tls, redirects), (false, [HttpsRedirect::IfTls, HttpsRedirect::Always]));
+    assert_eq!(
+        (host(&world).has_tls, redirects),
+        (false, [HttpsRedirect::IfTls, HttpsRedirect::Always])
+    );
     assert_eq!(conflict(&world), Some(Warning));
 }
 
 #[test]
 fn the_certificate_of_a_guest_is_the_last_resort() {
-    let settings =
-        Settings { default_ssl_certificate: Some(ObjectName::new("c", "default")), ..Settings::default() };
+    let settings = Settings {
+        default_ssl_certificate: Some(ObjectName::new("c", "default")),
+        ..Settings::default()
+    };
     let mut world = world_with(settings, [owner("/"), guest("/blog").tls()]);
     let served = |world: &World| {
         let certificates = &world.compiled.snapshot.certificates;
-        let binding = certificates.find(HOST).unwrap_or(&certificates.default).iter().next().unwrap();
+        let binding = certificates
+            .find(HOST)
+            .unwrap_or(&certificates.default)
+            .iter()
+            .next()
+            .unwrap();
         binding.certificate.secret.as_ref().unwrap().to_string()
     };
     world.apply([certificate("b", "tls", HOST)]);
@@ -332,18 +543,35 @@ fn the_certificate_of_a_guest_is_the_last_resort() {
     world.delete(Kind::Ingress, "a", "wildcard");
     assert_eq!(served(&world), "b/tls");
     // Even if the Ingress with the certificate is younger than the guest.
-    world.apply([ingress("late").created(3).path(HOST, "/late", "web").tls().object()]);
+    world.apply([ingress("late")
+        .created(3)
+        .path(HOST, "/late", "web")
+        .tls()
+        .object()]);
     assert_eq!(served(&world), "a/tls");
 }
 
 #[test]
 fn client_certificates_of_a_guest_cover_the_host_while_they_are_usable() {
-    let guest =
-        guest("/blog").with("auth-tls-secret", "ca").with("auth-tls-error-page", "https://blog.test/");
+    let guest = guest("/blog")
+        .with("auth-tls-secret", "ca")
+        .with("auth-tls-error-page", "https://blog.test/");
     let mut world = world([owner("/"), guest]);
     world.apply([client_ca("b")]);
-    assert!(host(&world).client_auth.as_ref().unwrap().check().unwrap().error_page.is_none());
-    assert_eq!((world.serves(HOST, "/blog").as_str(), conflict(&world)), (GUEST, Some(Warning)));
+    assert!(
+        host(&world)
+            .client_auth
+            .as_ref()
+            .unwrap()
+            .check()
+            .unwrap()
+            .error_page
+            .is_none()
+    );
+    assert_eq!(
+        (world.serves(HOST, "/blog").as_str(), conflict(&world)),
+        (GUEST, Some(Warning))
+    );
     world.delete(Kind::Secret, "b", "ca");
     assert!(host(&world).client_auth.is_none());
     assert_eq!(
@@ -354,7 +582,9 @@ fn client_certificates_of_a_guest_cover_the_host_while_they_are_usable() {
 
 #[test]
 fn client_certificates_of_a_guest_never_replace_those_of_the_owner() {
-    let guest = guest("/blog").with("auth-tls-secret", "ca").with("auth-tls-verify-client", "off");
+    let guest = guest("/blog")
+        .with("auth-tls-secret", "ca")
+        .with("auth-tls-verify-client", "off");
     let late = || ingress("late").created(3).path(HOST, "/late", "web");
     let mut world = world([owner("/"), guest, late().with("auth-tls-secret", "ca")]);
     world.apply([client_ca("a"), client_ca("b")]);
@@ -362,24 +592,55 @@ fn client_certificates_of_a_guest_never_replace_those_of_the_owner() {
     assert_eq!(world.serves(HOST, "/blog"), "503 auth-tls-secret");
     // The CA of a guest does not complete the annotations of the owner either.
     world.apply([late().with("auth-tls-match-cn", "CN=web").object()]);
-    assert!(matches!(host(&world).client_auth.as_deref(), Some(ClientAuth::Refused)));
+    assert!(matches!(
+        host(&world).client_auth.as_deref(),
+        Some(ClientAuth::Refused)
+    ));
 }
 
 #[test]
 fn an_alias_or_a_redirect_is_a_claim_to_its_name() {
     let www = "www.shop.example.test";
-    let guest = || ingress("guest").within("b").created(2).path(www, "/", "web").path(www, "/blog", "web");
-    for (name, value, expected) in
-        [("server-alias", www, OWN), ("from-to-www-redirect", "true", "308 https://shop.example.test/cart")]
-    {
+    let guest = || {
+        ingress("guest")
+            .within("b")
+            .created(2)
+            .path(www, "/", "web")
+            .path(www, "/blog", "web")
+    };
+    for (name, value, expected) in [
+        ("server-alias", www, OWN),
+        (
+            "from-to-www-redirect",
+            "true",
+            "308 https://shop.example.test/cart",
+        ),
+    ] {
         let guest = guest().with("server-snippet", "deny all;");
         let world = world([owner("/").with(name, value), guest]);
-        assert_eq!(["/cart", "/blog"].map(|path| world.serves(www, path)), [expected, GUEST], "{name}");
-        assert!(world.compiled.snapshot.hosts.find(www).unwrap().snippet.is_none(), "{name}");
+        assert_eq!(
+            ["/cart", "/blog"].map(|path| world.serves(www, path)),
+            [expected, GUEST],
+            "{name}"
+        );
+        assert!(
+            world
+                .compiled
+                .snapshot
+                .hosts
+                .find(www)
+                .unwrap()
+                .snippet
+                .is_none(),
+            "{name}"
+        );
         assert_eq!(conflict(&world), Some(Error), "{name}");
     }
-    let aliasing =
-        ingress("guest").within("b").created(2).path("blog.test", "/", "web").with("server-alias", www);
+    let aliasing = ingress("guest")
+        .within("b")
+        .created(2)
+        .path("blog.test", "/", "web")
+        .with("server-alias", www);
     let world = world([owner("/").with("from-to-www-redirect", "true"), aliasing]);
     assert_eq!(world.serves(www, "/"), "308 https://shop.example.test/");
     assert_eq!(conflict(&world), Some(Warning));
@@ -388,23 +649,53 @@ fn an_alias_or_a_redirect_is_a_claim_to_its_name() {
 #[test]
 fn a_guest_neither_aliases_nor_redirects_the_host() {
     let aliased = world([owner("/"), guest("/blog").with("server-alias", "blog.test")]);
-    assert_eq!((aliased.serves("blog.test", "/").as_str(), conflict(&aliased)), ("404", Some(Warning)));
-    let www = ingress("guest").within("b").created(2).path("www.shop.example.test", "/", "web");
+    assert_eq!(
+        (
+            aliased.serves("blog.test", "/").as_str(),
+            conflict(&aliased)
+        ),
+        ("404", Some(Warning))
+    );
+    let www = ingress("guest")
+        .within("b")
+        .created(2)
+        .path("www.shop.example.test", "/", "web");
     let redirected = world([owner("/cart"), www.with("from-to-www-redirect", "true")]);
-    assert_eq!((redirected.serves(HOST, "/").as_str(), conflict(&redirected)), ("404", Some(Warning)));
+    assert_eq!(
+        (redirected.serves(HOST, "/").as_str(), conflict(&redirected)),
+        ("404", Some(Warning))
+    );
 }
 
 #[test]
 fn a_setting_keeps_guests_off_the_host() {
-    let guest = guest("/blog").path("blog.test", "/", "web").tls().with("auth-tls-secret", "ca");
-    let solver = ingress("solver").within("c").path(HOST, "/.well-known/acme-challenge/token", "web");
+    let guest = guest("/blog")
+        .path("blog.test", "/", "web")
+        .tls()
+        .with("auth-tls-secret", "ca");
+    let solver =
+        ingress("solver")
+            .within("c")
+            .path(HOST, "/.well-known/acme-challenge/token", "web");
     let mut world = world([owner("/"), guest, solver]);
     world.apply([client_ca("b"), certificate("b", "tls", HOST)]);
     assert_eq!(world.serves(HOST, "/blog"), GUEST);
-    world.set(Settings { allow_shared_hosts: false, ..Settings::default() });
-    assert_eq!(["/blog", "/.well-known/acme-challenge/token"].map(|path| world.serves(HOST, path)), [OWN; 2]);
-    assert!(host(&world).client_auth.is_none() && world.compiled.snapshot.certificates.find(HOST).is_none());
-    assert_eq!((world.serves("blog.test", "/").as_str(), conflict(&world)), (GUEST, Some(Error)));
+    world.set(Settings {
+        allow_shared_hosts: false,
+        ..Settings::default()
+    });
+    assert_eq!(
+        ["/blog", "/.well-known/acme-challenge/token"].map(|path| world.serves(HOST, path)),
+        [OWN; 2]
+    );
+    assert!(
+        host(&world).client_auth.is_none()
+            && world.compiled.snapshot.certificates.find(HOST).is_none()
+    );
+    assert_eq!(
+        (world.serves("blog.test", "/").as_str(), conflict(&world)),
+        (GUEST, Some(Error))
+    );
     world.delete(Kind::Ingress, "a", "owner");
     assert_eq!(world.serves(HOST, "/blog"), GUEST);
 }
@@ -417,16 +708,30 @@ fn forbidden_snippets_close_the_paths_of_their_object() {
         ("configuration-snippet", "return 302 https://other.test/;"),
         ("auth-snippet", "proxy_set_header X-Tenant shop;"),
     ] {
-        let settings = Settings { allow_snippet_annotations: false, ..Settings::default() };
+        let settings = Settings {
+            allow_snippet_annotations: false,
+            ..Settings::default()
+        };
         let world = world_with(
             settings,
-            [owner("/").with(name, value), ingress("plain").path(HOST, "/plain", "web")],
+            [
+                owner("/").with(name, value),
+                ingress("plain").path(HOST, "/plain", "web"),
+            ],
         );
         assert_eq!(
             ["/", "/plain"].map(|path| world.serves(HOST, path)),
             [format!("503 {name}").as_str(), OWN]
         );
-        assert!(host(&world).snippet.is_none() && world.route(HOST, "/").unwrap().policy.snippet.is_none());
-        assert!(world.reasons().contains(&("SnippetRefused", "owner".into())), "{name}");
+        assert!(
+            host(&world).snippet.is_none()
+                && world.route(HOST, "/").unwrap().policy.snippet.is_none()
+        );
+        assert!(
+            world
+                .reasons()
+                .contains(&("SnippetRefused", "owner".into())),
+            "{name}"
+        );
     }
 }

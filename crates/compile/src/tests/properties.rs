@@ -6,9 +6,9 @@ use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
 use portcullis_store::Event;
 use portcullis_store::objects::{
-    EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, Kind, Object,
-    ObjectName, PathType, PortProtocol, Secret, SecretOrigin, Service, ServiceKind, ServicePort,
-    ServicePortRef, TlsHost, TlsSecretName,
+    EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressPath, IngressRule, IngressTls,
+    Kind, Object, ObjectName, PathType, PortProtocol, Secret, SecretOrigin, Service, ServiceKind,
+    ServicePort, ServicePortRef, TlsHost, TlsSecretName,
 };
 use portcullis_tls::client_auth::ClientCa;
 use proptest::collection::vec;
@@ -30,13 +30,28 @@ enum Step {
 fn settings(number: usize) -> Settings {
     match number {
         0 => Settings::default(),
-        1 => Settings { source: Source::Kubernetes, ..Settings::default() },
-        2 => Settings { allow_external_name: false, ..Settings::default() },
-        3 => Settings { allow_shared_hosts: false, ..Settings::default() },
-        4 => {
-            Settings { allow_snippet_annotations: false, enable_ssl_passthrough: true, ..Settings::default() }
-        }
-        _ => Settings { ingress_class: "other".into(), ssl_redirect: false, ..Settings::default() },
+        1 => Settings {
+            source: Source::Kubernetes,
+            ..Settings::default()
+        },
+        2 => Settings {
+            allow_external_name: false,
+            ..Settings::default()
+        },
+        3 => Settings {
+            allow_shared_hosts: false,
+            ..Settings::default()
+        },
+        4 => Settings {
+            allow_snippet_annotations: false,
+            enable_ssl_passthrough: true,
+            ..Settings::default()
+        },
+        _ => Settings {
+            ingress_class: "other".into(),
+            ssl_redirect: false,
+            ..Settings::default()
+        },
     }
 }
 
@@ -60,7 +75,11 @@ fn backend() -> impl Strategy<Value = IngressBackend> {
 }
 
 fn path() -> impl Strategy<Value = IngressPath> {
-    const KINDS: &[PathType] = &[PathType::Exact, PathType::Prefix, PathType::ImplementationSpecific];
+    const KINDS: &[PathType] = &[
+        PathType::Exact,
+        PathType::Prefix,
+        PathType::ImplementationSpecific,
+    ];
     let path = pick(&[
         "/",
         "",
@@ -75,20 +94,34 @@ fn path() -> impl Strategy<Value = IngressPath> {
         "/(?!a)",
         "/(?<!a)",
     ]);
-    (path, proptest::sample::select(KINDS), backend()).prop_map(|(path, kind, backend)| IngressPath {
-        index: 0,
-        path,
-        kind,
-        backend,
+    (path, proptest::sample::select(KINDS), backend()).prop_map(|(path, kind, backend)| {
+        IngressPath {
+            index: 0,
+            path,
+            kind,
+            backend,
+        }
     })
 }
 
 fn rule() -> impl Strategy<Value = IngressRule> {
     let host = option::weighted(
         0.8,
-        pick(&["a.test", "A.test", "www.a.test", "b.test", "*.a.test", "bad host", ""]),
+        pick(&[
+            "a.test",
+            "A.test",
+            "www.a.test",
+            "b.test",
+            "*.a.test",
+            "bad host",
+            "",
+        ]),
     );
-    (host, vec(path(), 0..4)).prop_map(|(host, paths)| IngressRule { index: 0, host, paths })
+    (host, vec(path(), 0..4)).prop_map(|(host, paths)| IngressRule {
+        index: 0,
+        host,
+        paths,
+    })
 }
 
 /// Valid values, which random pairs of names and values rarely are.
@@ -139,13 +172,21 @@ fn ingress() -> impl Strategy<Value = Ingress> {
         ]),
     );
     let host_wide = proptest::sample::select(HOST_WIDE);
-    let host_wide = host_wide.prop_map(|(name, value)| (format!("portcullis.dev/{name}"), value.to_owned()));
+    let host_wide =
+        host_wide.prop_map(|(name, value)| (format!("portcullis.dev/{name}"), value.to_owned()));
     let secret = prop_oneof![
         4 => Just(TlsSecretName::Named("tls".into())),
         1 => Just(TlsSecretName::Default),
         1 => Just(TlsSecretName::Unusable),
     ];
-    let tls = vec(secret.prop_map(|secret| IngressTls { index: 0, hosts: Vec::new(), secret }), 0..2);
+    let tls = vec(
+        secret.prop_map(|secret| IngressTls {
+            index: 0,
+            hosts: Vec::new(),
+            secret,
+        }),
+        0..2,
+    );
     (
         (pick(&["a", "a", "b", "c"]), pick(&["i", "j"])),
         option::of(0..3_i64),
@@ -155,13 +196,21 @@ fn ingress() -> impl Strategy<Value = Ingress> {
         tls,
         vec(rule(), 0..4),
     )
-        .prop_map(|((namespace, name), created, class, annotations, default_backend, tls, rules)| {
-            let mut metadata = metadata(&name);
-            metadata.name = ObjectName::new(namespace, metadata.name.name.clone());
-            metadata.created = created;
-            metadata.annotations.extend(annotations);
-            Ingress { metadata, class, default_backend, tls, rules }
-        })
+        .prop_map(
+            |((namespace, name), created, class, annotations, default_backend, tls, rules)| {
+                let mut metadata = metadata(&name);
+                metadata.name = ObjectName::new(namespace, metadata.name.name.clone());
+                metadata.created = created;
+                metadata.annotations.extend(annotations);
+                Ingress {
+                    metadata,
+                    class,
+                    default_backend,
+                    tls,
+                    rules,
+                }
+            },
+        )
 }
 
 fn service() -> impl Strategy<Value = Service> {
@@ -177,27 +226,39 @@ fn service() -> impl Strategy<Value = Service> {
         target: Some(ServicePortRef::Number(8080)),
         app_protocol: None,
     });
-    (pick(&["s", "t"]), kind, address, vec(port, 0..3)).prop_map(|(name, kind, address, ports)| Service {
-        external: Vec::new(),
-        metadata: metadata(&name),
-        kind,
-        addresses: address.into_iter().collect(),
-        ports,
+    (pick(&["s", "t"]), kind, address, vec(port, 0..3)).prop_map(|(name, kind, address, ports)| {
+        Service {
+            external: Vec::new(),
+            metadata: metadata(&name),
+            kind,
+            addresses: address.into_iter().collect(),
+            ports,
+        }
     })
 }
 
 fn slice() -> impl Strategy<Value = EndpointSlice> {
-    let endpoint = (0..4_u8, any::<[bool; 3]>()).prop_map(|(number, [ready, serving, terminating])| {
-        let address = if number == 0 { "127.0.0.1".to_owned() } else { format!("10.0.0.{number}") };
-        super::objects::endpoint(&address, ready, serving, terminating)
-    });
+    let endpoint =
+        (0..4_u8, any::<[bool; 3]>()).prop_map(|(number, [ready, serving, terminating])| {
+            let address = if number == 0 {
+                "127.0.0.1".to_owned()
+            } else {
+                format!("10.0.0.{number}")
+            };
+            super::objects::endpoint(&address, ready, serving, terminating)
+        });
     let port = option::of(Just("http".to_owned())).prop_map(|name| EndpointPort {
         name,
         port: Some(8080),
         protocol: PortProtocol::Tcp,
         app_protocol: None,
     });
-    (pick(&["x", "y"]), option::weighted(0.9, pick(&["s", "t"])), vec(port, 0..2), vec(endpoint, 0..4))
+    (
+        pick(&["x", "y"]),
+        option::weighted(0.9, pick(&["s", "t"])),
+        vec(port, 0..2),
+        vec(endpoint, 0..4),
+    )
         .prop_map(|(name, service, ports, endpoints)| EndpointSlice {
             metadata: metadata(&name),
             service,
@@ -221,7 +282,10 @@ fn object() -> impl Strategy<Value = Object> {
 static PAIRS: LazyLock<Vec<Arc<KeyPair>>> = LazyLock::new(|| {
     let authority = Authority::new("root");
     let names: [&[&str]; 3] = [&["a.test", "b.test"], &["*.a.test"], &["other.test"]];
-    names.iter().map(|names| Arc::new(authority.pair(names))).collect()
+    names
+        .iter()
+        .map(|names| Arc::new(authority.pair(names)))
+        .collect()
 });
 
 static AUTHORITIES: LazyLock<[String; 2]> =
@@ -229,7 +293,10 @@ static AUTHORITIES: LazyLock<[String; 2]> =
 
 /// A Secret with authorities, with ones that cannot be read or without any.
 fn client_ca(number: usize) -> Secret {
-    let text = AUTHORITIES.get(number).cloned().or((number == 2).then(String::new));
+    let text = AUTHORITIES
+        .get(number)
+        .cloned()
+        .or((number == 2).then(String::new));
     Secret {
         metadata: metadata("ca"),
         kind: "Opaque".into(),
@@ -246,8 +313,12 @@ fn client_ca(number: usize) -> Secret {
 
 fn secret() -> impl Strategy<Value = Secret> {
     let origins = proptest::sample::select(&[SecretOrigin::Object, SecretOrigin::PemPair]);
-    (pick(&["tls", "pem", "more"]), origins, option::weighted(0.9, 0..PAIRS.len())).prop_map(
-        |(name, origin, pair)| Secret {
+    (
+        pick(&["tls", "pem", "more"]),
+        origins,
+        option::weighted(0.9, 0..PAIRS.len()),
+    )
+        .prop_map(|(name, origin, pair)| Secret {
             metadata: metadata(&name),
             kind: "kubernetes.io/tls".into(),
             origin,
@@ -258,8 +329,7 @@ fn secret() -> impl Strategy<Value = Secret> {
             authorities: None,
             users: Default::default(),
             client_ca: None,
-        },
-    )
+        })
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -295,7 +365,10 @@ fn hostile() -> impl Strategy<Value = String> {
 fn hostile_ingress() -> impl Strategy<Value = Ingress> {
     (vec(hostile(), 16), port()).prop_map(|(text, port)| {
         let text = |index: usize| text[index].clone();
-        let service = || IngressBackend::Service { name: text(0), port: port.clone() };
+        let service = || IngressBackend::Service {
+            name: text(0),
+            port: port.clone(),
+        };
         let mut metadata = metadata("hostile");
         metadata.annotations = [
             (text(1), text(2)),
@@ -312,12 +385,20 @@ fn hostile_ingress() -> impl Strategy<Value = Ingress> {
         ]
         .into();
         let paths = vec![
-            IngressPath { index: 0, path: text(7), kind: PathType::Prefix, backend: service() },
+            IngressPath {
+                index: 0,
+                path: text(7),
+                kind: PathType::Prefix,
+                backend: service(),
+            },
             IngressPath {
                 index: 1,
                 path: "/".into(),
                 kind: PathType::Exact,
-                backend: IngressBackend::Service { name: "s".into(), port: ServicePortRef::Name(text(8)) },
+                backend: IngressBackend::Service {
+                    name: "s".into(),
+                    port: ServicePortRef::Name(text(8)),
+                },
             },
         ];
         Ingress {
@@ -326,13 +407,24 @@ fn hostile_ingress() -> impl Strategy<Value = Ingress> {
             default_backend: Some(service()),
             tls: vec![IngressTls {
                 index: 0,
-                hosts: vec![TlsHost { index: 0, host: text(9) }],
+                hosts: vec![TlsHost {
+                    index: 0,
+                    host: text(9),
+                }],
                 // The decoder accepts no longer names.
                 secret: TlsSecretName::Named(text(10).chars().take(253).collect()),
             }],
             rules: vec![
-                IngressRule { index: 0, host: Some(text(11)), paths: paths.clone() },
-                IngressRule { index: 1, host: Some("hostile.test".into()), paths },
+                IngressRule {
+                    index: 0,
+                    host: Some(text(11)),
+                    paths: paths.clone(),
+                },
+                IngressRule {
+                    index: 1,
+                    host: Some("hostile.test".into()),
+                    paths,
+                },
             ],
         }
     })

@@ -18,9 +18,15 @@ fn manifest(yaml: &str) -> Vec<Object> {
         if ReadyPolicy::is_meant(&element) {
             return ReadyPolicy::decode(&element, diagnostics);
         }
-        let decoded =
-            Object::decode(element.get_str("apiVersion")?, element.get_str("kind")?, &element, diagnostics);
-        let Decoded::Object(mut object) = decoded else { return None };
+        let decoded = Object::decode(
+            element.get_str("apiVersion")?,
+            element.get_str("kind")?,
+            &element,
+            diagnostics,
+        );
+        let Decoded::Object(mut object) = decoded else {
+            return None;
+        };
         if let Object::Pod(pod) = &mut object {
             pod.read_listed(&element, diagnostics);
         }
@@ -47,8 +53,18 @@ fn decide(world: &World, address: &str, namespace: &str) -> [Reason; 2] {
     let id = SpiffeId::parse("spiffe://cluster.local/ns/x/sa/y").unwrap();
     [None, Some(&id)].map(|principal| {
         let (source, destination) = ([192, 0, 2, 1].into(), address.parse().unwrap());
-        let connection = ConnectionAttributes { principal, source, destination, port: 80 };
-        world.compiled.snapshot.workloads.decide(namespace, &connection).reason
+        let connection = ConnectionAttributes {
+            principal,
+            source,
+            destination,
+            port: 80,
+        };
+        world
+            .compiled
+            .snapshot
+            .workloads
+            .decide(namespace, &connection)
+            .reason
     })
 }
 
@@ -58,7 +74,9 @@ const STRICT: [Reason; 2] = [Reason::Denied, Reason::NoAllowPolicy];
 #[test]
 fn compiled_policies_apply_by_scope_or_reference() {
     let pods = pod("lists", "10.0.0.1", "a/listed") + &pod("not", "10.0.0.2", "");
-    let mut world = World::new(manifest(&(pods + &ready("listed", "WORKLOAD_SELECTOR", PLAINTEXT))));
+    let mut world = World::new(manifest(
+        &(pods + &ready("listed", "WORKLOAD_SELECTOR", PLAINTEXT)),
+    ));
     assert_eq!(decide(&world, "10.0.0.1", "a"), STRICT);
     for (address, namespace) in [("10.0.0.2", "a"), ("10.9.9.9", "a"), ("10.9.9.9", "b")] {
         assert_eq!(decide(&world, address, namespace), OPEN);
@@ -83,16 +101,36 @@ fn compiled_policies_apply_by_scope_or_reference() {
 fn references_to_missing_policies_deny() {
     let key = "converted_peer_authentication_p";
     let mut world = World::new(manifest(&pod("one", "10.0.0.1", &format!("a/{key}"))));
-    assert_eq!(decide(&world, "10.0.0.1", "a"), [Reason::DanglingStrict, Reason::NoAllowPolicy]);
+    assert_eq!(
+        decide(&world, "10.0.0.1", "a"),
+        [Reason::DanglingStrict, Reason::NoAllowPolicy]
+    );
     let diagnostic = world.compiled.report.all().next().unwrap().clone();
-    assert_eq!((diagnostic.severity, diagnostic.reason.as_str()), (Severity::Error, "PolicyNotFound"));
-    assert_eq!(diagnostic.field, "metadata.annotations[portcullis.dev/authorization-policies]");
-    assert!(diagnostic.message.contains("a/converted_peer_authentication_p"), "{diagnostic}");
+    assert_eq!(
+        (diagnostic.severity, diagnostic.reason.as_str()),
+        (Severity::Error, "PolicyNotFound")
+    );
+    assert_eq!(
+        diagnostic.field,
+        "metadata.annotations[portcullis.dev/authorization-policies]"
+    );
+    assert!(
+        diagnostic
+            .message
+            .contains("a/converted_peer_authentication_p"),
+        "{diagnostic}"
+    );
     let only_8080 = "groups: [{rules: [{matches: [{destinationPorts: [8080]}]}]}]";
     world.apply(manifest(&ready(key, "WORKLOAD_SELECTOR", only_8080)));
-    assert_eq!((decide(&world, "10.0.0.1", "a"), world.diagnostics().len()), (OPEN, 0));
+    assert_eq!(
+        (decide(&world, "10.0.0.1", "a"), world.diagnostics().len()),
+        (OPEN, 0)
+    );
     world.delete(Kind::Authorization, "a", key);
-    assert_eq!(decide(&world, "10.0.0.1", "a"), [Reason::DanglingStrict, Reason::NoAllowPolicy]);
+    assert_eq!(
+        decide(&world, "10.0.0.1", "a"),
+        [Reason::DanglingStrict, Reason::NoAllowPolicy]
+    );
 
     // The intended effect is unknown for any other missing policy, an invalid key, or a policy of other workloads.
     for lists in ["a/other", "b/elsewhere", "nothing", "a/b/c", "a/X", "*/*"] {
@@ -100,13 +138,20 @@ fn references_to_missing_policies_deny() {
         world.apply(manifest(
             &ready("elsewhere", "NAMESPACE", PLAINTEXT).replace("namespace: a", "namespace: b"),
         ));
-        assert_eq!(decide(&world, "10.0.0.1", "a"), [Reason::DanglingPolicy; 2], "{lists}");
+        assert_eq!(
+            decide(&world, "10.0.0.1", "a"),
+            [Reason::DanglingPolicy; 2],
+            "{lists}"
+        );
         // Removing the list restores the previous decisions.
         world.apply(manifest(&pod("one", "10.0.0.1", "")));
         assert_eq!(decide(&world, "10.0.0.1", "a"), OPEN);
     }
     let number = pod("one", "10.0.0.1", "").replace("\"\"", "5");
-    assert_eq!(decide(&World::new(manifest(&number)), "10.0.0.1", "a"), [Reason::DanglingPolicy; 2]);
+    assert_eq!(
+        decide(&World::new(manifest(&number)), "10.0.0.1", "a"),
+        [Reason::DanglingPolicy; 2]
+    );
 }
 
 #[test]
@@ -117,7 +162,10 @@ fn compiled_policies_cannot_replace_those_of_objects() {
     let mut world = World::new(manifest(&(pod("one", "10.0.0.1", "") + strict)));
     world.apply(manifest(opens));
     assert_eq!(decide(&world, "10.0.0.1", "a"), STRICT);
-    assert_eq!(world.reasons(), [("NameTaken", "istio_converted_static_strict".to_owned())]);
+    assert_eq!(
+        world.reasons(),
+        [("NameTaken", "istio_converted_static_strict".to_owned())]
+    );
     world.delete(Kind::PeerAuthentication, "a", "p");
     assert!(world.diagnostics().is_empty());
 }
@@ -125,7 +173,9 @@ fn compiled_policies_cannot_replace_those_of_objects() {
 #[test]
 fn invalid_policies_keep_the_last_good_version_or_deny() {
     let pods = pod("lists", "10.0.0.1", "a/p") + &pod("not", "10.0.0.2", "");
-    let mut world = World::new(manifest(&(pods.clone() + &ready("p", "WORKLOAD_SELECTOR", PLAINTEXT))));
+    let mut world = World::new(manifest(
+        &(pods.clone() + &ready("p", "WORKLOAD_SELECTOR", PLAINTEXT)),
+    ));
     for broken in [
         ready("p", "WORKLOAD_SELECTOR", "groups: 5"),
         ready("p", "EVERYWHERE", PLAINTEXT),
@@ -137,21 +187,47 @@ fn invalid_policies_keep_the_last_good_version_or_deny() {
         assert_eq!(world.reasons(), [("LastGoodStays", "p".to_owned())]);
     }
     world.apply(manifest(&ready("p", "WORKLOAD_SELECTOR", "dryRun: true")));
-    assert_eq!((decide(&world, "10.0.0.1", "a"), world.diagnostics().len()), (OPEN, 0));
+    assert_eq!(
+        (decide(&world, "10.0.0.1", "a"), world.diagnostics().len()),
+        (OPEN, 0)
+    );
 
     // Without a last good version, access is denied to workloads that are in its scope or reference it.
     let at = |broken: &str| {
         let world = World::new(manifest(&(pods.clone() + broken)));
-        [decide(&world, "10.0.0.1", "a"), decide(&world, "10.0.0.2", "a"), decide(&world, "10.9.9.9", "b")]
+        [
+            decide(&world, "10.0.0.1", "a"),
+            decide(&world, "10.0.0.2", "a"),
+            decide(&world, "10.9.9.9", "b"),
+        ]
     };
     let (denied, dangling) = ([Reason::Denied; 2], [Reason::DanglingPolicy; 2]);
-    assert_eq!(at(&ready("p", "WORKLOAD_SELECTOR", "groups: 5")), [denied, OPEN, OPEN]);
-    assert_eq!(at(&ready("p", "NAMESPACE", "groups: 5")), [denied, denied, OPEN]);
-    assert_eq!(at(&ready("p", "GLOBAL", "groups: 5")), [denied, denied, denied]);
-    assert_eq!(at(&ready("p", "NAMESPACE", "groups: 5\ndryRun: true")), [OPEN, OPEN, OPEN]);
-    assert_eq!(at(&ready("p", "EVERYWHERE", PLAINTEXT)), [dangling, OPEN, OPEN]);
+    assert_eq!(
+        at(&ready("p", "WORKLOAD_SELECTOR", "groups: 5")),
+        [denied, OPEN, OPEN]
+    );
+    assert_eq!(
+        at(&ready("p", "NAMESPACE", "groups: 5")),
+        [denied, denied, OPEN]
+    );
+    assert_eq!(
+        at(&ready("p", "GLOBAL", "groups: 5")),
+        [denied, denied, denied]
+    );
+    assert_eq!(
+        at(&ready("p", "NAMESPACE", "groups: 5\ndryRun: true")),
+        [OPEN, OPEN, OPEN]
+    );
+    assert_eq!(
+        at(&ready("p", "EVERYWHERE", PLAINTEXT)),
+        [dangling, OPEN, OPEN]
+    );
     let misspelt = ready("p", "NAMESPACE", PLAINTEXT).replace("scope", "scop");
-    assert_eq!(at(&misspelt), [dangling, OPEN, OPEN], "it may apply to any workload");
+    assert_eq!(
+        at(&misspelt),
+        [dangling, OPEN, OPEN],
+        "it may apply to any workload"
+    );
 }
 
 #[test]
@@ -163,5 +239,8 @@ fn pods_in_a_cluster_cannot_refer_to_policies() {
         "status": {"podIP": "10.0.0.1"},
     }));
     let world = World::in_cluster([pod]);
-    assert_eq!((decide(&world, "10.0.0.1", "a"), world.diagnostics().len()), (OPEN, 0));
+    assert_eq!(
+        (decide(&world, "10.0.0.1", "a"), world.diagnostics().len()),
+        (OPEN, 0)
+    );
 }

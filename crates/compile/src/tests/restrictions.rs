@@ -24,14 +24,22 @@ fn restricted(path: &str) -> Ingress {
 }
 
 fn open() -> Object {
-    ingress("open").created(2).path("a.test", "/", "open").object()
+    ingress("open")
+        .created(2)
+        .path("a.test", "/", "open")
+        .object()
 }
 
 /// Whether a client outside of the allowed networks reaches a backend.
 fn reaches_a_backend(world: &World, path: &str) -> bool {
-    let Some(route) = world.route("a.test", path) else { return false };
-    let is_admitted =
-        route.policy.sources.as_ref().is_none_or(|sources| sources.admit([192, 0, 2, 1].into()));
+    let Some(route) = world.route("a.test", path) else {
+        return false;
+    };
+    let is_admitted = route
+        .policy
+        .sources
+        .as_ref()
+        .is_none_or(|sources| sources.admit([192, 0, 2, 1].into()));
     matches!(route.action, RouteAction::Forward(_)) && is_admitted
 }
 
@@ -62,7 +70,8 @@ fn an_invalid_value_does_not_remove_restrictions() {
 
 #[test]
 fn requests_for_an_invalid_backend_are_not_served_by_a_shorter_path() {
-    let broken = ingress("broken").path_of(PathType::Prefix, "a.test", "/api", IngressBackend::Invalid);
+    let broken =
+        ingress("broken").path_of(PathType::Prefix, "a.test", "/api", IngressBackend::Invalid);
     let mut world = World::new([open(), broken.object()]);
     assert_eq!(world.serves("a.test", "/api/x"), "503 path");
     assert_eq!(world.serves("a.test", "/"), "a/open:80");
@@ -73,8 +82,10 @@ fn requests_for_an_invalid_backend_are_not_served_by_a_shorter_path() {
 #[test]
 fn an_invalid_canary_does_not_take_paths_of_its_main_ingress() {
     let main = restricted("/admin").created(2);
-    let canary =
-        ingress("next").created(1).path("a.test", "/admin", "next").annotation(&key("canary"), "yes");
+    let canary = ingress("next")
+        .created(1)
+        .path("a.test", "/admin", "next")
+        .annotation(&key("canary"), "yes");
     let world = World::new([main.object(), canary.object(), open()]);
     assert_eq!(world.serves("a.test", "/admin"), "a/admin:80");
     assert!(!reaches_a_backend(&world, "/admin"));
@@ -82,7 +93,10 @@ fn an_invalid_canary_does_not_take_paths_of_its_main_ingress() {
 
 #[test]
 fn rejected_paths_do_not_affect_valid_paths_of_others() {
-    let other = ingress("other").created(3).path("a.test", "/admin", "other").object();
+    let other = ingress("other")
+        .created(3)
+        .path("a.test", "/admin", "other")
+        .object();
     let world = World::new([open(), restricted("/admin\\x").object(), other]);
     assert_eq!(world.serves("a.test", "/admin"), "a/other:80");
 }

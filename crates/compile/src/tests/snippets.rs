@@ -19,9 +19,9 @@ const REFUSED: &str = "503 auth-url";
 /// Has the path `/NAME`.
 fn annotated(name: &str, annotations: &[(&str, &str)]) -> Ingress {
     let plain = ingress(name).path(HOST, &format!("/{name}"), "web");
-    annotations
-        .iter()
-        .fold(plain, |it, (name, value)| it.annotation(&format!("{NGINX_PREFIX}/{name}"), value))
+    annotations.iter().fold(plain, |it, (name, value)| {
+        it.annotation(&format!("{NGINX_PREFIX}/{name}"), value)
+    })
 }
 
 fn setter() -> Ingress {
@@ -29,11 +29,20 @@ fn setter() -> Ingress {
 }
 
 fn with_setting(key: &'static str, value: &str) -> Settings {
-    Inputs { flags: vec![(key, Raw::Text(value.into()))], ..Inputs::default() }.load().unwrap().settings
+    Inputs {
+        flags: vec![(key, Raw::Text(value.into()))],
+        ..Inputs::default()
+    }
+    .load()
+    .unwrap()
+    .settings
 }
 
 fn names(world: &World, variable: &str) -> bool {
-    world.diagnostics().iter().any(|it| it.contains(&format!("variable \"{variable}\"")))
+    world
+        .diagnostics()
+        .iter()
+        .any(|it| it.contains(&format!("variable \"{variable}\"")))
 }
 
 #[test]
@@ -42,20 +51,53 @@ fn timeouts_of_a_snippet_override_those_of_its_route() {
     let stated = [("proxy-read-timeout", "11"), ("proxy-send-timeout", "12")];
     let world = World::new([
         annotated("route", &[stated[0], ("configuration-snippet", all)]).object(),
-        annotated("part", &[stated[0], stated[1], ("configuration-snippet", "proxy_read_timeout 2m;")])
-            .object(),
+        annotated(
+            "part",
+            &[
+                stated[0],
+                stated[1],
+                ("configuration-snippet", "proxy_read_timeout 2m;"),
+            ],
+        )
+        .object(),
         annotated("server", &[("server-snippet", all)]).object(),
         annotated("plain", &[]).object(),
     ]);
     let timeouts = |path| {
         let policy = &world.route(HOST, path).unwrap().policy;
-        [policy.connect_timeout, policy.read_timeout, policy.send_timeout]
+        [
+            policy.connect_timeout,
+            policy.read_timeout,
+            policy.send_timeout,
+        ]
     };
-    let usual = World::new([annotated("plain", &[]).object()]).route(HOST, "/plain").unwrap().policy.clone();
-    assert_eq!(timeouts("/route"), [1500, 3_600_000, 7000].map(Duration::from_millis));
-    assert_eq!(timeouts("/part"), [usual.connect_timeout, Duration::from_secs(120), Duration::from_secs(12)]);
+    let usual = World::new([annotated("plain", &[]).object()])
+        .route(HOST, "/plain")
+        .unwrap()
+        .policy
+        .clone();
+    assert_eq!(
+        timeouts("/route"),
+        [1500, 3_600_000, 7000].map(Duration::from_millis)
+    );
+    assert_eq!(
+        timeouts("/part"),
+        [
+            usual.connect_timeout,
+            Duration::from_secs(120),
+            Duration::from_secs(12)
+        ]
+    );
     for path in ["/server", "/plain"] {
-        assert_eq!(timeouts(path), [usual.connect_timeout, usual.read_timeout, usual.send_timeout], "{path}");
+        assert_eq!(
+            timeouts(path),
+            [
+                usual.connect_timeout,
+                usual.read_timeout,
+                usual.send_timeout
+            ],
+            "{path}"
+        );
     }
 }
 
@@ -63,15 +105,24 @@ fn timeouts_of_a_snippet_override_those_of_its_route() {
 fn an_ingress_follows_the_variables_of_its_host() {
     let reader = || annotated("reader", &[LOGIN]).object();
     let mut world = World::new([reader()]);
-    assert_eq!((&*world.serves(HOST, "/reader"), names(&world, "$team")), (REFUSED, true));
+    assert_eq!(
+        (&*world.serves(HOST, "/reader"), names(&world, "$team")),
+        (REFUSED, true)
+    );
     world.apply([setter().object()]);
-    assert_eq!((&*world.serves(HOST, "/reader"), names(&world, "$team")), (SERVED, false));
+    assert_eq!(
+        (&*world.serves(HOST, "/reader"), names(&world, "$team")),
+        (SERVED, false)
+    );
     for objects in [[reader(), setter().object()], [setter().object(), reader()]] {
         assert_eq!(World::new(objects).view(), world.view());
     }
 
     world.store.apply(portcullis_store::Event::Apply(reader()));
-    assert!(world.store.take_changes().is_empty(), "an equal version changes nothing");
+    assert!(
+        world.store.take_changes().is_empty(),
+        "an equal version changes nothing"
+    );
 
     world.apply([annotated("setter", &[("server-snippet", "set $other 1;")]).object()]);
     assert_eq!(world.serves(HOST, "/reader"), REFUSED);
@@ -89,14 +140,25 @@ fn only_a_snippet_of_the_same_namespace_that_runs_provides_variables() {
     foreign.metadata.name = ObjectName::new("b", "setter");
     let mut elsewhere = setter();
     elsewhere.rules[0].host = Some("b.test".into());
-    let forbidden = Settings { allow_snippet_annotations: false, ..Settings::default() };
+    let forbidden = Settings {
+        allow_snippet_annotations: false,
+        ..Settings::default()
+    };
     for (case, setter, settings) in [
         ("owner", foreign.clone(), Settings::default()),
         ("guest", foreign.created(3), Settings::default()),
         ("host", elsewhere, Settings::default()),
         ("class", setter().class("other"), Settings::default()),
-        ("canary", setter().annotation(&format!("{NGINX_PREFIX}/canary"), "true"), Settings::default()),
-        ("route", annotated("setter", &[("configuration-snippet", "set $team blue;")]), Settings::default()),
+        (
+            "canary",
+            setter().annotation(&format!("{NGINX_PREFIX}/canary"), "true"),
+            Settings::default(),
+        ),
+        (
+            "route",
+            annotated("setter", &[("configuration-snippet", "set $team blue;")]),
+            Settings::default(),
+        ),
         ("forbidden", setter(), forbidden),
     ] {
         let reader = annotated("reader", &[LOGIN]).created(2);
@@ -109,10 +171,21 @@ fn only_a_snippet_of_the_same_namespace_that_runs_provides_variables() {
 #[test]
 fn snippets_read_the_variables_of_each_other() {
     let world = World::new([
-        annotated("one", &[("server-snippet", "set $one 1; add_header A $two;")]).object(),
-        annotated("two", &[("server-snippet", "set $two 2; add_header B $one;")]).object(),
+        annotated(
+            "one",
+            &[("server-snippet", "set $one 1; add_header A $two;")],
+        )
+        .object(),
+        annotated(
+            "two",
+            &[("server-snippet", "set $two 2; add_header B $one;")],
+        )
+        .object(),
     ]);
-    assert_eq!([world.serves(HOST, "/one"), world.serves(HOST, "/two")], [SERVED; 2]);
+    assert_eq!(
+        [world.serves(HOST, "/one"), world.serves(HOST, "/two")],
+        [SERVED; 2]
+    );
 }
 
 #[test]
@@ -134,15 +207,30 @@ fn a_config_map_reads_shared_variables() {
             data: [("A".into(), value.into())].into(),
         })
     };
-    let reader =
-        annotated("reader", &[("auth-url", "http://login.example/"), ("auth-proxy-set-headers", "fields")]);
-    let mut world = World::new([reader.object(), fields("$team"), Object::Service(service("web"))]);
+    let reader = annotated(
+        "reader",
+        &[
+            ("auth-url", "http://login.example/"),
+            ("auth-proxy-set-headers", "fields"),
+        ],
+    );
+    let mut world = World::new([
+        reader.object(),
+        fields("$team"),
+        Object::Service(service("web")),
+    ]);
     assert_eq!(
         (&*world.serves(HOST, "/reader"), names(&world, "$team")),
         ("503 auth-proxy-set-headers", true)
     );
-    world.apply([setter().object(), fields("$team $proxy_alternative_upstream_name")]);
-    assert_eq!((&*world.serves(HOST, "/reader"), names(&world, "$team")), (SERVED, false));
+    world.apply([
+        setter().object(),
+        fields("$team $proxy_alternative_upstream_name"),
+    ]);
+    assert_eq!(
+        (&*world.serves(HOST, "/reader"), names(&world, "$team")),
+        (SERVED, false)
+    );
     assert!(names(&world, "$proxy_alternative_upstream_name"));
 }
 
@@ -156,7 +244,9 @@ fn an_ingress_reads_at_most_256_shared_variables() {
         let key: String = (0..count).map(|it| format!("$v{it}")).collect();
         let reader = annotated("reader", &[("upstream-hash-by", &key)]).object();
         let world = World::new([assigning("one", 0..200), assigning("two", 200..400), reader]);
-        world.reasons().contains(&("InvalidAnnotation", "reader".into()))
+        world
+            .reasons()
+            .contains(&("InvalidAnnotation", "reader".into()))
     };
     assert_eq!([is_invalid(256), is_invalid(257)], [false, true]);
 }

@@ -16,14 +16,22 @@ use super::objects::*;
 use super::{World, gateways};
 
 const URL: &str = "http://ocsp.test/";
-static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("root").intermediate("intermediate"));
+static AUTHORITY: LazyLock<Authority> =
+    LazyLock::new(|| Authority::new("root").intermediate("intermediate"));
 
 fn stapled(names: &[&str]) -> Arc<KeyPair> {
     Arc::new(AUTHORITY.leaf(names).ocsp_responder(URL).issue().parse())
 }
 
 fn must_staple(names: &[&str]) -> Arc<KeyPair> {
-    Arc::new(AUTHORITY.leaf(names).ocsp_responder(URL).must_staple().issue().parse())
+    Arc::new(
+        AUTHORITY
+            .leaf(names)
+            .ocsp_responder(URL)
+            .must_staple()
+            .issue()
+            .parse(),
+    )
 }
 
 fn plain(names: &[&str]) -> Arc<KeyPair> {
@@ -50,23 +58,42 @@ fn of_origin(origin: SecretOrigin, metadata: Metadata, pair: &Arc<KeyPair>) -> O
 }
 
 fn serving(pair: &Arc<KeyPair>) -> World {
-    World::new([secret("tls", pair), ingress("a").path("a.test", "/", "web").tls().object()])
+    World::new([
+        secret("tls", pair),
+        ingress("a").path("a.test", "/", "web").tls().object(),
+    ])
 }
 
 fn serial(world: &World) -> &str {
-    let certificates = world.compiled.snapshot.certificates.find("a.test").expect("a certificate");
+    let certificates = world
+        .compiled
+        .snapshot
+        .certificates
+        .find("a.test")
+        .expect("a certificate");
     &certificates.iter().next().unwrap().certificate.pair.serial
 }
 
 fn status(pair: &KeyPair, state: OcspState) -> OcspStatus {
-    OcspStatus { state, ..OcspStatus::pending(pair.fingerprint) }
+    OcspStatus {
+        state,
+        ..OcspStatus::pending(pair.fingerprint)
+    }
 }
 
 /// A good status as of `this_update`. The staple is not verified here.
 fn good(pair: &KeyPair, this_update: u64) -> OcspStatus {
     let next_update = this_update + 3600;
-    let staple = Staple { der: [1, 2, 3].into(), this_update, next_update, produced_at: this_update };
-    OcspStatus { staple: Some(Arc::new(staple)), ..status(pair, OcspState::Good) }
+    let staple = Staple {
+        der: [1, 2, 3].into(),
+        this_update,
+        next_update,
+        produced_at: this_update,
+    };
+    OcspStatus {
+        staple: Some(Arc::new(staple)),
+        ..status(pair, OcspState::Good)
+    }
 }
 
 impl World {
@@ -85,18 +112,29 @@ impl World {
     }
 
     fn is_stapled(&self, pair: &KeyPair) -> bool {
-        self.stapling(pair).is_some_and(|stapling| stapling.stapled.is_some())
+        self.stapling(pair)
+            .is_some_and(|stapling| stapling.stapled.is_some())
     }
 
     /// The diagnostics, except the one about the missing Service.
     fn reported(&self) -> Vec<(&'static str, String)> {
-        self.reasons().into_iter().filter(|(reason, _)| *reason != "ServiceNotFound").collect()
+        self.reasons()
+            .into_iter()
+            .filter(|(reason, _)| *reason != "ServiceNotFound")
+            .collect()
     }
 
     /// Newly requested serial numbers, and the number of leaves that no longer need a staple.
     fn demand(&self) -> (Vec<&str>, usize) {
         let demand = &self.compiled.staple_demand;
-        (demand.wanted.iter().map(|wanted| &*wanted.pair.serial).collect(), demand.dropped.len())
+        (
+            demand
+                .wanted
+                .iter()
+                .map(|wanted| &*wanted.pair.serial)
+                .collect(),
+            demand.dropped.len(),
+        )
     }
 }
 
@@ -105,12 +143,19 @@ fn staples_are_added_and_removed_with_their_certificate() {
     let (pair, other) = (stapled(&["a.test"]), stapled(&["b.test"]));
     let mut world = serving(&pair);
     assert_eq!(world.demand(), (vec![&*pair.serial], 0));
-    assert_eq!(world.stapling(&pair).unwrap().status.state, OcspState::Pending);
+    assert_eq!(
+        world.stapling(&pair).unwrap().status.state,
+        OcspState::Pending
+    );
 
     world.hear(good(&pair, 1000));
     assert!(world.is_stapled(&pair));
     assert!(world.stapling(&other).is_none(), "not in use");
-    assert_eq!(world.demand(), (vec![], 0), "a response does not change the demand");
+    assert_eq!(
+        world.demand(),
+        (vec![], 0),
+        "a response does not change the demand"
+    );
 
     world.delete(Kind::Ingress, "a", "a");
     assert_eq!(world.demand(), (vec![], 1));
@@ -122,23 +167,45 @@ fn staples_are_added_and_removed_with_their_certificate() {
 fn the_expiry_of_the_certificate_of_a_listener_is_reported() {
     let pair = plain(&["a.test"]);
     let listener = json!({ "name": "a", "protocol": "HTTPS", "port": 443, "tls": { "certificateRefs": [{ "name": "tls" }] } });
-    let gateway =
-        gateways::object(Kind::Gateway, json!({ "gatewayClassName": "web", "listeners": [listener] }));
-    let secret = of_origin(SecretOrigin::Object, Metadata::named(ObjectName::new("default", "tls")), &pair);
+    let gateway = gateways::object(
+        Kind::Gateway,
+        json!({ "gatewayClassName": "web", "listeners": [listener] }),
+    );
+    let secret = of_origin(
+        SecretOrigin::Object,
+        Metadata::named(ObjectName::new("default", "tls")),
+        &pair,
+    );
     let mut world = World::new([secret, gateways::class(&Value::Null), gateway]);
     assert_eq!(world.reported(), []);
     for reason in ["CertificateExpiring", "CertificateExpired"] {
         world.after(world.compiled.recheck_at().unwrap() - world.now);
-        assert!(matches!(&world.reported()[..], [(it, _)] if *it == reason), "{:?}", world.reported());
+        assert!(
+            matches!(&world.reported()[..], [(it, _)] if *it == reason),
+            "{:?}",
+            world.reported()
+        );
     }
 }
 
 #[test]
 fn the_expiry_of_the_mesh_certificate_is_reported() {
     let name = ObjectName::new("default", "tls");
-    let hbone_certificate = Some(portcullis_settings::places::KeyPairLocation::Secret(name.clone()));
-    let secret = of_origin(SecretOrigin::Object, Metadata::named(name), &plain(&["a.test"]));
-    let mut world = World::with(Settings { hbone_certificate, ..Settings::default() }, [secret]);
+    let hbone_certificate = Some(portcullis_settings::places::KeyPairLocation::Secret(
+        name.clone(),
+    ));
+    let secret = of_origin(
+        SecretOrigin::Object,
+        Metadata::named(name),
+        &plain(&["a.test"]),
+    );
+    let mut world = World::with(
+        Settings {
+            hbone_certificate,
+            ..Settings::default()
+        },
+        [secret],
+    );
     for reason in ["CertificateExpiring", "CertificateExpired"] {
         let is_reported = |world: &World| world.reasons().iter().any(|(it, _)| *it == reason);
         assert!(!is_reported(&world));
@@ -152,16 +219,38 @@ fn a_new_staple_affects_only_its_certificate() {
     let pair = stapled(&["a.test"]);
     let mut world = serving(&pair);
     world.hear(good(&pair, 1000));
-    let certificates = world.compiled.snapshot.certificates.find("a.test").unwrap().clone();
+    let certificates = world
+        .compiled
+        .snapshot
+        .certificates
+        .find("a.test")
+        .unwrap()
+        .clone();
     let first = world.stapling(&pair).unwrap().clone();
     world.hear(good(&pair, 2000));
-    assert!(world.stapling(&pair).unwrap().status.staple.as_ref().unwrap().this_update == 2000);
-    assert!(Arc::ptr_eq(&certificates, world.compiled.snapshot.certificates.find("a.test").unwrap()));
+    assert!(
+        world
+            .stapling(&pair)
+            .unwrap()
+            .status
+            .staple
+            .as_ref()
+            .unwrap()
+            .this_update
+            == 2000
+    );
+    assert!(Arc::ptr_eq(
+        &certificates,
+        world.compiled.snapshot.certificates.find("a.test").unwrap()
+    ));
     assert!(!Arc::ptr_eq(&first, world.stapling(&pair).unwrap()));
 
     let before = world.stapling(&pair).unwrap().clone();
     world.hear(good(&pair, 2000));
-    assert!(Arc::ptr_eq(&before, world.stapling(&pair).unwrap()), "the same again is no change");
+    assert!(
+        Arc::ptr_eq(&before, world.stapling(&pair).unwrap()),
+        "the same again is no change"
+    );
 }
 
 #[test]
@@ -177,22 +266,38 @@ fn certificates_without_a_responder_are_not_tracked() {
 
 #[test]
 fn each_leaf_is_requested_once_with_its_issuer() {
-    let issued = AUTHORITY.leaf(&["a.test", "b.test"]).ocsp_responder(URL).issue();
-    let alone = PemPair { chain_pem: String::new(), ..issued.clone() };
+    let issued = AUTHORITY
+        .leaf(&["a.test", "b.test"])
+        .ocsp_responder(URL)
+        .issue();
+    let alone = PemPair {
+        chain_pem: String::new(),
+        ..issued.clone()
+    };
     let (alone, whole) = (Arc::new(alone.parse()), Arc::new(issued.parse()));
     assert!(alone.fingerprint == whole.fingerprint && alone.digest != whole.digest);
 
     let pem = |name: &str, pair| {
-        of_origin(SecretOrigin::PemPair, Metadata::named(ObjectName::new("files", name)), pair)
+        of_origin(
+            SecretOrigin::PemPair,
+            Metadata::named(ObjectName::new("files", name)),
+            pair,
+        )
     };
     let mut world = World::new([pem("1", &alone)]);
     world.hear(status(&alone, OcspState::IssuerUnknown));
     assert_eq!(world.reported(), [("OcspIssuerUnknown", "1".into())]);
 
     // Another Secret provides the issuer, so the request can be built and both get the staple.
-    world.apply([secret("tls", &whole), ingress("b").path("b.test", "/", "web").tls().object()]);
+    world.apply([
+        secret("tls", &whole),
+        ingress("b").path("b.test", "/", "web").tls().object(),
+    ]);
     assert_eq!(world.compiled.staple_demand.wanted.len(), 1);
-    assert_eq!(world.compiled.staple_demand.wanted[0].pair.digest, whole.digest);
+    assert_eq!(
+        world.compiled.staple_demand.wanted[0].pair.digest,
+        whole.digest
+    );
     world.hear(good(&whole, 1000));
     assert!(world.is_stapled(&alone) && world.is_stapled(&whole));
     assert_eq!(world.compiled.wanted_staples().count(), 1);
@@ -229,11 +334,22 @@ fn a_rotation_to_a_must_staple_certificate_waits_for_its_first_staple() {
     let mut world = serving(&old);
     world.apply([secret("tls", &new)]);
     assert_eq!(serial(&world), &*old.serial);
-    assert_eq!(world.demand(), (vec![&*new.serial], 0), "a staple is requested for the pending certificate");
+    assert_eq!(
+        world.demand(),
+        (vec![&*new.serial], 0),
+        "a staple is requested for the pending certificate"
+    );
     assert_eq!(world.reported(), [("AwaitingStaple", "a".into())]);
 
-    world.hear(OcspStatus { last_error: Some("refused".into()), ..status(&new, OcspState::Error) });
-    assert_eq!(serial(&world), &*old.serial, "a failure does not end the wait");
+    world.hear(OcspStatus {
+        last_error: Some("refused".into()),
+        ..status(&new, OcspState::Error)
+    });
+    assert_eq!(
+        serial(&world),
+        &*old.serial,
+        "a failure does not end the wait"
+    );
     world.after(29);
     assert_eq!(serial(&world), &*old.serial);
     world.hear(good(&new, 1000));
@@ -295,25 +411,57 @@ fn rotations_do_not_wait_without_a_reason() {
         serial(&world) != &*new.serial
     };
     let (old, new) = (plain(&["a.test"]), must_staple(&["a.test"]));
-    let without_issuer = Authority::new("root").leaf(&["a.test"]).ocsp_responder(URL).must_staple().issue();
+    let without_issuer = Authority::new("root")
+        .leaf(&["a.test"])
+        .ocsp_responder(URL)
+        .must_staple()
+        .issue();
     let without_responder = AUTHORITY.leaf(&["a.test"]).must_staple().issue();
     assert!(waits(Some(&old), &new, Settings::default()));
-    assert!(!waits(None, &new, Settings::default()), "there is nothing to serve instead");
-    assert!(!waits(Some(&old), &new, Settings { enable_ocsp: false, ..Settings::default() }));
-    assert!(!waits(Some(&old), &Arc::new(without_issuer.parse()), Settings::default()));
-    assert!(!waits(Some(&old), &Arc::new(without_responder.parse()), Settings::default()));
+    assert!(
+        !waits(None, &new, Settings::default()),
+        "there is nothing to serve instead"
+    );
+    assert!(!waits(
+        Some(&old),
+        &new,
+        Settings {
+            enable_ocsp: false,
+            ..Settings::default()
+        }
+    ));
+    assert!(!waits(
+        Some(&old),
+        &Arc::new(without_issuer.parse()),
+        Settings::default()
+    ));
+    assert!(!waits(
+        Some(&old),
+        &Arc::new(without_responder.parse()),
+        Settings::default()
+    ));
 }
 
 #[test]
 fn the_default_certificate_waits_for_its_staple() {
     let (old, new) = (plain(&["x.test"]), must_staple(&["x.test"]));
     let name = Some(ObjectName::new("a", "tls"));
-    let settings = Settings { default_ssl_certificate: name, ..Settings::default() };
+    let settings = Settings {
+        default_ssl_certificate: name,
+        ..Settings::default()
+    };
     let mut world = World::with(settings, [secret("tls", &old)]);
     world.apply([secret("tls", &new)]);
     let default = |world: &World| {
         let default = &world.compiled.snapshot.certificates.default;
-        default.iter().next().unwrap().certificate.pair.serial.clone()
+        default
+            .iter()
+            .next()
+            .unwrap()
+            .certificate
+            .pair
+            .serial
+            .clone()
     };
     assert_eq!(default(&world), old.serial);
     world.hear(good(&new, 1000));
@@ -325,7 +473,13 @@ fn the_default_certificate_waits_for_its_staple() {
 fn a_hold_ends_when_the_previous_certificate_is_revoked_or_expires() {
     let staging = Authority::new("(STAGING) root");
     let old = stapled(&["a.test"]);
-    let new = Arc::new(staging.leaf(&["a.test"]).valid(old.not_before, old.not_after + 999).issue().parse());
+    let new = Arc::new(
+        staging
+            .leaf(&["a.test"])
+            .valid(old.not_before, old.not_after + 999)
+            .issue()
+            .parse(),
+    );
     for is_revoked in [true, false] {
         let mut world = serving(&old);
         world.apply([secret("tls", &new)]);

@@ -10,7 +10,12 @@ use super::*;
 const NAME: &str = "example.com:backends:roots";
 
 fn bundle(certificates: Value) -> Object {
-    let bundle = document(Kind::ClusterTrustBundle, "", 0, json!({ "trustBundle": certificates }));
+    let bundle = document(
+        Kind::ClusterTrustBundle,
+        "",
+        0,
+        json!({ "trustBundle": certificates }),
+    );
     decode(&with(bundle, "metadata/name", NAME.into()))
 }
 
@@ -22,7 +27,8 @@ fn policy(reference: Value) -> Object {
 
 #[test]
 fn a_backend_tls_policy_follows_its_bundle() {
-    let reference = json!({ "group": "certificates.k8s.io", "kind": "ClusterTrustBundle", "name": NAME });
+    let reference =
+        json!({ "group": "certificates.k8s.io", "kind": "ClusterTrustBundle", "name": NAME });
     let valid = bundle(Authority::new("backends").pem().into());
     let mut world = world([gateway("a", 1, None), route("a", 1, "a", "/")]);
     for (change, expected) in [
@@ -31,7 +37,10 @@ fn a_backend_tls_policy_follows_its_bundle() {
         (bundle(Value::Null), "500"),
         (valid, "a"),
         (policy(with(reference.clone(), "group", "".into())), "500"),
-        (policy(with(reference.clone(), "namespace", "a".into())), "500"),
+        (
+            policy(with(reference.clone(), "namespace", "a".into())),
+            "500",
+        ),
         (policy(reference), "a"),
     ] {
         world.apply([change.clone()]);

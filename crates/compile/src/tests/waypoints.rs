@@ -7,15 +7,27 @@ use super::workloads::decode;
 use super::*;
 
 fn world() -> World {
-    let settings = Settings { hbone_port: Some(15008), ..Settings::default() };
-    let class =
-        document(Kind::GatewayClass, "", 0, json!({ "controllerName": settings.waypoint_controller }));
+    let settings = Settings {
+        hbone_port: Some(15008),
+        ..Settings::default()
+    };
+    let class = document(
+        Kind::GatewayClass,
+        "",
+        0,
+        json!({ "controllerName": settings.waypoint_controller }),
+    );
     World::with(settings, [decode(&class)])
 }
 
 fn waypoint() -> Object {
     let listeners = json!([{ "name": "mesh", "port": 15008, "protocol": "HBONE" }]);
-    decode(&document(Kind::Gateway, "a", 0, json!({ "gatewayClassName": "web", "listeners": listeners })))
+    decode(&document(
+        Kind::Gateway,
+        "a",
+        0,
+        json!({ "gatewayClassName": "web", "listeners": listeners }),
+    ))
 }
 
 fn service(labels: Value) -> Object {
@@ -75,28 +87,50 @@ fn ingress_use_waypoint_closes_a_service_whose_waypoint_could_deny() {
         ("web", false, None, Some("true"), false),
         ("none", true, None, Some("true"), false),
     ] {
-        let labels = |value: Option<&str>| value.map_or(json!({}), |value| json!({ INGRESS: value }));
+        let labels =
+            |value: Option<&str>| value.map_or(json!({}), |value| json!({ INGRESS: value }));
         let metadata = json!({ "name": "a", "labels": labels(of_namespace) });
-        let namespace = decode(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }));
+        let namespace =
+            decode(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }));
         let mut of_service = labels(of_service);
         of_service["istio.io/use-waypoint"] = waypoint.into();
         world.delete(Kind::AuthorizationPolicy, "a", "web");
         world.apply(has_policy.then(|| policy(Kind::AuthorizationPolicy, "", Kind::Service)));
         world.apply([namespace, service(of_service.clone())]);
-        let is_closed = world.compiled.snapshot.workloads.requires_waypoint(&ObjectName::new("a", "web"));
+        let is_closed = world
+            .compiled
+            .snapshot
+            .workloads
+            .requires_waypoint(&ObjectName::new("a", "web"));
         let is_reported = !messages(&world, "IngressBypassesWaypoint").is_empty();
-        assert_eq!((is_closed, is_reported), (expected, expected), "{of_namespace:?} {of_service}");
+        assert_eq!(
+            (is_closed, is_reported),
+            (expected, expected),
+            "{of_namespace:?} {of_service}"
+        );
     }
 
     let targets = json!([{ "group": "", "kind": "Service", "name": "web" }]);
     let audit = json!({ "targetRefs": targets, "action": "AUDIT", "rules": [{}] });
     let audit = document(Kind::AuthorizationPolicy, "a", 0, audit);
-    let mut dry_run = document(Kind::AuthorizationPolicy, "a", 0, json!({ "targetRefs": targets }));
+    let mut dry_run = document(
+        Kind::AuthorizationPolicy,
+        "a",
+        0,
+        json!({ "targetRefs": targets }),
+    );
     dry_run["metadata"]["annotations"] = json!({ "istio.io/dry-run": "true" });
     for policy in [audit, dry_run] {
-        world.apply([decode(&policy), service(json!({ INGRESS: "true", "istio.io/use-waypoint": "web" }))]);
+        world.apply([
+            decode(&policy),
+            service(json!({ INGRESS: "true", "istio.io/use-waypoint": "web" })),
+        ]);
         assert!(
-            !world.compiled.snapshot.workloads.requires_waypoint(&ObjectName::new("a", "web")),
+            !world
+                .compiled
+                .snapshot
+                .workloads
+                .requires_waypoint(&ObjectName::new("a", "web")),
             "{policy}"
         );
     }

@@ -14,7 +14,12 @@ use super::*;
 pub(super) fn decode(value: &Value) -> Object {
     let element: Element<'_> = serde::Deserialize::deserialize(value).unwrap();
     let text = |field: &str| value[field].as_str().unwrap();
-    match Object::decode(text("apiVersion"), text("kind"), &element, &mut Diagnostics::new()) {
+    match Object::decode(
+        text("apiVersion"),
+        text("kind"),
+        &element,
+        &mut Diagnostics::new(),
+    ) {
         Decoded::Object(object) => object,
         _ => panic!("no object: {value}"),
     }
@@ -37,11 +42,17 @@ fn strict(name: &str, spec: Value) -> Object {
 }
 
 fn at<'a>(world: &'a World, address: &str) -> &'a [Workload] {
-    world.compiled.snapshot.workloads.at(address.parse().unwrap(), "a")
+    world
+        .compiled
+        .snapshot
+        .workloads
+        .at(address.parse().unwrap(), "a")
 }
 
 fn names(world: &World, address: &str) -> Vec<String> {
-    let policies = at(world, address).iter().flat_map(|workload| workload.policies.policies());
+    let policies = at(world, address)
+        .iter()
+        .flat_map(|workload| workload.policies.policies());
     policies.map(|policy| policy.name.to_string()).collect()
 }
 
@@ -53,10 +64,16 @@ fn policies_select_pods_by_labels() {
         pod("one", "web", "10.0.0.1"),
         pod("two", "web", "10.0.0.2"),
         pod("db", "db", "10.0.0.3"),
-        strict("p", json!({"selector": {"matchLabels": {"app": "web"}}, "mtls": {"mode": "STRICT"}})),
+        strict(
+            "p",
+            json!({"selector": {"matchLabels": {"app": "web"}}, "mtls": {"mode": "STRICT"}}),
+        ),
     ]);
     assert_eq!(names(&world, "10.0.0.1"), [STATIC]);
-    assert!(Arc::ptr_eq(&at(&world, "10.0.0.1")[0].policies, &at(&world, "10.0.0.2")[0].policies));
+    assert!(Arc::ptr_eq(
+        &at(&world, "10.0.0.1")[0].policies,
+        &at(&world, "10.0.0.2")[0].policies
+    ));
     assert!(names(&world, "10.0.0.3").is_empty());
     assert!(names(&world, "10.9.9.9").is_empty());
     let principal = at(&world, "10.0.0.3")[0].principal.clone().unwrap();
@@ -78,7 +95,10 @@ fn policies_select_pods_by_labels() {
 fn unrelated_policies_do_not_affect_workloads() {
     let mut world = World::new([
         pod("one", "web", "10.0.0.1"),
-        strict("p", json!({"selector": {"matchLabels": {"app": "web"}}, "mtls": {"mode": "STRICT"}})),
+        strict(
+            "p",
+            json!({"selector": {"matchLabels": {"app": "web"}}, "mtls": {"mode": "STRICT"}}),
+        ),
     ]);
     let before = at(&world, "10.0.0.1").as_ptr();
     world.apply([strict(
@@ -92,7 +112,10 @@ fn unrelated_policies_do_not_affect_workloads() {
 fn addresses_without_a_pod_have_the_policies_of_the_namespace() {
     let world = World::new([
         strict("p", json!({"mtls": {"mode": "STRICT"}})),
-        strict("open", json!({"selector": {"matchLabels": {"app": "open"}}, "mtls": {"mode": "PERMISSIVE"}})),
+        strict(
+            "open",
+            json!({"selector": {"matchLabels": {"app": "open"}}, "mtls": {"mode": "PERMISSIVE"}}),
+        ),
         pod("open", "open", "10.0.0.1"),
         pod("shared-1", "open", "10.0.0.2"),
         pod("shared-2", "web", "10.0.0.2"),
@@ -117,13 +140,27 @@ fn ports_of_node_proxies_are_denied() {
     let reason = |address: &str, port| {
         let (principal, source) = (None, [192, 0, 2, 1].into());
         let destination = address.parse().unwrap();
-        let connection =
-            portcullis_snapshot::policies::ConnectionAttributes { principal, source, destination, port };
-        world.compiled.snapshot.workloads.decide("a", &connection).reason.label()
+        let connection = portcullis_snapshot::policies::ConnectionAttributes {
+            principal,
+            source,
+            destination,
+            port,
+        };
+        world
+            .compiled
+            .snapshot
+            .workloads
+            .decide("a", &connection)
+            .reason
+            .label()
     };
     for port in [15001, 15006, 15008] {
         assert_eq!(reason("10.0.0.1", port), "node_proxy");
-        assert_eq!(reason("10.9.9.9", port), "no_allow_policy", "there is no pod of the mesh");
+        assert_eq!(
+            reason("10.9.9.9", port),
+            "no_allow_policy",
+            "there is no pod of the mesh"
+        );
     }
     assert_eq!(reason("10.0.0.1", 15007), "no_allow_policy");
 }
@@ -150,10 +187,17 @@ fn an_invalid_version_keeps_the_last_good_policy() {
 fn an_address_has_an_identity_if_it_belongs_to_one_pod() {
     let mut world = World::new([pod("one", "web", "10.0.0.1")]);
     let only = |world: &World, address: &str| {
-        let only = world.compiled.snapshot.workloads.only_at(address.parse().unwrap());
+        let only = world
+            .compiled
+            .snapshot
+            .workloads
+            .only_at(address.parse().unwrap());
         only.map(|id| id.principal().to_owned())
     };
-    assert_eq!(only(&world, "10.0.0.1").as_deref(), Some("cluster.local/ns/a/sa/web"));
+    assert_eq!(
+        only(&world, "10.0.0.1").as_deref(),
+        Some("cluster.local/ns/a/sa/web")
+    );
     assert_eq!(only(&world, "10.9.9.9"), None);
     world.apply([pod("two", "db", "10.0.0.1")]);
     assert_eq!(only(&world, "10.0.0.1"), None);
@@ -169,17 +213,33 @@ fn revocation_lists_of_the_mesh_ca_are_used() {
         }))
     };
     let authority = portcullis_certs::testing::certificates::Authority::new("mesh");
-    let settings = Settings { mesh_port: Some(0), ..Settings::default() };
-    let mut world = World::with(settings, [map("istio-ca-root-cert", "root-cert.pem", &authority.pem())]);
+    let settings = Settings {
+        mesh_port: Some(0),
+        ..Settings::default()
+    };
+    let mut world = World::with(
+        settings,
+        [map("istio-ca-root-cert", "root-cert.pem", &authority.pem())],
+    );
     let revokes = |world: &World| {
-        let pem = authority.leaf(&["web.test"]).serial(7).for_clients().issue().leaf_pem;
+        let pem = authority
+            .leaf(&["web.test"])
+            .serial(7)
+            .for_clients()
+            .issue()
+            .leaf_pem;
         let leaf = rustls_pki_types::CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-        let id = portcullis_tls::spiffe::SpiffeId::parse("spiffe://cluster.local/ns/a/sa/b").unwrap();
+        let id =
+            portcullis_tls::spiffe::SpiffeId::parse("spiffe://cluster.local/ns/a/sa/b").unwrap();
         let trust = world.compiled.snapshot.trust.as_ref().unwrap();
         MeshClient::new(id, &[leaf]).chain_status(trust) == ChainStatus::Revoked
     };
     assert!(!revokes(&world));
-    world.apply([map("istio-ca-crl", "ca-crl.pem", &authority.revocation_list(&[7]))]);
+    world.apply([map(
+        "istio-ca-crl",
+        "ca-crl.pem",
+        &authority.revocation_list(&[7]),
+    )]);
     assert!(revokes(&world));
     world.delete(Kind::ConfigMap, "istio-system", "istio-ca-crl");
     assert!(!revokes(&world));
@@ -194,7 +254,10 @@ fn invalid_roots_keep_the_last_good_ones() {
             "data": {"root-cert.pem": pem},
         }))
     };
-    let settings = Settings { mesh_port: Some(0), ..Settings::default() };
+    let settings = Settings {
+        mesh_port: Some(0),
+        ..Settings::default()
+    };
     let mut world = World::with(settings, []);
     assert!(world.compiled.snapshot.mesh.is_none());
     assert_eq!(world.reasons()[0].0, "TrustBundleNotFound");
@@ -224,24 +287,44 @@ fn services_are_indexed_by_cluster_ip() {
         }))
     };
     let known = |world: &World, address: &str| {
-        let at = world.compiled.snapshot.workloads.services.get(&address.parse().unwrap());
-        at.map(|namespaces| namespaces.iter().map(ToString::to_string).collect::<Vec<_>>())
+        let at = world
+            .compiled
+            .snapshot
+            .workloads
+            .services
+            .get(&address.parse().unwrap());
+        at.map(|namespaces| {
+            namespaces
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+        })
     };
     let mut world = World::new([service("web", "10.96.0.1")]);
     assert_eq!(known(&world, "10.96.0.1"), Some(vec!["a".to_owned()]));
     world.apply([service("web", "10.96.0.2")]);
-    assert_eq!((known(&world, "10.96.0.1"), known(&world, "10.96.0.2").is_some()), (None, true));
+    assert_eq!(
+        (
+            known(&world, "10.96.0.1"),
+            known(&world, "10.96.0.2").is_some()
+        ),
+        (None, true)
+    );
 }
 
 fn public_hosts() -> Vec<Object> {
-    let routes = ingress("i").path("web.example", "/", "web").path("db.example", "/", "db");
-    let backends = [("web", "10.0.0.1"), ("db", "10.0.0.2")].into_iter().flat_map(|(name, address)| {
-        [
-            Object::Service(service(name)),
-            Object::EndpointSlice(slice(name, name, &[address])),
-            pod(name, name, address),
-        ]
-    });
+    let routes = ingress("i")
+        .path("web.example", "/", "web")
+        .path("db.example", "/", "db");
+    let backends = [("web", "10.0.0.1"), ("db", "10.0.0.2")]
+        .into_iter()
+        .flat_map(|(name, address)| {
+            [
+                Object::Service(service(name)),
+                Object::EndpointSlice(slice(name, name, &[address])),
+                pod(name, name, address),
+            ]
+        });
     backends.chain([routes.object()]).collect()
 }
 
@@ -257,8 +340,14 @@ fn the_change_count_increases_with_policies_and_pods_but_not_with_routes() {
         "p",
         json!({"selector": {"matchLabels": {"app": "web"}}, "mtls": {"mode": "STRICT"}})
     )));
-    assert!(!is_revised(ingress("new").path("new.example", "/", "web").object()));
-    assert!(!is_revised(Object::EndpointSlice(slice("web", "web", &["10.0.0.3"]))));
+    assert!(!is_revised(
+        ingress("new").path("new.example", "/", "web").object()
+    ));
+    assert!(!is_revised(Object::EndpointSlice(slice(
+        "web",
+        "web",
+        &["10.0.0.3"]
+    ))));
     assert!(is_revised(pod("db", "web", "10.0.0.2")));
 }
 
@@ -275,9 +364,20 @@ fn strict_in_the_root_namespace_names_the_hosts_that_it_closes() {
     let mut world = World::new(public_hosts());
     let mut closed_after = |object| {
         world.apply([object]);
-        let message =
-            &world.compiled.report.all().find(|it| it.reason.as_str() == "PublicHostsClosed")?.message;
-        Some(message.split_once("403 for ")?.1.split_once(';')?.0.to_owned())
+        let message = &world
+            .compiled
+            .report
+            .all()
+            .find(|it| it.reason.as_str() == "PublicHostsClosed")?
+            .message;
+        Some(
+            message
+                .split_once("403 for ")?
+                .1
+                .split_once(';')?
+                .0
+                .to_owned(),
+        )
     };
     let root = decode(&json!({
         "apiVersion": "security.istio.io/v1", "kind": "PeerAuthentication",

@@ -10,8 +10,8 @@ use portcullis_store::objects::gateway::ListenerSpec;
 
 use super::{Candidate, Waypoints, classes, is_hbone};
 use crate::gateways::assessments::{
-    ACCEPTED, Assessments, ClassAssessment, Condition, GatewayAssessment, ListenerAssessment, PROGRAMMED,
-    RESOLVED_REFS,
+    ACCEPTED, Assessments, ClassAssessment, Condition, GatewayAssessment, ListenerAssessment,
+    PROGRAMMED, RESOLVED_REFS,
 };
 
 /// The assessments of other Gateways together with those of waypoints.
@@ -41,7 +41,10 @@ impl AllAssessments {
 
 impl Waypoints {
     pub(super) fn assessments(&self, store: &Store, settings: &Settings) -> Assessments {
-        let service = settings.waypoint_service.as_ref().and_then(|name| store.service(name));
+        let service = settings
+            .waypoint_service
+            .as_ref()
+            .and_then(|name| store.service(name));
         let addresses = service.map_or(&[][..], |service| &service.addresses);
         let classes = classes(store, settings).map(|class| {
             let assessment = ClassAssessment {
@@ -51,8 +54,15 @@ impl Waypoints {
             };
             (class.metadata.name.clone(), Arc::new(assessment))
         });
-        let gateways = self.0.iter().map(|(name, it)| (name.clone(), Arc::new(it.assessment(addresses))));
-        Assessments { classes: classes.collect(), gateways: gateways.collect(), ..Assessments::default() }
+        let gateways = self
+            .0
+            .iter()
+            .map(|(name, it)| (name.clone(), Arc::new(it.assessment(addresses))));
+        Assessments {
+            classes: classes.collect(),
+            gateways: gateways.collect(),
+            ..Assessments::default()
+        }
     }
 }
 
@@ -73,9 +83,18 @@ impl Candidate {
             generation: self.gateway.generation,
             is_final: true,
             // istiod uses every waypoint that has an address, whatever its conditions are.
-            addresses: Some(if programmed.holds { addresses.to_vec() } else { Vec::new() }),
+            addresses: Some(if programmed.holds {
+                addresses.to_vec()
+            } else {
+                Vec::new()
+            }),
             service: None,
-            listeners: self.gateway.listeners.iter().map(|it| listener_assessment(it, &programmed)).collect(),
+            listeners: self
+                .gateway
+                .listeners
+                .iter()
+                .map(|it| listener_assessment(it, &programmed))
+                .collect(),
             conditions: vec![accepted, programmed],
             sets: 0,
         }
@@ -84,18 +103,28 @@ impl Candidate {
 
 fn listener_assessment(listener: &ListenerSpec, gateway: &Condition) -> ListenerAssessment {
     let [accepted, programmed] = match (is_hbone(listener), gateway.holds) {
-        (false, _) => {
-            rejected(Reason::UnsupportedProtocol, "a waypoint supports only protocol HBONE on port 15008")
-        }
-        (true, false) => {
-            [Condition::holds(ACCEPTED), Condition::fails(PROGRAMMED, Reason::Pending, &*gateway.message)]
-        }
+        (false, _) => rejected(
+            Reason::UnsupportedProtocol,
+            "a waypoint supports only protocol HBONE on port 15008",
+        ),
+        (true, false) => [
+            Condition::holds(ACCEPTED),
+            Condition::fails(PROGRAMMED, Reason::Pending, &*gateway.message),
+        ],
         (true, true) => [ACCEPTED, PROGRAMMED].map(Condition::holds),
     };
     let conditions = vec![accepted, programmed, Condition::holds(RESOLVED_REFS)];
-    ListenerAssessment { name: listener.name.clone(), kinds: Vec::new(), attached: 0, conditions }
+    ListenerAssessment {
+        name: listener.name.clone(),
+        kinds: Vec::new(),
+        attached: 0,
+        conditions,
+    }
 }
 
 fn rejected(reason: Reason, message: &str) -> [Condition; 2] {
-    [Condition::fails(ACCEPTED, reason, message), Condition::fails(PROGRAMMED, Reason::Invalid, message)]
+    [
+        Condition::fails(ACCEPTED, reason, message),
+        Condition::fails(PROGRAMMED, Reason::Invalid, message),
+    ]
 }

@@ -31,13 +31,26 @@ pub(super) struct Applicable<'a>(BTreeMap<&'a ObjectName, &'a Rules>);
 
 impl Authentications {
     pub(super) fn new(store: &Store, settings: &Settings, found: &mut Vec<Diagnostic>) -> Self {
-        let (objects, mut by_target) = (store.request_authentications(), BTreeMap::<_, Vec<_>>::new());
-        found.extend(workloads::outdated(Kind::RequestAuthentication, objects.outdated()));
+        let (objects, mut by_target) = (
+            store.request_authentications(),
+            BTreeMap::<_, Vec<_>>::new(),
+        );
+        found.extend(workloads::outdated(
+            Kind::RequestAuthentication,
+            objects.outdated(),
+        ));
         for object in objects.active() {
-            let (name, rules) = (&object.metadata.name, compile(object, store, settings, found));
+            let (name, rules) = (
+                &object.metadata.name,
+                compile(object, store, settings, found),
+            );
             let key = (Kind::RequestAuthentication, name);
-            for target in Target::all_of(&settings.mesh_root_namespace, key, &object.targets, found) {
-                by_target.entry(target).or_default().push((name.clone(), rules.clone()));
+            for target in Target::all_of(&settings.mesh_root_namespace, key, &object.targets, found)
+            {
+                by_target
+                    .entry(target)
+                    .or_default()
+                    .push((name.clone(), rules.clone()));
             }
         }
         Self(by_target.into())
@@ -48,7 +61,10 @@ impl Authentications {
     }
 
     pub(super) fn targeting(&self, targets: &[Target]) -> Applicable<'_> {
-        let all = targets.iter().filter_map(|target| self.0.get(target)).flatten();
+        let all = targets
+            .iter()
+            .filter_map(|target| self.0.get(target))
+            .flatten();
         Applicable(all.map(|(name, rules)| (name, rules)).collect())
     }
 }
@@ -59,33 +75,64 @@ impl<'a> Applicable<'a> {
     }
 
     pub fn diagnose(&self, service: &ObjectName) -> Option<Diagnostic> {
-        let name = self.0.keys().next_back().filter(|_| self.has_too_many_rules())?;
+        let name = self
+            .0
+            .keys()
+            .next_back()
+            .filter(|_| self.has_too_many_rules())?;
         let message = format!(
             "Service {service} has more than {MAX_RULES} jwtRules in all, so its requests get 503: merge the rules \
              of an issuer, or target single Services"
         );
-        Some(about(name, Severity::Error, "spec.jwtRules", Reason::OverBudget, &message))
+        Some(about(
+            name,
+            Severity::Error,
+            "spec.jwtRules",
+            Reason::OverBudget,
+            &message,
+        ))
     }
 
     /// `usual` with the rules. `None` if there is no object.
     pub fn routes(&self, usual: &WaypointRoutes) -> Option<WaypointRoutes> {
         self.0.first_key_value()?;
-        let all = self.0.values().map(|rules| rules.as_deref()).collect::<Option<Vec<_>>>();
+        let all = self
+            .0
+            .values()
+            .map(|rules| rules.as_deref())
+            .collect::<Option<Vec<_>>>();
         let tokens = all
             .filter(|_| !self.has_too_many_rules())
             .map(|all| Arc::new(MeshTokens::new(all.concat().into())));
         let [http1, http2] = [&usual.http1, &usual.http2].map(|route| {
             let closure = || Cause::Object.of(ObjectRef::new(route.kind, &route.owner));
-            let action = if tokens.is_some() { route.action.clone() } else { closure().into() };
+            let action = if tokens.is_some() {
+                route.action.clone()
+            } else {
+                closure().into()
+            };
             let mut policy = RoutePolicy::clone(&route.policy);
-            tokens.iter().for_each(|tokens| policy.authentication.set(AuthRule::MeshToken(tokens.clone())));
-            Arc::new(Route { action, policy: policy.into(), ..Route::clone(route) })
+            tokens.iter().for_each(|tokens| {
+                policy
+                    .authentication
+                    .set(AuthRule::MeshToken(tokens.clone()))
+            });
+            Arc::new(Route {
+                action,
+                policy: policy.into(),
+                ..Route::clone(route)
+            })
         });
         Some(WaypointRoutes { http1, http2 })
     }
 
     fn has_too_many_rules(&self) -> bool {
-        self.0.values().filter_map(|rules| rules.as_deref()).map(<[_]>::len).sum::<usize>() > MAX_RULES
+        self.0
+            .values()
+            .filter_map(|rules| rules.as_deref())
+            .map(<[_]>::len)
+            .sum::<usize>()
+            > MAX_RULES
     }
 }
 
@@ -96,22 +143,45 @@ fn compile(
     found: &mut Vec<Diagnostic>,
 ) -> Rules {
     let mut close = |field: &str, reason, problem: &dyn std::fmt::Display| {
-        let message = format!("{problem}. Requests for its targets get 503 until this is corrected.");
-        found.push(about(&object.metadata.name, Severity::Error, field, reason, &message));
+        let message =
+            format!("{problem}. Requests for its targets get 503 until this is corrected.");
+        found.push(about(
+            &object.metadata.name,
+            Severity::Error,
+            field,
+            reason,
+            &message,
+        ));
     };
     if object.refused {
         close("spec", Reason::Invalid, &"The object is invalid");
         return None;
     }
-    let rules = object.rules.iter().enumerate().map(|(at, (provider, usage))| {
-        let provider = providers::resolve(provider, store, settings);
-        let provider =
-            provider.map_err(|error| close(&format!("spec.jwtRules[{at}]"), error.reason(), &error));
-        Some((provider.ok()?, usage.clone()))
-    });
+    let rules = object
+        .rules
+        .iter()
+        .enumerate()
+        .map(|(at, (provider, usage))| {
+            let provider = providers::resolve(provider, store, settings);
+            let provider = provider
+                .map_err(|error| close(&format!("spec.jwtRules[{at}]"), error.reason(), &error));
+            Some((provider.ok()?, usage.clone()))
+        });
     rules.collect()
 }
 
-fn about(name: &ObjectName, severity: Severity, field: &str, reason: Reason, message: &str) -> Diagnostic {
-    Diagnostic::new(severity, ObjectRef::new(Kind::RequestAuthentication, name), field, reason, message)
+fn about(
+    name: &ObjectName,
+    severity: Severity,
+    field: &str,
+    reason: Reason,
+    message: &str,
+) -> Diagnostic {
+    Diagnostic::new(
+        severity,
+        ObjectRef::new(Kind::RequestAuthentication, name),
+        field,
+        reason,
+        message,
+    )
 }

@@ -48,8 +48,11 @@ async fn answer(mut stream: TcpStream, accepted: Arc<Lock<String>>) {
         }
     }
     let expected = format!("authorization: Bearer {}\r\n", accepted.lock().unwrap());
-    let status =
-        if String::from_utf8_lossy(&head).contains(&expected) { "200 OK" } else { "401 Unauthorized" };
+    let status = if String::from_utf8_lossy(&head).contains(&expected) {
+        "200 OK"
+    } else {
+        "401 Unauthorized"
+    };
     let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{{}}");
     let _ = stream.write_all(answer.as_bytes()).await;
 }
@@ -78,7 +81,11 @@ async fn a_changed_token_in_the_kubeconfig_is_used_immediately() {
     assert_eq!(status(&api).await, 200);
 
     std::fs::write(&file, "users: [").unwrap();
-    assert_eq!(status(&api).await, 200, "the last usable credentials stay in use");
+    assert_eq!(
+        status(&api).await,
+        200,
+        "the last usable credentials stay in use"
+    );
     std::fs::write(&file, server.kubeconfig("{ token: third }")).unwrap();
     server.accept("third");
     assert_eq!(status(&api).await, 200, "a repaired file is read");
@@ -115,5 +122,8 @@ async fn errors_do_not_quote_the_kubeconfig() {
     let file = folder.path().join("config");
     std::fs::write(&file, "users:\n- user: { token: hunter2 ]\n").unwrap();
     let error = connect(Some(&file)).await.err().unwrap().to_string();
-    assert_eq!(error, "no credentials for the API server: the kubeconfig is not valid YAML (line 2)");
+    assert_eq!(
+        error,
+        "no credentials for the API server: the kubeconfig is not valid YAML (line 2)"
+    );
 }

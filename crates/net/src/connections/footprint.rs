@@ -49,9 +49,20 @@ impl Footprint {
         let queued = socket.and_then(socket_buffers).unwrap_or(0) as usize;
         // The backend's side of a stalled exchange is full too.
         let queued = queued + queued.min(BLOCKED);
-        let quiet = socket.filter(|_| OPEN + held + queued > SMALL).and_then(quiet_time).unwrap_or_default();
-        let ranked = if quiet < MOVING { queued.min(MOVING_RANK) } else { queued };
-        Self { bytes: OPEN + held + queued, is_stalled: quiet >= STALLED, rank: OPEN + held + ranked }
+        let quiet = socket
+            .filter(|_| OPEN + held + queued > SMALL)
+            .and_then(quiet_time)
+            .unwrap_or_default();
+        let ranked = if quiet < MOVING {
+            queued.min(MOVING_RANK)
+        } else {
+            queued
+        };
+        Self {
+            bytes: OPEN + held + queued,
+            is_stalled: quiet >= STALLED,
+            rank: OPEN + held + ranked,
+        }
     }
 
     pub fn is_small(&self) -> bool {

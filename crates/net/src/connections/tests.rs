@@ -7,13 +7,17 @@ struct Worker {
 
 impl Worker {
     fn new() -> Self {
-        Self { connections: Connections::default(), deadlines: Deadlines::new() }
+        Self {
+            connections: Connections::default(),
+            deadlines: Deadlines::new(),
+        }
     }
 
     /// Connects in a new tick.
     fn connect(&self, network: &str) -> Rc<OpenConnection> {
         self.deadlines.advance(1);
-        self.connections.add(network.parse().unwrap(), None, &self.deadlines)
+        self.connections
+            .add(network.parse().unwrap(), None, &self.deadlines)
     }
 
     fn evict(&self) -> bool {
@@ -43,7 +47,9 @@ fn the_longest_idle_connection_of_the_largest_network_is_evicted() {
 #[test]
 fn among_networks_of_equal_size_the_longest_idle_connection_is_evicted() {
     let worker = Worker::new();
-    let clients: Vec<_> = (1..100).map(|n| worker.connect(&format!("192.0.2.{n}"))).collect();
+    let clients: Vec<_> = (1..100)
+        .map(|n| worker.connect(&format!("192.0.2.{n}")))
+        .collect();
     worker.deadlines.advance(1);
     for client in clients {
         assert!(worker.evict() && client.is_evicted());
@@ -59,7 +65,9 @@ fn connections_that_became_busy_or_closed_are_not_evicted() {
     clients[1].set_busy();
     // Keys are reused.
     worker.connections.remove(&clients[2]);
-    let new = worker.connections.add("192.0.2.1".parse().unwrap(), None, &worker.deadlines);
+    let new = worker
+        .connections
+        .add("192.0.2.1".parse().unwrap(), None, &worker.deadlines);
     worker.connections.remove(&clients[0]);
     assert!(worker.evict() && clients[3].is_evicted());
     assert!(!worker.evict(), "one is busy, the other has just connected");
@@ -71,14 +79,22 @@ fn connections_that_became_busy_or_closed_are_not_evicted() {
 fn busy_connections_are_counted_until_they_are_removed() {
     let worker = Worker::new();
     let clients: Vec<_> = (0..3).map(|_| worker.connect("192.0.2.1")).collect();
-    clients.iter().chain(&clients).for_each(|client| client.set_busy());
+    clients
+        .iter()
+        .chain(&clients)
+        .for_each(|client| client.set_busy());
     assert_eq!(worker.connections.busy(), 3);
     clients[0].set_idle();
     assert!(worker.connections.shed(&clients[1]) && !worker.connections.shed(&clients[1]));
     clients[1].set_idle();
     assert!(clients[1].is_shed() && worker.connections.busy() == 1);
-    clients.iter().for_each(|client| _ = worker.connections.remove(client));
-    assert_eq!((worker.connections.busy(), worker.connections.count()), (0, 0));
+    clients
+        .iter()
+        .for_each(|client| _ = worker.connections.remove(client));
+    assert_eq!(
+        (worker.connections.busy(), worker.connections.count()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -96,14 +112,23 @@ fn a_stalled_socket_ranks_above_an_idle_one_and_below_many_blocked_streams() {
     let (worker, listener) = (Worker::new(), TcpListener::bind("127.0.0.1:0").unwrap());
     let sockets = [(); 3].map(|()| TcpStream::connect(listener.local_addr().unwrap()).unwrap());
     let add = |socket: &TcpStream| {
-        worker.connections.add([192, 0, 2, 1].into(), Some(socket.as_raw_fd()), &worker.deadlines)
+        worker.connections.add(
+            [192, 0, 2, 1].into(),
+            Some(socket.as_raw_fd()),
+            &worker.deadlines,
+        )
     };
     let [multiplexed, stalled, idle] = sockets.each_ref().map(add);
     let server: Rc<dyn HoldsMemory> = Rc::new(Streams);
     multiplexed.set_server(Rc::downgrade(&server));
     sockets[1].set_nonblocking(true).unwrap();
     while (&sockets[1]).write(&[0; 10_000]).is_ok() {}
-    let order: Vec<_> = worker.connections.footprints().into_iter().map(|(_, it)| it.as_ptr()).collect();
+    let order: Vec<_> = worker
+        .connections
+        .footprints()
+        .into_iter()
+        .map(|(_, it)| it.as_ptr())
+        .collect();
     assert_eq!(order, [&idle, &stalled, &multiplexed].map(Rc::as_ptr));
 }
 

@@ -31,8 +31,14 @@ pub(super) fn observe<S>(stream: S) -> (ObservedStream<S>, Activity) {
 impl Activity {
     /// Completes when no byte has passed for [`LAST_REQUEST`] and the client does not wait for a response.
     pub async fn idle(&mut self) {
-        while self.0.wait_for(|last| *last == LastSender::Server).await.is_ok()
-            && timeout(LAST_REQUEST, self.0.changed()).await.is_ok_and(|changed| changed.is_ok())
+        while self
+            .0
+            .wait_for(|last| *last == LastSender::Server)
+            .await
+            .is_ok()
+            && timeout(LAST_REQUEST, self.0.changed())
+                .await
+                .is_ok_and(|changed| changed.is_ok())
         {}
     }
 }
@@ -50,7 +56,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for ObservedStream<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for ObservedStream<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let result = ready!(Pin::new(&mut self.stream).poll_write(cx, buf));
         self.last.send_replace(LastSender::Server);
         Poll::Ready(result)

@@ -48,8 +48,14 @@ pub async fn serve<F, B>(
         let (answer, stop) = (answer(request), stop.clone());
         async move {
             let mut response = answer.await;
-            if is_stopped(&stop) || timeouts.lifetime.is_some_and(|lifetime| opened.elapsed() >= lifetime) {
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            if is_stopped(&stop)
+                || timeouts
+                    .lifetime
+                    .is_some_and(|lifetime| opened.elapsed() >= lifetime)
+            {
+                response
+                    .headers_mut()
+                    .insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(response)
         }

@@ -13,7 +13,10 @@ use crate::drain::LAST_REQUEST;
 
 const REQUEST: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const LIFETIME: Duration = Duration::from_secs(100);
-const TIMEOUTS: Timeouts = Timeouts { header: Duration::from_secs(1000), lifetime: Some(LIFETIME) };
+const TIMEOUTS: Timeouts = Timeouts {
+    header: Duration::from_secs(1000),
+    lifetime: Some(LIFETIME),
+};
 const LARGE: usize = 100_000;
 
 async fn answer(request: Request<Incoming>) -> Response<Full<Bytes>> {
@@ -35,7 +38,12 @@ fn connect() -> (DuplexStream, watch::Sender<bool>) {
 async fn response(client: &mut (impl AsyncRead + Unpin)) -> String {
     let mut bytes = Vec::new();
     while !bytes.ends_with(b"done") {
-        assert_ne!(client.read_buf(&mut bytes).await.unwrap(), 0, "closed after {} bytes", bytes.len());
+        assert_ne!(
+            client.read_buf(&mut bytes).await.unwrap(),
+            0,
+            "closed after {} bytes",
+            bytes.len()
+        );
     }
     String::from_utf8(bytes).unwrap()
 }
@@ -58,7 +66,12 @@ async fn a_request_is_answered_wherever_the_drain_interrupts_it() {
             client.write_all(&REQUEST.as_bytes()[..sent]).await.unwrap();
             sleep(2 * LAST_REQUEST).await;
             stop.send_replace(true);
-            sleep(if sent == 0 { LAST_REQUEST / 2 } else { 2 * LAST_REQUEST }).await;
+            sleep(if sent == 0 {
+                LAST_REQUEST / 2
+            } else {
+                2 * LAST_REQUEST
+            })
+            .await;
             client.write_all(&REQUEST.as_bytes()[sent..]).await.unwrap();
             assert_last_response(&mut client).await;
         }
@@ -68,7 +81,10 @@ async fn a_request_is_answered_wherever_the_drain_interrupts_it() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_request_is_answered_after_the_sender_is_dropped() {
     let (mut client, stop) = connect();
-    client.write_all(REQUEST.replacen('/', "/slow", 1).as_bytes()).await.unwrap();
+    client
+        .write_all(REQUEST.replacen('/', "/slow", 1).as_bytes())
+        .await
+        .unwrap();
     sleep(LAST_REQUEST / 2).await;
     drop(stop);
     assert_last_response(&mut client).await;
@@ -77,7 +93,10 @@ async fn a_slow_request_is_answered_after_the_sender_is_dropped() {
 #[tokio::test(start_paused = true)]
 async fn a_response_that_started_before_the_drain_allows_one_more_request() {
     let (mut client, stop) = connect();
-    client.write_all(REQUEST.replacen('/', "/large", 1).as_bytes()).await.unwrap();
+    client
+        .write_all(REQUEST.replacen('/', "/large", 1).as_bytes())
+        .await
+        .unwrap();
     client.read_exact(&mut [0; 1024]).await.unwrap();
     stop.send_replace(true);
     for _ in 0..4 {
@@ -122,13 +141,22 @@ async fn stopped_port(clients: usize, bytes: &str) -> (ControlPort, Vec<TcpStrea
         TcpStream::from_std(client).unwrap()
     };
     let clients = (0..clients).map(connect).collect();
-    (ControlPort { listener, name: "test", max_connections: 1, stop: watch::channel(true).1 }, clients)
+    (
+        ControlPort {
+            listener,
+            name: "test",
+            max_connections: 1,
+            stop: watch::channel(true).1,
+        },
+        clients,
+    )
 }
 
 #[tokio::test]
 async fn queued_connections_are_answered_up_to_a_limit() {
     let (port, mut clients) = stopped_port(MAX_QUEUED + 1, REQUEST).await;
-    port.serve(|stream, stop| http1::serve(stream, TIMEOUTS, stop, answer)).await;
+    port.serve(|stream, stop| http1::serve(stream, TIMEOUTS, stop, answer))
+        .await;
     let mut answered = 0;
     for client in &mut clients {
         answered += usize::from(client.read(&mut [0]).await.is_ok_and(|length| length > 0));

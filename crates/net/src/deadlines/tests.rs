@@ -14,7 +14,11 @@ fn a_deadline_never_fires_early() {
         assert_eq!(poll_once(future.as_mut()), Poll::Pending);
         deadlines.advance(1);
     }
-    assert_eq!(poll_once(future.as_mut()), Poll::Pending, "250 ms may not have passed at the third tick");
+    assert_eq!(
+        poll_once(future.as_mut()),
+        Poll::Pending,
+        "250 ms may not have passed at the third tick"
+    );
     deadlines.advance(1);
     assert_eq!(poll_once(future.as_mut()), Poll::Ready(Err(Elapsed)));
 }
@@ -47,7 +51,9 @@ fn dropping_a_deadline_removes_its_entry() {
     let deadlines = Deadlines::new();
     let mut cx = Context::from_waker(Waker::noop());
     let mut waiting: Vec<_> = (1..=100).map(|n| deadlines.deadline(TICK * n)).collect();
-    waiting.iter_mut().for_each(|deadline| assert!(deadline.poll_passed(&mut cx).is_pending()));
+    waiting
+        .iter_mut()
+        .for_each(|deadline| assert!(deadline.poll_passed(&mut cx).is_pending()));
     assert_eq!(deadlines.0.entries.borrow().len(), 100);
     drop(waiting);
     assert_eq!(deadlines.0.entries.borrow().len(), 0);
@@ -58,7 +64,11 @@ fn the_longest_duration_does_not_overflow() {
     let deadlines = Deadlines::new();
     deadlines.advance(5);
     let mut deadline = deadlines.deadline(Duration::MAX);
-    assert!(deadline.poll_passed(&mut Context::from_waker(Waker::noop())).is_pending());
+    assert!(
+        deadline
+            .poll_passed(&mut Context::from_waker(Waker::noop()))
+            .is_pending()
+    );
 }
 
 #[tokio::test(flavor = "local")]
@@ -96,8 +106,15 @@ async fn an_idle_worker_sleeps_and_its_time_stays_correct() {
 
     // A deadline resumes the interval, is on time, and lets the interval pause again.
     let started = Instant::now();
-    assert_eq!(deadlines.timeout(TICK * 500, pending::<()>()).await, Err(Elapsed));
-    assert!((TICK * 500..=TICK * 502).contains(&started.elapsed()), "{:?}", started.elapsed());
+    assert_eq!(
+        deadlines.timeout(TICK * 500, pending::<()>()).await,
+        Err(Elapsed)
+    );
+    assert!(
+        (TICK * 500..=TICK * 502).contains(&started.elapsed()),
+        "{:?}",
+        started.elapsed()
+    );
     tokio::time::sleep(TICK * 1000).await;
     assert!((1..5).contains(&ticks.get()), "{}", ticks.get());
 
@@ -123,10 +140,18 @@ async fn a_nearer_deadline_shortens_the_pause() {
         tokio::time::sleep(TICK * 7 + TICK / 3).await;
         let started = Instant::now();
         let mut near = deadlines.deadline(TICK * 900);
-        assert!(poll_fn(|cx| Poll::Ready(near.poll_passed(cx))).await.is_pending());
+        assert!(
+            poll_fn(|cx| Poll::Ready(near.poll_passed(cx)))
+                .await
+                .is_pending()
+        );
         near.reset(TICK / 2);
         poll_fn(|cx| near.poll_passed(cx)).await;
-        assert!((TICK / 2..=TICK * 3).contains(&started.elapsed()), "{:?}", started.elapsed());
+        assert!(
+            (TICK / 2..=TICK * 3).contains(&started.elapsed()),
+            "{:?}",
+            started.elapsed()
+        );
     }
     let far = far.await.unwrap();
     assert!((TICK * 900..=TICK * 903).contains(&far), "{far:?}");

@@ -11,10 +11,16 @@ pub fn limit() -> Option<u64> {
 }
 
 fn limit_with(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let machine = read("/proc/meminfo".as_ref()).and_then(|text| numbers_after(&text, "MemTotal:").next());
+    let machine =
+        read("/proc/meminfo".as_ref()).and_then(|text| numbers_after(&text, "MemTotal:").next());
     let mut limits = Vec::from_iter(machine.map(|kibibytes| kibibytes.saturating_mul(1024)));
-    for line in read("/proc/self/cgroup".as_ref()).unwrap_or_default().lines() {
-        let [_, controllers, group] = line.splitn(3, ':').collect::<Vec<_>>()[..] else { continue };
+    for line in read("/proc/self/cgroup".as_ref())
+        .unwrap_or_default()
+        .lines()
+    {
+        let [_, controllers, group] = line.splitn(3, ':').collect::<Vec<_>>()[..] else {
+            continue;
+        };
         let (mount, files): (_, &[_]) = match controllers {
             // The kernel throttles a process above `memory.high`.
             "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
@@ -25,7 +31,9 @@ fn limit_with(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
         };
         // A container may see its own group at the mount point, whatever its path is.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            let texts = files.iter().filter_map(|file| read(&Path::new(mount).join(group).join(file)));
+            let texts = files
+                .iter()
+                .filter_map(|file| read(&Path::new(mount).join(group).join(file)));
             limits.extend(texts.filter_map(|text| text.trim().parse::<u64>().ok()));
         }
     }
@@ -42,7 +50,10 @@ mod tests {
             "/proc/self/cgroup" => Some(groups.into()),
             path => {
                 let path = path.strip_prefix("/sys/fs/cgroup/")?;
-                files.iter().find(|(name, _)| *name == path).map(|(_, text)| format!("{text}\n"))
+                files
+                    .iter()
+                    .find(|(name, _)| *name == path)
+                    .map(|(_, text)| format!("{text}\n"))
             }
         })
     }
@@ -50,16 +61,38 @@ mod tests {
     #[test]
     fn finds_the_lowest_limit() {
         const UNLIMITED: &str = "9223372036854771712";
-        let (version_1, service) = ("5:cpu:/other\n4:memory:/docker/a\n0::/\n", "0::/a.slice/b.service\n");
+        let (version_1, service) = (
+            "5:cpu:/other\n4:memory:/docker/a\n0::/\n",
+            "0::/a.slice/b.service\n",
+        );
         for (groups, files, limit) in [
             ("", &[][..], 1_024_000),
             ("0::/\n", &[("memory.max", "max")], 1_024_000),
             ("0::/\n", &[("memory.max", "5000")], 5000),
-            ("0::/\n", &[("memory.max", "5000"), ("memory.high", "4000")], 4000),
-            (service, &[("a.slice/b.service/memory.max", "max"), ("a.slice/memory.max", "7000")], 7000),
-            (version_1, &[("memory/docker/a/memory.limit_in_bytes", "6000")], 6000),
+            (
+                "0::/\n",
+                &[("memory.max", "5000"), ("memory.high", "4000")],
+                4000,
+            ),
+            (
+                service,
+                &[
+                    ("a.slice/b.service/memory.max", "max"),
+                    ("a.slice/memory.max", "7000"),
+                ],
+                7000,
+            ),
+            (
+                version_1,
+                &[("memory/docker/a/memory.limit_in_bytes", "6000")],
+                6000,
+            ),
             (version_1, &[("memory/memory.limit_in_bytes", "6000")], 6000),
-            (version_1, &[("memory/memory.limit_in_bytes", UNLIMITED)], 1_024_000),
+            (
+                version_1,
+                &[("memory/memory.limit_in_bytes", UNLIMITED)],
+                1_024_000,
+            ),
         ] {
             assert_eq!(limit_of(groups, files), Some(limit), "{groups} {files:?}");
         }

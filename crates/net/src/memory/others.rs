@@ -29,30 +29,52 @@ struct Process {
 
 impl OtherProcesses {
     pub fn open() -> Self {
-        Self { own: memfd_create(NAME, MemfdFlags::CLOEXEC).ok().map(File::from), by_id: BTreeMap::new() }
+        Self {
+            own: memfd_create(NAME, MemfdFlags::CLOEXEC).ok().map(File::from),
+            by_id: BTreeMap::new(),
+        }
     }
 
     /// Publishes the bytes in the sockets of this process.
     pub fn publish(&self, sockets: u64) {
         // Without it, the others use the previous figure.
-        let _ = self.own.as_ref().map(|file| file.write_all_at(&sockets.to_ne_bytes(), 0));
+        let _ = self
+            .own
+            .as_ref()
+            .map(|file| file.write_all_at(&sockets.to_ne_bytes(), 0));
     }
 
     /// Finds the parent process and its other children.
     pub fn find(&mut self) {
         let parent = parent_id();
-        let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
-        let lists: Vec<_> =
-            threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
-        let children = lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|id| id.parse().ok());
-        self.watch(children.filter(|id| *id != std::process::id()).chain([parent]));
+        let threads = fs::read_dir(format!("/proc/{parent}/task"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let lists: Vec<_> = threads
+            .filter_map(|it| fs::read_to_string(it.path().join("children")).ok())
+            .collect();
+        let children = lists
+            .iter()
+            .flat_map(|list| list.split_whitespace())
+            .filter_map(|id| id.parse().ok());
+        self.watch(
+            children
+                .filter(|id| *id != std::process::id())
+                .chain([parent]),
+        );
     }
 
     fn watch(&mut self, ids: impl Iterator<Item = u32>) {
         let mut known = std::mem::take(&mut self.by_id);
         for id in ids {
-            let mut process = known.remove(&id).unwrap_or(Process { statm: None, sockets: None });
-            process.statm = process.statm.or_else(|| File::open(format!("/proc/{id}/statm")).ok());
+            let mut process = known.remove(&id).unwrap_or(Process {
+                statm: None,
+                sockets: None,
+            });
+            process.statm = process
+                .statm
+                .or_else(|| File::open(format!("/proc/{id}/statm")).ok());
             process.sockets = process.sockets.or_else(|| published_by(id));
             self.by_id.insert(id, process);
         }
@@ -67,22 +89,34 @@ impl OtherProcesses {
 impl Process {
     fn memory(&self) -> u64 {
         let private = read(self.statm.as_ref(), |text| {
-            let mut pages = text.split(' ').skip(1).map(|pages| pages.parse::<u64>().ok());
+            let mut pages = text
+                .split(' ')
+                .skip(1)
+                .map(|pages| pages.parse::<u64>().ok());
             pages.next()??.checked_sub(pages.next()??)
         });
         let mut sockets = [0; 8];
         // The file outlives its process.
-        let _ = self.sockets.as_ref().filter(|_| private > 0).map(|file| file.read_at(&mut sockets, 0));
+        let _ = self
+            .sockets
+            .as_ref()
+            .filter(|_| private > 0)
+            .map(|file| file.read_at(&mut sockets, 0));
         (private * page_size()).saturating_add(u64::from_ne_bytes(sockets).min(1 << 48))
     }
 }
 
 /// The file that a process writes. Those of others, which it has opened for reading, have the same name.
 fn published_by(id: u32) -> Option<File> {
-    let mut descriptors = fs::read_dir(format!("/proc/{id}/fd")).ok()?.flatten().take(SEARCHED);
+    let mut descriptors = fs::read_dir(format!("/proc/{id}/fd"))
+        .ok()?
+        .flatten()
+        .take(SEARCHED);
     let own = descriptors.find(|entry| {
         fs::read_link(entry.path()).is_ok_and(|target| target.to_string_lossy().contains(NAME))
-            && entry.metadata().is_ok_and(|link| link.permissions().mode() & 0o200 != 0)
+            && entry
+                .metadata()
+                .is_ok_and(|link| link.permissions().mode() & 0o200 != 0)
     })?;
     File::open(own.path()).ok()
 }

@@ -26,7 +26,11 @@ pub struct Attempt {
 
 impl Attempt {
     pub(super) fn new(router: Rc<Router>, incoming: Incoming) -> Self {
-        Self { router, peer: incoming.remote_address(), incoming: Some(incoming.into()) }
+        Self {
+            router,
+            peer: incoming.remote_address(),
+            incoming: Some(incoming.into()),
+        }
     }
 
     /// May be forged. The handshake only completes from this address, and thereby validates it.
@@ -36,21 +40,38 @@ impl Attempt {
 
     /// Whether the client has answered a Retry.
     pub fn is_validated(&self) -> bool {
-        self.incoming.as_ref().is_some_and(|incoming| incoming.remote_address_validated())
+        self.incoming
+            .as_ref()
+            .is_some_and(|incoming| incoming.remote_address_validated())
     }
 
     /// Requires the client to prove its address first. Keeps no state.
     pub fn retry(mut self) {
-        let Some(incoming) = self.incoming.take() else { return };
-        match self.router.with_buffer(|quic, buffer| quic.retry(*incoming, buffer)) {
+        let Some(incoming) = self.incoming.take() else {
+            return;
+        };
+        match self
+            .router
+            .with_buffer(|quic, buffer| quic.retry(*incoming, buffer))
+        {
             Ok(transmit) => self.router.reply(&transmit),
-            Err(repeated) => self.router.quic.borrow_mut().ignore(repeated.into_incoming()),
+            Err(repeated) => self
+                .router
+                .quic
+                .borrow_mut()
+                .ignore(repeated.into_incoming()),
         }
     }
 
     pub fn refuse(mut self) {
-        let Some(incoming) = self.incoming.take() else { return };
-        self.router.reply(&self.router.with_buffer(|quic, buffer| quic.refuse(*incoming, buffer)));
+        let Some(incoming) = self.incoming.take() else {
+            return;
+        };
+        self.router.reply(
+            &self
+                .router
+                .with_buffer(|quic, buffer| quic.refuse(*incoming, buffer)),
+        );
     }
 
     /// Answers the ClientHello, which is the expensive step of a handshake.
@@ -73,12 +94,16 @@ impl Attempt {
         let (router, mut config) = (&self.router, self.router.config.clone());
         config.transport_config(transport.into());
         let accepted = router.with_buffer(|quic, buffer| {
-            quic.accept(*incoming, Instant::now(), buffer, Some(config.into())).map_err(Box::new)
+            quic.accept(*incoming, Instant::now(), buffer, Some(config.into()))
+                .map_err(Box::new)
         });
         match accepted {
             Ok((handle, quic)) => Ok(QuicConnection::new(router, handle, quic, limits)),
             Err(error) => {
-                error.response.iter().for_each(|transmit| router.reply(transmit));
+                error
+                    .response
+                    .iter()
+                    .for_each(|transmit| router.reply(transmit));
                 Err(error.cause)
             }
         }

@@ -42,13 +42,19 @@ impl Bundling {
             || has_data
             || self.received >= MAX_RECEIVED
             || self.used_streams as u64 > stream_limit / 2;
-        let deadline = self.deadline.filter(|deadline| now < *deadline && !is_needed);
+        let deadline = self
+            .deadline
+            .filter(|deadline| now < *deadline && !is_needed);
         self.is_waiting = deadline.is_some();
         deadline
     }
 
     pub fn sent(&mut self, open_streams: usize) {
-        *self = Self { used_streams: open_streams, deadline: self.deadline, ..Self::default() };
+        *self = Self {
+            used_streams: open_streams,
+            deadline: self.deadline,
+            ..Self::default()
+        };
     }
 }
 
@@ -57,7 +63,10 @@ mod tests {
     use super::*;
 
     fn after_requests(count: usize, received: usize) -> Bundling {
-        let mut bundling = Bundling { received, ..Bundling::default() };
+        let mut bundling = Bundling {
+            received,
+            ..Bundling::default()
+        };
         (0..count).for_each(|_| bundling.accepted());
         bundling
     }

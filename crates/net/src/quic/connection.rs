@@ -46,8 +46,17 @@ impl QuicConnection {
     ) -> Self {
         let window = ReceiveWindow::new(limits, router.window_growth.clone());
         let state = Rc::new(RefCell::new(QuicState::new(quic, window)));
-        router.connections.borrow_mut().insert(handle, state.clone());
-        Self { state, router: router.clone(), handle, timer: Box::pin(sleep(Duration::MAX)), blocked: None }
+        router
+            .connections
+            .borrow_mut()
+            .insert(handle, state.clone());
+        Self {
+            state,
+            router: router.clone(),
+            handle,
+            timer: Box::pin(sleep(Duration::MAX)),
+            blocked: None,
+        }
     }
 
     pub fn buffers(&self) -> Weak<dyn HoldsMemory> {
@@ -84,7 +93,11 @@ impl QuicConnection {
         while let Some(event) = state.quic.poll_endpoint_events() {
             // The handle must not be reused before this connection is dropped.
             if !event.is_drained()
-                && let Some(reply) = self.router.quic.borrow_mut().handle_event(self.handle, event)
+                && let Some(reply) = self
+                    .router
+                    .quic
+                    .borrow_mut()
+                    .handle_event(self.handle, event)
             {
                 state.quic.handle_event(reply);
             }
@@ -96,22 +109,38 @@ impl QuicConnection {
     /// Sends pending packets, and registers the task to be woken for further work.
     pub fn flush(&mut self, cx: &mut Context<'_>) {
         let now = Instant::now();
-        let waits_until = self.state.borrow_mut().may_wait(now).filter(|_| self.blocked.is_none());
+        let waits_until = self
+            .state
+            .borrow_mut()
+            .may_wait(now)
+            .filter(|_| self.blocked.is_none());
         let has_more = waits_until.is_none() && (0..SENDS_PER_TURN).all(|_| self.send(now));
         let mut state = self.state.borrow_mut();
         state.task = Some(cx.waker().clone());
         let due = if let Some(until) = waits_until {
-            Some(state.quic.poll_timeout().map_or(until, |due| due.min(until)))
+            Some(
+                state
+                    .quic
+                    .poll_timeout()
+                    .map_or(until, |due| due.min(until)),
+            )
         } else {
             let open_streams = state.quic.streams().send_streams();
             state.bundling.sent(open_streams);
-            if self.blocked.is_some() { Some(now + BLOCKED_PAUSE) } else { state.quic.poll_timeout() }
+            if self.blocked.is_some() {
+                Some(now + BLOCKED_PAUSE)
+            } else {
+                state.quic.poll_timeout()
+            }
         };
         // Nearly every packet postpones the timeout. Waking too early is cheaper than moving the timer each time.
-        let due = due.filter(|due| self.timer.is_elapsed() || *due < self.timer.deadline().into_std());
+        let due =
+            due.filter(|due| self.timer.is_elapsed() || *due < self.timer.deadline().into_std());
         let is_due = due.is_some_and(|due| {
             self.timer.as_mut().reset(due.into());
-            Pin::new(&mut tokio::task::unconstrained(&mut self.timer)).poll(cx).is_ready()
+            Pin::new(&mut tokio::task::unconstrained(&mut self.timer))
+                .poll(cx)
+                .is_ready()
         });
         if has_more || is_due {
             state.send_now();
@@ -122,11 +151,18 @@ impl QuicConnection {
     fn send(&mut self, now: Instant) -> bool {
         let socket = &self.router.socket;
         if self.blocked.is_some() {
-            return self.blocked.take_if(|blocked| socket.send(&blocked.0, &blocked.1).is_ok()).is_some();
+            return self
+                .blocked
+                .take_if(|blocked| socket.send(&blocked.0, &blocked.1).is_ok())
+                .is_some();
         }
         let mut buffer = self.router.buffer.borrow_mut();
         buffer.clear();
-        let next = self.state.borrow_mut().quic.poll_transmit(now, socket.max_segments(), &mut buffer);
+        let next =
+            self.state
+                .borrow_mut()
+                .quic
+                .poll_transmit(now, socket.max_segments(), &mut buffer);
         let Some(transmit) = next else { return false };
         if socket.send(&transmit, &buffer).is_err() {
             self.blocked = Some(Box::new((transmit, buffer.clone())));
@@ -137,7 +173,10 @@ impl QuicConnection {
     pub fn accept_bi(&self) -> Option<(RecvStream, SendStream)> {
         let id = self.state.borrow_mut().quic.streams().accept(Dir::Bi)?;
         self.state.borrow_mut().bundling.accepted();
-        Some((RecvStream::new(&self.state, id), SendStream::new(&self.state, id)))
+        Some((
+            RecvStream::new(&self.state, id),
+            SendStream::new(&self.state, id),
+        ))
     }
 
     pub fn accept_uni(&self) -> Option<RecvStream> {
@@ -163,11 +202,15 @@ impl QuicConnection {
 
     /// Changes the priority of a stream that was accepted.
     pub fn set_priority(&self, stream: u64, priority: Priority) {
-        let (state, Ok(id)) = (&mut *self.state.borrow_mut(), VarInt::from_u64(stream)) else { return };
+        let (state, Ok(id)) = (&mut *self.state.borrow_mut(), VarInt::from_u64(stream)) else {
+            return;
+        };
         if state.quic.send_stream(id.into()).stopped().is_ok() {
             // Streams whose handle was dropped may be among them.
             if state.priorities.len() as u64 > 2 * state.quic.max_concurrent_streams(Dir::Bi) {
-                state.priorities.retain(|id, _| state.quic.send_stream(*id).stopped().is_ok());
+                state
+                    .priorities
+                    .retain(|id, _| state.quic.send_stream(*id).stopped().is_ok());
             }
             state.priorities.insert(StreamId::from(id), priority);
         }
@@ -199,7 +242,9 @@ impl QuicConnection {
     /// Sends CONNECTION_CLOSE with the first reason, and aborts all streams.
     pub fn close(&mut self, code: u32, reason: &'static str) {
         let (mut state, now) = (self.state.borrow_mut(), Instant::now());
-        state.quic.close(now, code.into(), Bytes::from_static(reason.as_bytes()));
+        state
+            .quic
+            .close(now, code.into(), Bytes::from_static(reason.as_bytes()));
         state.set_closed(ConnectionError::LocallyClosed);
         state.bundling.is_urgent = true;
         drop(state);
@@ -214,7 +259,11 @@ impl QuicConnection {
             // Always reports that the connection is closed.
             let _ = self.update();
             self.flush(cx);
-            if self.state.borrow().quic.is_drained() { Poll::Ready(()) } else { Poll::Pending }
+            if self.state.borrow().quic.is_drained() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
         .await;
     }
@@ -222,7 +271,9 @@ impl QuicConnection {
 
 impl Drop for QuicConnection {
     fn drop(&mut self) {
-        self.state.borrow_mut().set_closed(ConnectionError::LocallyClosed);
+        self.state
+            .borrow_mut()
+            .set_closed(ConnectionError::LocallyClosed);
         self.router.remove(self.handle);
     }
 }

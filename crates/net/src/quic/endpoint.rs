@@ -10,8 +10,8 @@ use std::{fmt, io};
 
 use aws_lc_rs::{hkdf, hmac};
 use quinn_proto::{
-    ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, EndpointConfig,
-    ServerConfig, crypto,
+    ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint,
+    EndpointConfig, ServerConfig, crypto,
 };
 use quinn_udp::RecvMeta;
 use serde::{Deserialize, Serialize};
@@ -80,24 +80,45 @@ pub struct Losses {
 
 impl QuicEndpoint {
     pub fn new(socket: EndpointSocket, tls: Arc<dyn crypto::ServerConfig>) -> io::Result<Self> {
-        let EndpointSocket { socket, number, secret } = socket;
+        let EndpointSocket {
+            socket,
+            number,
+            secret,
+        } = socket;
         let (socket, ids) = (Socket::new(socket)?, Ids(number));
         let reset_key = hmac::Key::new(hmac::HMAC_SHA256, secret.derive(b"reset").as_ref());
-        let token_key = hkdf::Prk::new_less_safe(hkdf::HKDF_SHA256, secret.derive(b"token").as_ref());
+        let token_key =
+            hkdf::Prk::new_less_safe(hkdf::HKDF_SHA256, secret.derive(b"token").as_ref());
         let mut endpoint = EndpointConfig::new(Arc::new(reset_key));
         endpoint
             .cid_generator(move || Box::new(ids))
             .supported_versions(vec![VERSION_1])
             .min_reset_interval(RESET_INTERVAL);
         let mut config = ServerConfig::new(tls, Arc::new(token_key));
-        config.incoming_buffer_size(EARLY_BYTES).incoming_buffer_size_total(ALL_EARLY_BYTES);
+        config
+            .incoming_buffer_size(EARLY_BYTES)
+            .incoming_buffer_size_total(ALL_EARLY_BYTES);
         let discovers_mtu = !socket.may_fragment();
-        let quic =
-            quinn_proto::Endpoint::new(endpoint.into(), Some(config.clone().into()), discovers_mtu, None);
+        let quic = quinn_proto::Endpoint::new(
+            endpoint.into(),
+            Some(config.clone().into()),
+            discovers_mtu,
+            None,
+        );
         let (connections, buffer, window_growth) = Default::default();
-        let router =
-            Rc::new(Router { socket, quic: RefCell::new(quic), config, connections, buffer, window_growth });
-        Ok(Self { router, ids, batch: DatagramBatch::new() })
+        let router = Rc::new(Router {
+            socket,
+            quic: RefCell::new(quic),
+            config,
+            connections,
+            buffer,
+            window_growth,
+        });
+        Ok(Self {
+            router,
+            ids,
+            batch: DatagramBatch::new(),
+        })
     }
 
     /// Handles the next datagrams. `admit` decides on each new connection, and returns whether its handshake starts.
@@ -126,7 +147,10 @@ impl QuicEndpoint {
         for (metadata, datagram) in self.batch.datagrams() {
             if self.ids.is_misrouted(datagram) {
                 losses.misrouted += 1;
-            } else if catch_unwind(AssertUnwindSafe(|| self.handle(now, metadata, datagram, &admit))).is_err()
+            } else if catch_unwind(AssertUnwindSafe(|| {
+                self.handle(now, metadata, datagram, &admit)
+            }))
+            .is_err()
             {
                 losses.panicked += 1;
             }
@@ -134,9 +158,18 @@ impl QuicEndpoint {
     }
 
     fn handle(&self, now: Instant, metadata: &RecvMeta, datagram: &[u8], admit: impl Fn(Attempt)) {
-        let ecn = metadata.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
+        let ecn = metadata
+            .ecn
+            .and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
         let event = self.router.with_buffer(|quic, buffer| {
-            quic.handle(now, metadata.addr, metadata.dst_ip, ecn, datagram.into(), buffer)
+            quic.handle(
+                now,
+                metadata.addr,
+                metadata.dst_ip,
+                ecn,
+                datagram.into(),
+                buffer,
+            )
         });
         match event {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
@@ -153,7 +186,9 @@ impl QuicEndpoint {
     /// A panic closes only this connection.
     fn deliver(&self, handle: ConnectionHandle, event: ConnectionEvent, length: usize) {
         let connections = self.router.connections.borrow();
-        let Some(mut state) = connections.get(&handle).map(|state| state.borrow_mut()) else { return };
+        let Some(mut state) = connections.get(&handle).map(|state| state.borrow_mut()) else {
+            return;
+        };
         state.wake();
         state.bundling.received += length;
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| state.quic.handle_event(event))) {

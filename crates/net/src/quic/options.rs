@@ -9,8 +9,16 @@ use libc::{c_int, sock_filter, sock_fprog, socklen_t};
 /// Sets the classic BPF program that selects a socket of the `SO_REUSEPORT` group. Requires no privileges.
 pub fn attach_to_group(socket: &UdpSocket, program: &mut [sock_filter]) -> io::Result<()> {
     let len = u16::try_from(program.len()).map_err(io::Error::other)?;
-    let program = sock_fprog { len, filter: program.as_mut_ptr() };
-    set(socket, libc::SOL_SOCKET, libc::SO_ATTACH_REUSEPORT_CBPF, &program)
+    let program = sock_fprog {
+        len,
+        filter: program.as_mut_ptr(),
+    };
+    set(
+        socket,
+        libc::SOL_SOCKET,
+        libc::SO_ATTACH_REUSEPORT_CBPF,
+        &program,
+    )
 }
 
 pub fn disable_receive_offload(socket: &UdpSocket) -> io::Result<()> {
@@ -18,9 +26,16 @@ pub fn disable_receive_offload(socket: &UdpSocket) -> io::Result<()> {
 }
 
 fn set<T>(socket: &UdpSocket, level: c_int, name: c_int, value: &T) -> io::Result<()> {
-    let (pointer, length) = (std::ptr::from_ref(value).cast(), size_of::<T>() as socklen_t);
+    let (pointer, length) = (
+        std::ptr::from_ref(value).cast(),
+        size_of::<T>() as socklen_t,
+    );
     // SAFETY: `value` is valid for `length` bytes. The kernel only reads it, and keeps no pointer.
     #[allow(unsafe_code)]
     let result = unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, pointer, length) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    if result == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::last_os_error())
+    }
 }

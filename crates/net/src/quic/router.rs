@@ -22,7 +22,10 @@ pub struct Router {
 
 impl Router {
     /// Runs an operation of the endpoint that may write a reply for [`Self::reply`].
-    pub fn with_buffer<T>(&self, run: impl FnOnce(&mut quinn_proto::Endpoint, &mut Vec<u8>) -> T) -> T {
+    pub fn with_buffer<T>(
+        &self,
+        run: impl FnOnce(&mut quinn_proto::Endpoint, &mut Vec<u8>) -> T,
+    ) -> T {
         let mut buffer = self.buffer.borrow_mut();
         buffer.clear();
         run(&mut self.quic.borrow_mut(), &mut buffer)
@@ -36,6 +39,8 @@ impl Router {
     /// Releases the connection IDs and the handle.
     pub fn remove(&self, handle: ConnectionHandle) {
         self.connections.borrow_mut().remove(&handle);
-        self.quic.borrow_mut().handle_event(handle, EndpointEvent::drained());
+        self.quic
+            .borrow_mut()
+            .handle_event(handle, EndpointEvent::drained());
     }
 }

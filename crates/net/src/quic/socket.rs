@@ -36,11 +36,19 @@ pub struct DatagramBatch {
 impl DatagramBatch {
     pub fn new() -> Self {
         let buffers = Box::new([[0; MAX_DATAGRAM]; BATCH_SIZE]);
-        Self { buffers, metadata: [RecvMeta::default(); BATCH_SIZE], count: 0 }
+        Self {
+            buffers,
+            metadata: [RecvMeta::default(); BATCH_SIZE],
+            count: 0,
+        }
     }
 
     pub fn datagrams(&self) -> impl Iterator<Item = (&RecvMeta, &[u8])> {
-        let filled = self.metadata.iter().zip(self.buffers.iter()).take(self.count);
+        let filled = self
+            .metadata
+            .iter()
+            .zip(self.buffers.iter())
+            .take(self.count);
         filled.filter_map(|(metadata, buffer)| Some((metadata, buffer.get(..metadata.len)?)))
     }
 
@@ -74,16 +82,24 @@ impl Socket {
 
     /// Datagrams that the kernel has dropped since the last call.
     pub fn take_dropped(&self) -> u32 {
-        udp::dropped(self.io.get_ref()).map_or(0, |total| total.wrapping_sub(self.dropped.replace(total)))
+        udp::dropped(self.io.get_ref())
+            .map_or(0, |total| total.wrapping_sub(self.dropped.replace(total)))
     }
 
     pub async fn receive(&self, batch: &mut DatagramBatch) -> io::Result<()> {
         let mut readiness = self.io.readable().await?;
-        let mut buffers = batch.buffers.each_mut().map(|buffer| IoSliceMut::new(buffer));
-        batch.count = match self.state.recv(self.io.get_ref().into(), &mut buffers, &mut batch.metadata) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
-            received => received?,
-        };
+        let mut buffers = batch
+            .buffers
+            .each_mut()
+            .map(|buffer| IoSliceMut::new(buffer));
+        batch.count =
+            match self
+                .state
+                .recv(self.io.get_ref().into(), &mut buffers, &mut batch.metadata)
+            {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
+                received => received?,
+            };
         if !batch.is_full() {
             readiness.clear_ready();
         }
@@ -94,14 +110,18 @@ impl Socket {
     pub fn send(&self, transmit: &Transmit, buffer: &[u8]) -> Result<(), Blocked> {
         let datagrams = quinn_udp::Transmit {
             destination: transmit.destination,
-            ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
+            ecn: transmit
+                .ecn
+                .and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
             contents: buffer.get(..transmit.size).unwrap_or_default(),
             segment_size: transmit.segment_size,
             src_ip: transmit.src_ip,
         };
         match self.state.try_send(self.io.get_ref().into(), &datagrams) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(Blocked),
-            Err(error) => tracing::debug!(peer = %transmit.destination, %error, "datagram not sent"),
+            Err(error) => {
+                tracing::debug!(peer = %transmit.destination, %error, "datagram not sent")
+            }
             Ok(()) => {}
         }
         Ok(())

@@ -51,7 +51,11 @@ pub struct Writer {
 /// quinn-proto does not report its buffers. A stream that waits for the client's data holds none of it.
 impl HoldsMemory for QuicState {
     fn held(&self) -> usize {
-        let blocked = self.writers.values().filter(|writer| writer.place.wanted > 0).count();
+        let blocked = self
+            .writers
+            .values()
+            .filter(|writer| writer.place.wanted > 0)
+            .count();
         let unread = self.receive_window.reserved(self.readers.len() as u64);
         let unacknowledged = if blocked > 0 { self.send_buffer() } else { 0 };
         self.open_streams * OPEN + blocked * BLOCKED + (unread + unacknowledged) as usize
@@ -95,12 +99,21 @@ impl QuicState {
     /// Returns until when pending packets can wait for a response.
     pub fn may_wait(&mut self, now: Instant) -> Option<Instant> {
         let has_data = self.quic.streams().send_streams() > self.streams_without_response;
-        self.bundling.may_wait(now, has_data, self.quic.max_concurrent_streams(Dir::Bi))
+        self.bundling
+            .may_wait(now, has_data, self.quic.max_concurrent_streams(Dir::Bi))
     }
 
     fn send_buffer(&self) -> u64 {
-        let most = if buffers::are_small() { MIN_SEND_BUFFER } else { MAX_SEND_BUFFER };
-        self.quic.congestion_state().window().saturating_mul(2).clamp(MIN_SEND_BUFFER, most)
+        let most = if buffers::are_small() {
+            MIN_SEND_BUFFER
+        } else {
+            MAX_SEND_BUFFER
+        };
+        self.quic
+            .congestion_state()
+            .window()
+            .saturating_mul(2)
+            .clamp(MIN_SEND_BUFFER, most)
     }
 
     /// Wakes the streams that can continue.
@@ -115,9 +128,14 @@ impl QuicState {
                     self.readers.remove(&id).into_iter().for_each(Waker::wake);
                 }
                 Event::Stream(StreamEvent::Writable { id }) => {
-                    let Some(mut writer) = self.writers.remove(&id) else { continue };
-                    writer.place.priority =
-                        self.priorities.get(&id).copied().unwrap_or(writer.place.priority);
+                    let Some(mut writer) = self.writers.remove(&id) else {
+                        continue;
+                    };
+                    writer.place.priority = self
+                        .priorities
+                        .get(&id)
+                        .copied()
+                        .unwrap_or(writer.place.priority);
                     self.writable.insert(id);
                     writers.push(writer);
                 }
@@ -143,6 +161,8 @@ impl QuicState {
     pub fn set_closed(&mut self, reason: ConnectionError) {
         self.closed.get_or_insert(reason);
         self.readers.drain().for_each(|(_, reader)| reader.wake());
-        self.writers.drain().for_each(|(_, writer)| writer.waker.wake());
+        self.writers
+            .drain()
+            .for_each(|(_, writer)| writer.waker.wake());
     }
 }

@@ -13,7 +13,9 @@ use std::net::{SocketAddr, UdpSocket};
 use std::ops::Range;
 use std::time::Duration;
 
-use libc::{BPF_A, BPF_ABS, BPF_ADD, BPF_ALU, BPF_B, BPF_H, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_MOD};
+use libc::{
+    BPF_A, BPF_ABS, BPF_ADD, BPF_ALU, BPF_B, BPF_H, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_MOD,
+};
 use libc::{BPF_RET, BPF_W, sock_filter};
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, InvalidCid};
 
@@ -48,14 +50,30 @@ pub fn join(address: SocketAddr) -> io::Result<UdpSocket> {
 
 /// Leads new connections to the sockets with the numbers `accepting`. `member` is any socket of the group.
 pub fn steer(member: &UdpSocket, accepting: Range<u16>) -> io::Result<()> {
-    let statement = |code: u32, k| sock_filter { code: code as u16, jt: 0, jf: 0, k };
+    let statement = |code: u32, k| sock_filter {
+        code: code as u16,
+        jt: 0,
+        jf: 0,
+        k,
+    };
     let load = |size, offset| statement(BPF_LD | BPF_ABS | size, offset);
-    let skip_if = |test, k, jt| sock_filter { jt, ..statement(BPF_JMP | test, k) };
-    let skip_unless = |test, k, jf| sock_filter { jf, ..statement(BPF_JMP | test, k) };
+    let skip_if = |test, k, jt| sock_filter {
+        jt,
+        ..statement(BPF_JMP | test, k)
+    };
+    let skip_unless = |test, k, jf| sock_filter {
+        jf,
+        ..statement(BPF_JMP | test, k)
+    };
     let select = statement(BPF_RET | BPF_A, 0);
     let by_id = |id: u32| {
         let unless_marked = skip_unless(BPF_JEQ, u32::from_be_bytes(MARK), 2);
-        [load(BPF_W, id), unless_marked, load(BPF_H, id + MARK.len() as u32), select]
+        [
+            load(BPF_W, id),
+            unless_marked,
+            load(BPF_H, id + MARK.len() as u32),
+            select,
+        ]
     };
     // The accumulator has the first four bytes of the ID, which the client chose at random.
     let spread = [
@@ -63,8 +81,12 @@ pub fn steer(member: &UdpSocket, accepting: Range<u16>) -> io::Result<()> {
         statement(BPF_ALU | BPF_ADD, accepting.start.into()),
         select,
     ];
-    let [short, long] = [ID_IN_SHORT_HEADER, ID_IN_LONG_HEADER].map(|id| [&by_id(id)[..], &spread].concat());
-    let by_form = [load(BPF_B, 0), skip_if(BPF_JSET, LONG_HEADER.into(), short.len() as u8)];
+    let [short, long] =
+        [ID_IN_SHORT_HEADER, ID_IN_LONG_HEADER].map(|id| [&by_id(id)[..], &spread].concat());
+    let by_form = [
+        load(BPF_B, 0),
+        skip_if(BPF_JSET, LONG_HEADER.into(), short.len() as u8),
+    ];
     options::attach_to_group(member, &mut [&by_form[..], &short, &long].concat())
 }
 
@@ -75,13 +97,18 @@ pub(super) struct Ids(pub u16);
 impl Ids {
     /// Whether the datagram belongs to an established connection of another socket.
     pub fn is_misrouted(self, datagram: &[u8]) -> bool {
-        let Some((first, id)) = datagram.split_first() else { return false };
+        let Some((first, id)) = datagram.split_first() else {
+            return false;
+        };
         first & LONG_HEADER == 0 && socket_of(id).is_some_and(|number| number != self.0)
     }
 }
 
 fn socket_of(id: &[u8]) -> Option<u16> {
-    id.strip_prefix(&MARK)?.first_chunk().copied().map(u16::from_be_bytes)
+    id.strip_prefix(&MARK)?
+        .first_chunk()
+        .copied()
+        .map(u16::from_be_bytes)
 }
 
 impl ConnectionIdGenerator for Ids {
@@ -96,7 +123,11 @@ impl ConnectionIdGenerator for Ids {
 
     /// An ID of another socket gets no stateless reset, which would reveal the token that closes its connection.
     fn validate(&self, id: &ConnectionId) -> Result<(), InvalidCid> {
-        if socket_of(id) == Some(self.0) { Ok(()) } else { Err(InvalidCid) }
+        if socket_of(id) == Some(self.0) {
+            Ok(())
+        } else {
+            Err(InvalidCid)
+        }
     }
 
     fn cid_len(&self) -> usize {
@@ -117,10 +148,17 @@ mod tests {
 
     fn receiver(group: &[UdpSocket], header: &[u8], id: &[u8]) -> usize {
         let client = UdpSocket::bind("127.0.0.1:0").unwrap();
-        client.send_to(&[header, id, &[0; 20]].concat(), group[0].local_addr().unwrap()).unwrap();
+        client
+            .send_to(
+                &[header, id, &[0; 20]].concat(),
+                group[0].local_addr().unwrap(),
+            )
+            .unwrap();
         let mut receiver = None;
         eventually("the datagram arrives", || {
-            receiver = group.iter().position(|socket| socket.recv(&mut [0; 64]).is_ok());
+            receiver = group
+                .iter()
+                .position(|socket| socket.recv(&mut [0; 64]).is_ok());
             receiver.is_some()
         });
         receiver.unwrap()
@@ -139,7 +177,9 @@ mod tests {
                 assert_eq!(receiver(&group, &[0x40], &id), usize::from(number));
                 assert_eq!(receiver(&group, &long, &id), usize::from(number));
             }
-            let new: BTreeSet<_> = (0..10).map(|last| receiver(&group, &long, &[9, 9, 9, last])).collect();
+            let new: BTreeSet<_> = (0..10)
+                .map(|last| receiver(&group, &long, &[9, 9, 9, last]))
+                .collect();
             assert_eq!(new, accepting.map(usize::from).collect());
         }
     }

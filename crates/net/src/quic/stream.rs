@@ -36,7 +36,12 @@ pub struct SendStream {
 
 impl RecvStream {
     pub(super) fn new(state: &Rc<RefCell<QuicState>>, id: StreamId) -> Self {
-        Self { state: state.clone(), id, is_finished: false, holds_window: false }
+        Self {
+            state: state.clone(),
+            id,
+            is_finished: false,
+            holds_window: false,
+        }
     }
 
     /// Whether all data was read.
@@ -50,16 +55,25 @@ impl RecvStream {
         let mut state = self.state.borrow_mut();
         self.holds_window = true;
         if let Some(size) = state.receive_window.add_holder() {
-            state.quic.set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
+            state
+                .quic
+                .set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
             state.send_now();
         }
     }
 
     /// Returns `None` at the end of the stream.
     pub fn poll_read(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Bytes>, Aborted>> {
-        let data = if self.is_finished { Bytes::new() } else { self.read()? };
+        let data = if self.is_finished {
+            Bytes::new()
+        } else {
+            self.read()?
+        };
         if data.is_empty() && !self.is_finished {
-            self.state.borrow_mut().readers.insert(self.id, cx.waker().clone());
+            self.state
+                .borrow_mut()
+                .readers
+                .insert(self.id, cx.waker().clone());
             return Poll::Pending;
         }
         Poll::Ready(Ok(Some(data).filter(|data| !data.is_empty())))
@@ -77,7 +91,11 @@ impl RecvStream {
             match chunks.next(room) {
                 Ok(Some(chunk)) => {
                     room -= chunk.bytes.len();
-                    if first.is_empty() { first = chunk.bytes } else { others.push(chunk.bytes) }
+                    if first.is_empty() {
+                        first = chunk.bytes
+                    } else {
+                        others.push(chunk.bytes)
+                    }
                 }
                 Ok(None) => self.is_finished = true,
                 Err(ReadError::Blocked) => break,
@@ -86,7 +104,11 @@ impl RecvStream {
         }
         if chunks.finalize().should_transmit() {
             // At the end of a request, the frame is usually stream credit.
-            if self.is_finished { state.wake() } else { state.send_now() }
+            if self.is_finished {
+                state.wake()
+            } else {
+                state.send_now()
+            }
         }
         if others.is_empty() {
             return Ok(first);
@@ -119,7 +141,12 @@ impl SendStream {
         state.borrow_mut().streams_without_response += 1;
         state.borrow_mut().open_streams += 1;
         let place = state.borrow().turns.place(id.into(), Priority::default());
-        Self { state: state.clone(), id, place, position: 0 }
+        Self {
+            state: state.clone(),
+            id,
+            place,
+            position: 0,
+        }
     }
 
     /// For the start of the stream. A change through the connection takes precedence.
@@ -136,7 +163,11 @@ impl SendStream {
     }
 
     /// Removes as much from `data` as flow control allows, without a copy, and returns its length.
-    pub fn poll_write(&mut self, cx: &Context<'_>, data: &mut Bytes) -> Poll<Result<usize, Aborted>> {
+    pub fn poll_write(
+        &mut self,
+        cx: &Context<'_>,
+        data: &mut Bytes,
+    ) -> Poll<Result<usize, Aborted>> {
         let mut state = self.state.borrow_mut();
         // QUIC sends small responses first, and all others in turns. It must not know their urgencies, because the
         // data of a stream that never gets a turn would stay in the send buffer.
@@ -145,7 +176,11 @@ impl SendStream {
             // Fails if the stream is closed, which the write reports.
             let _ = state.quic.send_stream(self.id).set_priority(-1);
         }
-        match state.quic.send_stream(self.id).write_chunks(slice::from_mut(data)) {
+        match state
+            .quic
+            .send_stream(self.id)
+            .write_chunks(slice::from_mut(data))
+        {
             Ok(written) => {
                 let had_response = self.has_response();
                 if let Some(priority) = state.priorities.get(&self.id) {
@@ -180,14 +215,18 @@ impl SendStream {
     /// Whether the client wants no more data.
     pub fn is_stopped(&self) -> bool {
         let mut state = self.state.borrow_mut();
-        state.closed.is_some() || (state.has_stops && state.quic.send_stream(self.id).stopped() != Ok(None))
+        state.closed.is_some()
+            || (state.has_stops && state.quic.send_stream(self.id).stopped() != Ok(None))
     }
 
     pub fn poll_stopped(&self, cx: &Context<'_>) -> Poll<Aborted> {
         if self.is_stopped() {
             return Poll::Ready(Aborted);
         }
-        let writer = Writer { waker: cx.waker().clone(), place: self.place };
+        let writer = Writer {
+            waker: cx.waker().clone(),
+            place: self.place,
+        };
         self.state.borrow_mut().writers.insert(self.id, writer);
         Poll::Pending
     }
@@ -196,7 +235,11 @@ impl SendStream {
     pub fn finish(&mut self) -> Result<(), Aborted> {
         let mut state = self.state.borrow_mut();
         state.send_now();
-        state.quic.send_stream(self.id).finish().map_err(|_| Aborted)
+        state
+            .quic
+            .send_stream(self.id)
+            .finish()
+            .map_err(|_| Aborted)
     }
 
     pub fn reset(&mut self, code: u32) {

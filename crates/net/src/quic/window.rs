@@ -24,8 +24,15 @@ pub struct ReceiveWindow {
 
 impl ReceiveWindow {
     pub fn new(limits: &TransportLimits, total: TotalGrowth) -> Self {
-        let (initial, stream_window) = (limits.connection_window.into(), limits.stream_window.into());
-        Self { initial, stream_window, growth: 0, total, holders: 0 }
+        let (initial, stream_window) =
+            (limits.connection_window.into(), limits.stream_window.into());
+        Self {
+            initial,
+            stream_window,
+            growth: 0,
+            total,
+            holders: 0,
+        }
     }
 
     /// Returns the new size if the window must grow.
@@ -33,7 +40,11 @@ impl ReceiveWindow {
         self.holders += 1;
         // One more for new streams. An eighth of the window is credit that is not yet returned.
         let needed = (self.holders + 1) * self.stream_window * 8 / 7;
-        let room = if buffers::are_small() { 0 } else { MAX_GROWTH - self.total.get() };
+        let room = if buffers::are_small() {
+            0
+        } else {
+            MAX_GROWTH - self.total.get()
+        };
         let growth = needed.saturating_sub(self.initial + self.growth).min(room);
         self.growth += growth;
         self.total.set(self.total.get() + growth);

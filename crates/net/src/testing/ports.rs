@@ -38,7 +38,11 @@ struct Allocator {
 
 impl Allocator {
     fn starting_at(block: u16) -> Self {
-        Self { untried: block..block + BLOCKS, unused: 0..0, claims: Vec::new() }
+        Self {
+            untried: block..block + BLOCKS,
+            unused: 0..0,
+            claims: Vec::new(),
+        }
     }
 
     fn next(&mut self) -> u16 {
@@ -46,7 +50,8 @@ impl Allocator {
             if let Some(port) = self.unused.find(|port| is_free(*port)) {
                 return port;
             }
-            let first = RANGE.start + self.untried.next().expect("a free block of ports") % BLOCKS * BLOCK;
+            let first =
+                RANGE.start + self.untried.next().expect("a free block of ports") % BLOCKS * BLOCK;
             if let Ok(claim) = TcpListener::bind(loopback(first)) {
                 self.claims.push(claim);
                 self.unused = first + 1..first + BLOCK;
@@ -58,7 +63,9 @@ impl Allocator {
 /// Binds without `SO_REUSEADDR`, so that a port that is bound but does not listen yet is not free.
 fn is_free(port: u16) -> bool {
     let socket = |kind| Socket::new(Domain::IPV4, kind, None).expect("a socket");
-    [Type::STREAM, Type::DGRAM].into_iter().all(|kind| socket(kind).bind(&loopback(port).into()).is_ok())
+    [Type::STREAM, Type::DGRAM]
+        .into_iter()
+        .all(|kind| socket(kind).bind(&loopback(port).into()).is_ok())
 }
 
 fn loopback(port: u16) -> SocketAddr {
@@ -83,7 +90,10 @@ mod tests {
 
     #[test]
     fn a_port_in_use_is_not_free() {
-        let (tcp, udp) = (TcpListener::bind(loopback(0)).unwrap(), UdpSocket::bind(loopback(0)).unwrap());
+        let (tcp, udp) = (
+            TcpListener::bind(loopback(0)).unwrap(),
+            UdpSocket::bind(loopback(0)).unwrap(),
+        );
         assert!(!is_free(tcp.local_addr().unwrap().port()));
         assert!(!is_free(udp.local_addr().unwrap().port()));
     }

@@ -23,7 +23,10 @@ impl Unreachable {
                 Err(error) => panic!("{error}"),
             }
         }
-        Self { listener, _queued: queued }
+        Self {
+            listener,
+            _queued: queued,
+        }
     }
 
     pub fn address(&self) -> SocketAddr {

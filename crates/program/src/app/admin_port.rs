@@ -36,7 +36,10 @@ pub(super) struct AdminPort {
 
 impl AdminPort {
     pub fn new(listeners: Vec<TcpListener>, workers: &Workers, now: i64) -> std::io::Result<Self> {
-        let monitor = Monitor::new(Configuration::at_startup(workers.shared.load()), workers.stats.clone());
+        let monitor = Monitor::new(
+            Configuration::at_startup(workers.shared.load()),
+            workers.stats.clone(),
+        );
         monitor.start()?;
         Ok(Self {
             listeners: Some(listeners),
@@ -66,19 +69,30 @@ impl AdminPort {
 
 impl Control {
     pub(super) fn record_generation(&self) {
-        let change = Change::of_generation(self.handover.generation, !self.handover.takes_over, now());
+        let change =
+            Change::of_generation(self.handover.generation, !self.handover.takes_over, now());
         self.admin.monitor.record([change]);
     }
 
     pub(super) fn record_settings(&self, changes: &[portcullis_settings::SettingChange]) {
-        self.admin.monitor.record(changes.iter().map(|change| Change::of_setting(change, now())));
+        self.admin.monitor.record(
+            changes
+                .iter()
+                .map(|change| Change::of_setting(change, now())),
+        );
     }
 
     pub(super) fn start_admin(&mut self) -> anyhow::Result<()> {
-        let Some(listeners) = self.admin.listeners.take() else { return Ok(()) };
+        let Some(listeners) = self.admin.listeners.take() else {
+            return Ok(());
+        };
         let mut registry = Registry::default();
-        self.stapler.metrics.register(registry.sub_registry_with_prefix("portcullis"));
-        self.revocation.metrics.register(registry.sub_registry_with_prefix("portcullis"));
+        self.stapler
+            .metrics
+            .register(registry.sub_registry_with_prefix("portcullis"));
+        self.revocation
+            .metrics
+            .register(registry.sub_registry_with_prefix("portcullis"));
         if let Some(ca) = &self.ca {
             // The metric names of Istio's CA, for existing dashboards.
             ca.metrics().register(&mut registry);

@@ -20,12 +20,25 @@ pub(super) struct Announcement {
 impl Announcement {
     pub fn new(sockets: &Sockets) -> std::io::Result<Self> {
         let addresses = |kind| {
-            let listeners = sockets.workers.iter().flatten().filter(|listener| listener.kind == kind);
-            let bound: BTreeSet<_> =
-                listeners.filter_map(|listener| listener.socket.local_addr().ok()).collect();
-            bound.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+            let listeners = sockets
+                .workers
+                .iter()
+                .flatten()
+                .filter(|listener| listener.kind == kind);
+            let bound: BTreeSet<_> = listeners
+                .filter_map(|listener| listener.socket.local_addr().ok())
+                .collect();
+            bound
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(",")
         };
-        let mut admin = sockets.admin.first().ok_or(std::io::ErrorKind::NotFound)?.local_addr()?;
+        let mut admin = sockets
+            .admin
+            .first()
+            .ok_or(std::io::ErrorKind::NotFound)?
+            .local_addr()?;
         if admin.ip().is_unspecified() {
             admin.set_ip(Ipv4Addr::LOCALHOST.into());
         }
@@ -37,9 +50,14 @@ impl Announcement {
     }
 
     pub fn log(&self, snapshot: &Snapshot) {
-        let listeners = snapshot.gateways.0.values().flat_map(|site| site.listeners.values());
-        let of_gateways =
-            listeners.flat_map(|listener| listener.hosts.values()).map(|host| host.pattern.clone());
+        let listeners = snapshot
+            .gateways
+            .0
+            .values()
+            .flat_map(|site| site.listeners.values());
+        let of_gateways = listeners
+            .flat_map(|listener| listener.hosts.values())
+            .map(|host| host.pattern.clone());
         let hosts: BTreeSet<HostPattern> = snapshot.hosts.patterns().chain(of_gateways).collect();
         let page = format!("http://{}/", self.admin);
         tracing::info!(http = %self.http, https = %self.https, hosts = hosts.len(), %page, "listening");

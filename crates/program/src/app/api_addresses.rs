@@ -14,11 +14,27 @@ const HTTPS: u16 = 443;
 
 /// The server of `api`, and the one that the kubelet names, which differs if there is a kubeconfig.
 pub(super) fn configured(api: &Api) -> ApiServerAddresses {
-    let own = api.server().split('/').next().and_then(|authority| authority.parse::<Authority>().ok());
-    let own = own.map(|it| (it.host().trim_matches(['[', ']']).to_owned(), it.port_u16().unwrap_or(HTTPS)));
-    let port = env::var("KUBERNETES_SERVICE_PORT").ok().and_then(|port| port.parse().ok());
-    let of_pod = env::var("KUBERNETES_SERVICE_HOST").ok().map(|host| (host, port.unwrap_or(HTTPS)));
-    ApiServerAddresses { configured: own.into_iter().chain(of_pod).collect(), ..Default::default() }
+    let own = api
+        .server()
+        .split('/')
+        .next()
+        .and_then(|authority| authority.parse::<Authority>().ok());
+    let own = own.map(|it| {
+        (
+            it.host().trim_matches(['[', ']']).to_owned(),
+            it.port_u16().unwrap_or(HTTPS),
+        )
+    });
+    let port = env::var("KUBERNETES_SERVICE_PORT")
+        .ok()
+        .and_then(|port| port.parse().ok());
+    let of_pod = env::var("KUBERNETES_SERVICE_HOST")
+        .ok()
+        .map(|host| (host, port.unwrap_or(HTTPS)));
+    ApiServerAddresses {
+        configured: own.into_iter().chain(of_pod).collect(),
+        ..Default::default()
+    }
 }
 
 /// Follows the Service of the API server, if its namespace is watched.
@@ -26,12 +42,20 @@ pub(super) fn update(addresses: &ApiServerAddresses, store: &Store) {
     let (name, mut listed) = (ObjectName::new("default", "kubernetes"), Vec::new());
     if let Some(service) = store.service(&name) {
         for port in &service.ports {
-            listed.extend(service.addresses.iter().map(|address| SocketAddr::new(*address, port.port)));
+            listed.extend(
+                service
+                    .addresses
+                    .iter()
+                    .map(|address| SocketAddr::new(*address, port.port)),
+            );
         }
     }
     for slice in store.endpoint_slices_of(&name) {
         for port in slice.ports.iter().filter_map(|port| port.port) {
-            let endpoints = slice.endpoints.iter().flat_map(|endpoint| &endpoint.addresses);
+            let endpoints = slice
+                .endpoints
+                .iter()
+                .flat_map(|endpoint| &endpoint.addresses);
             listed.extend(endpoints.map(|address| SocketAddr::new(*address, port)));
         }
     }

@@ -23,7 +23,10 @@ use crate::supervisor::messages::Start;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn name(settings: &Settings) -> Option<&ObjectName> {
-    settings.configmap.as_ref().filter(|_| settings.source.capabilities().api_server)
+    settings
+        .configmap
+        .as_ref()
+        .filter(|_| settings.source.capabilities().api_server)
 }
 
 /// Reads the ConfigMap into `inputs` and reloads the settings with it.
@@ -37,10 +40,14 @@ pub(super) async fn load(
     link: &Link,
 ) -> anyhow::Result<Loaded> {
     // A replacement of a crashed generation has its settings already and gets the ConfigMap from the watch.
-    let Some(name) = name(&loaded.settings).filter(|_| start.settings.is_none()) else { return Ok(loaded) };
+    let Some(name) = name(&loaded.settings).filter(|_| start.settings.is_none()) else {
+        return Ok(loaded);
+    };
     let api = portcullis_kube::connect(loaded.settings.kubeconfig.as_deref()).await?;
     inputs.config_map = if start.takes_over {
-        read_config_map(&api, name).await.with_context(|| format!("ConfigMap {name}"))?
+        read_config_map(&api, name)
+            .await
+            .with_context(|| format!("ConfigMap {name}"))?
     } else {
         read_first(&api, name, &loaded.settings, link).await?
     }
@@ -49,7 +56,10 @@ pub(super) async fn load(
 }
 
 fn settings_of(config_map: ConfigMap) -> ConfigMapSettings {
-    ConfigMapSettings { name: config_map.metadata.name, data: config_map.data }
+    ConfigMapSettings {
+        name: config_map.metadata.name,
+        data: config_map.data,
+    }
 }
 
 /// Reads the ConfigMap, or else uses the on-disk cache, or else waits.
@@ -59,14 +69,26 @@ async fn read_first(
     settings: &Settings,
     link: &Link,
 ) -> anyhow::Result<Option<ConfigMap>> {
-    let error = match timeout(TIMEOUT, read_config_map(api, name)).await.unwrap_or(Err(ApiError::Timeout)) {
+    let error = match timeout(TIMEOUT, read_config_map(api, name))
+        .await
+        .unwrap_or(Err(ApiError::Timeout))
+    {
         Ok(config_map) => return Ok(config_map),
         Err(error) => error,
     };
-    let state_dir = settings.state_dir.as_deref().filter(|_| settings.keep_objects);
+    let state_dir = settings
+        .state_dir
+        .as_deref()
+        .filter(|_| settings.keep_objects);
     let cached = state_dir.and_then(|dir| cached_config_map(api, object_cache_folder(dir), name));
     // That it did not exist is only good enough during an outage: behind a refusal it may exist by now.
-    let is_refused = matches!(error, ApiError::Refused { code: 400..=404, .. });
+    let is_refused = matches!(
+        error,
+        ApiError::Refused {
+            code: 400..=404,
+            ..
+        }
+    );
     if let Some(cached) = cached.filter(|cached| cached.is_some() || !is_refused) {
         tracing::warn!(config_map = %name, %error, "cannot read the ConfigMap: using the cached version");
         return Ok(cached);
@@ -84,7 +106,10 @@ pub(super) struct Relay {
 
 impl Relay {
     pub fn new(config_map: Option<ConfigMapSettings>) -> Self {
-        Self { sender: watch::Sender::new(config_map), is_known: false }
+        Self {
+            sender: watch::Sender::new(config_map),
+            is_known: false,
+        }
     }
 
     pub fn subscribe(&self) -> watch::Receiver<Option<ConfigMapSettings>> {
@@ -93,7 +118,9 @@ impl Relay {
 
     pub fn update(&mut self, store: &Store, settings: &Settings) {
         let Some(name) = name(settings) else { return };
-        let now = store.config_map(name).map(|config_map| settings_of(ConfigMap::clone(config_map)));
+        let now = store
+            .config_map(name)
+            .map(|config_map| settings_of(ConfigMap::clone(config_map)));
         let first = !std::mem::replace(&mut self.is_known, true);
         self.sender.send_if_modified(|before| {
             let changed = *before != now;
@@ -117,7 +144,10 @@ mod tests {
     #[test]
     fn the_directory_source_has_no_config_map() {
         let configmap = Some(ObjectName::new("ingress", "settings"));
-        let mut settings = Settings { configmap, ..Settings::default() };
+        let mut settings = Settings {
+            configmap,
+            ..Settings::default()
+        };
         assert_eq!(name(&settings), None);
         settings.source = Source::Kubernetes;
         assert!(name(&settings).is_some());

@@ -53,7 +53,8 @@ impl MergedDiagnostics {
     /// Moves the diagnostics and the files of objects out of `batch`.
     pub fn take(&mut self, batch: &mut Batch) {
         for origin in batch.origins.drain(..) {
-            self.moved.extend(self.all.about(&origin.0).next().map(|_| origin.0.clone()));
+            self.moved
+                .extend(self.all.about(&origin.0).next().map(|_| origin.0.clone()));
             self.origins.apply(origin);
         }
         for FileDiagnostics { file, diagnostics } in batch.diagnostics.drain(..) {
@@ -73,8 +74,11 @@ impl MergedDiagnostics {
     pub fn update(&mut self, report: &Report) {
         let before = mem::replace(&mut self.report, report.clone());
         self.merge(report, &before);
-        let is_misplaced =
-            |object| self.all.about(object).any(|it| it.file.as_ref() != self.origins.file_of(object));
+        let is_misplaced = |object| {
+            self.all
+                .about(object)
+                .any(|it| it.file.as_ref() != self.origins.file_of(object))
+        };
         if self.moved.iter().any(is_misplaced) {
             self.merge(report, &Report::default());
         }
@@ -87,16 +91,30 @@ impl MergedDiagnostics {
 
     fn merge(&mut self, report: &Report, before: &Report) {
         for (subject, found) in report.changes_since(before) {
-            let located = found.iter().map(|diagnostic| self.locate(diagnostic.clone())).collect();
+            let located = found
+                .iter()
+                .map(|diagnostic| self.locate(diagnostic.clone()))
+                .collect();
             self.replace(Reporter::Compiler(subject.clone()), located);
         }
     }
 
     fn replace(&mut self, reporter: Reporter, found: Vec<Diagnostic>) -> bool {
-        if self.by_reporter.get(&reporter).into_iter().flatten().map(Arc::as_ref).eq(&found) {
+        if self
+            .by_reporter
+            .get(&reporter)
+            .into_iter()
+            .flatten()
+            .map(Arc::as_ref)
+            .eq(&found)
+        {
             return false;
         }
-        self.by_reporter.remove(&reporter).into_iter().flatten().for_each(|old| self.all.remove(old));
+        self.by_reporter
+            .remove(&reporter)
+            .into_iter()
+            .flatten()
+            .for_each(|old| self.all.remove(old));
         let found: Box<[_]> = found.into_iter().map(Arc::new).collect();
         found.iter().for_each(|new| self.all.insert(new.clone()));
         if !found.is_empty() {
@@ -116,22 +134,34 @@ fn log_new(new: &[&Diagnostic]) {
         let field = Some(diagnostic.field.as_str()).filter(|field| !field.is_empty());
         let (reason, message) = (diagnostic.reason.as_str(), in_one_line(&diagnostic.message));
         match diagnostic.severity {
-            Severity::Error => tracing::error!(target: IN_BULK, object, field, file, reason, "{message}"),
+            Severity::Error => {
+                tracing::error!(target: IN_BULK, object, field, file, reason, "{message}")
+            }
             _ => tracing::warn!(target: IN_BULK, object, field, file, reason, "{message}"),
         }
     }
-    if let Some(more) = logged.count().checked_sub(MAX_IN_BULK).filter(|more| *more > 0) {
+    if let Some(more) = logged
+        .count()
+        .checked_sub(MAX_IN_BULK)
+        .filter(|more| *more > 0)
+    {
         tracing::warn!(more, "more problems, see /api/v1/diagnostics");
     }
 }
 
 /// Logs resolved diagnostics, except those replaced by a similar one.
 fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
-    let subject =
-        |diagnostic: &Diagnostic| (diagnostic.object.clone(), diagnostic.field.clone(), diagnostic.reason);
+    let subject = |diagnostic: &Diagnostic| {
+        (
+            diagnostic.object.clone(),
+            diagnostic.field.clone(),
+            diagnostic.reason,
+        )
+    };
     let still: BTreeSet<_> = new.iter().map(|diagnostic| subject(diagnostic)).collect();
-    let resolved =
-        resolved.iter().filter(|diagnostic| is_logged(diagnostic) && !still.contains(&subject(diagnostic)));
+    let resolved = resolved
+        .iter()
+        .filter(|diagnostic| is_logged(diagnostic) && !still.contains(&subject(diagnostic)));
     for diagnostic in first_in_turns(resolved.copied()) {
         let object = diagnostic.object.as_ref().map(tracing::field::display);
         let (reason, message) = (diagnostic.reason.as_str(), in_one_line(&diagnostic.message));
@@ -139,19 +169,28 @@ fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
     }
 }
 
-fn first_in_turns<'a>(all: impl Iterator<Item = &'a Diagnostic>) -> impl Iterator<Item = &'a Diagnostic> {
-    in_turns(all, |diagnostic| diagnostic.object.as_ref().map(|object| &*object.namespace)).take(MAX_IN_BULK)
+fn first_in_turns<'a>(
+    all: impl Iterator<Item = &'a Diagnostic>,
+) -> impl Iterator<Item = &'a Diagnostic> {
+    in_turns(all, |diagnostic| {
+        diagnostic.object.as_ref().map(|object| &*object.namespace)
+    })
+    .take(MAX_IN_BULK)
 }
 
 /// Watches log their own errors, but not a restart of the API server.
 fn is_logged(diagnostic: &Diagnostic) -> bool {
-    diagnostic.severity > Severity::Info && !source_state::REASONS_OF_WATCHES.contains(&diagnostic.reason)
+    diagnostic.severity > Severity::Info
+        && !source_state::REASONS_OF_WATCHES.contains(&diagnostic.reason)
 }
 
 /// Errors of rejected settings can have several lines.
 fn in_one_line(message: &str) -> Cow<'_, str> {
     if message.contains(char::is_control) {
-        message.replace('\n', "; ").replace(char::is_control, " ").into()
+        message
+            .replace('\n', "; ")
+            .replace(char::is_control, " ")
+            .into()
     } else {
         message.into()
     }
@@ -169,23 +208,37 @@ mod tests {
     }
 
     fn diagnostic(severity: Severity, name: &str) -> Diagnostic {
-        Diagnostic::new(severity, secret(name), "", Reason::InvalidValue, "it is broken")
+        Diagnostic::new(
+            severity,
+            secret(name),
+            "",
+            Reason::InvalidValue,
+            "it is broken",
+        )
     }
 
     fn report(names: impl IntoIterator<Item = String>) -> Report {
         let mut report = Report::default();
         for name in names {
-            report.set(Subject::Object(secret(&name)), vec![diagnostic(Severity::Error, &name)]);
+            report.set(
+                Subject::Object(secret(&name)),
+                vec![diagnostic(Severity::Error, &name)],
+            );
         }
         report
     }
 
     #[test]
     fn sorts_by_severity_and_lists_a_diagnostic_once_while_any_part_reports_it() {
-        let [info, warning, error] =
-            [Severity::Info, Severity::Warning, Severity::Error].map(|severity| diagnostic(severity, "a"));
+        let [info, warning, error] = [Severity::Info, Severity::Warning, Severity::Error]
+            .map(|severity| diagnostic(severity, "a"));
         let mut merged = MergedDiagnostics::default();
-        merged.set_others(vec![info.clone(), warning.clone(), error.clone(), warning.clone()]);
+        merged.set_others(vec![
+            info.clone(),
+            warning.clone(),
+            error.clone(),
+            warning.clone(),
+        ]);
         merged.update(&report(["a".into()]));
         assert!(merged.all().iter().eq([&error, &warning, &info]));
         merged.set_others(Vec::new());
@@ -196,8 +249,10 @@ mod tests {
 
     #[test]
     fn a_change_copies_no_other_diagnostic() {
-        let (mut merged, mut report) =
-            (MergedDiagnostics::default(), report((0..2000).map(|it| it.to_string())));
+        let (mut merged, mut report) = (
+            MergedDiagnostics::default(),
+            report((0..2000).map(|it| it.to_string())),
+        );
         merged.update(&report);
         let before = merged.all().clone();
         assert!(!merged.set_others(Vec::new()));
@@ -206,18 +261,32 @@ mod tests {
 
         report.set(Subject::Object(secret("0")), Vec::new());
         merged.update(&report);
-        let addresses = |set: &DiagnosticSet| set.iter().map(std::ptr::from_ref).collect::<Vec<_>>();
+        let addresses =
+            |set: &DiagnosticSet| set.iter().map(std::ptr::from_ref).collect::<Vec<_>>();
         assert_eq!(addresses(merged.all()), addresses(&before)[1..]);
     }
 
     #[test]
     fn diagnostics_follow_their_object_to_another_file() {
         let (mut merged, report) = (MergedDiagnostics::default(), report(["a".into()]));
-        for files in [&[Some("one.yaml")][..], &[Some("two.yaml")], &[None, Some("three.yaml")], &[None]] {
-            let files: Vec<_> =
-                files.iter().map(|file| file.map(|file| Arc::new(PathBuf::from(file)))).collect();
-            let origins = files.iter().map(|file| (secret("a"), file.clone())).collect();
-            merged.take(&mut Batch { origins, ..Batch::default() });
+        for files in [
+            &[Some("one.yaml")][..],
+            &[Some("two.yaml")],
+            &[None, Some("three.yaml")],
+            &[None],
+        ] {
+            let files: Vec<_> = files
+                .iter()
+                .map(|file| file.map(|file| Arc::new(PathBuf::from(file))))
+                .collect();
+            let origins = files
+                .iter()
+                .map(|file| (secret("a"), file.clone()))
+                .collect();
+            merged.take(&mut Batch {
+                origins,
+                ..Batch::default()
+            });
             merged.update(&report);
             assert!(merged.all().iter().map(|it| &it.file).eq(files.last()));
         }

@@ -15,8 +15,9 @@ const DRAIN_REPORT: Duration = Duration::from_millis(500);
 impl Control {
     /// Returns `false` if the ports must close now.
     pub(super) fn start_lingering(&mut self) -> bool {
-        let lingers =
-            self.settings.accept_while_draining && !self.settings.share_ports && self.handover.serving;
+        let lingers = self.settings.accept_while_draining
+            && !self.settings.share_ports
+            && self.handover.serving;
         if lingers && self.lingering.is_none() {
             tracing::info!("accepting connections until the long requests have ended");
             (self.lingering, self.handover.draining) = (Some(Lingering::new(Instant::now())), true);
@@ -27,9 +28,15 @@ impl Control {
 
     /// Returns `false` if the ports must close now.
     pub(super) async fn linger(&mut self) -> bool {
-        let Some(lingering) = &mut self.lingering else { return false };
+        let Some(lingering) = &mut self.lingering else {
+            return false;
+        };
         let has_long_request = self.workers.is_any_busy_for(LONG).await;
-        let step = lingering.step(has_long_request, self.settings.worker_shutdown_timeout, Instant::now());
+        let step = lingering.step(
+            has_long_request,
+            self.settings.worker_shutdown_timeout,
+            Instant::now(),
+        );
         if step == Step::Retire {
             self.workers.retire_connections();
         }
@@ -38,7 +45,10 @@ impl Control {
 
     /// Drains the connections. The supervisor enforces the timeout.
     pub(super) async fn drain(&mut self, closing: Closing) {
-        tracing::info!(generation = self.handover.generation, "draining connections");
+        tracing::info!(
+            generation = self.handover.generation,
+            "draining connections"
+        );
         self.handover.draining = true;
         // Nothing is compiled any more, and the next generation writes the on-disk cache.
         if let Some(source) = self.source_task.take() {
@@ -52,7 +62,11 @@ impl Control {
             // Another generation or pod has the port, and its probes must not fail here.
             self.admin.stop();
         }
-        let spent = self.lingering.as_ref().map(Lingering::elapsed).unwrap_or_default();
+        let spent = self
+            .lingering
+            .as_ref()
+            .map(Lingering::elapsed)
+            .unwrap_or_default();
         let limit = self.settings.worker_shutdown_timeout.saturating_sub(spent);
         let (ca, cluster) = (self.ca.take(), self.cluster.take());
         let issuers = std::mem::take(&mut self.issuers);
@@ -84,8 +98,13 @@ impl Control {
             self.admin.drain().await;
         });
         loop {
-            link.send(&FromGeneration::Draining { connections: connections() });
-            if tokio::time::timeout(DRAIN_REPORT, &mut drained).await.is_ok() {
+            link.send(&FromGeneration::Draining {
+                connections: connections(),
+            });
+            if tokio::time::timeout(DRAIN_REPORT, &mut drained)
+                .await
+                .is_ok()
+            {
                 return;
             }
         }

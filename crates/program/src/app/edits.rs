@@ -33,7 +33,12 @@ pub(super) struct Edits {
 
 impl Edits {
     pub fn new(now: i64) -> Self {
-        Self { file: None, loaded: now, rejected: None, notices: Vec::new() }
+        Self {
+            file: None,
+            loaded: now,
+            rejected: None,
+            notices: Vec::new(),
+        }
     }
 
     /// Records a successful reload.
@@ -44,30 +49,50 @@ impl Edits {
     }
 
     pub fn status(&self) -> SettingsStatus {
-        SettingsStatus { loaded: Time(self.loaded), error: self.rejected.clone() }
+        SettingsStatus {
+            loaded: Time(self.loaded),
+            error: self.rejected.clone(),
+        }
     }
 
     /// Diagnostics about `config_map` if there is one, otherwise about the file. `pending` are the changes that
     /// require another generation.
-    pub fn diagnostics(&self, config_map: Option<&ObjectName>, pending: &[SettingChange]) -> Vec<Diagnostic> {
-        let diagnostic =
-            |severity, field, reason, message| self.diagnostic(config_map, severity, field, reason, message);
+    pub fn diagnostics(
+        &self,
+        config_map: Option<&ObjectName>,
+        pending: &[SettingChange],
+    ) -> Vec<Diagnostic> {
+        let diagnostic = |severity, field, reason, message| {
+            self.diagnostic(config_map, severity, field, reason, message)
+        };
         let waits = |change: &SettingChange| {
             let why = match change.class {
                 Class::Restart(reason) => reason,
                 Class::Dynamic => return None,
             };
             let (old, new) = (display(&change.old), display(&change.new));
-            let message =
-                format!("the change from {old:?} to {new:?} takes effect with the next generation: {why}");
-            Some(diagnostic(Severity::Warning, change.key, Reason::RestartPending, message))
+            let message = format!(
+                "the change from {old:?} to {new:?} takes effect with the next generation: {why}"
+            );
+            Some(diagnostic(
+                Severity::Warning,
+                change.key,
+                Reason::RestartPending,
+                message,
+            ))
         };
         let refused = self.rejected.as_ref().map(|error| {
-            let message = format!("the new settings are rejected, the last good ones stay in use: {error}");
+            let message =
+                format!("the new settings are rejected, the last good ones stay in use: {error}");
             diagnostic(Severity::Error, "", Reason::SettingsRejected, message)
         });
         let notices = self.notices.iter().map(Notice::diagnostic);
-        pending.iter().filter_map(waits).chain(refused).chain(notices).collect()
+        pending
+            .iter()
+            .filter_map(waits)
+            .chain(refused)
+            .chain(notices)
+            .collect()
     }
 
     /// Returns a warning for each of `networks` that `settings` does not trust.
@@ -80,7 +105,8 @@ impl Edits {
         let is_known = |network: &&IpNet| {
             let trusted = &settings.proxy_real_ip_cidr;
             let is_private = trusted.is_empty() && is_private(network.addr());
-            settings.use_forwarded_headers && (is_private || trusted.iter().any(|it| it.contains(*network)))
+            settings.use_forwarded_headers
+                && (is_private || trusted.iter().any(|it| it.contains(*network)))
         };
         let warning = |network: &IpNet| {
             let message = format!(
@@ -96,7 +122,11 @@ impl Edits {
                 message,
             )
         };
-        networks.iter().filter(|network| !is_known(network)).map(warning).collect()
+        networks
+            .iter()
+            .filter(|network| !is_known(network))
+            .map(warning)
+            .collect()
     }
 
     fn diagnostic(
@@ -129,7 +159,11 @@ pub(super) struct Followers {
 impl Followers {
     pub fn new(settings: &Arc<Settings>, logging: Logging) -> Self {
         let mesh_paths = watch::Sender::new(MeshPaths::of(settings));
-        Self { settings: watch::Sender::new(settings.clone()), mesh_paths, logging }
+        Self {
+            settings: watch::Sender::new(settings.clone()),
+            mesh_paths,
+            logging,
+        }
     }
 
     fn update(&self, settings: &Arc<Settings>) {
@@ -142,7 +176,12 @@ impl Followers {
 impl Control {
     pub(super) fn reload(&mut self, reload: Reload) {
         match reload {
-            Reload::Applied(Applied { settings, changes, pending, notices }) => {
+            Reload::Applied(Applied {
+                settings,
+                changes,
+                pending,
+                notices,
+            }) => {
                 log_changes(&changes);
                 self.record_settings(&changes);
                 self.handover.changes.add(&changes);
@@ -172,7 +211,10 @@ impl Control {
 
 /// Changes that require a new generation are logged as diagnostics.
 fn log_changes(changes: &[SettingChange]) {
-    for change in changes.iter().filter(|change| change.class == Class::Dynamic) {
+    for change in changes
+        .iter()
+        .filter(|change| change.class == Class::Dynamic)
+    {
         let (old, new) = (display(&change.old), display(&change.new));
         tracing::info!(key = change.key, old, new, "setting changed");
     }
@@ -184,8 +226,16 @@ mod tests {
 
     fn diagnostics(edits: &Edits, config_map: Option<&ObjectName>) -> Vec<String> {
         let before = Settings::default();
-        let after = Settings { https_port: 9443, hsts: false, ..Settings::default() };
-        edits.diagnostics(config_map, &before.diff(&after)).iter().map(ToString::to_string).collect()
+        let after = Settings {
+            https_port: 9443,
+            hsts: false,
+            ..Settings::default()
+        };
+        edits
+            .diagnostics(config_map, &before.diff(&after))
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     #[test]
@@ -206,7 +256,10 @@ mod tests {
             ]
         );
         let about_the_file = diagnostics(&edits, None);
-        assert!(about_the_file[0].starts_with("settings.yaml: https-port: "), "{about_the_file:?}");
+        assert!(
+            about_the_file[0].starts_with("settings.yaml: https-port: "),
+            "{about_the_file:?}"
+        );
         assert!(
             about_the_file[1].starts_with("settings.yaml: the new settings are rejected"),
             "{about_the_file:?}"

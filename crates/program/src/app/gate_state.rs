@@ -94,10 +94,15 @@ impl GateState {
             .iter()
             .cloned()
             .for_each(|(listener, binding)| compiled.hand_on_to_gateways(listener, binding));
-        self.by_host.iter().for_each(|(host, bindings)| compiled.hand_on(host.clone(), bindings.clone()));
+        self.by_host
+            .iter()
+            .for_each(|(host, bindings)| compiled.hand_on(host.clone(), bindings.clone()));
         compiled.doubts = self.doubts.clone();
         for (namespace, certificate) in &self.intermediates {
-            store.apply(Event::Intermediates(namespace.clone(), vec![certificate.clone()]));
+            store.apply(Event::Intermediates(
+                namespace.clone(),
+                vec![certificate.clone()],
+            ));
         }
     }
 
@@ -109,11 +114,11 @@ impl GateState {
         hosts: impl Iterator<Item = &'a HostPattern>,
     ) -> bool {
         let mut current = compiled.last_good_of_gateways();
-        let mut has_changed = !self
-            .of_gateways
-            .iter()
-            .all(|old| current.next().is_some_and(|new| old.0 == new.0 && old.1.is_same(&new.1)))
-            || current.next().is_some();
+        let mut has_changed = !self.of_gateways.iter().all(|old| {
+            current
+                .next()
+                .is_some_and(|new| old.0 == new.0 && old.1.is_same(&new.1))
+        }) || current.next().is_some();
         if has_changed {
             self.of_gateways = compiled.last_good_of_gateways().cloned().collect();
         }
@@ -123,7 +128,8 @@ impl GateState {
             if before.len() != now.len() || !before.iter().zip(&now).all(|(a, b)| a.is_same(b)) {
                 has_changed = true;
                 self.by_host.remove(host);
-                self.by_host.extend((!now.is_empty()).then(|| (host.clone(), now)));
+                self.by_host
+                    .extend((!now.is_empty()).then(|| (host.clone(), now)));
             }
         }
         if self.doubts != compiled.doubts || self.intermediates != store.used_intermediates() {
@@ -140,14 +146,20 @@ impl GateState {
     }
 
     pub fn bindings(&self) -> impl Iterator<Item = SavedBinding> {
-        self.places().filter_map(|(place, binding)| saved(place, binding, true))
+        self.places()
+            .filter_map(|(place, binding)| saved(place, binding, true))
     }
 
     fn places(&self) -> impl Iterator<Item = (Place<'_>, &Binding)> {
-        let of_hosts =
-            self.by_host.iter().flat_map(|(host, all)| all.iter().map(move |it| (Place::Host(host), it)));
-        of_hosts
-            .chain(self.of_gateways.iter().map(|(listener, binding)| (Place::Listener(listener), binding)))
+        let of_hosts = self
+            .by_host
+            .iter()
+            .flat_map(|(host, all)| all.iter().map(move |it| (Place::Host(host), it)));
+        of_hosts.chain(
+            self.of_gateways
+                .iter()
+                .map(|(listener, binding)| (Place::Listener(listener), binding)),
+        )
     }
 
     pub fn memory(&self) -> SavedMemory {
@@ -155,17 +167,31 @@ impl GateState {
             (namespace.to_string(), pem::encode("CERTIFICATE", &it.der))
         };
         SavedMemory {
-            doubts: self.doubts.values().filter_map(|doubt| serde_json::to_value(doubt).ok()).collect(),
+            doubts: self
+                .doubts
+                .values()
+                .filter_map(|doubt| serde_json::to_value(doubt).ok())
+                .collect(),
             intermediates: self.intermediates.iter().map(encoded).collect(),
         }
     }
 
-    pub fn restore_memory(&mut self, SavedMemory { doubts, intermediates }: SavedMemory) {
-        let doubts = doubts.into_iter().filter_map(|value| serde_json::from_value::<Doubt>(value).ok());
+    pub fn restore_memory(
+        &mut self,
+        SavedMemory {
+            doubts,
+            intermediates,
+        }: SavedMemory,
+    ) {
+        let doubts = doubts
+            .into_iter()
+            .filter_map(|value| serde_json::from_value::<Doubt>(value).ok());
         self.doubts.extend(doubts.map(|doubt| (doubt.leaf, doubt)));
         for (namespace, pem) in intermediates {
             self.intermediates.extend(
-                CaCertificate::all_of(pem.as_bytes()).into_iter().map(|it| (namespace.as_str().into(), it)),
+                CaCertificate::all_of(pem.as_bytes())
+                    .into_iter()
+                    .map(|it| (namespace.as_str().into(), it)),
             );
         }
     }
@@ -174,14 +200,24 @@ impl GateState {
     pub fn restore(&mut self, saved: SavedBinding, restored: &mut Restored) {
         let name = |(namespace, name): &(String, String)| ObjectName::new(&**namespace, &**name);
         if !saved.pem.is_empty() {
-            restored.last = KeyPair::parse(saved.pem.as_bytes(), saved.pem.as_bytes()).ok().map(Arc::new);
+            restored.last = KeyPair::parse(saved.pem.as_bytes(), saved.pem.as_bytes())
+                .ok()
+                .map(Arc::new);
         }
         let pair = restored.last.clone().filter(|_| !saved.secret.1.is_empty());
-        let Some((pair, host)) = pair.zip(HostPattern::parse(&saved.host).ok()) else { return };
+        let Some((pair, host)) = pair.zip(HostPattern::parse(&saved.host).ok()) else {
+            return;
+        };
         let secret = name(&saved.secret);
         let known = restored.all.entry((secret.clone(), pair.digest));
-        let certificate = known
-            .or_insert_with(|| Certificate { pair, secret: Some(secret), handshakes: Arc::default() }.into());
+        let certificate = known.or_insert_with(|| {
+            Certificate {
+                pair,
+                secret: Some(secret),
+                handshakes: Arc::default(),
+            }
+            .into()
+        });
         let hold = saved.hold.map(|hold| match hold {
             SavedHold::NameLost => Hold::NameLost,
             SavedHold::Moving => Hold::Moving,
@@ -189,8 +225,12 @@ impl GateState {
             SavedHold::Replacement => Hold::Replacement(Reason::AwaitingCertificate),
         });
         let ingress = saved.ingress.as_ref().map(name);
-        let binding =
-            Binding { certificate: certificate.clone(), ingress, missing_since: saved.missing_since, hold };
+        let binding = Binding {
+            certificate: certificate.clone(),
+            ingress,
+            missing_since: saved.missing_since,
+            hold,
+        };
         match saved.listener {
             Some(listener) => self.of_gateways.push((listener, binding)),
             None => self.by_host.entry(host).or_default().push(binding),
@@ -200,18 +240,23 @@ impl GateState {
     /// Reads what the last run has stored.
     pub fn load(settings: &Settings) -> Self {
         let (mut state, mut restored) = (Self::default(), Restored::default());
-        let Some(path) = path(settings).filter(|_| settings.keep_objects) else { return state };
+        let Some(path) = path(settings).filter(|_| settings.keep_objects) else {
+            return state;
+        };
         let read = fs::read(&path).map(Zeroizing::new);
         // The error of the parser could quote a key.
         match read.and_then(|text| {
             serde_json::from_slice::<File>(&text).map_err(|_| io::ErrorKind::InvalidData.into())
         }) {
             Ok(File { held, memory }) => {
-                held.into_iter().for_each(|saved| state.restore(saved, &mut restored));
+                held.into_iter()
+                    .for_each(|saved| state.restore(saved, &mut restored));
                 state.restore_memory(memory);
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::warn!(path = %path.display(), %error, "cannot read the held certificates"),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "cannot read the held certificates")
+            }
         }
         state
     }
@@ -228,14 +273,24 @@ impl GateState {
     }
 
     fn file(&self) -> File {
-        let mut held: Vec<_> = self.places().filter(|(_, binding)| binding.hold.is_some()).collect();
+        let mut held: Vec<_> = self
+            .places()
+            .filter(|(_, binding)| binding.hold.is_some())
+            .collect();
         held.sort_by_key(|(_, binding)| binding.certificate.pair.digest);
         let mut last = None;
         let held = held.into_iter().filter_map(|(place, binding)| {
             let digest = Some(binding.certificate.pair.digest);
-            saved(place, binding, std::mem::replace(&mut last, digest) != digest)
+            saved(
+                place,
+                binding,
+                std::mem::replace(&mut last, digest) != digest,
+            )
         });
-        File { held: held.collect(), memory: self.memory() }
+        File {
+            held: held.collect(),
+            memory: self.memory(),
+        }
     }
 }
 
@@ -256,7 +311,11 @@ fn saved(place: Place<'_>, binding: &Binding, with_pem: bool) -> Option<SavedBin
         secret: binding.certificate.secret.as_ref().map(pair)?,
         ingress: binding.ingress.as_ref().map(pair),
         missing_since: binding.missing_since,
-        pem: if with_pem { binding.certificate.pair.to_pem().into() } else { SecretText::default() },
+        pem: if with_pem {
+            binding.certificate.pair.to_pem().into()
+        } else {
+            SecretText::default()
+        },
         listener,
         hold: binding.hold.map(|hold| match hold {
             Hold::Replacement(_) => SavedHold::Replacement,
@@ -272,17 +331,25 @@ fn path(settings: &Settings) -> Option<PathBuf> {
 }
 
 fn write(path: &Path, file: Option<File>) -> io::Result<()> {
-    let is_empty =
-        |it: &File| it.held.is_empty() && it.memory.doubts.is_empty() && it.memory.intermediates.is_empty();
+    let is_empty = |it: &File| {
+        it.held.is_empty() && it.memory.doubts.is_empty() && it.memory.intermediates.is_empty()
+    };
     // A crash can leave this file, and the next write replaces it.
     let draft = path.with_extension("new");
     remove(&draft)?;
-    let Some(file) = file.filter(|file| !is_empty(file)) else { return remove(path) };
-    state_files::stage_at(&draft, 0o600, &Zeroizing::new(serde_json::to_vec(&file)?))?.persist(path)?;
+    let Some(file) = file.filter(|file| !is_empty(file)) else {
+        return remove(path);
+    };
+    state_files::stage_at(&draft, 0o600, &Zeroizing::new(serde_json::to_vec(&file)?))?
+        .persist(path)?;
     Ok(())
 }
 
 fn remove(path: &Path) -> io::Result<()> {
     // On a read-only file system, even the removal of a missing file fails.
-    if path.exists() { fs::remove_file(path) } else { Ok(()) }
+    if path.exists() {
+        fs::remove_file(path)
+    } else {
+        Ok(())
+    }
 }

@@ -64,11 +64,15 @@ impl Handover {
     }
 
     pub fn send_settings(&self, settings: &Settings) {
-        self.link.send(&FromGeneration::Settings { settings: Box::new(settings.clone()) });
+        self.link.send(&FromGeneration::Settings {
+            settings: Box::new(settings.clone()),
+        });
     }
 
     pub fn send_tickets(&self, tickets: &Tickets) {
-        self.link.send(&FromGeneration::Tickets { keys: Arc::new(tickets.export_keys().into()) });
+        self.link.send(&FromGeneration::Tickets {
+            keys: Arc::new(tickets.export_keys().into()),
+        });
     }
 
     /// Reports the pending changes and the restart mode if they changed.
@@ -82,7 +86,11 @@ impl Handover {
     }
 
     pub fn request_restart(&self) {
-        let keys = self.wanted.iter().map(|change| change.key.to_owned()).collect();
+        let keys = self
+            .wanted
+            .iter()
+            .map(|change| change.key.to_owned())
+            .collect();
         self.link.send(&FromGeneration::RestartRequired { keys });
     }
 
@@ -91,7 +99,9 @@ impl Handover {
         if let Some(reason) = reason.filter(|_| !self.ready_sent)
             && self.waiting.as_ref() != Some(&reason)
         {
-            self.link.send(&FromGeneration::Waiting { reason: reason.clone() });
+            self.link.send(&FromGeneration::Waiting {
+                reason: reason.clone(),
+            });
             self.waiting = Some(reason);
         }
     }

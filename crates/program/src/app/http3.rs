@@ -40,8 +40,13 @@ impl Http3 {
             );
             return Ok(http3);
         }
-        let https = workers.iter().flatten().filter(|it| it.kind == ListenerKind::Tls(TlsPort::Https));
-        let addresses: BTreeSet<_> = https.map(|it| it.socket.local_addr()).collect::<Result<_, _>>()?;
+        let https = workers
+            .iter()
+            .flatten()
+            .filter(|it| it.kind == ListenerKind::Tls(TlsPort::Https));
+        let addresses: BTreeSet<_> = https
+            .map(|it| it.socket.local_addr())
+            .collect::<Result<_, _>>()?;
         for address in addresses {
             match link.listen_quic(address, workers.len().try_into()?) {
                 Ok(sockets) => {
@@ -68,9 +73,14 @@ impl Http3 {
 }
 
 fn log_buffer(address: SocketAddr, sockets: &[EndpointSocket]) {
-    let size = sockets.first().and_then(|first| SockRef::from(&first.socket).recv_buffer_size().ok());
+    let size = sockets
+        .first()
+        .and_then(|first| SockRef::from(&first.socket).recv_buffer_size().ok());
     // The kernel reports twice the size that it has granted.
-    if let Some(bytes) = size.map(|size| size / 2).filter(|bytes| *bytes < steering::BUFFER) {
+    if let Some(bytes) = size
+        .map(|size| size / 2)
+        .filter(|bytes| *bytes < steering::BUFFER)
+    {
         let wanted = steering::BUFFER;
         tracing::info!(%address, bytes, "small UDP buffer for HTTP/3: raise net.core.rmem_max to {wanted}");
     }

@@ -18,7 +18,9 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
 use portcullis_compile::issuance::{Requester, issued_secret};
-use portcullis_sources::acme::{self, AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted};
+use portcullis_sources::acme::{
+    self, AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted,
+};
 use portcullis_sources::local_ca::{self, CurrentCa, LocalCa};
 use portcullis_store::objects::{Kind, Metadata, Object, Secret};
 use portcullis_store::{Changes, Event, Store};
@@ -63,18 +65,27 @@ struct Acme {
 
 impl Acme {
     fn want(&self, request: &Request) {
-        let Source::Acme(subject) = &request.source else { return };
+        let Source::Acme(subject) = &request.source else {
+            return;
+        };
         let new = match &request.origin {
             Origin::Customer => acme::Request::of_customer(),
-            origin => acme::Request { namespace: origin.namespace().into() },
+            origin => acme::Request {
+                namespace: origin.namespace().into(),
+            },
         };
-        self.hosts.send_if_modified(|hosts| hosts.insert(subject.clone(), new.clone()) != Some(new));
+        self.hosts
+            .send_if_modified(|hosts| hosts.insert(subject.clone(), new.clone()) != Some(new));
     }
 
     fn permits_dns(&self, host: &HostPattern, requester: &Requester) -> bool {
-        let permits =
-            |(dns, subject): (&Rc<Solver>, Subject)| dns.permits_dns(&subject, &requester.object.namespace);
-        self.dns.as_ref().zip(Subject::of(host)).is_some_and(permits)
+        let permits = |(dns, subject): (&Rc<Solver>, Subject)| {
+            dns.permits_dns(&subject, &requester.object.namespace)
+        };
+        self.dns
+            .as_ref()
+            .zip(Subject::of(host))
+            .is_some_and(permits)
     }
 
     /// The certificate of an address is presented to all clients without a server name, so only the operator may
@@ -108,7 +119,11 @@ enum Origin {
 
 impl Origin {
     fn namespace(&self) -> &str {
-        if let Self::Object(requester) = self { &requester.object.namespace } else { "" }
+        if let Self::Object(requester) = self {
+            &requester.object.namespace
+        } else {
+            ""
+        }
     }
 }
 
@@ -127,16 +142,29 @@ impl Control {
     pub(super) async fn open_issuers(&mut self) -> anyhow::Result<Option<watch::Receiver<Issued>>> {
         let (settings, issuers) = (&self.settings, &mut self.issuers);
         let report = |error| issuers.problems.push(with_causes(&error));
-        issuers.local_ca = settings.local_ca.then(|| CurrentCa::open(settings.state_dir.clone()));
+        issuers.local_ca = settings
+            .local_ca
+            .then(|| CurrentCa::open(settings.state_dir.clone()));
         let api = self.cluster.as_ref().map(|cluster| &cluster.api);
-        let storage = acme::is_enabled(settings).then(|| Storage::new(settings, api).map_err(report));
-        let Some(Ok(storage)) = storage else { return Ok(None) };
+        let storage =
+            acme::is_enabled(settings).then(|| Storage::new(settings, api).map_err(report));
+        let Some(Ok(storage)) = storage else {
+            return Ok(None);
+        };
         let hosts = watch::Sender::default();
         let (revoked, found) = mpsc::unbounded_channel();
-        let revocations = Revocations { found, checks: self.revocation.updates.clone() };
-        let task =
-            AcmeTask::restore(settings, storage, self.pod.lease_holder(), hosts.subscribe(), revocations)
-                .await;
+        let revocations = Revocations {
+            found,
+            checks: self.revocation.updates.clone(),
+        };
+        let task = AcmeTask::restore(
+            settings,
+            storage,
+            self.pod.lease_holder(),
+            hosts.subscribe(),
+            revocations,
+        )
+        .await;
         if let Some(error) = task.storage_error().filter(|_| self.handover.takes_over) {
             bail!("ACME: {error}");
         }
@@ -152,7 +180,10 @@ impl Control {
             waiting: Some(task),
             running: None,
         });
-        let addresses = settings.acme_addresses.iter().map(|address| HostPattern::Exact((*address).into()));
+        let addresses = settings
+            .acme_addresses
+            .iter()
+            .map(|address| HostPattern::Exact((*address).into()));
         issuers.update(addresses, &self.compiled, &self.store);
         issuers.follow_customers(&self.compiled, &self.store);
         Ok(Some(issued))
@@ -160,7 +191,9 @@ impl Control {
 
     pub(super) fn apply_issued(&mut self) {
         self.issuers.follow_customers(&self.compiled, &self.store);
-        self.issuers.dirty.extend(self.issuers.requests.keys().cloned());
+        self.issuers
+            .dirty
+            .extend(self.issuers.requests.keys().cloned());
         self.compile();
     }
 
@@ -195,22 +228,54 @@ impl Issuers {
     }
 
     /// Updates the requests of the hosts that a compile from `before` to `compiled` affected.
-    pub fn follow(&mut self, before: &Compiled, compiled: &Compiled, store: &Store, changes: &Changes) {
+    pub fn follow(
+        &mut self,
+        before: &Compiled,
+        compiled: &Compiled,
+        store: &Store,
+        changes: &Changes,
+    ) {
         if self.local_ca.is_none() && self.acme.is_none() {
             return;
         }
-        let changed = changes.hosts.iter().chain(&changes.certificates).chain(&compiled.recertified);
-        let mut hosts: BTreeSet<_> = changed.chain(&*compiled.hosts_of_listeners).cloned().collect();
-        let covers_others = compiled.recertified.iter().any(|host| !matches!(host, HostPattern::Exact(_)))
-            || compiled.hosts_of_listeners.iter().any(|host| matches!(host, HostPattern::Wildcard(_)));
+        let changed = changes
+            .hosts
+            .iter()
+            .chain(&changes.certificates)
+            .chain(&compiled.recertified);
+        let mut hosts: BTreeSet<_> = changed
+            .chain(&*compiled.hosts_of_listeners)
+            .cloned()
+            .collect();
+        let covers_others = compiled
+            .recertified
+            .iter()
+            .any(|host| !matches!(host, HostPattern::Exact(_)))
+            || compiled
+                .hosts_of_listeners
+                .iter()
+                .any(|host| matches!(host, HostPattern::Wildcard(_)));
         if changes.all_hosts
             || covers_others
             || !Arc::ptr_eq(&before.snapshot.settings, &compiled.snapshot.settings)
         {
-            hosts.extend(compiled.requestable_hosts().chain(self.requests.keys().cloned()));
-            if let Some(Acme { addresses, customers, .. }) = &self.acme {
+            hosts.extend(
+                compiled
+                    .requestable_hosts()
+                    .chain(self.requests.keys().cloned()),
+            );
+            if let Some(Acme {
+                addresses,
+                customers,
+                ..
+            }) = &self.acme
+            {
                 let addresses = addresses.iter().copied().map(HostName::from);
-                hosts.extend(addresses.chain(customers.iter().cloned()).map(HostPattern::Exact));
+                hosts.extend(
+                    addresses
+                        .chain(customers.iter().cloned())
+                        .map(HostPattern::Exact),
+                );
             }
         }
         self.update(hosts, compiled, store);
@@ -219,14 +284,25 @@ impl Issuers {
     fn follow_customers(&mut self, compiled: &Compiled, store: &Store) {
         let Some(acme) = &mut self.acme else { return };
         let before = std::mem::replace(&mut acme.customers, acme.issued.borrow().customers.clone());
-        let changed: Vec<_> =
-            before.symmetric_difference(&acme.customers).cloned().map(HostPattern::Exact).collect();
+        let changed: Vec<_> = before
+            .symmetric_difference(&acme.customers)
+            .cloned()
+            .map(HostPattern::Exact)
+            .collect();
         self.update(changed, compiled, store);
     }
 
-    fn update(&mut self, hosts: impl IntoIterator<Item = HostPattern>, compiled: &Compiled, store: &Store) {
+    fn update(
+        &mut self,
+        hosts: impl IntoIterator<Item = HostPattern>,
+        compiled: &Compiled,
+        store: &Store,
+    ) {
         for host in hosts {
-            match (self.origin_of(&host, compiled, store), self.requests.get_mut(&host)) {
+            match (
+                self.origin_of(&host, compiled, store),
+                self.requests.get_mut(&host),
+            ) {
                 (Some(origin), Some(request)) => {
                     request.origin = origin;
                     self.acme.iter().for_each(|acme| acme.want(request));
@@ -240,12 +316,19 @@ impl Issuers {
 
     /// Of several objects, one that may use DNS-01 takes precedence.
     fn origin_of(&self, host: &HostPattern, compiled: &Compiled, store: &Store) -> Option<Origin> {
-        let (requesters, acme) = (compiled.certificate_requesters(store, host, now()), self.acme.as_ref());
-        let permitted = requesters.iter().find(|it| acme.is_some_and(|acme| acme.permits_dns(host, it)));
+        let (requesters, acme) = (
+            compiled.certificate_requesters(store, host, now()),
+            self.acme.as_ref(),
+        );
+        let permitted = requesters
+            .iter()
+            .find(|it| acme.is_some_and(|acme| acme.permits_dns(host, it)));
         if let Some(requester) = permitted.or(requesters.first()) {
             return Some(Origin::Object(requester.clone()));
         }
-        let (acme, HostPattern::Exact(name)) = (acme?, host) else { return None };
+        let (acme, HostPattern::Exact(name)) = (acme?, host) else {
+            return None;
+        };
         let origin = match name.address() {
             Some(address) if acme.addresses.contains(&address) => Origin::Address,
             None if acme.customers.contains(name) => Origin::Customer,
@@ -267,7 +350,8 @@ impl Issuers {
 
     fn remove(&mut self, host: HostPattern) {
         if let (Some(subject), Some(acme)) = (Subject::of(&host), &self.acme) {
-            acme.hosts.send_if_modified(|hosts| hosts.remove(&subject).is_some());
+            acme.hosts
+                .send_if_modified(|hosts| hosts.remove(&subject).is_some());
         }
         self.requests.remove(&host);
         self.unissued.remove(&host);
@@ -275,8 +359,11 @@ impl Issuers {
     }
 
     fn source_for(&self, host: &HostPattern) -> Source {
-        let is_local =
-            if self.acme.is_some() { is_for_development(&host.to_string()) } else { local_ca::permits(host) };
+        let is_local = if self.acme.is_some() {
+            is_for_development(&host.to_string())
+        } else {
+            local_ca::permits(host)
+        };
         match (&self.local_ca, &self.acme) {
             (Some(_), _) if is_local => Source::LocalCa(None),
             (_, Some(acme)) => acme.source_for(host),
@@ -289,7 +376,9 @@ impl Issuers {
 
     /// Returns whether certificates must be issued, or the problem of the CA changed.
     fn renew_local(&mut self, now: i64) -> bool {
-        let Some(ca) = &mut self.local_ca else { return false };
+        let Some(ca) = &mut self.local_ca else {
+            return false;
+        };
         let changed = ca.refresh();
         for (host, request) in &self.requests {
             if matches!(&request.source, Source::LocalCa(pair) if ca.is_due(pair.as_deref(), now)) {
@@ -305,9 +394,16 @@ impl Issuers {
 
     /// Issues certificates of the local CA: a share for each namespace, or `all`.
     pub fn issue_local(&mut self, all: bool) {
-        let Some(ca) = self.local_ca.as_ref().and_then(CurrentCa::get) else { return self.unissued.clear() };
-        let namespace = |host: &&HostPattern| self.requests.get(*host).map(|it| it.origin.namespace());
-        let (hosts, _) = one_pass(&self.unissued, if all { usize::MAX } else { ISSUED_PER_PASS }, namespace);
+        let Some(ca) = self.local_ca.as_ref().and_then(CurrentCa::get) else {
+            return self.unissued.clear();
+        };
+        let namespace =
+            |host: &&HostPattern| self.requests.get(*host).map(|it| it.origin.namespace());
+        let (hosts, _) = one_pass(
+            &self.unissued,
+            if all { usize::MAX } else { ISSUED_PER_PASS },
+            namespace,
+        );
         for host in hosts.into_iter().cloned().collect::<Vec<_>>() {
             if let Some(request) = self.requests.get_mut(&host) {
                 request.source = issue(ca, &host);
@@ -322,16 +418,19 @@ impl Issuers {
         let mut changed = false;
         for host in std::mem::take(&mut self.dirty) {
             let name = issued_secret(&host);
-            let stored = store.secret(&name).and_then(|secret| Some(secret.key_pair()?.digest));
+            let stored = store
+                .secret(&name)
+                .and_then(|secret| Some(secret.key_pair()?.digest));
             let pair = self.pair_of(&host);
             if pair.as_ref().map(|pair| pair.digest) == stored {
                 continue;
             }
             changed = true;
             store.apply(match pair {
-                Some(pair) => {
-                    Event::Apply(Object::Secret(Secret::from_pair(Metadata::named(name), Ok(pair))))
-                }
+                Some(pair) => Event::Apply(Object::Secret(Secret::from_pair(
+                    Metadata::named(name),
+                    Ok(pair),
+                ))),
                 None => Event::Delete(Kind::Secret, name),
             });
         }
@@ -348,9 +447,13 @@ impl Issuers {
 
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
         let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
-        let problems = self.problems.iter().chain(issued.as_ref().and_then(|issued| issued.problem.as_ref()));
+        let problems = self
+            .problems
+            .iter()
+            .chain(issued.as_ref().and_then(|issued| issued.problem.as_ref()));
         let problems = problems.chain(self.local_ca.as_ref().and_then(CurrentCa::problem));
-        let without_object = |severity, reason, message| Diagnostic::general(severity, "", reason, message);
+        let without_object =
+            |severity, reason, message| Diagnostic::general(severity, "", reason, message);
         let general = problems.map(|problem| {
             without_object(
                 Severity::Error,
@@ -374,10 +477,12 @@ impl Issuers {
                     Reason::CertificateNotIssued,
                     message,
                 ),
-                Origin::Address => without_object(Severity::Error, Reason::CertificateNotIssued, message),
-                Origin::Customer => customers
-                    .next()
-                    .map(|_| without_object(Severity::Warning, Reason::CertificateNotIssued, message))?,
+                Origin::Address => {
+                    without_object(Severity::Error, Reason::CertificateNotIssued, message)
+                }
+                Origin::Customer => customers.next().map(|_| {
+                    without_object(Severity::Warning, Reason::CertificateNotIssued, message)
+                })?,
             })
         });
         general.chain(of_hosts).collect()
@@ -385,8 +490,10 @@ impl Issuers {
 }
 
 fn issue(ca: &LocalCa, host: &HostPattern) -> Source {
-    ca.issue(host)
-        .map_or_else(|error| Source::Rejected(with_causes(&error)), |pair| Source::LocalCa(Some(pair.into())))
+    ca.issue(host).map_or_else(
+        |error| Source::Rejected(with_causes(&error)),
+        |pair| Source::LocalCa(Some(pair.into())),
+    )
 }
 
 #[cfg(test)]
@@ -398,15 +505,20 @@ mod tests {
 
     fn ingress(namespace: &str) -> Origin {
         let object = ObjectRef::new(Kind::Ingress, &ObjectName::new(namespace, "web"));
-        Origin::Object(Requester { object, field: "spec.tls".into() })
+        Origin::Object(Requester {
+            object,
+            field: "spec.tls".into(),
+        })
     }
 
     #[test]
     fn local_certificates_are_renewed_and_deleted_with_their_host() {
         const DAY: i64 = 24 * 3600;
         let (folder, mut store) = (tempfile::tempdir().unwrap(), Store::new());
-        let mut issuers =
-            Issuers { local_ca: Some(CurrentCa::open(Some(folder.path().into()))), ..Issuers::default() };
+        let mut issuers = Issuers {
+            local_ca: Some(CurrentCa::open(Some(folder.path().into()))),
+            ..Issuers::default()
+        };
         let host = HostPattern::parse("a.test").unwrap();
         issuers.add(host.clone(), ingress("default"));
         issuers.issue_local(false);
@@ -422,8 +534,10 @@ mod tests {
     #[test]
     fn a_namespace_with_many_hosts_does_not_delay_the_certificate_of_another() {
         let folder = tempfile::tempdir().unwrap();
-        let mut issuers =
-            Issuers { local_ca: Some(CurrentCa::open(Some(folder.path().into()))), ..Issuers::default() };
+        let mut issuers = Issuers {
+            local_ca: Some(CurrentCa::open(Some(folder.path().into()))),
+            ..Issuers::default()
+        };
         let host = |name: &str| HostPattern::parse(&format!("{name}.test")).unwrap();
         (0..1000).for_each(|number| issuers.add(host(&format!("a{number}")), ingress("many")));
         issuers.add(host("z"), ingress("few"));

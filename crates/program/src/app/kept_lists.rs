@@ -43,12 +43,18 @@ pub(super) struct SavedList {
 impl KeptLists {
     /// Adds those of the state directory.
     pub fn load(&mut self, settings: &Settings) {
-        let files =
-            folder(settings).and_then(|folder| fs::read_dir(folder).ok()).into_iter().flatten().flatten();
-        for path in
-            files.map(|file| file.path()).filter(|path| path.extension().is_some_and(|it| it == "json"))
+        let files = folder(settings)
+            .and_then(|folder| fs::read_dir(folder).ok())
+            .into_iter()
+            .flatten()
+            .flatten();
+        for path in files
+            .map(|file| file.path())
+            .filter(|path| path.extension().is_some_and(|it| it == "json"))
         {
-            let saved = fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok());
+            let saved = fs::read(&path)
+                .ok()
+                .and_then(|text| serde_json::from_slice(&text).ok());
             if saved.and_then(|saved| self.add(saved, true)).is_none() {
                 tracing::warn!(path = %path.display(), "cannot read a stored revocation list");
             }
@@ -66,7 +72,9 @@ impl KeptLists {
             ObjectName::new(saved.namespace, saved.name),
         );
         let list = RevocationList::parse(&BASE64.decode(saved.der.as_bytes()).ok()?)?.into();
-        self.0.entry((object, saved.url.into())).or_insert(Kept { list, is_stored });
+        self.0
+            .entry((object, saved.url.into()))
+            .or_insert(Kept { list, is_stored });
         Some(())
     }
 
@@ -75,13 +83,21 @@ impl KeptLists {
         for (key, kept) in &self.0 {
             store.apply(Event::Download(
                 key.clone(),
-                Some(Download { list: Some(kept.list.clone()), error: None }),
+                Some(Download {
+                    list: Some(kept.list.clone()),
+                    error: None,
+                }),
             ));
         }
     }
 
     /// Returns whether [`unstored`](Self::unstored) has changed.
-    pub fn set(&mut self, key: &ListKey, list: Option<&Arc<RevocationList>>, settings: &Settings) -> bool {
+    pub fn set(
+        &mut self,
+        key: &ListKey,
+        list: Option<&Arc<RevocationList>>,
+        settings: &Settings,
+    ) -> bool {
         if self.0.get(key).map(|it| it.list.id) == list.map(|it| it.id) {
             return false;
         }
@@ -90,14 +106,26 @@ impl KeptLists {
             written.inspect_err(|error| tracing::warn!(path = %folder.display(), %error, "cannot store a revocation list")).is_ok()
         });
         let before = self.0.remove(key);
-        self.0.extend(list.map(|list| (key.clone(), Kept { list: list.clone(), is_stored })));
+        self.0.extend(list.map(|list| {
+            (
+                key.clone(),
+                Kept {
+                    list: list.clone(),
+                    is_stored,
+                },
+            )
+        }));
         !is_stored || before.is_some_and(|it| !it.is_stored)
     }
 
     /// The smallest first, as far as they fit.
     pub fn unstored(&self) -> impl Iterator<Item = SavedList> {
-        let mut all: Vec<_> =
-            self.0.iter().filter(|(_, kept)| !kept.is_stored).map(|(key, it)| (key, &it.list)).collect();
+        let mut all: Vec<_> = self
+            .0
+            .iter()
+            .filter(|(_, kept)| !kept.is_stored)
+            .map(|(key, it)| (key, &it.list))
+            .collect();
         all.sort_by_key(|(_, list)| list.der().len());
         all.into_iter().scan(MAX_HANDED_ON, |left, (key, list)| {
             *left = left.checked_sub(list.der().len())?;
@@ -117,16 +145,27 @@ fn saved(((kind, name), url): &ListKey, list: &RevocationList) -> SavedList {
 }
 
 fn folder(settings: &Settings) -> Option<PathBuf> {
-    settings.state_dir.as_ref().map(|folder| folder.join(FOLDER))
+    settings
+        .state_dir
+        .as_ref()
+        .map(|folder| folder.join(FOLDER))
 }
 
 fn write(folder: &Path, ((kind, name), url): &ListKey, list: Option<SavedList>) -> io::Result<()> {
     let id = digest(&SHA256, format!("{kind} {name} {url}").as_bytes());
-    let path = folder.join(HEXLOWER.encode(id.as_ref())).with_extension("json");
+    let path = folder
+        .join(HEXLOWER.encode(id.as_ref()))
+        .with_extension("json");
     // A crash can leave this file.
     let draft = path.with_extension("new");
     let _ = fs::remove_file(&draft);
-    let Some(list) = list else { return if path.exists() { fs::remove_file(path) } else { Ok(()) } };
+    let Some(list) = list else {
+        return if path.exists() {
+            fs::remove_file(path)
+        } else {
+            Ok(())
+        };
+    };
     state_files::create_folder(folder)?;
     state_files::stage_at(&draft, 0o600, &serde_json::to_vec(&list)?)?.persist(path)?;
     Ok(())

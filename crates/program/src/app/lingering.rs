@@ -32,7 +32,12 @@ pub enum Step {
 
 impl Lingering {
     pub fn new(now: Instant) -> Self {
-        Self { started: now, checked: now, last_long: now, retired: None }
+        Self {
+            started: now,
+            checked: now,
+            last_long: now,
+            retired: None,
+        }
     }
 
     pub fn elapsed(&self) -> Duration {
@@ -49,7 +54,10 @@ impl Lingering {
         if has_long_request {
             self.last_long = now;
         }
-        let (is_quiet, left) = (now >= self.last_long + QUIET, timeout.saturating_sub(now - self.started));
+        let (is_quiet, left) = (
+            now >= self.last_long + QUIET,
+            timeout.saturating_sub(now - self.started),
+        );
         match self.retired {
             _ if left <= LAST => Step::Close,
             Some(retired) if is_quiet && now >= retired + LAST_REQUEST => Step::Close,
@@ -70,15 +78,33 @@ mod tests {
     fn steps(has_long_request: impl Fn(u32) -> bool) -> Vec<(u32, Step)> {
         let start = Instant::now();
         let mut lingering = Lingering::new(start);
-        let step = |at| (at, lingering.step(has_long_request(at), INTERVAL * 300, start + INTERVAL * at));
-        (1..400).map(step).filter(|(_, step)| *step != Step::Serve).take(2).collect()
+        let step = |at| {
+            (
+                at,
+                lingering.step(has_long_request(at), INTERVAL * 300, start + INTERVAL * at),
+            )
+        };
+        (1..400)
+            .map(step)
+            .filter(|(_, step)| *step != Step::Serve)
+            .take(2)
+            .collect()
     }
 
     #[test]
     fn ports_close_after_the_last_long_request_or_just_before_the_timeout() {
         assert_eq!(steps(|_| false), [(15, Step::Retire), (35, Step::Close)]);
-        assert_eq!(steps(|at| at <= 100), [(115, Step::Retire), (135, Step::Close)]);
-        assert_eq!(steps(|at| at % 50 > 10), [(275, Step::Retire), (295, Step::Close)]);
-        assert_eq!(steps(|at| (30..=100).contains(&at)), [(15, Step::Retire), (115, Step::Close)]);
+        assert_eq!(
+            steps(|at| at <= 100),
+            [(115, Step::Retire), (135, Step::Close)]
+        );
+        assert_eq!(
+            steps(|at| at % 50 > 10),
+            [(275, Step::Retire), (295, Step::Close)]
+        );
+        assert_eq!(
+            steps(|at| (30..=100).contains(&at)),
+            [(15, Step::Retire), (115, Step::Close)]
+        );
     }
 }

@@ -19,7 +19,9 @@ pub(super) fn report(changes: &Changes, before: &Snapshot, snapshot: &Snapshot) 
         );
     }
     for ((kind, name), paths) in &changes.deleted_guards {
-        if let Some((host, path)) = paths.iter().find(|(host, path)| is_weaker(before, snapshot, host, path))
+        if let Some((host, path)) = paths
+            .iter()
+            .find(|(host, path)| is_weaker(before, snapshot, host, path))
         {
             tracing::warn!(
                 object = %ObjectRef::new(*kind, name),
@@ -36,10 +38,20 @@ fn is_weaker(before: &Snapshot, after: &Snapshot, host: &HostPattern, path: &str
     let name = host.to_string();
     [SiteKey::Http, SiteKey::Https].into_iter().any(|site| {
         let routes = route(before, site, &name, path).zip(route(after, site, &name, path));
-        routes.is_some_and(|(old, new)| new.action.forwards() && old.guard_missing_from(new).is_some())
+        routes.is_some_and(|(old, new)| {
+            new.action.forwards() && old.guard_missing_from(new).is_some()
+        })
     })
 }
 
-fn route<'a>(snapshot: &'a Snapshot, site: SiteKey, name: &'a str, path: &str) -> Option<&'a Route> {
-    snapshot.hosts_for(site, Some(name)).find_map(|host| host.routes.find(path)).map(|route| &**route)
+fn route<'a>(
+    snapshot: &'a Snapshot,
+    site: SiteKey,
+    name: &'a str,
+    path: &str,
+) -> Option<&'a Route> {
+    snapshot
+        .hosts_for(site, Some(name))
+        .find_map(|host| host.routes.find(path))
+        .map(|route| &**route)
 }

@@ -41,7 +41,10 @@ impl OcspMetrics {
 
 impl Default for OcspMetrics {
     fn default() -> Self {
-        Self { fetches: Family::default(), duration: Histogram::new(exponential_buckets(0.01, 2.0, 10)) }
+        Self {
+            fetches: Family::default(),
+            duration: Histogram::new(exponential_buckets(0.01, 2.0, 10)),
+        }
     }
 }
 
@@ -60,8 +63,17 @@ mod tests {
         metrics.count("timeout", Duration::from_secs(5));
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
-        assert!(text.contains("ocsp_fetches_total{result=\"good\"} 2\n"), "{text}");
-        assert!(text.contains("ocsp_fetches_total{result=\"timeout\"} 1\n"), "{text}");
-        assert!(text.contains("ocsp_fetch_duration_seconds_count 3\n"), "{text}");
+        assert!(
+            text.contains("ocsp_fetches_total{result=\"good\"} 2\n"),
+            "{text}"
+        );
+        assert!(
+            text.contains("ocsp_fetches_total{result=\"timeout\"} 1\n"),
+            "{text}"
+        );
+        assert!(
+            text.contains("ocsp_fetch_duration_seconds_count 3\n"),
+            "{text}"
+        );
     }
 }

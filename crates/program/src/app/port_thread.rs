@@ -16,20 +16,22 @@ pub(super) fn spawn<F: Future<Output = ()>>(
 ) -> io::Result<Drained> {
     let (done, drained) = oneshot::channel();
     let (started, result) = std::sync::mpsc::channel();
-    std::thread::Builder::new().name(name.into()).spawn(move || {
-        let opened = runtime::current_thread().and_then(|runtime| {
-            let serve = runtime.block_on(async { open() })?;
-            Ok((runtime, serve))
-        });
-        match opened {
-            Ok((runtime, serve)) => {
-                let _ = started.send(Ok(()));
-                runtime.block_on(serve);
-                let _ = done.send(());
+    std::thread::Builder::new()
+        .name(name.into())
+        .spawn(move || {
+            let opened = runtime::current_thread().and_then(|runtime| {
+                let serve = runtime.block_on(async { open() })?;
+                Ok((runtime, serve))
+            });
+            match opened {
+                Ok((runtime, serve)) => {
+                    let _ = started.send(Ok(()));
+                    runtime.block_on(serve);
+                    let _ = done.send(());
+                }
+                Err(error) => drop(started.send(Err(error))),
             }
-            Err(error) => drop(started.send(Err(error))),
-        }
-    })?;
+        })?;
     result.recv().map_err(io::Error::other)??;
     Ok(drained)
 }

@@ -38,7 +38,10 @@ impl Control {
             outbox.observe(&batch.events, batch.statuses);
         }
         batch.events.into_iter().for_each(|event| self.take(event));
-        batch.unreadable.into_iter().for_each(|unreadable| self.store.set_unreadable(unreadable));
+        batch
+            .unreadable
+            .into_iter()
+            .for_each(|unreadable| self.store.set_unreadable(unreadable));
         if let Some(manifests) = batch.outdated {
             self.handover.successor_state.set_manifests(manifests);
             self.handover.send_successor_state(&self.settings);
@@ -50,15 +53,21 @@ impl Control {
             Event::Staple(status) => {
                 self.handover.successor_state.record_ocsp_status(status);
                 self.revocation.follow_ocsp(status);
-                self.issuers.replace_if_revoked(status.fingerprint, Verdict::of(Some(status), None));
+                self.issuers
+                    .replace_if_revoked(status.fingerprint, Verdict::of(Some(status), None));
             }
             Event::Revocation(leaf, Some(status)) => {
-                self.handover.successor_state.record_crl_status(*leaf, status);
-                self.issuers.replace_if_revoked(*leaf, Verdict::of(None, Some(status)));
+                self.handover
+                    .successor_state
+                    .record_crl_status(*leaf, status);
+                self.issuers
+                    .replace_if_revoked(*leaf, Verdict::of(None, Some(status)));
             }
             Event::Download(key, download) => {
                 let list = download.as_ref().and_then(|it| it.list.as_ref());
-                self.handover.successor_state.record_list(key, list, &self.settings);
+                self.handover
+                    .successor_state
+                    .record_list(key, list, &self.settings);
             }
             _ => {}
         }
@@ -94,10 +103,16 @@ impl Control {
         if self.workers.shared.load().revision != self.compiled.snapshot.revision {
             if let Some(identity) = &self.configured_identity {
                 identity.follow(
-                    self.compiled.snapshot.hbone_client.as_deref().map(|client| client.credentials()),
+                    self.compiled
+                        .snapshot
+                        .hbone_client
+                        .as_deref()
+                        .map(|client| client.credentials()),
                 );
             }
-            self.workers.shared.publish(Arc::new(self.compiled.snapshot.clone()));
+            self.workers
+                .shared
+                .publish(Arc::new(self.compiled.snapshot.clone()));
         }
         self.record_published();
         self.change_ports();
@@ -110,7 +125,10 @@ impl Control {
         if let Some(keys) = &self.compiled.ticket_keys
             && self.tickets.use_shared_keys(keys)
         {
-            tracing::info!(keys = keys.len(), "using the session ticket keys from the Secret");
+            tracing::info!(
+                keys = keys.len(),
+                "using the session ticket keys from the Secret"
+            );
             self.handover.send_tickets(&self.tickets);
         }
     }
@@ -118,12 +136,17 @@ impl Control {
     /// Records the numbers from which the next generation continues.
     pub(super) fn record_published(&self) {
         let revision = self.workers.shared.load().revision;
-        self.handover.link.record_progress(&Progress { revision, changes: self.handover.changes });
+        self.handover.link.record_progress(&Progress {
+            revision,
+            changes: self.handover.changes,
+        });
     }
 
     fn compile_changes(&mut self) {
         self.store.set_backends_of_settings(
-            portcullis_compile::backends_of_settings(&self.settings).map(|(_, key)| key).collect(),
+            portcullis_compile::backends_of_settings(&self.settings)
+                .map(|(_, key)| key)
+                .collect(),
         );
         let (added, sent) = (&self.settings.add_headers, &self.settings.proxy_set_headers);
         self.store.set_header_maps([added.as_ref(), sent.as_ref()]);
@@ -134,9 +157,17 @@ impl Control {
             let next = compile(&self.store, &changes, &self.settings, &self.compiled, now);
             let before = std::mem::replace(&mut self.compiled, next);
             lost_guards::report(&changes, &before.snapshot, &self.compiled.snapshot);
-            self.issuers.follow(&before, &self.compiled, &self.store, &changes);
-            self.admin.inventory.update(&self.store, &changes, &self.compiled.report);
-            self.admin.affected.add(Affected::by(&self.store, &changes, &before.snapshot, &self.compiled));
+            self.issuers
+                .follow(&before, &self.compiled, &self.store, &changes);
+            self.admin
+                .inventory
+                .update(&self.store, &changes, &self.compiled.report);
+            self.admin.affected.add(Affected::by(
+                &self.store,
+                &changes,
+                &before.snapshot,
+                &self.compiled,
+            ));
             let hosts = std::mem::take(&mut self.compiled.recertified);
             self.update_successor_state(&changes, &hosts, &before.snapshot.settings);
             if first {
@@ -145,17 +176,26 @@ impl Control {
             } else {
                 let new = NewCertificates::find(&before.snapshot, &self.compiled, &hosts);
                 new.log();
-                self.cluster.iter().for_each(|cluster| cluster.outbox.rotated(new.rotations(&changes)));
+                self.cluster
+                    .iter()
+                    .for_each(|cluster| cluster.outbox.rotated(new.rotations(&changes)));
             }
             self.stapler.follow(&self.compiled.staple_demand);
             self.revocation.follow(&self.compiled.revocation_demand);
             if first || !self.compiled.wanted_lists.ptr_eq(&before.wanted_lists) {
-                self.revocation.follow_lists(&self.compiled.wanted_lists, &self.store);
+                self.revocation
+                    .follow_lists(&self.compiled.wanted_lists, &self.store);
             }
-            self.revocation.obsolete_lists(&self.store).into_iter().for_each(|it| self.take(it));
+            self.revocation
+                .obsolete_lists(&self.store)
+                .into_iter()
+                .for_each(|it| self.take(it));
         }
         if let Some(Cluster { outbox, .. }) = &self.cluster {
-            let (policies, gateways) = (self.compiled.policies(), self.compiled.gateway_assessments());
+            let (policies, gateways) = (
+                self.compiled.policies(),
+                self.compiled.gateway_assessments(),
+            );
             outbox.compiled(&self.store, &self.settings, &changes, policies, gateways);
         }
     }
@@ -176,7 +216,13 @@ impl Control {
                 .chain(self.handover.successor_state.gate().hosts().cloned())
                 .collect()
         } else {
-            changes.hosts.iter().chain(&changes.certificates).chain(recertified).cloned().collect()
+            changes
+                .hosts
+                .iter()
+                .chain(&changes.certificates)
+                .chain(recertified)
+                .cloned()
+                .collect()
         };
         // The default certificate is always checked.
         self.handover.successor_state.update(

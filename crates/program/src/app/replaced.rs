@@ -38,8 +38,12 @@ impl<'a> NewCertificates<'a> {
     pub fn find(before: &'a Snapshot, after: &'a Compiled, hosts: &'a [HostPattern]) -> Self {
         let mut found = Self::of_hosts(&before.certificates, &after.snapshot.certificates, hosts);
         for (site, host) in &*after.replaced_listeners {
-            let Some(new) = listener(&after.snapshot, *site, host) else { continue };
-            let old = listener(before, *site, host).into_iter().flat_map(|it| &it.certificates);
+            let Some(new) = listener(&after.snapshot, *site, host) else {
+                continue;
+            };
+            let old = listener(before, *site, host)
+                .into_iter()
+                .flat_map(|it| &it.certificates);
             let old: Vec<_> = old.flat_map(|it| it.iter()).collect();
             for binding in new.certificates.iter().flat_map(|it| it.iter()) {
                 found.add(binding, &old, host, owner(new));
@@ -48,26 +52,56 @@ impl<'a> NewCertificates<'a> {
         found
     }
 
-    fn of_hosts(before: &'a CertificateMap, after: &'a CertificateMap, hosts: &'a [HostPattern]) -> Self {
+    fn of_hosts(
+        before: &'a CertificateMap,
+        after: &'a CertificateMap,
+        hosts: &'a [HostPattern],
+    ) -> Self {
         let mut found = Self::default();
         for host in hosts {
-            let old: Vec<_> = certificates(before, host).into_iter().flat_map(|it| it.iter()).collect();
-            for binding in certificates(after, host).into_iter().flat_map(|it| it.iter()) {
+            let old: Vec<_> = certificates(before, host)
+                .into_iter()
+                .flat_map(|it| it.iter())
+                .collect();
+            for binding in certificates(after, host)
+                .into_iter()
+                .flat_map(|it| it.iter())
+            {
                 let ingress = binding.ingress.as_ref().filter(|it| !it.name.is_empty());
-                found.add(binding, &old, host, ingress.map(|it| ObjectRef::new(Kind::Ingress, it)));
+                found.add(
+                    binding,
+                    &old,
+                    host,
+                    ingress.map(|it| ObjectRef::new(Kind::Ingress, it)),
+                );
             }
         }
         found
     }
 
-    fn add(&mut self, new: &'a Binding, old: &[&'a Binding], host: &'a HostPattern, user: Option<ObjectRef>) {
+    fn add(
+        &mut self,
+        new: &'a Binding,
+        old: &[&'a Binding],
+        host: &'a HostPattern,
+        user: Option<ObjectRef>,
+    ) {
         let (certificate, old) = (&*new.certificate, old.iter().map(|it| &*it.certificate));
-        if old.clone().any(|it| it.pair.digest == certificate.pair.digest) {
+        if old
+            .clone()
+            .any(|it| it.pair.digest == certificate.pair.digest)
+        {
             return;
         }
         let previous = old.max_by_key(|it| it.secret == certificate.secret);
         let entry = self.0.entry((&certificate.secret, certificate.pair.digest));
-        let entry = entry.or_insert(New { certificate, previous, host, hosts: 0, users: BTreeSet::new() });
+        let entry = entry.or_insert(New {
+            certificate,
+            previous,
+            host,
+            hosts: 0,
+            users: BTreeSet::new(),
+        });
         entry.previous = entry.previous.or(previous);
         entry.hosts += 1;
         entry.users.extend(user);
@@ -75,29 +109,57 @@ impl<'a> NewCertificates<'a> {
 
     pub fn log(&self) {
         let replaced = self.0.values().filter(|it| it.previous.is_some());
-        for New { certificate, host, hosts, .. } in replaced.clone().take(MAX_IN_BULK) {
+        for New {
+            certificate,
+            host,
+            hosts,
+            ..
+        } in replaced.clone().take(MAX_IN_BULK)
+        {
             let secret = certificate.secret.as_ref().map(tracing::field::display);
             let (serial, not_after) = (&*certificate.pair.serial, not_after(certificate));
             tracing::info!(target: IN_BULK, secret, %host, hosts, serial, not_after, "certificate replaced");
         }
-        if let Some(more) = replaced.count().checked_sub(MAX_IN_BULK).filter(|more| *more > 0) {
-            tracing::info!(more, "more certificates were replaced, see /api/v1/certificates");
+        if let Some(more) = replaced
+            .count()
+            .checked_sub(MAX_IN_BULK)
+            .filter(|more| *more > 0)
+        {
+            tracing::info!(
+                more,
+                "more certificates were replaced, see /api/v1/certificates"
+            );
         }
     }
 
     /// A first certificate counts only if its Secret has changed, because each new Ingress would get an Event otherwise.
     pub fn rotations(&self, changes: &Changes) -> Vec<Rotation> {
         let mut rotations = Vec::new();
-        for New { certificate, previous, users, .. } in self.0.values() {
-            let is_reported = |secret: &&ObjectName| previous.is_some() || changes.secrets.contains(secret);
-            let Some(secret) = certificate.secret.as_ref().filter(is_reported) else { continue };
-            let itself = users.is_empty().then(|| ObjectRef::new(Kind::Secret, secret));
-            rotations.extend(users.iter().cloned().chain(itself).map(|object| Rotation {
-                object,
-                secret: secret.clone(),
-                serial: certificate.pair.serial.to_string(),
-                not_after: not_after(certificate).unwrap_or_default(),
-                previous: previous.filter(|it| it.secret.is_some()).map(|it| it.pair.serial.to_string()),
+        for New {
+            certificate,
+            previous,
+            users,
+            ..
+        } in self.0.values()
+        {
+            let is_reported =
+                |secret: &&ObjectName| previous.is_some() || changes.secrets.contains(secret);
+            let Some(secret) = certificate.secret.as_ref().filter(is_reported) else {
+                continue;
+            };
+            let itself = users
+                .is_empty()
+                .then(|| ObjectRef::new(Kind::Secret, secret));
+            rotations.extend(users.iter().cloned().chain(itself).map(|object| {
+                Rotation {
+                    object,
+                    secret: secret.clone(),
+                    serial: certificate.pair.serial.to_string(),
+                    not_after: not_after(certificate).unwrap_or_default(),
+                    previous: previous
+                        .filter(|it| it.secret.is_some())
+                        .map(|it| it.pair.serial.to_string()),
+                }
             }));
         }
         rotations
@@ -105,18 +167,31 @@ impl<'a> NewCertificates<'a> {
 }
 
 fn not_after(certificate: &Certificate) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp(certificate.pair.not_after).ok()?.format(&Rfc3339).ok()
+    OffsetDateTime::from_unix_timestamp(certificate.pair.not_after)
+        .ok()?
+        .format(&Rfc3339)
+        .ok()
 }
 
 fn listener<'a>(snapshot: &'a Snapshot, site: SiteKey, host: &HostPattern) -> Option<&'a Listener> {
-    snapshot.gateways.site(site)?.listeners.get(host).map(|listener| &**listener)
+    snapshot
+        .gateways
+        .site(site)?
+        .listeners
+        .get(host)
+        .map(|listener| &**listener)
 }
 
 fn owner(listener: &Listener) -> Option<ObjectRef> {
     let (kind, path) = listener.id.split_once(' ')?;
-    let kind = [Kind::Gateway, Kind::ListenerSet].into_iter().find(|it| it.as_str() == kind)?;
+    let kind = [Kind::Gateway, Kind::ListenerSet]
+        .into_iter()
+        .find(|it| it.as_str() == kind)?;
     let mut names = path.split('/');
-    Some(ObjectRef::new(kind, &ObjectName::new(names.next()?, names.next()?)))
+    Some(ObjectRef::new(
+        kind,
+        &ObjectName::new(names.next()?, names.next()?),
+    ))
 }
 
 fn certificates<'a>(map: &'a CertificateMap, host: &HostPattern) -> Option<&'a HostCertificates> {
@@ -135,9 +210,17 @@ mod tests {
     use super::*;
 
     fn served(serial: u64, secret: &str) -> Arc<HostCertificates> {
-        let pair = Authority::new("test").leaf(&["a.test"]).serial(serial).issue().parse();
+        let pair = Authority::new("test")
+            .leaf(&["a.test"])
+            .serial(serial)
+            .issue()
+            .parse();
         let secret = Some(ObjectName::new("default", secret));
-        let certificate = Arc::new(Certificate { pair: Arc::new(pair), secret, handshakes: Arc::default() });
+        let certificate = Arc::new(Certificate {
+            pair: Arc::new(pair),
+            secret,
+            handshakes: Arc::default(),
+        });
         Arc::new(HostCertificates::new(Binding::new(certificate, None), []))
     }
 
@@ -163,7 +246,10 @@ mod tests {
         let new = NewCertificates::of_hosts(&before, &after, &hosts);
         let replaced: Vec<_> = new.0.values().filter(|it| it.previous.is_some()).collect();
         assert_eq!(replaced.len(), 1, "{replaced:?}");
-        assert_eq!((&*replaced[0].certificate.pair.serial, replaced[0].hosts), ("02", 2));
+        assert_eq!(
+            (&*replaced[0].certificate.pair.serial, replaced[0].hosts),
+            ("02", 2)
+        );
         assert_eq!(*replaced[0].host, host("a.test"));
     }
 }

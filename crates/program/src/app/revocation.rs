@@ -11,7 +11,9 @@ use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_sources::chain_completion::ChainCompletion;
 use portcullis_sources::list_downloads::ListDownloads;
-use portcullis_sources::revocation::{Environment, Options, RevocationMetrics, Update, private_roots, run};
+use portcullis_sources::revocation::{
+    Environment, Options, RevocationMetrics, Update, private_roots, run,
+};
 use portcullis_store::{Event, Store};
 use tokio::sync::mpsc;
 
@@ -45,26 +47,43 @@ impl RevocationChecks {
     }
 
     pub fn start(&mut self, settings: &Settings, batches: mpsc::Sender<Batch>) {
-        let Some(inbox) = self.inbox.take() else { return };
+        let Some(inbox) = self.inbox.take() else {
+            return;
+        };
         self.completion = settings
             .enable_ssl_chain_completion
             .then(|| ChainCompletion::new(ocsp_settings(settings), batches.clone()));
         let roots = private_roots(settings.acme_roots.as_deref());
-        self.lists = Some(ListDownloads::new(ocsp_settings(settings), roots, batches.clone()));
+        self.lists = Some(ListDownloads::new(
+            ocsp_settings(settings),
+            roots,
+            batches.clone(),
+        ));
         let environment = Environment::system(self.metrics.clone());
         tokio::task::spawn_local(run(environment, self.options.clone(), inbox, batches));
     }
 
     pub fn follow(&mut self, demand: &Demand) {
-        self.completion.iter_mut().for_each(|it| it.follow(&demand.wanted, &demand.dropped));
-        demand.wanted.iter().for_each(|certificate| self.send(Update::Add(certificate.clone())));
-        demand.dropped.iter().for_each(|leaf| self.send(Update::Remove(*leaf)));
+        self.completion
+            .iter_mut()
+            .for_each(|it| it.follow(&demand.wanted, &demand.dropped));
+        demand
+            .wanted
+            .iter()
+            .for_each(|certificate| self.send(Update::Add(certificate.clone())));
+        demand
+            .dropped
+            .iter()
+            .for_each(|leaf| self.send(Update::Remove(*leaf)));
     }
 
     /// Returns the events that remove other lists from `store`.
     pub fn follow_lists(&mut self, wanted: &WantedLists, store: &Store) {
-        let all =
-            wanted.values().flat_map(|it| it.keys.iter().map(|key| (key.clone(), it.authorities.clone())));
+        let all = wanted.values().flat_map(|it| {
+            it.keys
+                .iter()
+                .map(|key| (key.clone(), it.authorities.clone()))
+        });
         if let Some(lists) = &mut self.lists {
             lists.follow(all.collect(), store);
         }
@@ -72,7 +91,10 @@ impl RevocationChecks {
 
     /// The events that remove downloaded lists from `store`.
     pub fn obsolete_lists(&self, store: &Store) -> Vec<Event> {
-        self.lists.as_ref().map(|lists| lists.obsolete(store)).unwrap_or_default()
+        self.lists
+            .as_ref()
+            .map(|lists| lists.obsolete(store))
+            .unwrap_or_default()
     }
 
     pub fn follow_ocsp(&self, status: &OcspStatus) {
@@ -81,8 +103,12 @@ impl RevocationChecks {
     }
 
     pub fn set(&mut self, settings: &Settings) {
-        self.completion.iter().for_each(|it| it.set(ocsp_settings(settings)));
-        self.lists.iter().for_each(|it| it.set(ocsp_settings(settings)));
+        self.completion
+            .iter()
+            .for_each(|it| it.set(ocsp_settings(settings)));
+        self.lists
+            .iter()
+            .for_each(|it| it.set(ocsp_settings(settings)));
         let options = Options::new(settings, ocsp_settings(settings));
         if options != self.options {
             self.options = options;

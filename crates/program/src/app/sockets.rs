@@ -59,21 +59,33 @@ impl Sockets {
                 }
             };
             for (worker, sockets) in workers.iter_mut().zip(distribute(sockets, count)?) {
-                worker.extend(sockets.into_iter().map(|socket| WorkerListener { socket, kind }));
+                worker.extend(
+                    sockets
+                        .into_iter()
+                        .map(|socket| WorkerListener { socket, kind }),
+                );
             }
         }
-        Ok(Self { listeners, workers, admin, ca, webhook })
+        Ok(Self {
+            listeners,
+            workers,
+            admin,
+            ca,
+            webhook,
+        })
     }
 }
 
 /// Starts listening. The supervisor has already bound the ports.
 pub(super) fn start(listeners: &[WorkerListener]) -> anyhow::Result<()> {
-    listeners.iter().try_for_each(|WorkerListener { socket, .. }| {
-        listen::start(socket).with_context(|| match socket.local_addr() {
-            Ok(address) => format!("cannot listen on {address}"),
-            Err(_) => "cannot listen".into(),
+    listeners
+        .iter()
+        .try_for_each(|WorkerListener { socket, .. }| {
+            listen::start(socket).with_context(|| match socket.local_addr() {
+                Ok(address) => format!("cannot listen on {address}"),
+                Err(_) => "cannot listen".into(),
+            })
         })
-    })
 }
 
 fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
@@ -87,17 +99,29 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
     ];
     for ip in &settings.bind_address {
         for (port, number) in of_workers {
-            listeners.extend(number.map(|it| request(settings, port, SocketAddr::new(*ip, it), workers)));
+            listeners.extend(
+                number.map(|it| request(settings, port, SocketAddr::new(*ip, it), workers)),
+            );
         }
     }
     if settings.ca {
-        let bundle = settings.ca_bundle_port.map(|number| (Port::CaBundlePort, number));
+        let bundle = settings
+            .ca_bundle_port
+            .map(|number| (Port::CaBundlePort, number));
         for (port, number) in [(Port::CaPort, settings.ca_port)].into_iter().chain(bundle) {
-            listeners.push(request(settings, port, SocketAddr::new(settings.ca_bind_address, number), 1));
+            listeners.push(request(
+                settings,
+                port,
+                SocketAddr::new(settings.ca_bind_address, number),
+                1,
+            ));
         }
     }
     listeners.extend(admin_port(settings));
-    if let Some(address) = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server) {
+    if let Some(address) = settings
+        .validating_webhook
+        .filter(|_| settings.source.capabilities().api_server)
+    {
         listeners.push(request(settings, Port::WebhookPort, address, 1));
     }
     listeners
@@ -105,16 +129,26 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
 
 pub(super) fn admin_port(settings: &Settings) -> Vec<SocketRequest> {
     let addresses = settings.admin_addresses(PodIdentity::from_environment().pod().is_some());
-    addresses.map(|address| request(settings, Port::AdminPort, address, 1)).collect()
+    addresses
+        .map(|address| request(settings, Port::AdminPort, address, 1))
+        .collect()
 }
 
 fn request(settings: &Settings, port: Port, address: SocketAddr, sockets: usize) -> SocketRequest {
-    SocketRequest { port, address, sockets, is_shared: settings.share_ports && address.port() != 0 }
+    SocketRequest {
+        port,
+        address,
+        sockets,
+        is_shared: settings.share_ports && address.port() != 0,
+    }
 }
 
 /// Distributes sockets to workers. Each socket has a worker, because its queue must be accepted, and each worker has
 /// at least one, possibly shared.
-pub(super) fn distribute(sockets: Vec<TcpListener>, workers: usize) -> anyhow::Result<Vec<Vec<TcpListener>>> {
+pub(super) fn distribute(
+    sockets: Vec<TcpListener>,
+    workers: usize,
+) -> anyhow::Result<Vec<Vec<TcpListener>>> {
     let shared = match sockets.len() {
         0 => 0..0,
         count => count..workers.max(count),
@@ -145,8 +179,14 @@ mod tests {
     use super::*;
 
     fn distributed(sockets: usize, workers: usize) -> Vec<usize> {
-        let sockets = (0..sockets).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        distribute(sockets, workers).unwrap().iter().map(Vec::len).collect()
+        let sockets = (0..sockets)
+            .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
+            .collect();
+        distribute(sockets, workers)
+            .unwrap()
+            .iter()
+            .map(Vec::len)
+            .collect()
     }
 
     #[test]
@@ -166,7 +206,14 @@ mod tests {
         };
         let requested: Vec<_> = listeners(&settings, 3)
             .into_iter()
-            .map(|listener| format!("{} {} {}", listener.port.as_str(), listener.address, listener.sockets))
+            .map(|listener| {
+                format!(
+                    "{} {} {}",
+                    listener.port.as_str(),
+                    listener.address,
+                    listener.sockets
+                )
+            })
             .collect();
         assert_eq!(
             requested,

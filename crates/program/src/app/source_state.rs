@@ -24,13 +24,26 @@ pub(super) struct SourceState {
 impl SourceState {
     /// `now` is in seconds since the Unix epoch, as in the other functions.
     pub fn new(now: i64) -> Self {
-        Self { watches: BTreeMap::new(), synced: false, health: Health::Healthy, since: now }
+        Self {
+            watches: BTreeMap::new(),
+            synced: false,
+            health: Health::Healthy,
+            since: now,
+        }
     }
 
     /// Moves the state out of `batch`.
     pub fn take(&mut self, batch: &mut Batch, now: i64) {
-        batch.ended.iter().for_each(|name| drop(self.watches.remove(name)));
-        self.watches.extend(batch.states.drain(..).map(|state| (state.name.clone(), state)));
+        batch
+            .ended
+            .iter()
+            .for_each(|name| drop(self.watches.remove(name)));
+        self.watches.extend(
+            batch
+                .states
+                .drain(..)
+                .map(|state| (state.name.clone(), state)),
+        );
         if batch.synced && !self.synced {
             (self.synced, self.since) = (true, now);
         }
@@ -76,7 +89,9 @@ pub(super) const REASONS_OF_WATCHES: [Reason; 2] = [Reason::StaleObjects, Reason
 /// Returns a diagnostic if the objects of a watch may be outdated.
 fn not_watched(watch: &WatchState) -> Option<Diagnostic> {
     let name = &watch.name;
-    let stale = watch.stale_since.and_then(|since| OffsetDateTime::from_unix_timestamp(since).ok());
+    let stale = watch
+        .stale_since
+        .and_then(|since| OffsetDateTime::from_unix_timestamp(since).ok());
     let (severity, reason, message) = match (&watch.last_error, stale) {
         (Some(error), Some(since)) => {
             let since = since.format(&Rfc3339).unwrap_or_default();
@@ -84,12 +99,21 @@ fn not_watched(watch: &WatchState) -> Option<Diagnostic> {
             (Severity::Warning, Reason::StaleObjects, message)
         }
         (Some(error), None) => {
-            let severity = if watch.synced { Severity::Warning } else { Severity::Error };
-            (severity, Reason::NotWatched, format!("Cannot watch {name}: {error}."))
+            let severity = if watch.synced {
+                Severity::Warning
+            } else {
+                Severity::Error
+            };
+            (
+                severity,
+                Reason::NotWatched,
+                format!("Cannot watch {name}: {error}."),
+            )
         }
         (None, _) if watch.absent && watch.is_requested => {
-            let message =
-                format!("The API server does not have {name} yet. They are used as soon as it does.");
+            let message = format!(
+                "The API server does not have {name} yet. They are used as soon as it does."
+            );
             (Severity::Info, Reason::KindNotFound, message)
         }
         (None, _) => return None,

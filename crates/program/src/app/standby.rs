@@ -77,11 +77,18 @@ struct StandbyAdmin {
 
 impl StandbyAdmin {
     fn start(settings: &Settings, link: &Link) -> anyhow::Result<Self> {
-        let listeners = link.listen(sockets::admin_port(settings))?.into_iter().flatten().collect();
+        let listeners = link
+            .listen(sockets::admin_port(settings))?
+            .into_iter()
+            .flatten()
+            .collect();
         let tickets = Tickets::new(settings.ssl_session_timeout)?;
         let empty = Compiled::empty(&Arc::new(settings.clone()), &tickets, now())?;
         let shared = Shared::new(Arc::new(empty.snapshot));
-        let view = watch::Sender::new(Arc::new(View { started: now(), ..View::default() }));
+        let view = watch::Sender::new(Arc::new(View {
+            started: now(),
+            ..View::default()
+        }));
         let state = AdminState {
             monitor: Monitor::new(Configuration::at_startup(shared.load()), Vec::new()),
             shared,
@@ -92,7 +99,11 @@ impl StandbyAdmin {
             view: view.subscribe(),
         };
         let (_stop, stopped) = watch::channel(false);
-        spawn_local(portcullis_admin::serve(listeners, Arc::new(state), stopped)?);
+        spawn_local(portcullis_admin::serve(
+            listeners,
+            Arc::new(state),
+            stopped,
+        )?);
         Ok(Self { view, _stop })
     }
 
@@ -109,7 +120,13 @@ impl StandbyAdmin {
             stale_since: None,
         };
         let mut sources = SourceState::new(since);
-        sources.take(&mut Batch { states: vec![watch], ..Batch::default() }, since);
+        sources.take(
+            &mut Batch {
+                states: vec![watch],
+                ..Batch::default()
+            },
+            since,
+        );
         self.change(|view| {
             (view.sources, view.diagnostics) = (sources.status(""), sources.diagnostics().collect())
         });

@@ -47,7 +47,10 @@ impl Stapler {
         Self {
             settings: ocsp_settings(settings),
             roots: settings.acme_roots.clone(),
-            cache: settings.state_dir.as_ref().map(|dir| Cache::new(dir.join("ocsp"))),
+            cache: settings
+                .state_dir
+                .as_ref()
+                .map(|dir| Cache::new(dir.join("ocsp"))),
             inherited: HashMap::new(),
             metrics: OcspMetrics::default(),
             updates,
@@ -64,15 +67,23 @@ impl Stapler {
 
     /// Starts the OCSP task on the local runtime. It exits when the receiver of `batches` is dropped.
     pub fn start(&mut self, batches: mpsc::Sender<Batch>) {
-        let Some(inbox) = self.inbox.take() else { return };
+        let Some(inbox) = self.inbox.take() else {
+            return;
+        };
         let (outbox, events) = mpsc::channel(EVENTS);
         let metrics = self.metrics.clone();
         let observe = Box::new(move |result, elapsed| metrics.count(result, elapsed));
         let roots = private_roots(self.roots.as_deref());
         let fetch = Arc::new(HttpFetch::new().verifying(Arc::new(move |issuer| {
-            Box::new(ClientTls::with_default_roots_and(&[&roots[..], &[issuer]].concat()))
+            Box::new(ClientTls::with_default_roots_and(
+                &[&roots[..], &[issuer]].concat(),
+            ))
         })));
-        let environment = Environment { fetch, observe, ..Environment::system() };
+        let environment = Environment {
+            fetch,
+            observe,
+            ..Environment::system()
+        };
         let (cache, settings) = (self.cache.clone(), self.settings.clone());
         tokio::task::spawn_local(run(environment, cache, settings, inbox, outbox));
         tokio::task::spawn_local(collect_batches(events, batches));
@@ -99,22 +110,39 @@ impl Stapler {
 
     /// Returns the known OCSP status of `certificates`, with verified staples, so that the first handshake after a
     /// restart is stapled. Reads the disk synchronously.
-    pub fn restore<'a>(&self, certificates: impl Iterator<Item = &'a Arc<Certificate>>) -> Vec<Event> {
+    pub fn restore<'a>(
+        &self,
+        certificates: impl Iterator<Item = &'a Arc<Certificate>>,
+    ) -> Vec<Event> {
         if !self.settings.enabled {
             return Vec::new();
         }
         let now = clock::seconds();
         let load = |certificate| {
-            let StapleRequest { fingerprint, leaf, issuer, .. } = wanted(certificate)?;
+            let StapleRequest {
+                fingerprint,
+                leaf,
+                issuer,
+                ..
+            } = wanted(certificate)?;
             let (cache, issuer) = (self.cache.as_ref(), issuer?);
-            let stored =
-                cache.map(|cache| cache.recall(&fingerprint, &leaf, &issuer, now)).unwrap_or_default();
+            let stored = cache
+                .map(|cache| cache.recall(&fingerprint, &leaf, &issuer, now))
+                .unwrap_or_default();
             let withdrawals = [stored.withdrawal, self.inherited.get(&fingerprint).copied()];
-            let withdrawal = withdrawals.into_iter().flatten().max_by_key(|it| it.this_update);
-            let is_outdated = |staple: &_| withdrawal.is_some_and(|withdrawal| withdrawal.outdates(staple));
+            let withdrawal = withdrawals
+                .into_iter()
+                .flatten()
+                .max_by_key(|it| it.this_update);
+            let is_outdated =
+                |staple: &_| withdrawal.is_some_and(|withdrawal| withdrawal.outdates(staple));
             let Some(staple) = stored.staple.filter(|staple| !is_outdated(staple)) else {
                 let state = withdrawal?.state();
-                let status = OcspStatus { state, withdrawal, ..OcspStatus::pending(fingerprint) };
+                let status = OcspStatus {
+                    state,
+                    withdrawal,
+                    ..OcspStatus::pending(fingerprint)
+                };
                 return Some(Event::Staple(Arc::new(status)));
             };
             Some(Event::Staple(Arc::new(OcspStatus {
@@ -146,15 +174,24 @@ pub(super) fn ocsp_settings(settings: &Settings) -> OcspSettings {
 }
 
 fn wanted(certificate: &Arc<Certificate>) -> Option<StapleRequest> {
-    let namespace = certificate.secret.as_ref().map(|secret| secret.namespace.clone());
-    StapleRequest::of(&certificate.pair.certified.cert, namespace.unwrap_or_default())
+    let namespace = certificate
+        .secret
+        .as_ref()
+        .map(|secret| secret.namespace.clone());
+    StapleRequest::of(
+        &certificate.pair.certified.cert,
+        namespace.unwrap_or_default(),
+    )
 }
 
 /// Collects events, so that a thousand OCSP responses do not cause a thousand compiles.
 async fn collect_batches(mut events: mpsc::Receiver<StapleEvent>, batches: mpsc::Sender<Batch>) {
     let mut waiting = Vec::new();
     while events.recv_many(&mut waiting, EVENTS).await > 0 {
-        let batch = Batch { events: waiting.drain(..).map(Event::from).collect(), ..Batch::default() };
+        let batch = Batch {
+            events: waiting.drain(..).map(Event::from).collect(),
+            ..Batch::default()
+        };
         if batches.send(batch).await.is_err() {
             return;
         }
@@ -175,10 +212,17 @@ mod tests {
             enable_ocsp: false,
             ocsp_concurrency: 3,
             ocsp_proxy: Some(target("http://proxy:3128")),
-            ocsp_responder_overrides: [("http://a/".into(), target("http://10.0.0.1:8080/"))].into(),
+            ocsp_responder_overrides: [("http://a/".into(), target("http://10.0.0.1:8080/"))]
+                .into(),
             ..Settings::default()
         };
-        let OcspSettings { enabled, concurrency, overrides, proxy, .. } = ocsp_settings(&settings);
+        let OcspSettings {
+            enabled,
+            concurrency,
+            overrides,
+            proxy,
+            ..
+        } = ocsp_settings(&settings);
         assert_eq!((enabled, concurrency), (false, 3));
         assert_eq!(proxy.unwrap().authority(), "proxy:3128");
         assert_eq!(overrides["http://a/"].authority(), "10.0.0.1:8080");

@@ -30,7 +30,9 @@ pub struct NoManifests;
 
 /// Creates the state directory. The gateway also works without one.
 pub(super) fn create_state_dir(settings: &Settings) {
-    let Some(folder) = &settings.state_dir else { return };
+    let Some(folder) = &settings.state_dir else {
+        return;
+    };
     let made = state_files::create_folder(folder);
     let usable = made.and_then(|()| Ok(access(folder, Access::WRITE_OK | Access::EXEC_OK)?));
     if let Err(error) = usable {
@@ -53,7 +55,10 @@ impl Control {
         tokio::task::spawn_local(files.run(paths, batches));
     }
 
-    pub(super) async fn start_source(&mut self, batches: mpsc::Sender<Batch>) -> anyhow::Result<()> {
+    pub(super) async fn start_source(
+        &mut self,
+        batches: mpsc::Sender<Batch>,
+    ) -> anyhow::Result<()> {
         match self.settings.source {
             Source::Directory => {
                 let first = self.settings.manifests.first().ok_or(NoManifests)?;
@@ -66,9 +71,15 @@ impl Control {
                 }
                 let mut roots = self.settings.manifests.clone();
                 roots.extend(self.ca.iter().flat_map(WorkloadCa::source_folders));
-                let source = Directory { roots, pem_namespace: self.settings.pem_namespace.clone() };
-                let followed =
-                    source.run(self.handover.successor_state.manifests(), self.manifest_cache(), batches);
+                let source = Directory {
+                    roots,
+                    pem_namespace: self.settings.pem_namespace.clone(),
+                };
+                let followed = source.run(
+                    self.handover.successor_state.manifests(),
+                    self.manifest_cache(),
+                    batches,
+                );
                 self.source_task = Some(tokio::task::spawn_local(followed).abort_handle());
                 // Manifests do not contain the readiness of endpoints.
                 tokio::task::spawn_local(health_checks::run(self.workers.shared.clone()));
@@ -77,12 +88,21 @@ impl Control {
                 let api = portcullis_kube::connect(self.settings.kubeconfig.as_deref()).await?;
                 self.workers.api_server = Some(Arc::new(api_addresses::configured(&api)));
                 let outbox = Outbox::start(api.client().clone(), self.settings.clone(), &self.pod);
-                self.cluster = Some(Cluster { api: api.clone(), outbox });
-                let cache_options = self
-                    .object_cache()
-                    .map(|folder| CacheOptions { folder, restore: !self.handover.takes_over });
-                let source = Kubernetes { api, cache_options, settings: self.followers.settings.subscribe() };
-                self.source_task = Some(tokio::task::spawn_local(source.run(batches)).abort_handle());
+                self.cluster = Some(Cluster {
+                    api: api.clone(),
+                    outbox,
+                });
+                let cache_options = self.object_cache().map(|folder| CacheOptions {
+                    folder,
+                    restore: !self.handover.takes_over,
+                });
+                let source = Kubernetes {
+                    api,
+                    cache_options,
+                    settings: self.followers.settings.subscribe(),
+                };
+                self.source_task =
+                    Some(tokio::task::spawn_local(source.run(batches)).abort_handle());
             }
         }
         Ok(())
@@ -91,19 +111,29 @@ impl Control {
     /// Directory of the last good manifests, if they are stored.
     pub(super) fn manifest_cache(&self) -> Option<PathBuf> {
         let kept = self.settings.keep_objects && self.settings.source == Source::Directory;
-        self.settings.state_dir.as_deref().filter(|_| kept).map(|folder| folder.join(MANIFEST_CACHE))
+        self.settings
+            .state_dir
+            .as_deref()
+            .filter(|_| kept)
+            .map(|folder| folder.join(MANIFEST_CACHE))
     }
 
     /// Returns whether their diagnostics have changed. A pod keeps no copies, because its state directory is in memory.
     pub(super) fn read_databases(&mut self) -> bool {
-        let state_dir = self.manifest_cache().and(self.settings.state_dir.as_deref());
+        let state_dir = self
+            .manifest_cache()
+            .and(self.settings.state_dir.as_deref());
         self.geo_files.refresh(&self.settings, state_dir)
     }
 
     /// Directory of the on-disk cache, if enabled.
     pub(super) fn object_cache(&self) -> Option<PathBuf> {
         let kept = self.settings.keep_objects && self.settings.source.capabilities().api_server;
-        self.settings.state_dir.as_deref().filter(|_| kept).map(config_map::object_cache_folder)
+        self.settings
+            .state_dir
+            .as_deref()
+            .filter(|_| kept)
+            .map(config_map::object_cache_folder)
     }
 }
 

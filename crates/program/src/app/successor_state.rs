@@ -83,31 +83,54 @@ impl SuccessorState {
     /// Returns the state of the previous generation, otherwise what the last run left in the state directory.
     pub fn from_predecessor(link: &Link, settings: &Settings) -> Self {
         let mut state = match link.inherited_state() {
-            None => Self { gate: GateState::load(settings), ..Self::default() },
-            Some(serialized) => {
-                serialized.read().ok().and_then(|text| Self::from_json(&text)).unwrap_or_else(|| {
+            None => Self {
+                gate: GateState::load(settings),
+                ..Self::default()
+            },
+            Some(serialized) => serialized
+                .read()
+                .ok()
+                .and_then(|text| Self::from_json(&text))
+                .unwrap_or_else(|| {
                     tracing::warn!("cannot read the certificates of the previous generation");
                     Self::default()
-                })
-            }
+                }),
         };
         state.lists.load(settings);
         state
     }
 
     fn from_json(text: &[u8]) -> Option<Self> {
-        let (mut state, mut known) = (Self { is_sent: true, ..Self::default() }, Default::default());
+        let (mut state, mut known) = (
+            Self {
+                is_sent: true,
+                ..Self::default()
+            },
+            Default::default(),
+        );
         for entry in serde_json::from_slice::<Vec<Entry>>(text).ok()? {
+            state.manifests.extend(entry.manifest.map(|it| LastGood {
+                path: it.path,
+                text: Arc::new(it.text),
+            }));
             state
-                .manifests
-                .extend(entry.manifest.map(|it| LastGood { path: it.path, text: Arc::new(it.text) }));
-            state.withdrawals.extend(entry.withdrawn.map(|it| (it.fingerprint, it.withdrawal)));
+                .withdrawals
+                .extend(entry.withdrawn.map(|it| (it.fingerprint, it.withdrawal)));
             state.revocations.extend(entry.revoked);
-            entry.memory.into_iter().for_each(|memory| state.gate.restore_memory(memory));
-            entry.list.into_iter().for_each(|list| state.lists.restore(list));
+            entry
+                .memory
+                .into_iter()
+                .for_each(|memory| state.gate.restore_memory(memory));
+            entry
+                .list
+                .into_iter()
+                .for_each(|list| state.lists.restore(list));
             match entry.gateway {
                 Some(saved) => state.gate.restore(
-                    SavedBinding { listener: saved.listener.or(Some(String::new())), ..saved },
+                    SavedBinding {
+                        listener: saved.listener.or(Some(String::new())),
+                        ..saved
+                    },
                     &mut known,
                 ),
                 None => state.gate.restore(entry.certificate, &mut known),
@@ -118,14 +141,18 @@ impl SuccessorState {
 
     /// Revoked and unknown certificates, by the SHA-256 digest of the certificate.
     pub fn withdrawals(&self) -> impl Iterator<Item = ([u8; 32], Withdrawal)> {
-        self.withdrawals.iter().map(|(fingerprint, withdrawal)| (*fingerprint, *withdrawal))
+        self.withdrawals
+            .iter()
+            .map(|(fingerprint, withdrawal)| (*fingerprint, *withdrawal))
     }
 
     pub fn record_ocsp_status(&mut self, status: &OcspStatus) {
         let known = self.withdrawals.get(&status.fingerprint).copied();
         match status.withdrawal {
             Some(withdrawal) => drop(self.withdrawals.insert(status.fingerprint, withdrawal)),
-            None if status.state == OcspState::Good => drop(self.withdrawals.remove(&status.fingerprint)),
+            None if status.state == OcspState::Good => {
+                drop(self.withdrawals.remove(&status.fingerprint))
+            }
             None => return,
         }
         if self.withdrawals.len() > MAX_WITHDRAWALS {
@@ -136,11 +163,15 @@ impl SuccessorState {
 
     /// Certificates that their CRLs list, by the SHA-256 digest of the certificate.
     pub fn revocations(&self) -> impl Iterator<Item = ([u8; 32], CrlAnswer)> {
-        self.revocations.iter().map(|(fingerprint, answer)| (*fingerprint, *answer))
+        self.revocations
+            .iter()
+            .map(|(fingerprint, answer)| (*fingerprint, *answer))
     }
 
     pub fn record_crl_status(&mut self, fingerprint: [u8; 32], status: &RevocationStatus) {
-        let Some(&answer) = status.crl_answer() else { return };
+        let Some(&answer) = status.crl_answer() else {
+            return;
+        };
         self.is_sent &= match answer.revocation {
             Some(_) => self.revocations.insert(fingerprint, answer) == Some(answer),
             None => self.revocations.remove(&fingerprint).is_none(),
@@ -164,7 +195,12 @@ impl SuccessorState {
         &self.lists
     }
 
-    pub fn record_list(&mut self, key: &ListKey, list: Option<&Arc<RevocationList>>, settings: &Settings) {
+    pub fn record_list(
+        &mut self,
+        key: &ListKey,
+        list: Option<&Arc<RevocationList>>,
+        settings: &Settings,
+    ) {
         self.is_sent &= !self.lists.set(key, list, settings);
     }
 
@@ -189,7 +225,9 @@ impl SuccessorState {
             return;
         }
         match self.to_json().and_then(|text| HandoverState::of(&text)) {
-            Ok(serialized) => self.is_sent = link.send_state(&FromGeneration::Certificates, &serialized),
+            Ok(serialized) => {
+                self.is_sent = link.send_state(&FromGeneration::Certificates, &serialized)
+            }
             Err(error) => {
                 tracing::warn!(%error, "cannot pass the certificates in use to the next generation")
             }
@@ -198,21 +236,39 @@ impl SuccessorState {
 
     fn to_json(&self) -> std::io::Result<Zeroizing<Vec<u8>>> {
         let of_binding = |saved: SavedBinding| match saved.listener {
-            Some(_) => Entry { gateway: Some(saved), ..Entry::default() },
-            None => Entry { certificate: saved, ..Entry::default() },
+            Some(_) => Entry {
+                gateway: Some(saved),
+                ..Entry::default()
+            },
+            None => Entry {
+                certificate: saved,
+                ..Entry::default()
+            },
         };
         let entries: Vec<_> = self
             .gate
             .bindings()
             .map(of_binding)
             .chain(self.withdrawals().map(|(fingerprint, withdrawal)| Entry {
-                withdrawn: Some(Withdrawn { fingerprint, withdrawal }),
+                withdrawn: Some(Withdrawn {
+                    fingerprint,
+                    withdrawal,
+                }),
                 ..Entry::default()
             }))
-            .chain(self.revocations().map(|revoked| Entry { revoked: Some(revoked), ..Entry::default() }))
+            .chain(self.revocations().map(|revoked| Entry {
+                revoked: Some(revoked),
+                ..Entry::default()
+            }))
             .chain(self.manifests.iter().filter_map(Entry::of_manifest))
-            .chain(self.lists.unstored().map(|list| Entry { list: Some(list), ..Entry::default() }))
-            .chain([Entry { memory: Some(self.gate.memory()), ..Entry::default() }])
+            .chain(self.lists.unstored().map(|list| Entry {
+                list: Some(list),
+                ..Entry::default()
+            }))
+            .chain([Entry {
+                memory: Some(self.gate.memory()),
+                ..Entry::default()
+            }])
             .collect();
         Ok(Zeroizing::new(serde_json::to_vec(&entries)?))
     }
@@ -223,7 +279,10 @@ impl Entry {
     fn of_manifest(manifest: &LastGood) -> Option<Self> {
         manifest.path.to_str()?;
         let (path, text) = (manifest.path.clone(), manifest.text.to_string().into());
-        Some(Self { manifest: Some(Manifest { path, text }), ..Self::default() })
+        Some(Self {
+            manifest: Some(Manifest { path, text }),
+            ..Self::default()
+        })
     }
 }
 
@@ -242,30 +301,57 @@ mod tests {
         let old = json!([entry("x.a.test"), entry("*.a.test"), entry(""), nested]);
         let state = SuccessorState::from_json(old.to_string().as_bytes()).unwrap();
         let mut new: serde_json::Value = serde_json::from_slice(&state.to_json().unwrap()).unwrap();
-        assert_eq!(new[3]["gateway"].as_object_mut().unwrap().remove("listener"), Some(json!("")));
+        assert_eq!(
+            new[3]["gateway"]
+                .as_object_mut()
+                .unwrap()
+                .remove("listener"),
+            Some(json!(""))
+        );
         let new = new.as_array().unwrap();
-        assert!(old.as_array().unwrap().iter().all(|entry| new.contains(entry)), "{new:?}");
+        assert!(
+            old.as_array()
+                .unwrap()
+                .iter()
+                .all(|entry| new.contains(entry)),
+            "{new:?}"
+        );
     }
 
     #[test]
     fn revocations_are_passed_on_until_the_certificate_is_good() {
-        let withdrawal = Withdrawal { revoked: true, this_update: 7 };
+        let withdrawal = Withdrawal {
+            revoked: true,
+            this_update: 7,
+        };
         let (state, of_leaf) = (OcspState::Revoked, OcspStatus::pending([9; 32]));
-        let revoked = OcspStatus { withdrawal: Some(withdrawal), state, ..of_leaf };
-        let mut successor_state = SuccessorState { is_sent: true, ..SuccessorState::default() };
+        let revoked = OcspStatus {
+            withdrawal: Some(withdrawal),
+            state,
+            ..of_leaf
+        };
+        let mut successor_state = SuccessorState {
+            is_sent: true,
+            ..SuccessorState::default()
+        };
         successor_state.record_ocsp_status(&revoked);
         assert!(!successor_state.is_sent, "must be sent");
 
         let text = successor_state.to_json().unwrap();
         let successor = SuccessorState::from_json(&text).unwrap();
-        assert_eq!(successor.withdrawals().collect::<Vec<_>>(), [([9; 32], withdrawal)]);
+        assert_eq!(
+            successor.withdrawals().collect::<Vec<_>>(),
+            [([9; 32], withdrawal)]
+        );
         assert_eq!(successor.gate.hosts().count(), 0);
         successor_state.is_sent = true;
         successor_state.record_ocsp_status(&revoked);
         successor_state.record_ocsp_status(&OcspStatus::pending([9; 32]));
         assert!(successor_state.is_sent, "nothing changed");
-        successor_state
-            .record_ocsp_status(&OcspStatus { state: OcspState::Good, ..OcspStatus::pending([9; 32]) });
+        successor_state.record_ocsp_status(&OcspStatus {
+            state: OcspState::Good,
+            ..OcspStatus::pending([9; 32])
+        });
         assert!(!successor_state.is_sent && successor_state.withdrawals().next().is_none());
     }
 }

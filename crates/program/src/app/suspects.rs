@@ -20,9 +20,15 @@ impl Suspects {
         if let Event::Delete(kind, name) = event {
             crash_marks::forget(*kind, name);
         }
-        let (Event::Apply(object) | Event::Close(object)) = event else { return None };
+        let (Event::Apply(object) | Event::Close(object)) = event else {
+            return None;
+        };
         let content = crash_marks::admitted(object.kind(), &object.metadata().name)?;
-        self.largest = self.largest.into_iter().chain([content]).max_by_key(|it| it.size);
+        self.largest = self
+            .largest
+            .into_iter()
+            .chain([content])
+            .max_by_key(|it| it.size);
         Some(Mark::new(content.version, Blame::Full))
     }
 
@@ -30,6 +36,13 @@ impl Suspects {
     pub fn take(&mut self) -> Option<Mark> {
         let Self { count, largest } = std::mem::take(self);
         let largest = largest.filter(|it| count == 1 || it.size >= MIN_SIZE)?;
-        Some(Mark::new(largest.version, if count == 1 { Blame::Pinned } else { Blame::Partial }))
+        Some(Mark::new(
+            largest.version,
+            if count == 1 {
+                Blame::Pinned
+            } else {
+                Blame::Partial
+            },
+        ))
     }
 }

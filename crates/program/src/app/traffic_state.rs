@@ -54,7 +54,11 @@ struct TrafficState {
 impl Control {
     /// Sends the state to the supervisor if another generation is starting.
     pub(super) fn prepare_successor(&mut self, status: &Status) {
-        if status.generations.iter().any(|other| other.state == GenerationState::Starting) {
+        if status
+            .generations
+            .iter()
+            .any(|other| other.state == GenerationState::Starting)
+        {
             // Includes the change that caused the restart.
             drop(self.admin.monitor.observe(clock::now()));
             self.send_traffic_state();
@@ -73,40 +77,66 @@ impl Control {
             limits: self.workers.limiter.save_state(std::time::Instant::now()),
             passwords: self.workers.password_cache.save_state(),
             identity: self.ca.as_ref().and_then(WorkloadCa::save_state),
-            issuer_keys: self.ca.as_ref().map(|ca| ca.fetched_keys().all()).unwrap_or_default(),
+            issuer_keys: self
+                .ca
+                .as_ref()
+                .map(|ca| ca.fetched_keys().all())
+                .unwrap_or_default(),
             providers: self.workers.providers.save_state(),
             monitor: Some(self.admin.monitor.save_state()),
             removed_guards: self.store.save_removed_guards(),
         };
-        let written = serde_json::to_vec(&traffic_state).map(Zeroizing::new).map_err(std::io::Error::from);
+        let written = serde_json::to_vec(&traffic_state)
+            .map(Zeroizing::new)
+            .map_err(std::io::Error::from);
         match written.and_then(|text| HandoverState::of(&text)) {
             Ok(attachment) => {
-                self.handover.link.send_state(&FromGeneration::TrafficState, &attachment);
+                self.handover
+                    .link
+                    .send_state(&FromGeneration::TrafficState, &attachment);
             }
-            Err(error) => tracing::warn!(%error, "cannot pass the traffic state to the next generation"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot pass the traffic state to the next generation")
+            }
         }
     }
 
     /// Restores the state of the previous generation. Must be called before the workers start.
     pub(super) fn restore_traffic_state(&mut self, attachment: &HandoverState) {
         let text = attachment.read();
-        let Ok(traffic_state) = text.and_then(|text| Ok(serde_json::from_slice::<TrafficState>(&text)?))
+        let Ok(traffic_state) =
+            text.and_then(|text| Ok(serde_json::from_slice::<TrafficState>(&text)?))
         else {
             tracing::warn!("cannot read the traffic state of the previous generation");
             return;
         };
         let age = Duration::from_millis(milliseconds().saturating_sub(traffic_state.at));
-        self.workers.shared.load().clusters.restore_state(&traffic_state.endpoints, age);
-        self.workers.last_addresses.restore_state(traffic_state.addresses);
-        self.admin.monitor.restore_state(traffic_state.monitor.unwrap_or_default());
+        self.workers
+            .shared
+            .load()
+            .clusters
+            .restore_state(&traffic_state.endpoints, age);
+        self.workers
+            .last_addresses
+            .restore_state(traffic_state.addresses);
+        self.admin
+            .monitor
+            .restore_state(traffic_state.monitor.unwrap_or_default());
         if let Some(known) = &traffic_state.limits {
             self.workers.limiter = Arc::new(Limiter::restore_state(known, age));
         }
-        self.workers.password_cache = Arc::new(PasswordCache::restore_state(&traffic_state.passwords));
-        self.workers.providers.restore_state(traffic_state.providers);
-        self.store.restore_removed_guards(traffic_state.removed_guards);
+        self.workers.password_cache =
+            Arc::new(PasswordCache::restore_state(&traffic_state.passwords));
+        self.workers
+            .providers
+            .restore_state(traffic_state.providers);
+        self.store
+            .restore_removed_guards(traffic_state.removed_guards);
         if let Some(ca) = &self.ca {
-            traffic_state.identity.iter().for_each(|identity| ca.restore_state(identity));
+            traffic_state
+                .identity
+                .iter()
+                .for_each(|identity| ca.restore_state(identity));
             ca.fetched_keys().replace(traffic_state.issuer_keys);
         }
     }

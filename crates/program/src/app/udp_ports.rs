@@ -29,7 +29,8 @@ impl UdpPorts {
         let (services, listeners) = (&snapshot.streams.udp, &snapshot.udp_listeners.0);
         let is_served = |address: &SocketAddr| {
             listeners.contains_key(address)
-                || services.contains_key(&address.port()) && settings.bind_address.contains(&address.ip())
+                || services.contains_key(&address.port())
+                    && settings.bind_address.contains(&address.ip())
         };
         self.open.retain(|address, local| {
             let stays = is_served(address);
@@ -42,14 +43,25 @@ impl UdpPorts {
         self.refused.clear();
         let addresses = |port: &u16| {
             let port = *port;
-            settings.bind_address.iter().map(move |address| SocketAddr::new(*address, port))
+            settings
+                .bind_address
+                .iter()
+                .map(move |address| SocketAddr::new(*address, port))
         };
-        for address in services.keys().flat_map(addresses).chain(listeners.keys().copied()) {
+        for address in services
+            .keys()
+            .flat_map(addresses)
+            .chain(listeners.keys().copied())
+        {
             if self.open.contains_key(&address) {
                 continue;
             }
-            let opened = bind_datagrams(address, workers.stats.len())
-                .and_then(|sockets| Ok((sockets.first().map(UdpSocket::local_addr).transpose()?, sockets)));
+            let opened = bind_datagrams(address, workers.stats.len()).and_then(|sockets| {
+                Ok((
+                    sockets.first().map(UdpSocket::local_addr).transpose()?,
+                    sockets,
+                ))
+            });
             match opened {
                 Ok((local, sockets)) => {
                     tracing::info!(port = address.port(), "UDP service opened");
@@ -63,18 +75,38 @@ impl UdpPorts {
 
     /// Events for the listeners of Gateways whose ports changed since the last call.
     pub fn take_events(&mut self, snapshot: &Snapshot) -> Vec<Event> {
-        let outcome = |address| self.refused.get(address).map_or(Ok(()), |error| Err(error.as_str().into()));
-        let current = snapshot.udp_listeners.0.keys().map(|address| (*address, outcome(address))).collect();
-        let (before, current) = (std::mem::replace(&mut self.reported, current), &self.reported);
-        let changed = before.keys().chain(current.keys()).filter(|it| before.get(it) != current.get(it));
-        changed.map(|it| Event::Listening((PortProtocol::Udp, *it), current.get(it).cloned())).collect()
+        let outcome = |address| {
+            self.refused
+                .get(address)
+                .map_or(Ok(()), |error| Err(error.as_str().into()))
+        };
+        let current = snapshot
+            .udp_listeners
+            .0
+            .keys()
+            .map(|address| (*address, outcome(address)))
+            .collect();
+        let (before, current) = (
+            std::mem::replace(&mut self.reported, current),
+            &self.reported,
+        );
+        let changed = before
+            .keys()
+            .chain(current.keys())
+            .filter(|it| before.get(it) != current.get(it));
+        changed
+            .map(|it| Event::Listening((PortProtocol::Udp, *it), current.get(it).cloned()))
+            .collect()
     }
 
     /// Diagnostics for the entries of the ConfigMap.
     pub fn diagnostics(&self, settings: &Settings) -> Vec<Diagnostic> {
-        let Some(config_map) = &settings.udp_services_configmap else { return Vec::new() };
+        let Some(config_map) = &settings.udp_services_configmap else {
+            return Vec::new();
+        };
         let diagnostic = |(address, error): (&SocketAddr, &String)| {
-            let message = format!("The service is not reachable: cannot listen on {address}: {error}.");
+            let message =
+                format!("The service is not reachable: cannot listen on {address}: {error}.");
             port_unavailable(config_map, address, message)
         };
         self.refused

@@ -25,7 +25,8 @@ impl Control {
         }
         self.admin.view.send_modify(|view| {
             let view = Arc::make_mut(view);
-            view.last_restart_error.clone_from(&status.last_restart_error);
+            view.last_restart_error
+                .clone_from(&status.last_restart_error);
             view.last_crash.clone_from(&status.last_crash);
             view.supervisor = status.supervisor;
             view.generations = status.generations.clone();
@@ -37,9 +38,17 @@ impl Control {
         let config_map = config_map::name(&self.settings);
         let mut others = self.edits.diagnostics(config_map, &self.handover.wanted);
         let peers = self.workers.untrusted_peers.subscribe();
-        others.extend(self.edits.untrusted_peers(config_map, &peers.borrow(), &self.settings));
+        others.extend(
+            self.edits
+                .untrusted_peers(config_map, &peers.borrow(), &self.settings),
+        );
         others.extend(self.ca.iter().flat_map(|ca| ca.problem().borrow().clone()));
-        others.extend(self.issuers.diagnostics().into_iter().map(|it| self.diagnostics.locate(it)));
+        others.extend(
+            self.issuers
+                .diagnostics()
+                .into_iter()
+                .map(|it| self.diagnostics.locate(it)),
+        );
         others.extend(self.sources.diagnostics());
         others.extend(self.limit_server_outage());
         others.extend(self.zone_diagnostic());
@@ -47,7 +56,11 @@ impl Control {
         others.extend(self.ports.diagnostics(&self.settings));
         others.extend(self.udp_ports.diagnostics(&self.settings));
         others.extend_from_slice(&self.http3.diagnostics);
-        others.extend(self.cluster.iter().flat_map(|cluster| cluster.outbox.diagnostics()));
+        others.extend(
+            self.cluster
+                .iter()
+                .flat_map(|cluster| cluster.outbox.diagnostics()),
+        );
         if self.diagnostics.set_others(others) {
             self.admin.affected = Affected::All;
         }
@@ -65,7 +78,9 @@ impl Control {
                 limit_sharing: Some(self.limit_sharing.status.clone()),
                 ..Configuration::new(snapshot, report, inventory, diagnostics.clone())
             };
-            self.admin.monitor.configure(configuration, std::mem::take(&mut self.admin.affected));
+            self.admin
+                .monitor
+                .configure(configuration, std::mem::take(&mut self.admin.affected));
         }
         let view = Arc::new(View {
             ready: self.workers.is_running() && !self.handover.draining,
@@ -82,7 +97,10 @@ impl Control {
             started: self.admin.started,
             pod: self.pod.pod(),
             diagnostics,
-            leader: self.cluster.as_ref().map(|cluster| cluster.outbox.is_leader()),
+            leader: self
+                .cluster
+                .as_ref()
+                .map(|cluster| cluster.outbox.is_leader()),
             sources: self.sources.status(self.settings.source.as_str()),
         });
         self.handover.report_waiting(view.unready());

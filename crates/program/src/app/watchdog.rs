@@ -28,16 +28,26 @@ pub(super) fn start(view: watch::Sender<Arc<View>>) -> io::Result<()> {
             tokio::time::sleep(HEARTBEAT).await;
         }
     });
-    thread::Builder::new().name("watchdog".into()).spawn(move || run(&heartbeat, &view)).map(drop)
+    thread::Builder::new()
+        .name("watchdog".into())
+        .spawn(move || run(&heartbeat, &view))
+        .map(drop)
 }
 
 fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
-    let Some(mut marks) = MarkWatch::new() else { return };
+    let Some(mut marks) = MarkWatch::new() else {
+        return;
+    };
     let (probe, limit) = (MemoryProbe::open(), memory::limit());
     let (mut last, mut silence) = (Instant::now(), Duration::ZERO);
     loop {
-        let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed().min(MAX_INTERVAL);
-        let activity = marks.sample(elapsed, || MemoryUse { used: probe.resident(), limit });
+        let elapsed = std::mem::replace(&mut last, Instant::now())
+            .elapsed()
+            .min(MAX_INTERVAL);
+        let activity = marks.sample(elapsed, || MemoryUse {
+            used: probe.resident(),
+            limit,
+        });
         if activity == Activity::Hangs {
             tracing::error!("this generation hangs while it applies an object: aborting");
             // For the log's thread.
@@ -45,11 +55,18 @@ fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
             std::process::abort();
         }
         let is_alive = heartbeat.swap(false, Relaxed) || activity == Activity::Applying;
-        silence = if is_alive { Duration::ZERO } else { silence + elapsed };
+        silence = if is_alive {
+            Duration::ZERO
+        } else {
+            silence + elapsed
+        };
         let is_stalled = silence >= HANG;
         if view.borrow().is_stalled != is_stalled {
             if is_stalled {
-                tracing::error!("the control loop has not run for {} s: /healthz fails", HANG.as_secs());
+                tracing::error!(
+                    "the control loop has not run for {} s: /healthz fails",
+                    HANG.as_secs()
+                );
             }
             view.send_modify(|view| Arc::make_mut(view).is_stalled = is_stalled);
         }

@@ -68,7 +68,9 @@ impl Webhook {
     /// Accepts no further connections, and passes the reviews of open ones to `answer` until they have closed.
     pub async fn drain(&mut self, mut answer: impl FnMut(ReviewRequest)) {
         self.stop.send_replace(true);
-        let Some(mut task) = self.task.take() else { return };
+        let Some(mut task) = self.task.take() else {
+            return;
+        };
         loop {
             tokio::select! {
                 _ = &mut task => return,
@@ -85,11 +87,15 @@ impl Control {
             return;
         };
         let Cluster { api, outbox } = cluster;
-        let (settings, namespace) = (self.followers.settings.subscribe(), outbox.namespace().to_owned());
+        let (settings, namespace) = (
+            self.followers.settings.subscribe(),
+            outbox.namespace().to_owned(),
+        );
         let mut certificate = match CertificateFiles::new(&self.settings) {
             Some(certificate_files) => Certificate::CertificateFiles(certificate_files),
             None => {
-                let identity = WebhookIdentity::new(api.clone(), namespace, settings, outbox.leader());
+                let identity =
+                    WebhookIdentity::new(api.clone(), namespace, settings, outbox.leader());
                 Certificate::Issued(Box::new(identity))
             }
         };
@@ -118,7 +124,9 @@ pub(super) fn answer(
     // It is closed if the request timed out.
     if !review.decision.is_closed() {
         let _mark = portcullis_base::crash_marks::mark_foreign_work();
-        let _ = review.decision.send(judge(review.candidate, store, compiled, settings, now()));
+        let _ = review
+            .decision
+            .send(judge(review.candidate, store, compiled, settings, now()));
     }
 }
 
@@ -159,7 +167,13 @@ async fn serve(
     let drain = stop.clone();
     let run = move || {
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        Ok(Admission { listener, tls, annotation_options, stop: drain }.run(reviews))
+        Ok(Admission {
+            listener,
+            tls,
+            annotation_options,
+            stop: drain,
+        }
+        .run(reviews))
     };
     let drained = match port_thread::spawn("webhook", run) {
         Ok(drained) => drained,

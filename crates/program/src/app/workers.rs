@@ -16,7 +16,8 @@ use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::Providers;
 use portcullis_proxy::exchange::spool::Spool;
 use portcullis_proxy::worker::{
-    self, ApiServerAddresses, Command, ListenerKind, ProcessPools, WorkerListener, WorkerParts, meter,
+    self, ApiServerAddresses, Command, ListenerKind, ProcessPools, WorkerListener, WorkerParts,
+    meter,
 };
 use portcullis_snapshot::shared::Shared;
 use portcullis_telemetry::access_log::AccessLogs;
@@ -89,7 +90,9 @@ impl Workers {
         let files = FileLimit::of_process().of_worker(self.stats.len());
         let pools = ProcessPools::new(files, self.stats.len());
         // All sockets listen before the first worker starts, so that connections to any of them are accepted soon.
-        self.listeners.iter().try_for_each(|listeners| sockets::start(listeners))?;
+        self.listeners
+            .iter()
+            .try_for_each(|listeners| sockets::start(listeners))?;
         let spool = Arc::new(Spool::default());
         for (index, (listeners, stats)) in self.listeners.drain(..).zip(&self.stats).enumerate() {
             let (sender, commands) = mpsc::unbounded_channel();
@@ -129,7 +132,8 @@ impl Workers {
                     tracing::error!(%error, worker = ended.0, "worker failed");
                 }
             });
-            let failure = "cannot start a worker thread (lower the setting workers, or allow more processes)";
+            let failure =
+                "cannot start a worker thread (lower the setting workers, or allow more processes)";
             self.threads.push(thread.context(failure)?);
         }
         Ok(())
@@ -139,10 +143,16 @@ impl Workers {
     pub fn add(&mut self, sockets: Vec<TcpListener>, kind: ListenerKind) -> anyhow::Result<()> {
         let distributed = sockets::distribute(sockets, self.stats.len())?;
         let distributed = distributed.into_iter().map(|sockets| {
-            sockets.into_iter().map(|socket| WorkerListener { socket, kind }).collect::<Vec<_>>()
+            sockets
+                .into_iter()
+                .map(|socket| WorkerListener { socket, kind })
+                .collect::<Vec<_>>()
         });
         if !self.is_running() {
-            self.listeners.iter_mut().zip(distributed).for_each(|(listeners, more)| listeners.extend(more));
+            self.listeners
+                .iter_mut()
+                .zip(distributed)
+                .for_each(|(listeners, more)| listeners.extend(more));
             return Ok(());
         }
         for (commands, listeners) in self.commands.iter().zip(distributed) {
@@ -157,8 +167,11 @@ impl Workers {
 
     /// Stops accepting connections at `address`.
     pub fn close(&mut self, address: SocketAddr) {
-        let is_other = |listener: &WorkerListener| listener.socket.local_addr().ok() != Some(address);
-        self.listeners.iter_mut().for_each(|listeners| listeners.retain(is_other));
+        let is_other =
+            |listener: &WorkerListener| listener.socket.local_addr().ok() != Some(address);
+        self.listeners
+            .iter_mut()
+            .for_each(|listeners| listeners.retain(is_other));
         self.broadcast(|| Command::Close(address));
     }
 

@@ -23,7 +23,9 @@ use portcullis_ca::controller::ControllerOptions;
 use portcullis_ca::distribution::RootConfigMaps;
 use portcullis_ca::hosts::HostOptions;
 use portcullis_ca::identity::{self, CustomDnsNames};
-use portcullis_ca::instance::{CaProblem, Instance, InstanceOptions, Listeners, lower_thread_priority};
+use portcullis_ca::instance::{
+    CaProblem, Instance, InstanceOptions, Listeners, lower_thread_priority,
+};
 use portcullis_ca::key::KeyAlgorithm;
 use portcullis_ca::metrics::Metrics;
 use portcullis_ca::pod_certificates::PodCertificateOptions;
@@ -92,9 +94,9 @@ impl WorkloadCa {
     /// The folders into which the CA writes, which are also sources without a cluster. Creates them.
     pub fn source_folders(&self) -> Vec<PathBuf> {
         match (self.shared.settings.source, &self.shared.settings.state_dir) {
-            (Source::Directory, Some(state)) => {
-                DirectoryStore::new(state, Vec::new()).create_state_directories().into()
-            }
+            (Source::Directory, Some(state)) => DirectoryStore::new(state, Vec::new())
+                .create_state_directories()
+                .into(),
             _ => Vec::new(),
         }
     }
@@ -116,7 +118,8 @@ impl WorkloadCa {
     /// would reject the gateway.
     pub fn restore_state(&self, known: &SavedIdentity) {
         let trust_domain = identity::trust_domain(&self.shared.settings.ca_trust_domain);
-        if let (Some(account), Ok(trust_domain)) = (&self.shared.settings.ca_gateway_account, trust_domain)
+        if let (Some(account), Ok(trust_domain)) =
+            (&self.shared.settings.ca_gateway_account, trust_domain)
             && let Ok(id) = SpiffeId::new(&trust_domain, &account.namespace, &account.name)
         {
             self.shared.identity.restore_state(known, &id, now());
@@ -181,10 +184,17 @@ async fn run(
     problem: &watch::Sender<Vec<Diagnostic>>,
     mut stop: Stop,
 ) -> anyhow::Result<()> {
-    let report = |found: &[CaProblem]| drop(problem.send_replace(found.iter().map(describe).collect()));
+    let report =
+        |found: &[CaProblem]| drop(problem.send_replace(found.iter().map(describe).collect()));
     let start = async {
         let setup = setup(shared)?;
-        Ok(Instance::start(store(&shared.settings).await?, setup, shared.metrics.clone(), report).await?)
+        Ok(Instance::start(
+            store(&shared.settings).await?,
+            setup,
+            shared.metrics.clone(),
+            report,
+        )
+        .await?)
     };
     let instance: anyhow::Result<Instance> = tokio::select! {
         instance = start => instance,
@@ -232,7 +242,13 @@ async fn store(settings: &Settings) -> anyhow::Result<AnyStore> {
 }
 
 fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
-    let Shared { settings, identity, pod, fetched_keys, metrics: _ } = shared;
+    let Shared {
+        settings,
+        identity,
+        pod,
+        fetched_keys,
+        metrics: _,
+    } = shared;
     let trust_domain = identity::trust_domain(&settings.ca_trust_domain)?;
     let storage_namespace = settings.ca_storage_namespace.clone();
     let (dns_names, faults) = CustomDnsNames::parse(&settings.ca_custom_dns_names.join(","));
@@ -251,12 +267,19 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
         lifetime: settings.ca_secret_cert_ttl,
         ..AccountOptions::default()
     };
-    let signer = settings.ca_pod_certificate_signer.as_deref().map(str::parse).transpose();
-    let pod_certificates = signer.context("ca-pod-certificate-signer")?.map(|signer| PodCertificateOptions {
-        signer,
-        accounts: accounts.clone(),
-        kubeconfig: settings.kubeconfig.clone(),
-    });
+    let signer = settings
+        .ca_pod_certificate_signer
+        .as_deref()
+        .map(str::parse)
+        .transpose();
+    let pod_certificates =
+        signer
+            .context("ca-pod-certificate-signer")?
+            .map(|signer| PodCertificateOptions {
+                signer,
+                accounts: accounts.clone(),
+                kubeconfig: settings.kubeconfig.clone(),
+            });
     let hosts = HostOptions {
         storage_namespace: settings.ca_storage_namespace.clone(),
         key: KeyAlgorithm::default(),
@@ -265,8 +288,12 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
         reserved: settings.ca_host_identities.clone(),
     };
     let issuer = |(issuer, keys): (&String, &String)| {
-        let keys = KeySource::parse(keys).map_err(|reason| anyhow::anyhow!("ca-jwt-issuers: {reason}"))?;
-        Ok(IssuerOptions { issuer: issuer.clone(), keys })
+        let keys =
+            KeySource::parse(keys).map_err(|reason| anyhow::anyhow!("ca-jwt-issuers: {reason}"))?;
+        Ok(IssuerOptions {
+            issuer: issuer.clone(),
+            keys,
+        })
     };
     let issuer_roots = match &settings.ca_jwks_roots {
         Some(path) => {
@@ -275,7 +302,11 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
         }
         None => None,
     };
-    let replaced_root = settings.ca_replace_root.as_deref().map(str::parse).transpose();
+    let replaced_root = settings
+        .ca_replace_root
+        .as_deref()
+        .map(str::parse)
+        .transpose();
     let trusted = settings.ca_trusted_node_accounts.iter();
     Ok(InstanceOptions {
         max_connections: portcullis_net::files::FileLimit::of_process().of_ca(),
@@ -284,26 +315,43 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
                 storage_namespace,
                 trust_domain,
                 max_workload_ttl: Some(settings.ca_max_workload_cert_ttl),
-                replaced_root: replaced_root.map_err(anyhow::Error::msg).context("ca-replace-root")?,
+                replaced_root: replaced_root
+                    .map_err(anyhow::Error::msg)
+                    .context("ca-replace-root")?,
                 ..RootOptions::default()
             },
             accounts: settings.ca_accounts.then_some(accounts),
             hosts: settings.ca_ingress_certificates.then_some(hosts),
             maps: RootConfigMaps::default(),
         },
-        source: settings.ca_dir.clone().map_or(CaSource::Store, CaSource::Directory),
+        source: settings
+            .ca_dir
+            .clone()
+            .map_or(CaSource::Store, CaSource::Directory),
         namespaces: Vec::new(),
         pod_certificates,
         token_review: true,
-        ttl: TtlPolicy { default: settings.ca_workload_cert_ttl, max: settings.ca_max_workload_cert_ttl },
+        ttl: TtlPolicy {
+            default: settings.ca_workload_cert_ttl,
+            max: settings.ca_max_workload_cert_ttl,
+        },
         hosts: settings.ca_host_identities.clone(),
-        issuers: settings.ca_jwt_issuers.iter().map(issuer).collect::<anyhow::Result<_>>()?,
+        issuers: settings
+            .ca_jwt_issuers
+            .iter()
+            .map(issuer)
+            .collect::<anyhow::Result<_>>()?,
         issuer_roots,
         fetched_keys: fetched_keys.clone(),
         audiences: settings.ca_token_audiences.clone(),
-        trusted: trusted.map(|name| (name.namespace.to_string(), name.name.to_string())).collect(),
+        trusted: trusted
+            .map(|name| (name.namespace.to_string(), name.name.to_string()))
+            .collect(),
         cluster: settings.ca_cluster_id.clone(),
-        own: settings.ca_gateway_account.clone().map(|account| (account, identity.clone())),
+        own: settings
+            .ca_gateway_account
+            .clone()
+            .map(|account| (account, identity.clone())),
         pod: pod.clone(),
         resync: RESYNC,
     })

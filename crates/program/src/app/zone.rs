@@ -35,7 +35,11 @@ async fn look_up(
     result: watch::Sender<Lookup>,
 ) {
     let mut failures = 0_u32;
-    while settings.wait_for(|settings| is_needed(settings)).await.is_ok() {
+    while settings
+        .wait_for(|settings| is_needed(settings))
+        .await
+        .is_ok()
+    {
         match read_zone(&api, &pod).await {
             Ok(zone) => return drop(result.send_replace(Lookup::Found(zone))),
             Err(error) => drop(result.send_replace(Lookup::Failed(error.to_string()))),
@@ -51,7 +55,12 @@ impl Control {
         let why = match (&self.cluster, self.pod.pod()) {
             (Some(cluster), Some(pod)) => {
                 let settings = self.followers.settings.subscribe();
-                tokio::task::spawn_local(look_up(cluster.api.clone(), pod, settings, self.zone.clone()));
+                tokio::task::spawn_local(look_up(
+                    cluster.api.clone(),
+                    pod,
+                    settings,
+                    self.zone.clone(),
+                ));
                 return;
             }
             (Some(_), None) => "POD_NAME or POD_NAMESPACE is not set",
@@ -62,7 +71,9 @@ impl Control {
 
     pub(super) fn apply_zone(&mut self) {
         let lookup = self.zone.borrow().clone();
-        let Lookup::Found(zone) = lookup else { return self.publish_view() };
+        let Lookup::Found(zone) = lookup else {
+            return self.publish_view();
+        };
         tracing::info!(%zone, "found the zone of this replica");
         self.store.set_zone_of_node(zone);
         self.compile();
@@ -70,7 +81,9 @@ impl Control {
 
     pub(super) fn zone_diagnostic(&self) -> Option<Diagnostic> {
         let lookup = self.zone.borrow();
-        let Lookup::Failed(why) = &*lookup else { return None };
+        let Lookup::Failed(why) = &*lookup else {
+            return None;
+        };
         is_needed(&self.settings).then(|| Diagnostic::general(Severity::Warning, "enable-topology-aware-routing", Reason::UnknownZone, format!(
                 "The zone of this replica is unknown, so endpoints of all zones get requests: {why}. Correct that, or \
                  set `zone`."

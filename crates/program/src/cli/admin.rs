@@ -79,11 +79,14 @@ pub(super) struct Reply {
 impl AdminArgs {
     /// Returns the JSON document at `path`.
     pub fn get(&self, path: &str) -> Result<Value, AdminError> {
-        self.request(path)?.json(self.selected.get().map_or("", String::as_str))
+        self.request(path)?
+            .json(self.selected.get().map_or("", String::as_str))
     }
 
     pub(super) fn request(&self, path: &str) -> Result<Reply, AdminError> {
-        let own_pod = PodIdentity::from_environment().pod().filter(|_| self.admin.is_none());
+        let own_pod = PodIdentity::from_environment()
+            .pod()
+            .filter(|_| self.admin.is_none());
         let get = |address: &str| get(address, path, own_pod.as_ref().map(|pod| &*pod.name));
         if let Some(address) = self.selected.get() {
             return get(address);
@@ -95,7 +98,10 @@ impl AdminArgs {
             && let Some(gateway) = newest_gateway()
         {
             address = local(gateway.admin_port);
-            errln!("info: showing portcullis {}, with its admin port at {address}", gateway.command);
+            errln!(
+                "info: showing portcullis {}, with its admin port at {address}",
+                gateway.command
+            );
             answer = get(&address);
         }
         self.selected.get_or_init(|| address);
@@ -103,7 +109,11 @@ impl AdminArgs {
     }
 
     /// Prints `answer` as JSON or as a table.
-    pub(super) fn print(&self, answer: &Value, table: impl FnOnce(&Value) -> Text) -> Result<(), AdminError> {
+    pub(super) fn print(
+        &self,
+        answer: &Value,
+        table: impl FnOnce(&Value) -> Text,
+    ) -> Result<(), AdminError> {
         let text = match self.output {
             Output::Json => Text::json(answer)?,
             Output::Table => table(answer),
@@ -118,26 +128,45 @@ fn local(port: u16) -> String {
 
 /// That of a gateway that was started in the same container or environment.
 fn default_address() -> String {
-    if let Some(address) = own_container::gateway_settings().and_then(|it| it.admin_addresses(false).last()) {
-        return if address.ip().is_unspecified() { local(address.port()) } else { address.to_string() };
+    if let Some(address) =
+        own_container::gateway_settings().and_then(|it| it.admin_addresses(false).last())
+    {
+        return if address.ip().is_unspecified() {
+            local(address.port())
+        } else {
+            address.to_string()
+        };
     }
-    local(std::env::var("PORTCULLIS_ADMIN_PORT").ok().and_then(|port| port.parse().ok()).unwrap_or(PORT))
+    local(
+        std::env::var("PORTCULLIS_ADMIN_PORT")
+            .ok()
+            .and_then(|port| port.parse().ok())
+            .unwrap_or(PORT),
+    )
 }
 
 fn newest_gateway() -> Option<running::Gateway> {
     let all = running::list(&running::default_state_dir()?);
-    all.into_iter().map(|(_, gateway)| gateway).find(|gateway| gateway.admin_port != 0)
+    all.into_iter()
+        .map(|(_, gateway)| gateway)
+        .find(|gateway| gateway.admin_port != 0)
 }
 
 fn get(address: &str, path: &str, pod: Option<&str>) -> Result<Reply, AdminError> {
-    let connect = |source| AdminError::Connect { address: address.into(), source };
+    let connect = |source| AdminError::Connect {
+        address: address.into(),
+        source,
+    };
     let runtime = runtime::current_thread().map_err(connect)?;
     let attempt = async || {
         let stream = connect_directly(address).await.map_err(connect)?;
         // The admin port accepts every IP address in the Host header, but not every name.
         let host = stream.peer_addr().map_err(connect)?.to_string();
         let reply = exchange(stream, &host, path).await;
-        reply.map_err(|problem| AdminError::Answer { address: address.into(), problem })
+        reply.map_err(|problem| AdminError::Answer {
+            address: address.into(),
+            problem,
+        })
     };
     runtime.block_on(async {
         let reply = timeout(TIMEOUT, reply_of(pod, attempt)).await;
@@ -154,7 +183,12 @@ pub(super) async fn reply_of<E>(
 ) -> Result<Option<Reply>, E> {
     for _ in 0..ATTEMPTS_FOR_POD {
         let reply = attempt().await?;
-        if reply.pod.as_ref().zip(pod).is_none_or(|(found, wanted)| found == wanted) {
+        if reply
+            .pod
+            .as_ref()
+            .zip(pod)
+            .is_none_or(|(found, wanted)| found == wanted)
+        {
             return Ok(Some(reply));
         }
     }
@@ -168,7 +202,10 @@ pub fn encoded(text: &str) -> String {
 
 /// Returns host and port of a URL or an address without a port.
 fn address(written: &str) -> String {
-    let bare = written.strip_prefix("http://").unwrap_or(written).trim_end_matches('/');
+    let bare = written
+        .strip_prefix("http://")
+        .unwrap_or(written)
+        .trim_end_matches('/');
     if let Ok(port) = bare.strip_prefix(':').unwrap_or(bare).parse() {
         return local(port);
     }
@@ -190,23 +227,38 @@ pub(super) async fn exchange(
     path: &str,
 ) -> Result<Reply, String> {
     let exchange = async {
-        let request = Request::get(path).header(HOST, host).body(Empty::<Bytes>::new())?;
+        let request = Request::get(path)
+            .header(HOST, host)
+            .body(Empty::<Bytes>::new())?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
         let (mut head, body) = sender.send_request(request).await?.into_parts();
         let body = Limited::new(body, MAX_BODY).collect().await?.to_bytes();
-        Ok(Reply { status: head.status, pod: head.headers.remove(portcullis_admin::POD), body })
+        Ok(Reply {
+            status: head.status,
+            pod: head.headers.remove(portcullis_admin::POD),
+            body,
+        })
     };
-    exchange.await.map_err(|error: Box<dyn std::error::Error + Send + Sync>| error.to_string())
+    exchange
+        .await
+        .map_err(|error: Box<dyn std::error::Error + Send + Sync>| error.to_string())
 }
 
 impl Reply {
     pub fn excerpt(&self) -> String {
-        String::from_utf8_lossy(&self.body).chars().filter(|c| !c.is_control()).take(200).collect()
+        String::from_utf8_lossy(&self.body)
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(200)
+            .collect()
     }
 
     pub fn json(&self, address: &str) -> Result<Value, AdminError> {
-        let unexpected = |problem: String| AdminError::Answer { address: address.into(), problem };
+        let unexpected = |problem: String| AdminError::Answer {
+            address: address.into(),
+            problem,
+        };
         match self.status {
             StatusCode::OK => {
                 serde_json::from_slice(&self.body).map_err(|error| unexpected(error.to_string()))

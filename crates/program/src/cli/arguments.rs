@@ -17,17 +17,23 @@ pub fn arguments() -> Vec<OsString> {
 }
 
 pub(super) fn is_plugin(arguments: &[OsString]) -> bool {
-    arguments.first().is_some_and(|program| Path::new(program).ends_with(PLUGIN))
+    arguments
+        .first()
+        .is_some_and(|program| Path::new(program).ends_with(PLUGIN))
 }
 
 /// Advice for a call of the plugin that would work on local files, and name them like objects of the cluster.
 pub(super) fn misuse_of_plugin(arguments: &[OsString]) -> Option<&'static str> {
-    let has =
-        |start: &str| arguments.iter().any(|word| word.as_encoded_bytes().starts_with(start.as_bytes()));
-    let is_local_ca =
-        arguments.get(1).is_some_and(|it| it == "ca") && !["--source", "--help", "-h"].into_iter().any(has);
-    (is_plugin(arguments) && is_local_ca)
-        .then_some("ca works on local files by default: add --source kubernetes, or run portcullis ca")
+    let has = |start: &str| {
+        arguments
+            .iter()
+            .any(|word| word.as_encoded_bytes().starts_with(start.as_bytes()))
+    };
+    let is_local_ca = arguments.get(1).is_some_and(|it| it == "ca")
+        && !["--source", "--help", "-h"].into_iter().any(has);
+    (is_plugin(arguments) && is_local_ca).then_some(
+        "ca works on local files by default: add --source kubernetes, or run portcullis ca",
+    )
 }
 
 pub(super) fn translated(mut arguments: Vec<OsString>) -> Vec<OsString> {
@@ -35,7 +41,10 @@ pub(super) fn translated(mut arguments: Vec<OsString>) -> Vec<OsString> {
         return of_plugin(arguments);
     }
     if arguments.get(1).is_some_and(|first| first == CONTROLLER) {
-        arguments.splice(1..2, ["serve".into(), format!("--{INGRESS_NGINX_DEFAULTS}").into()]);
+        arguments.splice(
+            1..2,
+            ["serve".into(), format!("--{INGRESS_NGINX_DEFAULTS}").into()],
+        );
     }
     super::ca::citadel::translated(arguments, std::env::var("NAMESPACE").ok())
 }
@@ -62,10 +71,18 @@ fn of_plugin(arguments: Vec<OsString>) -> Vec<OsString> {
             _ => rest.push(word),
         }
     }
-    let names_a_port = rest.iter().any(|word| word.as_encoded_bytes().starts_with(b"--admin"));
+    let names_a_port = rest
+        .iter()
+        .any(|word| word.as_encoded_bytes().starts_with(b"--admin"));
     let is_for_cluster = command.last().is_some_and(|last| last != "renew") && !names_a_port;
     let flag = is_for_cluster.then(|| "--cluster".into());
-    arguments.into_iter().take(1).chain(command).chain(flag).chain(rest).collect()
+    arguments
+        .into_iter()
+        .take(1)
+        .chain(command)
+        .chain(flag)
+        .chain(rest)
+        .collect()
 }
 
 #[cfg(test)]
@@ -77,16 +94,25 @@ mod tests {
         let arguments = |all: &[&str]| translated(all.iter().map(OsString::from).collect());
         assert_eq!(
             arguments(&["portcullis", CONTROLLER, "--configmap=a/b"]),
-            ["portcullis", "serve", "--ingress-nginx-defaults", "--configmap=a/b"]
+            [
+                "portcullis",
+                "serve",
+                "--ingress-nginx-defaults",
+                "--configmap=a/b"
+            ]
         );
-        assert_eq!(arguments(&["portcullis", "check", CONTROLLER]), ["portcullis", "check", CONTROLLER]);
+        assert_eq!(
+            arguments(&["portcullis", "check", CONTROLLER]),
+            ["portcullis", "check", CONTROLLER]
+        );
         assert_eq!(arguments(&["portcullis"]), ["portcullis"]);
     }
 
     #[test]
     fn the_plugin_does_not_use_a_local_ca() {
-        let is_refused =
-            |line: &str| misuse_of_plugin(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).is_some();
+        let is_refused = |line: &str| {
+            misuse_of_plugin(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).is_some()
+        };
         let lines = [
             "kubectl-portcullis ca init",
             "kubectl-portcullis ca show --source kubernetes",
@@ -99,16 +125,25 @@ mod tests {
     fn the_plugin_takes_flags_anywhere() {
         for (line, expected) in [
             ("status", "status --cluster"),
-            ("-n status --context=a hosts shop", "hosts --cluster -n status --context=a shop"),
+            (
+                "-n status --context=a hosts shop",
+                "hosts --cluster -n status --context=a shop",
+            ),
             ("-A -nedge problems -w", "problems --cluster -A -nedge -w"),
-            ("certs -n shop wait tls --cluster east", "certs wait --cluster -n shop tls --cluster=east"),
+            (
+                "certs -n shop wait tls --cluster east",
+                "certs wait --cluster -n shop tls --cluster=east",
+            ),
             ("certs --admin 9000", "certs --admin 9000"),
             ("certs renew a.example", "certs renew a.example"),
             ("check status", "check status"),
             ("--help", "--help"),
         ] {
             let words = |line: &str| {
-                format!("/bin/{PLUGIN} {line}").split(' ').map(OsString::from).collect::<Vec<_>>()
+                format!("/bin/{PLUGIN} {line}")
+                    .split(' ')
+                    .map(OsString::from)
+                    .collect::<Vec<_>>()
             };
             assert_eq!(translated(words(line)), words(expected));
         }

@@ -82,7 +82,13 @@ struct Common {
     #[arg(long, global = true, value_enum, env = "PORTCULLIS_SOURCE", default_value_t = Source::Directory)]
     source: Source,
     /// Kubeconfig file. Default: the ServiceAccount of the pod, then ~/.kube/config.
-    #[arg(long, global = true, value_name = "FILE", alias = "kube-config", env = "PORTCULLIS_KUBECONFIG")]
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        alias = "kube-config",
+        env = "PORTCULLIS_KUBECONFIG"
+    )]
     kubeconfig: Option<PathBuf>,
     /// Directory for Secrets and ConfigMaps, with --source directory.
     #[arg(
@@ -117,14 +123,22 @@ struct Common {
     key_algorithm: Option<KeyAlgorithm>,
     /// Lifetime of a new root certificate, such as 3650d.
     #[arg(long, global = true, value_name = "DURATION", value_parser = duration, default_value = "3650d")]
-    #[arg(alias = "self-signed-ca-cert-ttl", env = "CITADEL_SELF_SIGNED_CA_CERT_TTL")]
+    #[arg(
+        alias = "self-signed-ca-cert-ttl",
+        env = "CITADEL_SELF_SIGNED_CA_CERT_TTL"
+    )]
     ca_ttl: Duration,
     /// PEM file with additional root certificates that workloads should trust.
     #[arg(long, global = true, value_name = "FILE")]
     root_cert: Option<PathBuf>,
     /// SHA-256 fingerprint of a published root that `init` and `serve` give up to start over. Running workloads then
     /// trust no new certificate.
-    #[arg(long, global = true, value_name = "FINGERPRINT", env = "PORTCULLIS_CA_REPLACE_ROOT")]
+    #[arg(
+        long,
+        global = true,
+        value_name = "FINGERPRINT",
+        env = "PORTCULLIS_CA_REPLACE_ROOT"
+    )]
     replace_root: Option<Fingerprint>,
     /// Output format.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text)]
@@ -158,7 +172,11 @@ fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
         let mut context = Context::new(args.common).await?;
         let manages_root = matches!(
             *args.command,
-            Command::Init | Command::Show(_) | Command::Rotate(_) | Command::RotateKey(_) | Command::Trust(_)
+            Command::Init
+                | Command::Show(_)
+                | Command::Rotate(_)
+                | Command::RotateKey(_)
+                | Command::Trust(_)
         );
         if manages_root && context.ca_source == CaSource::Store {
             context.root = roots::locate(&context.store, &context.root).await?;
@@ -189,9 +207,18 @@ struct Context {
 
 impl Context {
     async fn new(common: Common) -> anyhow::Result<Self> {
-        let trust_domain =
-            identity::trust_domain(common.trust_domain.as_deref().unwrap_or(identity::DEFAULT_TRUST_DOMAIN))?;
-        let extra_roots = common.root_cert.as_deref().map(read_roots).transpose()?.unwrap_or_default();
+        let trust_domain = identity::trust_domain(
+            common
+                .trust_domain
+                .as_deref()
+                .unwrap_or(identity::DEFAULT_TRUST_DOMAIN),
+        )?;
+        let extra_roots = common
+            .root_cert
+            .as_deref()
+            .map(read_roots)
+            .transpose()?
+            .unwrap_or_default();
         let root = RootOptions {
             storage_namespace: common.storage_namespace,
             trust_domain: trust_domain.clone(),
@@ -206,7 +233,9 @@ impl Context {
             ..RootOptions::default()
         };
         let store = match common.source {
-            Source::Directory => AnyStore::Directory(DirectoryStore::new(common.state_dir, common.manifests)),
+            Source::Directory => {
+                AnyStore::Directory(DirectoryStore::new(common.state_dir, common.manifests))
+            }
             Source::Kubernetes => AnyStore::Kubernetes(KubernetesStore::new(
                 portcullis_kube::connect(common.kubeconfig.as_deref()).await?,
             )),
@@ -228,7 +257,10 @@ impl Context {
             self.plugged().await?.is_none(),
             "the CA is plugged in: change its files or its Secret instead"
         );
-        self.published().await?.complete_backup(&self.store, &self.root, None, now()).await?;
+        self.published()
+            .await?
+            .complete_backup(&self.store, &self.root, None, now())
+            .await?;
         Ok(roots::load(&self.store, &self.root, now()).await?)
     }
 
@@ -251,7 +283,8 @@ impl Context {
     async fn plugged(&self) -> anyhow::Result<Option<Authority>> {
         let published = self.published().await?;
         let found =
-            signing_ca::select_plugged(&self.store, &self.ca_source, &self.root, &published, now()).await?;
+            signing_ca::select_plugged(&self.store, &self.ca_source, &self.root, &published, now())
+                .await?;
         Ok(found.map(|(_, authority)| authority))
     }
 }
@@ -262,7 +295,11 @@ fn now() -> OffsetDateTime {
 
 fn read_roots(path: &Path) -> anyhow::Result<RootBundle> {
     let roots = RootBundle::from_pem(&read(path)?).with_context(|| path.display().to_string())?;
-    anyhow::ensure!(!roots.is_empty(), "{} contains no certificate", path.display());
+    anyhow::ensure!(
+        !roots.is_empty(),
+        "{} contains no certificate",
+        path.display()
+    );
     Ok(roots)
 }
 
@@ -273,7 +310,8 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 /// The syntax of the settings, with a limit that suits root certificates.
 fn duration(text: &str) -> Result<Duration, &'static str> {
     const MAX: Duration = Duration::from_secs(1000 * 366 * 24 * 3600);
-    parse_duration_up_to(text, MAX).ok_or("expected a duration such as 90d, 24h or 1h30m, up to 1000 years")
+    parse_duration_up_to(text, MAX)
+        .ok_or("expected a duration such as 90d, 24h or 1h30m, up to 1000 years")
 }
 
 /// Boolean flags as in Go programs: `--flag`, `--flag=true` or `--flag=false`.

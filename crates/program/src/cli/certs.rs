@@ -122,30 +122,67 @@ impl CertsArgs {
                 text
             }
         };
-        let report =
-            Report { path: "/api/v1/certificates", aspect: Aspect::Certificates, table, fails: |_| false };
+        let report = Report {
+            path: "/api/v1/certificates",
+            aspect: Aspect::Certificates,
+            table,
+            fails: |_| false,
+        };
         self.target.print(&report, WatchArgs::default())
     }
 }
 
 fn table(answer: &Value, now: OffsetDateTime, colors: bool) -> Text {
-    let mut table = Table::new(["NAMES", "SECRET", "SERIAL", "ALGORITHM", "EXPIRES", "OCSP", "HOSTS"]);
+    let mut table = Table::new([
+        "NAMES",
+        "SECRET",
+        "SERIAL",
+        "ALGORITHM",
+        "EXPIRES",
+        "OCSP",
+        "HOSTS",
+    ]);
     certificates(answer).for_each(|certificate| table.add(cells(&certificate, now)));
     table.render(colors)
 }
 
 fn staples(answer: &Value, colors: bool) -> Text {
-    let head = ["NAMES", "SECRET", "OCSP", "THIS UPDATE", "NEXT UPDATE", "NEXT FETCH", "LAST ERROR"];
+    let head = [
+        "NAMES",
+        "SECRET",
+        "OCSP",
+        "THIS UPDATE",
+        "NEXT UPDATE",
+        "NEXT FETCH",
+        "LAST ERROR",
+    ];
     let mut table = Table::new(head);
     certificates(answer).for_each(|certificate| table.add(staple_cells(&certificate)));
     table.render(colors)
 }
 
 fn verdicts(answer: &Value, colors: bool) -> Text {
-    let mut table = Table::new(["NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS"]);
-    for Certificate { names, secret, ocsp, revocation, .. } in certificates(answer) {
-        let (crl, ari) = (revocation.crl.unwrap_or_default(), revocation.ari.unwrap_or_default());
-        let details = [crl.reason, ari.explanation_url, crl.last_error, ari.last_error];
+    let mut table = Table::new([
+        "NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
+    ]);
+    for Certificate {
+        names,
+        secret,
+        ocsp,
+        revocation,
+        ..
+    } in certificates(answer)
+    {
+        let (crl, ari) = (
+            revocation.crl.unwrap_or_default(),
+            revocation.ari.unwrap_or_default(),
+        );
+        let details = [
+            crl.reason,
+            ari.explanation_url,
+            crl.last_error,
+            ari.last_error,
+        ];
         table.add([
             abbreviated(&names).into(),
             secret.as_deref().unwrap_or("(generated)").into(),
@@ -154,18 +191,30 @@ fn verdicts(answer: &Value, colors: bool) -> Text {
             state(&crl.verdict),
             state(&ari.verdict),
             ari.window_end.unwrap_or_default().into(),
-            details.into_iter().flatten().collect::<Vec<_>>().join("; ").into(),
+            details
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join("; ")
+                .into(),
         ]);
     }
     table.render(colors)
 }
 
 fn certificates(answer: &Value) -> impl Iterator<Item = Certificate> {
-    list(answer, "certificates").iter().map(|row| serde_json::from_value(row.clone()).unwrap_or_default())
+    list(answer, "certificates")
+        .iter()
+        .map(|row| serde_json::from_value(row.clone()).unwrap_or_default())
 }
 
 fn staple_cells(certificate: &Certificate) -> [Cell; 7] {
-    let Certificate { names, secret, ocsp, .. } = certificate;
+    let Certificate {
+        names,
+        secret,
+        ocsp,
+        ..
+    } = certificate;
     let optional = |text: &Option<String>| Cell::from(text.as_deref().unwrap_or_default());
     [
         abbreviated(names).into(),
@@ -179,8 +228,21 @@ fn staple_cells(certificate: &Certificate) -> [Cell; 7] {
 }
 
 fn cells(certificate: &Certificate, now: OffsetDateTime) -> [Cell; 7] {
-    let Certificate { names, secret, serial, algorithm, hosts, default, ocsp, .. } = certificate;
-    let hosts = if hosts.is_empty() && *default { "(all other names)".into() } else { abbreviated(hosts) };
+    let Certificate {
+        names,
+        secret,
+        serial,
+        algorithm,
+        hosts,
+        default,
+        ocsp,
+        ..
+    } = certificate;
+    let hosts = if hosts.is_empty() && *default {
+        "(all other names)".into()
+    } else {
+        abbreviated(hosts)
+    };
     [
         abbreviated(names).into(),
         secret.as_deref().unwrap_or("(generated)").into(),
@@ -194,7 +256,12 @@ fn cells(certificate: &Certificate, now: OffsetDateTime) -> [Cell; 7] {
 
 fn abbreviated(names: &[String]) -> String {
     const MAX_NAMES: usize = 2;
-    let shown = names.iter().take(MAX_NAMES).map(String::as_str).collect::<Vec<_>>().join(", ");
+    let shown = names
+        .iter()
+        .take(MAX_NAMES)
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join(", ");
     match names.len().saturating_sub(MAX_NAMES) {
         0 => shown,
         more => format!("{shown} +{more}"),
@@ -204,7 +271,11 @@ fn abbreviated(names: &[String]) -> String {
 fn shortened(serial: &str) -> String {
     const MAX_DIGITS: usize = 12;
     let start: String = serial.chars().take(MAX_DIGITS).collect();
-    if start.len() < serial.len() { start + "…" } else { start }
+    if start.len() < serial.len() {
+        start + "…"
+    } else {
+        start
+    }
 }
 
 fn expiry(certificate: &Certificate, now: OffsetDateTime) -> Cell {
@@ -275,15 +346,24 @@ mod tests {
 
     #[test]
     fn the_color_of_the_expiry_follows_the_lifetime() {
-        let (not_before, not_after) =
-            (Some("2026-12-01T00:00:00Z".into()), Some("2026-12-07T00:00:00Z".into()));
-        let certificate = Certificate { not_before, not_after, ..Certificate::default() };
+        let (not_before, not_after) = (
+            Some("2026-12-01T00:00:00Z".into()),
+            Some("2026-12-07T00:00:00Z".into()),
+        );
+        let certificate = Certificate {
+            not_before,
+            not_after,
+            ..Certificate::default()
+        };
         for (now, left, tone) in [
             (datetime!(2026-12-04 00:00 UTC), "3d", Tone::Plain),
             (datetime!(2026-12-06 00:00 UTC), "24h", Tone::Warning),
             (datetime!(2026-12-06 12:00 UTC), "12h", Tone::Bad),
         ] {
-            assert_eq!(expiry(&certificate, now), Cell::new(format!("2026-12-07 ({left})"), tone));
+            assert_eq!(
+                expiry(&certificate, now),
+                Cell::new(format!("2026-12-07 ({left})"), tone)
+            );
         }
     }
 

@@ -56,10 +56,19 @@ impl Check {
         let loaded = self.settings()?;
         super::mistakes::warn_about_paths(&self.paths);
         super::mistakes::warn_about_root(&self.paths);
-        let CheckResult { objects, diagnostics } = check(self.paths, loaded)?;
-        let json = Json { diagnostics: &diagnostics };
-        self.output.render(&json, |_| text(&diagnostics, objects, colors()))?.print()?;
-        Ok(exit_code(diagnostics.iter().all(|it| it.severity != Severity::Error)))
+        let CheckResult {
+            objects,
+            diagnostics,
+        } = check(self.paths, loaded)?;
+        let json = Json {
+            diagnostics: &diagnostics,
+        };
+        self.output
+            .render(&json, |_| text(&diagnostics, objects, colors()))?
+            .print()?;
+        Ok(exit_code(
+            diagnostics.iter().all(|it| it.severity != Severity::Error),
+        ))
     }
 
     fn settings(&self) -> Result<Loaded, LoadError> {
@@ -68,9 +77,14 @@ impl Check {
             ("controller-class", &self.controller_class),
             ("pem-namespace", &self.pem_namespace),
         ];
-        let given = |(key, value): (&'static str, &Option<String>)| Some((key, Raw::Text(value.clone()?)));
+        let given =
+            |(key, value): (&'static str, &Option<String>)| Some((key, Raw::Text(value.clone()?)));
         let flags = flags.into_iter().filter_map(given).collect();
-        let inputs = Inputs { flags, file: self.settings.clone(), ..Inputs::default() };
+        let inputs = Inputs {
+            flags,
+            file: self.settings.clone(),
+            ..Inputs::default()
+        };
         inputs.load()
     }
 }
@@ -78,16 +92,32 @@ impl Check {
 fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     let Loaded { settings, notices } = loaded;
     let of_files = acme::check_files(&settings).map(|error| {
-        Diagnostic::general(Severity::Error, "", Reason::IssuerUnavailable, with_causes(&error))
+        Diagnostic::general(
+            Severity::Error,
+            "",
+            Reason::IssuerUnavailable,
+            with_causes(&error),
+        )
     });
     let mut databases = GeoFiles::default();
     databases.refresh(&settings, None);
     let of_files: Vec<_> = of_files.chain(databases.diagnostics()).collect();
-    let Examined { objects, diagnostics, .. } = examine(paths, settings)?;
-    let mut diagnostics: Vec<_> =
-        notices.iter().map(Notice::diagnostic).chain(of_files).chain(diagnostics).collect();
+    let Examined {
+        objects,
+        diagnostics,
+        ..
+    } = examine(paths, settings)?;
+    let mut diagnostics: Vec<_> = notices
+        .iter()
+        .map(Notice::diagnostic)
+        .chain(of_files)
+        .chain(diagnostics)
+        .collect();
     diagnostics.sort();
-    Ok(CheckResult { objects, diagnostics })
+    Ok(CheckResult {
+        objects,
+        diagnostics,
+    })
 }
 
 #[derive(Serialize)]
@@ -99,15 +129,22 @@ struct Json<'a> {
 fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
     let mut files: BTreeMap<Option<&Path>, Vec<&Diagnostic>> = BTreeMap::new();
     for diagnostic in diagnostics {
-        files.entry(diagnostic.file.as_ref().map(|file| file.as_path())).or_default().push(diagnostic);
+        files
+            .entry(diagnostic.file.as_ref().map(|file| file.as_path()))
+            .or_default()
+            .push(diagnostic);
     }
     let mut text = Text::default();
     for (file, mut diagnostics) in files {
         text.line(file.unwrap_or(Path::new("objects")).display());
         diagnostics.sort_by(|a, b| b.severity.cmp(&a.severity).then_with(|| a.cmp(b)));
-        let rows: Vec<_> = diagnostics.iter().map(|it| (it, printable(subject(it)))).collect();
-        let width =
-            |text: &dyn Fn(&(&&Diagnostic, String)) -> usize| rows.iter().map(text).max().unwrap_or(0);
+        let rows: Vec<_> = diagnostics
+            .iter()
+            .map(|it| (it, printable(subject(it))))
+            .collect();
+        let width = |text: &dyn Fn(&(&&Diagnostic, String)) -> usize| {
+            rows.iter().map(text).max().unwrap_or(0)
+        };
         let reasons = width(&|(it, _)| it.reason.as_str().len());
         let subjects = width(&|(_, subject)| subject.chars().count()).min(MAX_SUBJECT_WIDTH);
         for (it, subject) in &rows {
@@ -117,14 +154,26 @@ fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
                 Severity::Info => ("info   ", Tone::Faint),
             };
             let reason = it.reason;
-            let space = if subject.is_empty() && subjects == 0 { "" } else { "  " };
+            let space = if subject.is_empty() && subjects == 0 {
+                ""
+            } else {
+                "  "
+            };
             text.push("  ");
             text.push_colored(word, tone, colors);
-            text.line(format!("  {reason:<reasons$}{space}{subject:<subjects$}  {}", it.message));
+            text.line(format!(
+                "  {reason:<reasons$}{space}{subject:<subjects$}  {}",
+                it.message
+            ));
         }
         text.line("");
     }
-    let count = |severity| diagnostics.iter().filter(|it| it.severity == severity).count();
+    let count = |severity| {
+        diagnostics
+            .iter()
+            .filter(|it| it.severity == severity)
+            .count()
+    };
     let [errors, warnings, infos] = [Severity::Error, Severity::Warning, Severity::Info].map(count);
     text.line(format!(
         "{} read, {}, {}, {}",
@@ -140,7 +189,11 @@ fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
 const MAX_SUBJECT_WIDTH: usize = 60;
 
 fn subject(diagnostic: &Diagnostic) -> String {
-    let object = diagnostic.object.as_ref().map(ToString::to_string).unwrap_or_default();
+    let object = diagnostic
+        .object
+        .as_ref()
+        .map(ToString::to_string)
+        .unwrap_or_default();
     match &*diagnostic.field {
         "" => object,
         field if object.is_empty() => field.to_owned(),
@@ -161,7 +214,10 @@ mod tests {
                        rules: [{host: a b}, {host: a.test}]\n";
         std::fs::write(folder.path().join("a.yaml"), ingress).unwrap();
         std::fs::write(folder.path().join("b.yaml"), "x: [").unwrap();
-        let loaded = Loaded { settings: Settings::default(), notices: Vec::new() };
+        let loaded = Loaded {
+            settings: Settings::default(),
+            notices: Vec::new(),
+        };
         let found = check(vec![folder.path().into()], loaded).unwrap();
         let text = text(&found.diagnostics, found.objects, false);
         let expected = "\
@@ -175,7 +231,10 @@ DIR/b.yaml
 
 1 object read, 2 errors, 2 warnings, 0 infos
 ";
-        assert_eq!(text.replace(&folder.path().display().to_string(), "DIR"), expected);
+        assert_eq!(
+            text.replace(&folder.path().display().to_string(), "DIR"),
+            expected
+        );
     }
 
     #[test]
@@ -184,10 +243,18 @@ DIR/b.yaml
         let pair = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
         std::fs::write(folder.path().join("a.crt"), pair.cert.pem()).unwrap();
         std::fs::write(folder.path().join("a.key"), "no key").unwrap();
-        let loaded = Loaded { settings: Settings::default(), notices: Vec::new() };
+        let loaded = Loaded {
+            settings: Settings::default(),
+            notices: Vec::new(),
+        };
         let found = check(vec![folder.path().into()], loaded).unwrap();
-        let [diagnostic] = &found.diagnostics[..] else { panic!("{:?}", found.diagnostics) };
-        assert_eq!(diagnostic.file.as_deref(), Some(&folder.path().join("a.key")));
+        let [diagnostic] = &found.diagnostics[..] else {
+            panic!("{:?}", found.diagnostics)
+        };
+        assert_eq!(
+            diagnostic.file.as_deref(),
+            Some(&folder.path().join("a.key"))
+        );
         assert_eq!(diagnostic.reason.as_str(), "KeyMissing");
     }
 
@@ -196,9 +263,23 @@ DIR/b.yaml
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("providers");
         let messages = || {
-            let settings = Settings { acme_dns: Some(file.clone()), ..Settings::default() };
-            let found = check(vec![folder.path().into()], Loaded { settings, notices: Vec::new() }).unwrap();
-            found.diagnostics.into_iter().map(|it| it.message).collect::<String>()
+            let settings = Settings {
+                acme_dns: Some(file.clone()),
+                ..Settings::default()
+            };
+            let found = check(
+                vec![folder.path().into()],
+                Loaded {
+                    settings,
+                    notices: Vec::new(),
+                },
+            )
+            .unwrap();
+            found
+                .diagnostics
+                .into_iter()
+                .map(|it| it.message)
+                .collect::<String>()
         };
         assert!(!messages().contains("acme-dns"));
         std::fs::write(&file, "- timeout: 30s").unwrap();

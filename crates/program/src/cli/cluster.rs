@@ -73,8 +73,14 @@ impl std::fmt::Debug for ClusterArgs {
 
 impl ClusterArgs {
     pub fn is_used(&self) -> bool {
-        let names =
-            [&self.cluster, &self.namespace, &self.selector, &self.context, &self.as_user, &self.user];
+        let names = [
+            &self.cluster,
+            &self.namespace,
+            &self.selector,
+            &self.context,
+            &self.as_user,
+            &self.user,
+        ];
         names.iter().any(|it| it.is_some())
             || self.all_namespaces
             || self.kubeconfig.is_some()
@@ -118,8 +124,17 @@ impl Cluster {
         let api = runtime.block_on(connect_as_user(overrides))?;
         // For kubectl, 0 means no limit.
         let timeout =
-            args.request_timeout.map_or(TIMEOUT, |time| if time.is_zero() { Duration::MAX } else { time });
-        Ok(Self { runtime, api, namespace: args.namespace, selector: args.selector, timeout })
+            args.request_timeout.map_or(
+                TIMEOUT,
+                |time| if time.is_zero() { Duration::MAX } else { time },
+            );
+        Ok(Self {
+            runtime,
+            api,
+            namespace: args.namespace,
+            selector: args.selector,
+            timeout,
+        })
     }
 
     pub fn run<T>(&self, task: impl Future<Output = T>) -> T {
@@ -130,33 +145,48 @@ impl Cluster {
     ///
     /// # Errors
     /// No replica can answer, because a permission is missing or an argument is invalid.
-    pub async fn get(&self, replica: &Replica, path: &str) -> anyhow::Result<Result<Value, Silence>> {
+    pub async fn get(
+        &self,
+        replica: &Replica,
+        path: &str,
+    ) -> anyhow::Result<Result<Value, Silence>> {
         if let Some(phase) = &replica.not_running {
             return Ok(Err(format!("the pod is {phase}")));
         }
         let attempt = async || {
-            let (stream, failure) = self.api.forward_port(&replica.pod, replica.admin_port).await?;
+            let (stream, failure) = self
+                .api
+                .forward_port(&replica.pod, replica.admin_port)
+                .await?;
             tokio::select! {
                 biased;
                 Some(failure) = failure => Err(Failure::Port(failure)),
                 reply = exchange(stream, "localhost", path) => reply.map_err(Failure::Port),
             }
         };
-        Ok(match timeout(self.timeout, reply_of(Some(&replica.pod.name), attempt)).await {
-            Ok(Ok(Some(reply))) => match reply.json("") {
-                Ok(answer) => Ok(answer),
-                Err(AdminError::Answer { problem, .. }) => Err(format!("unexpected response: {problem}")),
-                Err(usage) => bail!(usage),
+        Ok(
+            match timeout(self.timeout, reply_of(Some(&replica.pod.name), attempt)).await {
+                Ok(Ok(Some(reply))) => match reply.json("") {
+                    Ok(answer) => Ok(answer),
+                    Err(AdminError::Answer { problem, .. }) => {
+                        Err(format!("unexpected response: {problem}"))
+                    }
+                    Err(usage) => bail!(usage),
+                },
+                Ok(Ok(None)) => Err("another pod answers on its admin port".into()),
+                Ok(Err(Failure::Api(ApiError::Refused {
+                    code: 403, message, ..
+                }))) => bail!(
+                    "this command requires the verbs get and create on pods/portforward in namespace {}: {message}",
+                    replica.pod.namespace
+                ),
+                Ok(Err(Failure::Api(error))) => Err(error.to_string()),
+                Ok(Err(Failure::Port(error))) => {
+                    Err(format!("port {}: {error}", replica.admin_port))
+                }
+                Err(_) => Err(format!("no response within {:?}", self.timeout)),
             },
-            Ok(Ok(None)) => Err("another pod answers on its admin port".into()),
-            Ok(Err(Failure::Api(ApiError::Refused { code: 403, message, .. }))) => bail!(
-                "this command requires the verbs get and create on pods/portforward in namespace {}: {message}",
-                replica.pod.namespace
-            ),
-            Ok(Err(Failure::Api(error))) => Err(error.to_string()),
-            Ok(Err(Failure::Port(error))) => Err(format!("port {}: {error}", replica.admin_port)),
-            Err(_) => Err(format!("no response within {:?}", self.timeout)),
-        })
+        )
     }
 }
 

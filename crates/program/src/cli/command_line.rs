@@ -11,8 +11,8 @@ use portcullis_telemetry::version;
 use super::arguments::{arguments, is_plugin};
 use super::output::{WRONG_USAGE, print_error, wrong_usage};
 use super::{
-    ca, certs, check, demo, diff, explain, generation, hosts, manual, migrate, mistakes, own_container,
-    policy, problems, proxy, restart, serve, status, tickets, trust,
+    ca, certs, check, demo, diff, explain, generation, hosts, manual, migrate, mistakes,
+    own_container, policy, problems, proxy, restart, serve, status, tickets, trust,
 };
 
 /// A TLS ingress gateway with dynamic certificates
@@ -59,8 +59,16 @@ enum Command {
 
 /// Help would print the values of variables without escapes.
 fn without_values_of_variables(command: clap::Command) -> clap::Command {
-    let hide = |arg: clap::Arg| if arg.get_env().is_some() { arg.hide_env_values(true) } else { arg };
-    command.mut_args(hide).mut_subcommands(without_values_of_variables)
+    let hide = |arg: clap::Arg| {
+        if arg.get_env().is_some() {
+            arg.hide_env_values(true)
+        } else {
+            arg
+        }
+    };
+    command
+        .mut_args(hide)
+        .mut_subcommands(without_values_of_variables)
 }
 
 fn parse() -> Result<Command, ExitCode> {

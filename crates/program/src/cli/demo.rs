@@ -49,9 +49,17 @@ impl Demo {
         // The ports of a container are published before it starts, so they must be predictable.
         let defaults = if container::is_own_image() {
             let settings = Settings::default();
-            Ports { http: settings.http_port, https: settings.https_port, admin: settings.admin_port }
+            Ports {
+                http: settings.http_port,
+                https: settings.https_port,
+                admin: settings.admin_port,
+            }
         } else {
-            Ports { http: 0, https: 0, admin: 0 }
+            Ports {
+                http: 0,
+                https: 0,
+                admin: 0,
+            }
         };
 
         Ports {

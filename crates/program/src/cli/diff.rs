@@ -48,7 +48,10 @@ pub enum DiffError {
     #[error("{}:{line}: not valid YAML", file.display())]
     Yaml { file: PathBuf, line: u64 },
     #[error("{}: a document has no {missing}", file.display())]
-    MissingField { file: PathBuf, missing: &'static str },
+    MissingField {
+        file: PathBuf,
+        missing: &'static str,
+    },
     #[error(transparent)]
     Settings(#[from] LoadError),
     #[error(transparent)]
@@ -68,8 +71,15 @@ impl DiffArgs {
             Err(DiffError::Settings(problems)) => return Err(problems.into()),
             report => report?,
         };
-        self.output.render(&report, Report::to_table)?.print().map_err(DiffError::Write)?;
-        Ok(if report.restart == 0 { ExitCode::SUCCESS } else { ExitCode::from(RESTART_REQUIRING) })
+        self.output
+            .render(&report, Report::to_table)?
+            .print()
+            .map_err(DiffError::Write)?;
+        Ok(if report.restart == 0 {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::from(RESTART_REQUIRING)
+        })
     }
 }
 
@@ -107,49 +117,87 @@ enum ChangedItem {
 fn compare(old: &Path, new: &Path) -> Result<Report, DiffError> {
     let mut certificates = Vec::new();
     let (settings, objects) = match (is_folder(old)?, is_folder(new)?) {
-        (false, false) => {
-            (load(Some(old.to_owned()), None)?.diff(&load(Some(new.to_owned()), None)?), Vec::new())
-        }
+        (false, false) => (
+            load(Some(old.to_owned()), None)?.diff(&load(Some(new.to_owned()), None)?),
+            Vec::new(),
+        ),
         (true, true) => {
             let folders = (Folder::read(old)?, Folder::read(new)?);
             let (before, after) = (folder_settings(&folders.0)?, folder_settings(&folders.1)?);
             let settings = before.diff(&after);
-            certificates =
-                certificates::problems((old, before), (new, after)).map_err(DiffError::Certificates)?;
+            certificates = certificates::problems((old, before), (new, after))
+                .map_err(DiffError::Certificates)?;
             (settings, folders.0.changes(&folders.1))
         }
         _ => return Err(DiffError::FolderAndFile(old.to_owned(), new.to_owned())),
     };
     let settings = settings.into_iter().map(ChangedItem::Setting);
     // Changes of objects never require a restart.
-    let objects = objects.into_iter().map(|change| ChangedItem::Object { change, class: Class::Dynamic });
-    Ok(Report { certificates, ..Report::new(settings.chain(objects)) })
+    let objects = objects.into_iter().map(|change| ChangedItem::Object {
+        change,
+        class: Class::Dynamic,
+    });
+    Ok(Report {
+        certificates,
+        ..Report::new(settings.chain(objects))
+    })
 }
 
 fn is_folder(path: &Path) -> Result<bool, DiffError> {
-    let metadata =
-        std::fs::metadata(path).map_err(|source| DiffError::Read { path: path.to_owned(), source })?;
+    let metadata = std::fs::metadata(path).map_err(|source| DiffError::Read {
+        path: path.to_owned(),
+        source,
+    })?;
     Ok(metadata.is_dir())
 }
 
 /// Loads the file alone, without flags and environment variables.
-fn load(file: Option<PathBuf>, config_map: Option<ConfigMapSettings>) -> Result<Settings, LoadError> {
-    Inputs { file, config_map, ..Inputs::default() }.load().map(|loaded| loaded.settings)
+fn load(
+    file: Option<PathBuf>,
+    config_map: Option<ConfigMapSettings>,
+) -> Result<Settings, LoadError> {
+    Inputs {
+        file,
+        config_map,
+        ..Inputs::default()
+    }
+    .load()
+    .map(|loaded| loaded.settings)
 }
 
 /// Loads the settings file of a folder, and the ConfigMap that it refers to.
 fn folder_settings(folder: &Folder) -> Result<Settings, LoadError> {
     let settings = load(folder.settings.clone(), None)?;
-    let Some(name) = settings.configmap.clone() else { return Ok(settings) };
-    let Some(data) = folder.config_map_data(&name) else { return Ok(settings) };
-    load(folder.settings.clone(), Some(ConfigMapSettings { name, data }))
+    let Some(name) = settings.configmap.clone() else {
+        return Ok(settings);
+    };
+    let Some(data) = folder.config_map_data(&name) else {
+        return Ok(settings);
+    };
+    load(
+        folder.settings.clone(),
+        Some(ConfigMapSettings { name, data }),
+    )
 }
 
 impl Report {
     fn new(changes: impl Iterator<Item = ChangedItem>) -> Self {
-        let changes: Vec<_> = changes.map(|item| Row { effect: effect(item.class()), item }).collect();
-        let dynamic = changes.iter().filter(|row| row.item.class() == Class::Dynamic).count();
-        Self { restart: changes.len() - dynamic, dynamic, changes, certificates: Vec::new() }
+        let changes: Vec<_> = changes
+            .map(|item| Row {
+                effect: effect(item.class()),
+                item,
+            })
+            .collect();
+        let dynamic = changes
+            .iter()
+            .filter(|row| row.item.class() == Class::Dynamic)
+            .count();
+        Self {
+            restart: changes.len() - dynamic,
+            dynamic,
+            changes,
+            certificates: Vec::new(),
+        }
     }
 
     fn to_table(&self) -> Text {
@@ -157,14 +205,21 @@ impl Report {
             return Text::from_line("No differences.");
         }
         let mut table = Table::new(["WHAT", "CHANGE", "CLASS", "EFFECT"]);
-        self.changes.iter().for_each(|row| table.add(row.cells().map(Cell::from)));
+        self.changes
+            .iter()
+            .for_each(|row| table.add(row.cells().map(Cell::from)));
         let mut text = table.render(false);
         text.line("");
-        text.line(format!("{} dynamic, {} restart-requiring", self.dynamic, self.restart));
+        text.line(format!(
+            "{} dynamic, {} restart-requiring",
+            self.dynamic, self.restart
+        ));
         if !self.certificates.is_empty() {
             text.line("");
             text.line("Certificates after the change:");
-            self.certificates.iter().for_each(|problem| text.line(format!("  {problem}")));
+            self.certificates
+                .iter()
+                .for_each(|problem| text.line(format!("  {problem}")));
         }
         text
     }
@@ -173,12 +228,18 @@ impl Report {
 impl Row {
     fn cells(&self) -> [String; 4] {
         let (item, change) = match &self.item {
-            ChangedItem::Setting(change) => {
-                (change.key.to_owned(), format!("{} -> {}", shown(&change.old), shown(&change.new)))
-            }
+            ChangedItem::Setting(change) => (
+                change.key.to_owned(),
+                format!("{} -> {}", shown(&change.old), shown(&change.new)),
+            ),
             ChangedItem::Object { change, .. } => (change.name(), change.summary()),
         };
-        [item, change, self.item.class().as_str().to_owned(), self.effect.clone()]
+        [
+            item,
+            change,
+            self.item.class().as_str().to_owned(),
+            self.effect.clone(),
+        ]
     }
 }
 
@@ -193,7 +254,11 @@ impl ChangedItem {
 
 fn shown(value: &serde_json::Value) -> String {
     let text = display(value);
-    if text.is_empty() { "(none)".into() } else { text }
+    if text.is_empty() {
+        "(none)".into()
+    } else {
+        text
+    }
 }
 
 fn effect(class: Class) -> String {

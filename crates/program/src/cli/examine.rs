@@ -32,7 +32,11 @@ pub(super) fn examine(paths: Vec<PathBuf>, settings: Settings) -> anyhow::Result
 }
 
 pub(super) fn read(paths: Vec<PathBuf>, settings: &Settings) -> Batch {
-    Directory { roots: paths, pem_namespace: settings.pem_namespace.clone() }.read()
+    Directory {
+        roots: paths,
+        pem_namespace: settings.pem_namespace.clone(),
+    }
+    .read()
 }
 
 pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<Examined> {
@@ -42,7 +46,10 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
         .filter(|event| !matches!(event, Event::Close(_) | Event::Intermediates(..)))
         .count();
     let mut origins = Origins::default();
-    batch.origins.into_iter().for_each(|origin| origins.apply(origin));
+    batch
+        .origins
+        .into_iter()
+        .for_each(|origin| origins.apply(origin));
     let mut ingresses = Vec::new();
     let mut store = empty_store(&settings);
     store.set_snippet_settings(&settings);
@@ -57,12 +64,29 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
     let changes = store.take_changes();
     let compiled = compile(&store, &changes, &settings, &empty, now);
 
-    let about_objects = compiled.report.all().cloned().map(|diagnostic| origins.locate(diagnostic));
-    let about_files = batch.diagnostics.into_iter().flat_map(|file| file.diagnostics);
-    let decoding = batch.object_diagnostics.into_iter().flat_map(|object| object.diagnostics);
+    let about_objects = compiled
+        .report
+        .all()
+        .cloned()
+        .map(|diagnostic| origins.locate(diagnostic));
+    let about_files = batch
+        .diagnostics
+        .into_iter()
+        .flat_map(|file| file.diagnostics);
+    let decoding = batch
+        .object_diagnostics
+        .into_iter()
+        .flat_map(|object| object.diagnostics);
     let mut diagnostics: Vec<_> = about_files.chain(decoding).chain(about_objects).collect();
     diagnostics.sort();
     // The source and the compiler report the same problem of a key pair.
     diagnostics.dedup();
-    Ok(Examined { objects, ingresses, store, compiled, origins, diagnostics })
+    Ok(Examined {
+        objects,
+        ingresses,
+        store,
+        compiled,
+        origins,
+        diagnostics,
+    })
 }

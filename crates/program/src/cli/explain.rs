@@ -37,12 +37,27 @@ impl ExplainArgs {
     /// # Errors
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let mut path = format!("/api/v1/explain?url={}&method={}", encoded(&self.url), encoded(&self.method));
+        let mut path = format!(
+            "/api/v1/explain?url={}&method={}",
+            encoded(&self.url),
+            encoded(&self.method)
+        );
         path.extend(self.client.map(|client| format!("&client={client}")));
-        path.extend(self.header.iter().map(|header| format!("&header={}", encoded(header))));
+        path.extend(
+            self.header
+                .iter()
+                .map(|header| format!("&header={}", encoded(header))),
+        );
         let fails = |answer: &Value| answer["state"] == "fails";
-        self.target
-            .print(&Report { path: &path, aspect: Aspect::Steps, table: &table, fails }, WatchArgs::default())
+        self.target.print(
+            &Report {
+                path: &path,
+                aspect: Aspect::Steps,
+                table: &table,
+                fails,
+            },
+            WatchArgs::default(),
+        )
     }
 }
 
@@ -50,8 +65,16 @@ fn table(answer: &Value) -> Text {
     let mut table = Table::new(["STEP", "STATE", "WHAT HAPPENS"]);
     for step in list(answer, "steps") {
         let (text, object) = (string(step, "text"), string(step, "object"));
-        let text = if text.contains(object) { text.to_owned() } else { format!("{text} ({object})") };
-        table.add([string(step, "stage").into(), state(string(step, "state")), text.into()]);
+        let text = if text.contains(object) {
+            text.to_owned()
+        } else {
+            format!("{text} ({object})")
+        };
+        table.add([
+            string(step, "stage").into(),
+            state(string(step, "state")),
+            text.into(),
+        ]);
         repair(step).for_each(|line| table.add(["".into(), "".into(), line]));
     }
     table.render(colors())

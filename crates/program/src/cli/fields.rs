@@ -29,7 +29,10 @@ pub fn state(word: &str) -> Cell {
 
 /// The weight of a backend in percent. Empty for the only backend of a rule.
 pub fn share(backend: &Value) -> String {
-    match backend["weight"].as_f64().zip(backend["total_weight"].as_f64()) {
+    match backend["weight"]
+        .as_f64()
+        .zip(backend["total_weight"].as_f64())
+    {
         Some((weight, total)) => format!("{}%", (weight * 10_000.0 / total).round() / 100.0),
         None => String::new(),
     }
@@ -37,7 +40,11 @@ pub fn share(backend: &Value) -> String {
 
 /// The lines of the field `repair`.
 pub fn repair(value: &Value) -> impl Iterator<Item = Cell> {
-    let text = value["repair"]["text"].as_str().map(|text| format!("{text}:"));
-    let code = string(&value["repair"], "code").lines().map(|line| format!("  {line}"));
+    let text = value["repair"]["text"]
+        .as_str()
+        .map(|text| format!("{text}:"));
+    let code = string(&value["repair"], "code")
+        .lines()
+        .map(|line| format!("  {line}"));
     text.into_iter().chain(code).map(Cell::from)
 }

@@ -30,12 +30,22 @@ impl GenerationArgs {
         // Otherwise, a process started from a file descriptor has its number as the name.
         let _ = rustix::thread::set_name(c"portcullis");
         let (link, start) = Link::connect()?;
-        link.send(&FromGeneration::CanSupervise { formats: vec![SUPERVISOR_FORMAT] });
+        link.send(&FromGeneration::CanSupervise {
+            formats: vec![SUPERVISOR_FORMAT],
+        });
         let link = Rc::new(link);
-        let Err(error) = serve(self.args, &link, &start) else { return Ok(ExitCode::SUCCESS) };
-        link.send(&FromGeneration::Failed { reason: error_text(&error).trim_end().into() });
+        let Err(error) = serve(self.args, &link, &start) else {
+            return Ok(ExitCode::SUCCESS);
+        };
+        link.send(&FromGeneration::Failed {
+            reason: error_text(&error).trim_end().into(),
+        });
         // `serve` exits with the code of its first generation.
-        Ok(if is_wrong_usage(&error) { ExitCode::from(WRONG_USAGE) } else { ExitCode::FAILURE })
+        Ok(if is_wrong_usage(&error) {
+            ExitCode::from(WRONG_USAGE)
+        } else {
+            ExitCode::FAILURE
+        })
     }
 }
 
@@ -48,7 +58,10 @@ fn serve(args: ServeArgs, link: &Rc<Link>, start: &Start) -> anyhow::Result<()> 
     inputs.in_force.clone_from(&start.in_force);
     let loaded = match &start.settings {
         // Replaces a crashed generation with the same settings. Later changes are reloaded as usual.
-        Some(settings) => Loaded { settings: Settings::clone(settings), notices: Vec::new() },
+        Some(settings) => Loaded {
+            settings: Settings::clone(settings),
+            notices: Vec::new(),
+        },
         None => inputs.load()?,
     };
     let logging = Logging::start(&loaded.settings)?;

@@ -37,11 +37,27 @@ impl HostsArgs {
         let group = !self.all && self.target.admin.output == Output::Table;
         let search = encoded(self.search.as_deref().unwrap_or_default());
         let (path, aspect, table): (_, _, fn(&Value) -> Text) = if self.routes {
-            (format!("/api/v1/hosts?q={search}"), Aspect::Routes, route_table)
+            (
+                format!("/api/v1/hosts?q={search}"),
+                Aspect::Routes,
+                route_table,
+            )
         } else {
-            (format!("/api/v1/verdicts?group={group}&q={search}"), Aspect::Hosts, table)
+            (
+                format!("/api/v1/verdicts?group={group}&q={search}"),
+                Aspect::Hosts,
+                table,
+            )
         };
-        self.target.print(&Report { path: &path, aspect, table: &table, fails: |_| false }, self.watch)
+        self.target.print(
+            &Report {
+                path: &path,
+                aspect,
+                table: &table,
+                fails: |_| false,
+            },
+            self.watch,
+        )
     }
 }
 
@@ -67,7 +83,12 @@ fn table(answer: &Value) -> Text {
             },
             state(string(host, "state")),
             string(host, "symptom").into(),
-            format!("{}/{}", number(endpoints, "ready"), number(endpoints, "all")).into(),
+            format!(
+                "{}/{}",
+                number(endpoints, "ready"),
+                number(endpoints, "all")
+            )
+            .into(),
             format!("{:.1}", rate("rate")).into(),
             format!("{:.1}%", rate("error_rate") * 100.0).into(),
             string(host, "since").into(),
@@ -79,7 +100,10 @@ fn table(answer: &Value) -> Text {
         ]);
     }
     let mut text = table.render(colors());
-    text.append(&ports::table(list(answer, "services"), number(answer, "more_services")));
+    text.append(&ports::table(
+        list(answer, "services"),
+        number(answer, "more_services"),
+    ));
     text
 }
 
@@ -105,8 +129,12 @@ fn route_table(answer: &Value) -> Text {
                 destination(route).into(),
                 notes.join(", ").into(),
                 string(route, "access").into(),
-                format!("{} {}", route["kind"].as_str().unwrap_or("Ingress"), string(route, "ingress"))
-                    .into(),
+                format!(
+                    "{} {}",
+                    route["kind"].as_str().unwrap_or("Ingress"),
+                    string(route, "ingress")
+                )
+                .into(),
             ]);
         }
     }

@@ -28,7 +28,12 @@ impl CompletionsArgs {
     pub fn run(self, command: &Command) -> anyhow::Result<ExitCode> {
         // Buffered, because the generator panics on a closed pipe.
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut command.clone(), command.get_name(), &mut script);
+        clap_complete::generate(
+            self.shell,
+            &mut command.clone(),
+            command.get_name(),
+            &mut script,
+        );
         Text::document(&String::from_utf8_lossy(&script)).print()?;
         Ok(ExitCode::SUCCESS)
     }

@@ -52,7 +52,11 @@ pub struct MigrateArgs {
     #[command(subcommand)]
     command: Option<Command>,
     /// Folders or files with Ingresses, the objects that they refer to, and the Deployment of ingress-nginx
-    #[arg(required_unless_present = "cluster", conflicts_with = "cluster", value_name = "PATH")]
+    #[arg(
+        required_unless_present = "cluster",
+        conflicts_with = "cluster",
+        value_name = "PATH"
+    )]
     paths: Vec<PathBuf>,
     /// Read the objects from the current cluster of kubectl, without changing anything
     #[arg(long)]
@@ -106,7 +110,8 @@ impl MigrateArgs {
         let (installation, examined) = LocalSet::new().block_on(&runtime, self.read())?;
         if let Some(file) = &self.write_values {
             let values = installation.values(&examined.store)?;
-            let written = File::create_new(file).and_then(|mut file| file.write_all(values.as_bytes()));
+            let written =
+                File::create_new(file).and_then(|mut file| file.write_all(values.as_bytes()));
             written.with_context(|| format!("cannot create {}", file.display()))?;
         }
         let is_unenforced = |it: &&Diagnostic| {
@@ -118,13 +123,22 @@ impl MigrateArgs {
             ]
             .contains(&it.reason)
         };
-        let unenforced: Vec<_> = examined.diagnostics.iter().filter(is_unenforced).cloned().collect();
+        let unenforced: Vec<_> = examined
+            .diagnostics
+            .iter()
+            .filter(is_unenforced)
+            .cloned()
+            .collect();
         let unread = unread::unread(&examined, self.values.as_deref());
         if self.convert.to.is_some() {
             unenforced.iter().for_each(|it| errln!("warning: {it}"));
             return self.convert.run(examined, &unread);
         }
-        let Installation { controller, mut differences, .. } = installation;
+        let Installation {
+            controller,
+            mut differences,
+            ..
+        } = installation;
         differences.extend(settings::of_objects(&examined));
         differences.extend(tls::of_groups(&controller));
         let peers = runtime.block_on(self.tls.run(&examined.compiled.snapshot))?;

@@ -20,12 +20,14 @@ use super::output::Text;
 pub fn describe(mut error: Error, advice: Option<String>) -> Text {
     let escaped = |(kind, value): (ContextKind, &ContextValue)| match value {
         ContextValue::String(text) => Some((kind, ContextValue::String(printable(text)))),
-        ContextValue::Strings(all) => {
-            Some((kind, ContextValue::Strings(all.iter().map(printable).collect())))
-        }
-        ContextValue::StyledStrs(all) => {
-            Some((kind, ContextValue::StyledStrs(all.iter().map(tip).collect())))
-        }
+        ContextValue::Strings(all) => Some((
+            kind,
+            ContextValue::Strings(all.iter().map(printable).collect()),
+        )),
+        ContextValue::StyledStrs(all) => Some((
+            kind,
+            ContextValue::StyledStrs(all.iter().map(tip).collect()),
+        )),
         _ => None,
     };
     for (kind, value) in error.context().filter_map(escaped).collect::<Vec<_>>() {
@@ -34,7 +36,10 @@ pub fn describe(mut error: Error, advice: Option<String>) -> Text {
     if let Some(advice) = advice {
         error.remove(ContextKind::SuggestedSubcommand);
         error.remove(ContextKind::SuggestedArg);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip(advice)]));
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip(advice)]),
+        );
     }
     Text::document(&error.render().to_string())
 }
@@ -56,7 +61,9 @@ pub fn about_arguments(error: &Error, root: &Command, arguments: &[OsString]) ->
             about_command(&context(ContextKind::InvalidSubcommand))
         }
         // The advice for the other forms of `certs` would name flags that `wait` lacks too.
-        ErrorKind::UnknownArgument if command == "certs" && arguments.iter().any(|word| word == "wait") => {
+        ErrorKind::UnknownArgument
+            if command == "certs" && arguments.iter().any(|word| word == "wait") =>
+        {
             None
         }
         ErrorKind::UnknownArgument if flag.starts_with('-') => {
@@ -79,9 +86,15 @@ pub fn about_arguments(error: &Error, root: &Command, arguments: &[OsString]) ->
 /// A long flag with one dash, as in Go programs. `-https-port` would otherwise print the help, as `-h`.
 pub fn single_dash(root: &Command, arguments: &[OsString]) -> Option<String> {
     let command = root.find_subcommand(arguments.get(1)?)?;
-    let names = arguments.iter().filter_map(|word| word.to_str()?.strip_prefix('-')?.split('=').next());
-    let is_long =
-        |name: &&str| *name != "help" && command.get_arguments().any(|arg| arg.get_long() == Some(name));
+    let names = arguments
+        .iter()
+        .filter_map(|word| word.to_str()?.strip_prefix('-')?.split('=').next());
+    let is_long = |name: &&str| {
+        *name != "help"
+            && command
+                .get_arguments()
+                .any(|arg| arg.get_long() == Some(name))
+    };
     let name = names.filter(|name| name.len() > 1).find(is_long)?;
     Some(format!("-{name} needs two dashes: write --{name}"))
 }
@@ -111,13 +124,18 @@ fn about_command(word: &str) -> Option<String> {
 /// A flag of Portcullis in the wrong place.
 fn about_flag(root: &Command, command: &str, flag: &str, is_misspelled: bool) -> Option<String> {
     let name = flag.strip_prefix("--")?;
-    let has_flag =
-        |it: &&Command| !it.is_hide_set() && it.get_arguments().any(|arg| arg.get_long() == Some(name));
-    let others: Vec<_> = root.get_subcommands().filter(has_flag).map(Command::get_name).collect();
+    let has_flag = |it: &&Command| {
+        !it.is_hide_set() && it.get_arguments().any(|arg| arg.get_long() == Some(name))
+    };
+    let others: Vec<_> = root
+        .get_subcommands()
+        .filter(has_flag)
+        .map(Command::get_name)
+        .collect();
     match (command, field(name)) {
-        ("", _) => {
-            others.first().map(|first| format!("flags follow their command, as in portcullis {first} {flag}"))
-        }
+        ("", _) => others
+            .first()
+            .map(|first| format!("flags follow their command, as in portcullis {first} {flag}")),
         ("check", Some(_)) => Some(format!(
             "{name} is a setting of the gateway: leave it out, or put it in a file for --settings \
          FILE"
@@ -132,16 +150,28 @@ fn about_flag(root: &Command, command: &str, flag: &str, is_misspelled: bool) ->
             setting.env()
         )),
         _ if is_misspelled || others.is_empty() || others.contains(&command) => None,
-        _ => Some(format!("{flag} is a flag of portcullis {}", others.join(", "))),
+        _ => Some(format!(
+            "{flag} is a flag of portcullis {}",
+            others.join(", ")
+        )),
     }
 }
 
 fn about_value(flag: &str, value: &str) -> Option<String> {
     if flag.ends_with("-port") && value.contains(':') {
-        Some("write only the port number; the address has a flag of its own, such as --bind-address".into())
-    } else if flag.ends_with("bind-address") && value.rsplit_once(':').is_some_and(|(_, port)| is_port(port))
+        Some(
+            "write only the port number; the address has a flag of its own, such as --bind-address"
+                .into(),
+        )
+    } else if flag.ends_with("bind-address")
+        && value
+            .rsplit_once(':')
+            .is_some_and(|(_, port)| is_port(port))
     {
-        Some("write only the address; the ports have flags of their own, such as --https-port".into())
+        Some(
+            "write only the address; the ports have flags of their own, such as --https-port"
+                .into(),
+        )
     } else {
         (flag.ends_with("-bind-address") && value == "localhost")
             .then(|| "this port has one address: write 127.0.0.1 or ::1".into())
@@ -171,8 +201,14 @@ pub fn about_path(path: &Path) -> Option<String> {
 
 /// A warning about a settings file among the manifests of `folder`.
 pub fn unread_settings(folder: &Path) -> Option<String> {
-    let file = SETTINGS_FILES.iter().map(|name| folder.join(name)).find(|file| file.is_file())?;
-    Some(format!("settings are not read from a folder of manifests: add --settings {}", file.display()))
+    let file = SETTINGS_FILES
+        .iter()
+        .map(|name| folder.join(name))
+        .find(|file| file.is_file())?;
+    Some(format!(
+        "settings are not read from a folder of manifests: add --settings {}",
+        file.display()
+    ))
 }
 
 pub fn warn_about_paths(paths: &[PathBuf]) {
@@ -180,15 +216,19 @@ pub fn warn_about_paths(paths: &[PathBuf]) {
         let is_missing = !path.try_exists().unwrap_or(true);
         is_missing.then(|| format!("{} does not exist: correct the path", path.display()))
     };
-    for advice in paths.iter().filter_map(|path| about_path(path).or_else(|| missing(path))) {
+    for advice in paths
+        .iter()
+        .filter_map(|path| about_path(path).or_else(|| missing(path)))
+    {
         errln!("warning: {advice}");
     }
 }
 
 /// Root can read every file, so its check misses the files that the service of the package cannot read.
 pub fn warn_about_root(paths: &[PathBuf]) {
-    let belongs_to_service =
-        |path: &PathBuf| std::path::absolute(path).is_ok_and(|path| path.starts_with("/etc/portcullis"));
+    let belongs_to_service = |path: &PathBuf| {
+        std::path::absolute(path).is_ok_and(|path| path.starts_with("/etc/portcullis"))
+    };
 
     if rustix::process::geteuid().is_root() && paths.iter().any(belongs_to_service) {
         errln!(
@@ -199,7 +239,10 @@ pub fn warn_about_root(paths: &[PathBuf]) {
 }
 
 fn is_port(word: &str) -> bool {
-    word.strip_prefix(':').unwrap_or(word).parse::<u16>().is_ok()
+    word.strip_prefix(':')
+        .unwrap_or(word)
+        .parse::<u16>()
+        .is_ok()
 }
 
 fn is_host(word: &str) -> bool {

@@ -47,7 +47,11 @@ pub enum Format {
 }
 
 impl Format {
-    pub fn render<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> Text) -> io::Result<Text> {
+    pub fn render<T: Serialize>(
+        self,
+        value: &T,
+        text: impl FnOnce(&T) -> Text,
+    ) -> io::Result<Text> {
         match self {
             Self::Text => Ok(text(value)),
             Self::Json => Text::json(value),
@@ -63,7 +67,10 @@ impl Text {
     /// Indented JSON.
     pub fn json(value: &impl Serialize) -> io::Result<Self> {
         Ok(Self(
-            serde_json::to_string_pretty(value)?.lines().map(|line| printable_json(line) + "\n").collect(),
+            serde_json::to_string_pretty(value)?
+                .lines()
+                .map(|line| printable_json(line) + "\n")
+                .collect(),
         ))
     }
 
@@ -156,7 +163,11 @@ impl Display for Text {
 /// `yaml`, or the same value as JSON if an escape would change its meaning. JSON is valid YAML.
 pub fn printable_yaml(yaml: String, value: &impl Serialize) -> io::Result<String> {
     let needs_escapes = yaml.contains(|char| char != '\n' && is_unprintable(char));
-    Ok(if needs_escapes { Text::json(value)?.0 } else { yaml })
+    Ok(if needs_escapes {
+        Text::json(value)?.0
+    } else {
+        yaml
+    })
 }
 
 /// One line, unless the error is a list.
@@ -186,7 +197,11 @@ pub fn wrong_usage(message: impl Display) -> ExitCode {
 }
 
 pub fn exit_code(is_success: bool) -> ExitCode {
-    if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if is_success {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 /// Such as `1 host` or `10000 hosts`.
@@ -202,7 +217,9 @@ pub fn is_terminal() -> bool {
 /// Whether standard output is a terminal with colors and `NO_COLOR` is not set (no-color.org).
 pub fn colors() -> bool {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    is_terminal() && set("NO_COLOR").is_none() && set("TERM").is_some_and(|terminal| terminal != "dumb")
+    is_terminal()
+        && set("NO_COLOR").is_none()
+        && set("TERM").is_some_and(|terminal| terminal != "dumb")
 }
 
 #[cfg(test)]

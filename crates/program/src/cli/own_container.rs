@@ -14,14 +14,29 @@ use portcullis_settings::load::Inputs;
 use super::arguments::{CONTROLLER, translated};
 
 /// The flags that all `ca` commands share with `ca serve`.
-const OF_CA: [&str; 6] = ["source", "kubeconfig", "state_dir", "ca_dir", "storage_namespace", "trust_domain"];
+const OF_CA: [&str; 6] = [
+    "source",
+    "kubeconfig",
+    "state_dir",
+    "ca_dir",
+    "storage_namespace",
+    "trust_domain",
+];
 
 /// Without the ConfigMap.
 pub fn gateway_inputs() -> Option<Inputs> {
     let arguments = main_process()?;
-    let arguments = arguments.get(1..).filter(|it| it.first().is_some_and(|first| first == "serve"))?;
-    let matches = ServeArgs::augment_args(Command::new("serve")).try_get_matches_from(arguments).ok()?;
-    Some(ServeArgs::from_arg_matches(&matches).ok()?.inputs(std::env::vars_os()))
+    let arguments = arguments
+        .get(1..)
+        .filter(|it| it.first().is_some_and(|first| first == "serve"))?;
+    let matches = ServeArgs::augment_args(Command::new("serve"))
+        .try_get_matches_from(arguments)
+        .ok()?;
+    Some(
+        ServeArgs::from_arg_matches(&matches)
+            .ok()?
+            .inputs(std::env::vars_os()),
+    )
 }
 
 pub fn gateway_settings() -> Option<Settings> {
@@ -34,19 +49,30 @@ pub fn with_defaults(definition: Command, arguments: &[OsString]) -> Command {
     if arguments.get(1).is_none_or(|command| command != "ca") || has("serve") {
         return definition;
     }
-    let mut defaults = gateway_settings().map(of_gateway).or_else(|| of_ca(&definition)).unwrap_or_default();
+    let mut defaults = gateway_settings()
+        .map(of_gateway)
+        .or_else(|| of_ca(&definition))
+        .unwrap_or_default();
     // For this command, the flag changes the subject of the root.
     defaults.retain(|(id, _)| *id != "trust_domain" || !has("rotate-key"));
     definition.mut_subcommand("ca", |command| {
-        defaults
-            .into_iter()
-            .fold(command, |command, (id, value)| command.mut_arg(id, |it| it.default_value(value)))
+        defaults.into_iter().fold(command, |command, (id, value)| {
+            command.mut_arg(id, |it| it.default_value(value))
+        })
     })
 }
 
 fn of_gateway(settings: Settings) -> Vec<(&'static str, OsString)> {
-    let source = if settings.source.capabilities().api_server { "kubernetes" } else { "directory" };
-    let trust_domain = if settings.ca { settings.ca_trust_domain } else { settings.mesh_trust_domain };
+    let source = if settings.source.capabilities().api_server {
+        "kubernetes"
+    } else {
+        "directory"
+    };
+    let trust_domain = if settings.ca {
+        settings.ca_trust_domain
+    } else {
+        settings.mesh_trust_domain
+    };
     let values = [
         Some(source.into()),
         settings.kubeconfig.map(PathBuf::into_os_string),
@@ -55,12 +81,21 @@ fn of_gateway(settings: Settings) -> Vec<(&'static str, OsString)> {
         Some(settings.ca_storage_namespace.into()),
         Some(trust_domain.into()),
     ];
-    OF_CA.into_iter().zip(values).filter_map(|(id, value)| Some((id, value?))).collect()
+    OF_CA
+        .into_iter()
+        .zip(values)
+        .filter_map(|(id, value)| Some((id, value?)))
+        .collect()
 }
 
 fn of_ca(definition: &Command) -> Option<Vec<(&'static str, OsString)>> {
-    let matches = definition.clone().try_get_matches_from(main_process()?).ok()?;
-    let serve: &ArgMatches = matches.subcommand_matches("ca")?.subcommand_matches("serve")?;
+    let matches = definition
+        .clone()
+        .try_get_matches_from(main_process()?)
+        .ok()?;
+    let serve: &ArgMatches = matches
+        .subcommand_matches("ca")?
+        .subcommand_matches("serve")?;
     let value = |id| Some((id, serve.try_get_raw(id).ok()??.next_back()?.to_owned()));
     Some(OF_CA.into_iter().filter_map(value).collect())
 }
@@ -73,18 +108,26 @@ fn main_process() -> Option<Vec<OsString>> {
     }
     // Processes that the runtime has started have no parent in the namespace.
     let is_started_outside = |process: &PathBuf| {
-        fs::read_to_string(process.join("status")).is_ok_and(|status| status.contains("\nPPid:\t0\n"))
+        fs::read_to_string(process.join("status"))
+            .is_ok_and(|status| status.contains("\nPPid:\t0\n"))
     };
-    let all = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path());
-    all.filter(is_started_outside).find_map(|process| arguments_of(&process))
+    let all = fs::read_dir("/proc")
+        .ok()?
+        .flatten()
+        .map(|entry| entry.path());
+    all.filter(is_started_outside)
+        .find_map(|process| arguments_of(&process))
 }
 
 /// `None` unless the process is this program and serves.
 fn arguments_of(process: &Path) -> Option<Vec<OsString>> {
     let line = fs::read(process.join("cmdline")).ok()?;
     let words = line.strip_suffix(b"\0")?.split(|byte| *byte == 0);
-    let arguments: Vec<_> = words.map(|word| OsString::from_vec(word.to_vec())).collect();
-    let is_ours = Path::new(arguments.first()?).ends_with("portcullis") || arguments.get(1)? == CONTROLLER;
+    let arguments: Vec<_> = words
+        .map(|word| OsString::from_vec(word.to_vec()))
+        .collect();
+    let is_ours =
+        Path::new(arguments.first()?).ends_with("portcullis") || arguments.get(1)? == CONTROLLER;
     let arguments = translated(arguments);
     (is_ours && arguments.iter().take(3).any(|word| word == "serve")).then_some(arguments)
 }

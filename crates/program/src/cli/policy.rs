@@ -110,7 +110,8 @@ fn print_documents(args: &CompileArgs, output: Format) -> anyhow::Result<ExitCod
     let documents = args.input.read("")?;
     let policies = documents.compile(&args.input.mesh());
     let printed = policies.authorizations().values().filter(|policy| {
-        (args.with_static || *policy.name.name != *STATIC_STRICT) && !policies.is_refused(&policy.name)
+        (args.with_static || *policy.name.name != *STATIC_STRICT)
+            && !policies.is_refused(&policy.name)
     });
     let printed = printed.map(|policy| &**policy);
     match output {
@@ -135,7 +136,11 @@ fn print_documents(args: &CompileArgs, output: Format) -> anyhow::Result<ExitCod
     Ok(report(&documents, &policies))
 }
 
-fn print_keys(args: &CompileArgs, workload: &ObjectName, output: Format) -> anyhow::Result<ExitCode> {
+fn print_keys(
+    args: &CompileArgs,
+    workload: &ObjectName,
+    output: Format,
+) -> anyhow::Result<ExitCode> {
     let documents = args.input.read(args.workload.default_namespace())?;
     let policies = documents.compile(&args.input.mesh());
     let keys = policies.keys(&workload.namespace, args.workload.labels());
@@ -158,9 +163,11 @@ fn explain(args: ExplainArgs, output: Format) -> anyhow::Result<ExitCode> {
     let applicable = workload.policies(&documents, &policies);
     match output {
         Format::Text => print(&explain::explain(&policies, &workload, &applicable))?,
-        Format::Json => {
-            print_json(explain::to_json(&policies, &workload, &applicable), &documents, &policies)?
-        }
+        Format::Json => print_json(
+            explain::to_json(&policies, &workload, &applicable),
+            &documents,
+            &policies,
+        )?,
     }
     Ok(report(&documents, &policies))
 }
@@ -185,13 +192,25 @@ impl PolicyInput {
 
 impl Documents {
     fn compile(&self, mesh: &Mesh) -> Policies {
-        compile_policies(mesh, &self.peer_authentications, &self.authorization_policies)
+        compile_policies(
+            mesh,
+            &self.peer_authentications,
+            &self.authorization_policies,
+        )
     }
 }
 
 fn diagnostics(documents: &Documents, policies: &Policies) -> Vec<Diagnostic> {
-    let of_compiling = policies.diagnostics.iter().map(|diagnostic| documents.with_file(diagnostic));
-    documents.diagnostics.iter().cloned().chain(of_compiling).collect()
+    let of_compiling = policies
+        .diagnostics
+        .iter()
+        .map(|diagnostic| documents.with_file(diagnostic));
+    documents
+        .diagnostics
+        .iter()
+        .cloned()
+        .chain(of_compiling)
+        .collect()
 }
 
 /// Adds the diagnostics to the object `result`.
@@ -204,7 +223,10 @@ fn print_json(mut result: Value, documents: &Documents, policies: &Policies) -> 
 fn report(documents: &Documents, policies: &Policies) -> ExitCode {
     let all = diagnostics(documents, policies);
     all.iter().for_each(print_diagnostic);
-    exit_code(all.iter().all(|diagnostic| diagnostic.severity != Severity::Error))
+    exit_code(
+        all.iter()
+            .all(|diagnostic| diagnostic.severity != Severity::Error),
+    )
 }
 
 fn print_diagnostic(diagnostic: &Diagnostic) {

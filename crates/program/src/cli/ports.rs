@@ -18,14 +18,19 @@ pub fn table(ports: &[Value], more: u64) -> Text {
     }
     let mut table = Table::new(["PORT", "PROTOCOL", "STATE", "DEFINED BY", "SERVES", "CAUSE"]);
     for port in ports {
-        let origin = ["listener", "setting", "object"].into_iter().find_map(|key| port[key].as_str());
+        let origin = ["listener", "setting", "object"]
+            .into_iter()
+            .find_map(|key| port[key].as_str());
         table.add([
             address(port).into(),
             string(port, "protocol").into(),
             state(string(port, "state")),
             origin.unwrap_or_default().into(),
             served(port).into(),
-            port["cause"].as_str().unwrap_or(string(port, "message")).into(),
+            port["cause"]
+                .as_str()
+                .unwrap_or(string(port, "message"))
+                .into(),
         ]);
     }
     let mut text = Text::from_line("");
@@ -37,14 +42,22 @@ pub fn table(ports: &[Value], more: u64) -> Text {
 }
 
 fn address(port: &Value) -> String {
-    let address = string(port, "address").parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
+    let address = string(port, "address")
+        .parse()
+        .ok()
+        .filter(|address: &IpAddr| !address.is_unspecified());
     let number = u16::try_from(number(port, "port")).unwrap_or_default();
-    address.map_or(number.to_string(), |address| SocketAddr::new(address, number).to_string())
+    address.map_or(number.to_string(), |address| {
+        SocketAddr::new(address, number).to_string()
+    })
 }
 
 fn served(port: &Value) -> String {
     let backends = list(port, "backends").iter().map(|backend| {
-        let (name, endpoints) = (backend["backend"].as_str().unwrap_or("no backend"), &backend["endpoints"]);
+        let (name, endpoints) = (
+            backend["backend"].as_str().unwrap_or("no backend"),
+            &backend["endpoints"],
+        );
         let text = format!(
             "{} {name} ({}/{})",
             share(backend),
@@ -53,6 +66,8 @@ fn served(port: &Value) -> String {
         );
         text.trim_start().to_owned()
     });
-    let hosts = port["hosts"].as_u64().map(|count| counted(count as usize, "host"));
+    let hosts = port["hosts"]
+        .as_u64()
+        .map(|count| counted(count as usize, "host"));
     backends.chain(hosts).collect::<Vec<_>>().join(", ")
 }

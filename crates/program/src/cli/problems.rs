@@ -26,15 +26,24 @@ impl ProblemsArgs {
     /// # Errors
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let report = Report { path: "/api/v1/problems", aspect: Aspect::Problems, table: &table, fails };
+        let report = Report {
+            path: "/api/v1/problems",
+            aspect: Aspect::Problems,
+            table: &table,
+            fails,
+        };
         self.target.print(&report, self.watch)
     }
 }
 
 fn fails(answer: &Value) -> bool {
     answer["not_ready_because"].is_string()
-        || list(answer, "problems").iter().any(|problem| problem["state"] == "fails")
-        || list(answer, "diagnostics").iter().any(|diagnostic| diagnostic["severity"] == "error")
+        || list(answer, "problems")
+            .iter()
+            .any(|problem| problem["state"] == "fails")
+        || list(answer, "diagnostics")
+            .iter()
+            .any(|diagnostic| diagnostic["severity"] == "error")
 }
 
 fn table(answer: &Value) -> Text {
@@ -45,15 +54,24 @@ fn table(answer: &Value) -> Text {
     }
     let mut table = Table::new(["STATE", "PROBLEM"]);
     if let Some(reason) = unready {
-        table.add([state("fails"), format!("The gateway is not ready: {reason}.").into()]);
+        table.add([
+            state("fails"),
+            format!("The gateway is not ready: {reason}.").into(),
+        ]);
     }
     for problem in problems {
-        table.add([state(string(problem, "state")), string(problem, "message").into()]);
+        table.add([
+            state(string(problem, "state")),
+            string(problem, "message").into(),
+        ]);
         table.add(["".into(), Cell::new(effect(problem), Tone::Faint)]);
         repair(problem).for_each(|line| table.add(["".into(), line]));
     }
     for diagnostic in diagnostics {
-        table.add([state(string(diagnostic, "severity")), string(diagnostic, "message").into()]);
+        table.add([
+            state(string(diagnostic, "severity")),
+            string(diagnostic, "message").into(),
+        ]);
         table.add(["".into(), Cell::new(origin(diagnostic), Tone::Faint)]);
     }
     table.render(colors())
@@ -66,7 +84,12 @@ fn effect(problem: &Value) -> String {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    format!("{} since {}: {}{more}", string(problem, "symptom"), string(problem, "since"), hosts.join(", "))
+    format!(
+        "{} since {}: {}{more}",
+        string(problem, "symptom"),
+        string(problem, "since"),
+        hosts.join(", ")
+    )
 }
 
 fn origin(diagnostic: &Value) -> String {
@@ -75,7 +98,9 @@ fn origin(diagnostic: &Value) -> String {
         [kind, namespace, name] => format!("{kind} {namespace}/{name}"),
     };
     let [file, field, reason] = ["file", "field", "reason"].map(|key| string(diagnostic, key));
-    let parts: Vec<_> =
-        [file, object.trim(), field, reason].into_iter().filter(|it| !it.is_empty()).collect();
+    let parts: Vec<_> = [file, object.trim(), field, reason]
+        .into_iter()
+        .filter(|it| !it.is_empty())
+        .collect();
     parts.join(", ")
 }

@@ -107,7 +107,11 @@ impl Ports {
 struct Addresses(Vec<IpAddr>);
 
 fn addresses(text: &str) -> Result<Addresses, AddrParseError> {
-    Ok(Addresses(if text == "localhost" { loopback_addresses().to_vec() } else { vec![text.parse()?] }))
+    Ok(Addresses(if text == "localhost" {
+        loopback_addresses().to_vec()
+    } else {
+        vec![text.parse()?]
+    }))
 }
 
 impl ProxyArgs {
@@ -116,14 +120,22 @@ impl ProxyArgs {
     /// # Errors
     /// The manifests or the local CA cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let suffix = if self.save.is_some() { String::new() } else { format!("-{}", std::process::id()) };
+        let suffix = if self.save.is_some() {
+            String::new()
+        } else {
+            format!("-{}", std::process::id())
+        };
         let (sites, login) = match self.validate(&suffix) {
             Ok(valid) => valid,
             Err(message) => return Ok(wrong_usage(message)),
         };
         let manifests = site::manifests(
             &sites,
-            Shared { login: login.as_ref(), strip_prefix: self.strip_prefix, suffix: &suffix },
+            Shared {
+                login: login.as_ref(),
+                strip_prefix: self.strip_prefix,
+                suffix: &suffix,
+            },
         );
         if let Some(file) = &self.save {
             save(file, &manifests, login.is_some())?;
@@ -138,7 +150,12 @@ impl ProxyArgs {
         }
         stop_with_terminal();
         let hosts = sites.iter().map(Site::place).collect();
-        self.serve(&state_dir, &sites, Sites { hosts, manifests }, login.is_some())
+        self.serve(
+            &state_dir,
+            &sites,
+            Sites { hosts, manifests },
+            login.is_some(),
+        )
     }
 
     /// Adds the sites to a running gateway. Starts one if there is none, or when that one stops.
@@ -160,7 +177,9 @@ impl ProxyArgs {
             };
             let ports = client.offer.ports;
             check_targets(sites, ports).map_err(anyhow::Error::msg)?;
-            let connection = client.add(&own).context("cannot add to the running portcullis proxy")?;
+            let connection = client
+                .add(&own)
+                .context("cannot add to the running portcullis proxy")?;
             drop(registry);
             self.print_sites(sites, ports.https, has_login);
             outln!(
@@ -174,16 +193,24 @@ impl ProxyArgs {
         };
         let ports = self.ports(sites, &taken, previous);
         let flags = self.serve_flags(&options, ports);
-        let entry = registry.add("proxy", ports.admin).with_context(unwritable)?;
-        let server = Server::start(entry.path(), Offer { ports, options }, own).with_context(unwritable)?;
+        let entry = registry
+            .add("proxy", ports.admin)
+            .with_context(unwritable)?;
+        let server =
+            Server::start(entry.path(), Offer { ports, options }, own).with_context(unwritable)?;
         drop(registry);
         self.print_sites(sites, ports.https, has_login);
-        let arguments =
-            [server.manifests().into()].into_iter().chain(flags.into_iter().map(Into::into)).collect();
+        let arguments = [server.manifests().into()]
+            .into_iter()
+            .chain(flags.into_iter().map(Into::into))
+            .collect();
         let on_start: Box<dyn FnOnce()> = Box::new(move || server.close());
         Serve::run_with(
             arguments,
-            Shutdown { interrupt_timeout: Some(INTERRUPT_TIMEOUT), on_start: Some(on_start) },
+            Shutdown {
+                interrupt_timeout: Some(INTERRUPT_TIMEOUT),
+                on_start: Some(on_start),
+            },
         )
     }
 
@@ -209,8 +236,11 @@ impl ProxyArgs {
             };
             let ports = client.offer.ports.all();
             let admin = self.admin_port.filter(|_| previous.is_none());
-            let mut wanted = [self.http_port, self.https_port, admin].into_iter().zip(ports);
-            let has_other_ports = wanted.any(|(wanted, running)| wanted.is_some_and(|port| port != running));
+            let mut wanted = [self.http_port, self.https_port, admin]
+                .into_iter()
+                .zip(ports);
+            let has_other_ports =
+                wanted.any(|(wanted, running)| wanted.is_some_and(|port| port != running));
             match options
                 .difference(&client.offer.options)
                 .or(has_other_ports.then_some("it has other ports"))
@@ -239,15 +269,32 @@ impl ProxyArgs {
             }
         }
         if self.strip_prefix && sites.iter().all(|site| site.prefix.is_empty()) {
-            return Err("--strip-prefix: no host has a path: write one, as in app.localhost/api 4000".into());
+            return Err(
+                "--strip-prefix: no host has a path: write one, as in app.localhost/api 4000"
+                    .into(),
+            );
         }
         // A port that is selected later is never that of a target.
         let [http, https] = self.fixed_ports().map(Option::unwrap_or_default);
-        check_targets(&sites, Ports { http, https, admin: 0 })?;
-        if self.acme_email.as_ref().is_some_and(|address| !address.contains('@')) {
+        check_targets(
+            &sites,
+            Ports {
+                http,
+                https,
+                admin: 0,
+            },
+        )?;
+        if self
+            .acme_email
+            .as_ref()
+            .is_some_and(|address| !address.contains('@'))
+        {
             return Err("--acme-email: expected an address such as you@example.com".into());
         }
-        let is_manifest = |file: &Path| file.extension().is_some_and(|end| end == "yaml" || end == "yml");
+        let is_manifest = |file: &Path| {
+            file.extension()
+                .is_some_and(|end| end == "yaml" || end == "yml")
+        };
         if !self.save.as_deref().is_none_or(is_manifest) {
             return Err("--save: the file name must end with .yaml, as in site/app.yaml".into());
         }
@@ -257,7 +304,10 @@ impl ProxyArgs {
     /// For HTTP and HTTPS.
     fn fixed_ports(&self) -> [Option<u16>; 2] {
         let public = |port| self.acme_email.as_ref().map(|_| port);
-        [self.http_port.or(public(80)), self.https_port.or(public(443))]
+        [
+            self.http_port.or(public(80)),
+            self.https_port.or(public(443)),
+        ]
     }
 
     /// The search for free ports starts at the `previous` ones, so that URLs stay the same.
@@ -265,11 +315,17 @@ impl ProxyArgs {
         let [http, https] = self.fixed_ports();
         // A target may not be running yet.
         let targets = sites.iter().map(|site| Some(site.target.port));
-        let mut taken: Vec<_> =
-            targets.chain([http, https, self.admin_port]).flatten().chain(taken.iter().copied()).collect();
+        let mut taken: Vec<_> = targets
+            .chain([http, https, self.admin_port])
+            .flatten()
+            .chain(taken.iter().copied())
+            .collect();
         let mut select = |first: u16| {
-            let is_usable = |port: &u16| !taken.contains(port) && (self.save.is_some() || is_free(*port));
-            let port = (first..=first.saturating_add(99)).find(is_usable).unwrap_or(first);
+            let is_usable =
+                |port: &u16| !taken.contains(port) && (self.save.is_some() || is_free(*port));
+            let port = (first..=first.saturating_add(99))
+                .find(is_usable)
+                .unwrap_or(first);
             taken.push(port);
             port
         };
@@ -291,11 +347,19 @@ impl ProxyArgs {
     }
 
     fn uses_local_ca(&self, sites: &[Site]) -> bool {
-        self.acme_email.is_none() || sites.iter().any(|site| is_for_development(&site.host.to_string()))
+        self.acme_email.is_none()
+            || sites
+                .iter()
+                .any(|site| is_for_development(&site.host.to_string()))
     }
 
     fn options(&self, sites: &[Site]) -> Options {
-        let mut addresses: Vec<_> = self.bind_address.iter().flat_map(|it| &it.0).copied().collect();
+        let mut addresses: Vec<_> = self
+            .bind_address
+            .iter()
+            .flat_map(|it| &it.0)
+            .copied()
+            .collect();
         if addresses.is_empty() && self.acme_email.is_none() && !container::is_own_image() {
             addresses = loopback_addresses().to_vec();
         }
@@ -305,7 +369,10 @@ impl ProxyArgs {
             addresses,
             acme_email: self.acme_email.clone(),
             acme_directory: self.acme_directory.clone(),
-            acme_addresses: sites.iter().filter_map(|site| site.host.address()).collect(),
+            acme_addresses: sites
+                .iter()
+                .filter_map(|site| site.host.address())
+                .collect(),
             local_ca: self.uses_local_ca(sites),
             variables: hash_of_variables(),
         }
@@ -314,28 +381,66 @@ impl ProxyArgs {
     fn serve_flags(&self, options: &Options, ports: Ports) -> Vec<String> {
         let defaults = Settings::default();
         let unless_default = |port: u16, default| (port != default).then(|| port.to_string());
-        let public: Vec<_> = options.acme_addresses.iter().map(ToString::to_string).collect();
+        let public: Vec<_> = options
+            .acme_addresses
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let values = [
             ("http-port", unless_default(ports.http, defaults.http_port)),
-            ("https-port", unless_default(ports.https, defaults.https_port)),
-            ("admin-port", unless_default(ports.admin, defaults.admin_port)),
+            (
+                "https-port",
+                unless_default(ports.https, defaults.https_port),
+            ),
+            (
+                "admin-port",
+                unless_default(ports.admin, defaults.admin_port),
+            ),
             ("acme-email", self.acme_email.clone()),
             ("acme-directory", self.acme_directory.clone()),
-            ("acme-addresses", Some(public.join(",")).filter(|list| !list.is_empty())),
-            ("state-dir", self.state_dir.as_ref().map(|folder| folder.display().to_string())),
+            (
+                "acme-addresses",
+                Some(public.join(",")).filter(|list| !list.is_empty()),
+            ),
+            (
+                "state-dir",
+                self.state_dir
+                    .as_ref()
+                    .map(|folder| folder.display().to_string()),
+            ),
         ];
-        let addresses = options.addresses.iter().map(|address| ("bind-address", Some(address.to_string())));
-        let flags = addresses.chain(values).filter_map(|(name, value)| Some(format!("--{name}={}", value?)));
-        options.local_ca.then(|| "--local-ca".to_owned()).into_iter().chain(flags).collect()
+        let addresses = options
+            .addresses
+            .iter()
+            .map(|address| ("bind-address", Some(address.to_string())));
+        let flags = addresses
+            .chain(values)
+            .filter_map(|(name, value)| Some(format!("--{name}={}", value?)));
+        options
+            .local_ca
+            .then(|| "--local-ca".to_owned())
+            .into_iter()
+            .chain(flags)
+            .collect()
     }
 
     fn print_sites(&self, sites: &[Site], https_port: u16, has_login: bool) {
-        let port = if https_port == 443 { String::new() } else { format!(":{https_port}") };
+        let port = if https_port == 443 {
+            String::new()
+        } else {
+            format!(":{https_port}")
+        };
         let url = |site: &Site| format!("https://{}{port}{}", site.host, site.prefix);
         let hosts: BTreeSet<_> = sites.iter().map(|site| site.host.to_string()).collect();
-        let width = sites.iter().map(|site| url(site).len()).max().unwrap_or_default();
+        let width = sites
+            .iter()
+            .map(|site| url(site).len())
+            .max()
+            .unwrap_or_default();
         outln!();
-        sites.iter().for_each(|site| outln!("  {:width$}  ->  {}", url(site), site.target.url()));
+        sites
+            .iter()
+            .for_each(|site| outln!("  {:width$}  ->  {}", url(site), site.target.url()));
         if container::is_own_image() && sites.iter().any(|site| site.target.is_local()) {
             outln!();
             outln!(
@@ -348,25 +453,33 @@ impl ProxyArgs {
         if has_login {
             outln!();
             outln!("The client at the provider needs these redirect URIs:");
-            hosts.iter().for_each(|host| outln!("  https://{host}{port}{CALLBACK_PATH}"));
+            hosts
+                .iter()
+                .for_each(|host| outln!("  https://{host}{port}{CALLBACK_PATH}"));
         }
-        let unresolved: Vec<_> =
-            hosts.into_iter().filter(|host| !is_within(host, "localhost") && !host.contains('*')).collect();
+        let unresolved: Vec<_> = hosts
+            .into_iter()
+            .filter(|host| !is_within(host, "localhost") && !host.contains('*'))
+            .collect();
         if self.acme_email.is_none() && !unresolved.is_empty() {
             outln!();
-            outln!("If a name does not resolve, add this to /etc/hosts: 127.0.0.1 {}", unresolved.join(" "));
+            outln!(
+                "If a name does not resolve, add this to /etc/hosts: 127.0.0.1 {}",
+                unresolved.join(" ")
+            );
         }
         outln!();
     }
 }
 
 fn check_targets(sites: &[Site], ports: Ports) -> Result<(), String> {
-    let is_gateway =
-        |site: &&Site| site.target.is_local() && [ports.http, ports.https].contains(&site.target.port);
+    let is_gateway = |site: &&Site| {
+        site.target.is_local() && [ports.http, ports.https].contains(&site.target.port)
+    };
     match sites.iter().find(is_gateway) {
-        Some(Site { host, .. }) => {
-            Err(format!("the target of {host} is the gateway itself: change --http-port or --https-port"))
-        }
+        Some(Site { host, .. }) => Err(format!(
+            "the target of {host} is the gateway itself: change --http-port or --https-port"
+        )),
         None => Ok(()),
     }
 }
@@ -377,11 +490,21 @@ fn is_free(port: u16) -> bool {
 
 /// Of the settings in the environment that are no flags of this command.
 fn hash_of_variables() -> String {
-    const FLAGS: [&str; 6] =
-        ["HTTP_PORT", "HTTPS_PORT", "ADMIN_PORT", "BIND_ADDRESS", "ACME_EMAIL", "STATE_DIR"];
-    let is_setting = |name: &str| name.strip_prefix("PORTCULLIS_").is_some_and(|rest| !FLAGS.contains(&rest));
-    let mut variables: Vec<_> =
-        std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_setting)).collect();
+    const FLAGS: [&str; 6] = [
+        "HTTP_PORT",
+        "HTTPS_PORT",
+        "ADMIN_PORT",
+        "BIND_ADDRESS",
+        "ACME_EMAIL",
+        "STATE_DIR",
+    ];
+    let is_setting = |name: &str| {
+        name.strip_prefix("PORTCULLIS_")
+            .is_some_and(|rest| !FLAGS.contains(&rest))
+    };
+    let mut variables: Vec<_> = std::env::vars_os()
+        .filter(|(name, _)| name.to_str().is_some_and(is_setting))
+        .collect();
     variables.sort();
     HEXLOWER.encode(digest(&SHA256, format!("{variables:?}").as_bytes()).as_ref())
 }
@@ -390,8 +513,9 @@ fn hash_of_variables() -> String {
 fn outlives(connection: UnixStream, ports: Ports, state_dir: &Path) -> io::Result<bool> {
     const POLL: Duration = Duration::from_millis(20);
     let has_successor = || {
-        let mut clients =
-            running::list(state_dir).into_iter().filter_map(|(folder, _)| Client::connect(&folder).ok());
+        let mut clients = running::list(state_dir)
+            .into_iter()
+            .filter_map(|(folder, _)| Client::connect(&folder).ok());
         clients.any(|client| client.offer.ports.https == ports.https)
     };
     connection.set_nonblocking(true)?;
@@ -419,7 +543,11 @@ fn save(file: &Path, manifests: &str, has_secrets: bool) -> anyhow::Result<()> {
     let write = || {
         file.parent().map_or(Ok(()), fs::create_dir_all)?;
         let mode = if has_secrets { 0o600 } else { 0o666 };
-        let mut file = File::options().write(true).create_new(true).mode(mode).open(file)?;
+        let mut file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(file)?;
         file.write_all(manifests.as_bytes())
     };
     write().with_context(|| format!("cannot write {}", file.display()))
@@ -433,7 +561,10 @@ fn prepare_local_ca(state_dir: &Path) -> anyhow::Result<()> {
     // The trust stores are outside the container.
     if container::is_own_image() {
         outln!("Copy the root certificate to your machine, and import it in your browser:");
-        outln!("  {}", container::copy_command(&ca.root_file, "portcullis-ca.crt"));
+        outln!(
+            "  {}",
+            container::copy_command(&ca.root_file, "portcullis-ca.crt")
+        );
         return Ok(());
     }
 
@@ -444,7 +575,10 @@ fn prepare_local_ca(state_dir: &Path) -> anyhow::Result<()> {
             Err(error) => print_error(&error),
         }
     }
-    outln!("Root certificate: {} (`portcullis trust` installs it)", ca.root_file.display());
+    outln!(
+        "Root certificate: {} (`portcullis trust` installs it)",
+        ca.root_file.display()
+    );
     Ok(())
 }
 
@@ -454,7 +588,8 @@ fn stop_with_terminal() {
     if stdin.is_terminal() {
         std::thread::spawn(move || {
             // Without requested events, `poll` returns only for a hangup.
-            if retry_on_intr(|| poll(&mut [PollFd::new(&stdin, PollFlags::empty())], None)).is_ok() {
+            if retry_on_intr(|| poll(&mut [PollFd::new(&stdin, PollFlags::empty())], None)).is_ok()
+            {
                 let _ = kill_process(getpid(), Signal::INT);
             }
         });

@@ -49,10 +49,20 @@ enum Answer {
 
 impl TargetArgs {
     /// After its first answer, a watch continues while the gateway does not respond.
-    pub fn print(&self, report: &Report<'_>, WatchArgs { watch }: WatchArgs) -> anyhow::Result<ExitCode> {
-        let cluster = self.cluster.is_used().then(|| Cluster::connect(&self.cluster)).transpose()?;
+    pub fn print(
+        &self,
+        report: &Report<'_>,
+        WatchArgs { watch }: WatchArgs,
+    ) -> anyhow::Result<ExitCode> {
+        let cluster = self
+            .cluster
+            .is_used()
+            .then(|| Cluster::connect(&self.cluster))
+            .transpose()?;
         let ask = || match &cluster {
-            Some(cluster) => Comparison::of(cluster, report.path, report.aspect).map(Answer::Replicas),
+            Some(cluster) => {
+                Comparison::of(cluster, report.path, report.aspect).map(Answer::Replicas)
+            }
             None => Ok(Answer::One(self.admin.get(report.path)?)),
         };
         let mut answer = match ask() {
@@ -63,8 +73,14 @@ impl TargetArgs {
         };
         let mut shown = Text::default();
         loop {
-            let text = self.text(&answer, report, watch).map_err(AdminError::Write)?;
-            let is_read = match if text == shown { Ok(()) } else { text.print_completely() } {
+            let text = self
+                .text(&answer, report, watch)
+                .map_err(AdminError::Write)?;
+            let is_read = match if text == shown {
+                Ok(())
+            } else {
+                text.print_completely()
+            } {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => false,
                 written => written.map(|()| true).map_err(AdminError::Write)?,
             };
@@ -85,7 +101,13 @@ impl TargetArgs {
     }
 
     fn text(&self, answer: &Answer, report: &Report<'_>, watch: bool) -> io::Result<Text> {
-        let json = |value: &Value| if watch { Text::json_line(value) } else { Text::json(value) };
+        let json = |value: &Value| {
+            if watch {
+                Text::json_line(value)
+            } else {
+                Text::json(value)
+            }
+        };
         let table = match (self.admin.output, answer) {
             (Output::Json, Answer::One(answer)) => return json(answer),
             (Output::Json, Answer::Replicas(comparison)) => return json(&comparison.json()),
@@ -105,7 +127,9 @@ impl Answer {
     fn fails(&self, report: &Report<'_>) -> bool {
         match self {
             Self::One(answer) => (report.fails)(answer),
-            Self::Replicas(comparison) => !comparison.agrees() || comparison.answers().any(report.fails),
+            Self::Replicas(comparison) => {
+                !comparison.agrees() || comparison.answers().any(report.fails)
+            }
         }
     }
 }

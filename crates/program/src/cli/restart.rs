@@ -64,7 +64,9 @@ impl RestartArgs {
         while started.elapsed() < limit {
             sleep(POLL);
             // The admin port may be unavailable for a moment between two generations.
-            let Ok(status) = self.admin.get("/api/v1/status") else { continue };
+            let Ok(status) = self.admin.get("/api/v1/status") else {
+                continue;
+            };
             if serving(&status) > old {
                 self.admin.print(&status, |status| {
                     Text::from_line(format!("Generation {} is serving.", serving(status)))
@@ -75,7 +77,9 @@ impl RestartArgs {
             match status["last_restart_error"].as_str() {
                 // An error from before this restart remains until the new generation starts.
                 Some(error)
-                    if !starting && (has_started || before["last_restart_error"].as_str() != Some(error)) =>
+                    if !starting
+                        && (has_started
+                            || before["last_restart_error"].as_str() != Some(error)) =>
                 {
                     return Err(RestartError::Failed(error.replace('\n', "; ")).into());
                 }
@@ -88,20 +92,32 @@ impl RestartArgs {
 
 /// Through a forwarded port, the process IDs are those of another machine and belong to other programs here.
 fn send_hangup(supervisor: u64, generation: u64) -> Result<(), RestartError> {
-    let pid = i32::try_from(supervisor).ok().and_then(Pid::from_raw).ok_or(RestartError::NoSupervisor)?;
+    let pid = i32::try_from(supervisor)
+        .ok()
+        .and_then(Pid::from_raw)
+        .ok_or(RestartError::NoSupervisor)?;
     if supervisor_of(generation) != Some(supervisor) {
         return Err(RestartError::Elsewhere);
     }
-    kill_process(pid, Signal::HUP)
-        .map_err(|error| RestartError::Signal { pid: supervisor, source: error.into() })
+    kill_process(pid, Signal::HUP).map_err(|error| RestartError::Signal {
+        pid: supervisor,
+        source: error.into(),
+    })
 }
 
 /// The parent of a local process, if that is a generation.
 fn supervisor_of(pid: u64) -> Option<u64> {
     let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    command.split(|byte| *byte == 0).find(|argument| *argument == b"generation")?;
+    command
+        .split(|byte| *byte == 0)
+        .find(|argument| *argument == b"generation")?;
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
+    status
+        .lines()
+        .find_map(|line| line.strip_prefix("PPid:"))?
+        .trim()
+        .parse()
+        .ok()
 }
 
 /// Number of the newest serving generation, or 0.
@@ -110,8 +126,13 @@ fn serving(status: &Value) -> u64 {
 }
 
 fn newest(status: &Value, state: &str) -> u64 {
-    let of_state = list(status, "generations").iter().filter(|generation| generation["state"] == state);
-    of_state.filter_map(|generation| generation["generation"].as_u64()).max().unwrap_or(0)
+    let of_state = list(status, "generations")
+        .iter()
+        .filter(|generation| generation["state"] == state);
+    of_state
+        .filter_map(|generation| generation["generation"].as_u64())
+        .max()
+        .unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -135,16 +156,26 @@ mod tests {
     #[test]
     fn invalid_process_ids_are_rejected() {
         assert!(matches!(send_hangup(0, 1), Err(RestartError::NoSupervisor)));
-        assert!(matches!(send_hangup(u64::MAX, 1), Err(RestartError::NoSupervisor)));
+        assert!(matches!(
+            send_hangup(u64::MAX, 1),
+            Err(RestartError::NoSupervisor)
+        ));
     }
 
     #[test]
     fn another_program_with_the_process_id_gets_no_signal() {
-        let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+        let mut child = std::process::Command::new("sleep")
+            .arg("60")
+            .spawn()
+            .unwrap();
         let (parent, other) = (std::process::id().into(), child.id().into());
         let results = [(parent, other), (other, parent), (other, 0)]
             .map(|(supervisor, generation)| send_hangup(supervisor, generation));
         child.kill().and_then(|()| child.wait()).unwrap();
-        assert!(results.iter().all(|result| matches!(result, Err(RestartError::Elsewhere))));
+        assert!(
+            results
+                .iter()
+                .all(|result| matches!(result, Err(RestartError::Elsewhere)))
+        );
     }
 }

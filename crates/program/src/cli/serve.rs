@@ -28,12 +28,19 @@ impl Serve {
     /// # Errors
     /// Logging cannot be initialized.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let arguments = arguments().into_iter().skip_while(|argument| argument != "serve").skip(1).collect();
+        let arguments = arguments()
+            .into_iter()
+            .skip_while(|argument| argument != "serve")
+            .skip(1)
+            .collect();
         self.supervise(arguments, Shutdown::default())
     }
 
     /// Runs `serve` with other arguments than those of this process.
-    pub(super) fn run_with(arguments: Vec<OsString>, shutdown: Shutdown) -> anyhow::Result<ExitCode> {
+    pub(super) fn run_with(
+        arguments: Vec<OsString>,
+        shutdown: Shutdown,
+    ) -> anyhow::Result<ExitCode> {
         match Self::try_parse_from([&"serve".into()].into_iter().chain(&arguments)) {
             Ok(serve) => serve.supervise(arguments, shutdown),
             Err(error) => {
@@ -46,21 +53,30 @@ impl Serve {
     fn supervise(self, arguments: Vec<OsString>, shutdown: Shutdown) -> anyhow::Result<ExitCode> {
         // Only for the log format. The generation reports invalid settings.
         let inputs = self.args.inputs(std::env::vars_os());
-        let settings = inputs.load().map_or_else(|_| inputs.log_settings(), |loaded| loaded.settings);
+        let settings = inputs
+            .load()
+            .map_or_else(|_| inputs.log_settings(), |loaded| loaded.settings);
 
         // The thread of the log must not accept signals, or one could be lost while the supervisor upgrades itself.
         supervisor::signals::postpone();
         let logging = Rc::new(Logging::start(&settings)?);
 
         let paths = settings.manifests.iter();
-        let unread =
-            paths.clone().filter(|_| inputs.file.is_none()).filter_map(|it| mistakes::unread_settings(it));
-        for advice in paths.filter_map(|path| mistakes::about_path(path)).chain(unread) {
+        let unread = paths
+            .clone()
+            .filter(|_| inputs.file.is_none())
+            .filter_map(|it| mistakes::unread_settings(it));
+        for advice in paths
+            .filter_map(|path| mistakes::about_path(path))
+            .chain(unread)
+        {
             tracing::warn!("{advice}");
         }
-        Ok(supervisor::run(arguments, logging.clone(), shutdown).unwrap_or_else(|error| {
-            tracing::error!("not started: {}", with_causes(&error));
-            ExitCode::FAILURE
-        }))
+        Ok(
+            supervisor::run(arguments, logging.clone(), shutdown).unwrap_or_else(|error| {
+                tracing::error!("not started: {}", with_causes(&error));
+                ExitCode::FAILURE
+            }),
+        )
     }
 }

@@ -35,7 +35,12 @@ impl StatusArgs {
             return Ok(exit_code(reply.status.is_success()));
         }
         let table = &|answer: &Value| report(answer, &self.ports(), colors());
-        let report = Report { path: "/api/v1/status", aspect: Aspect::Status, table, fails: |_| false };
+        let report = Report {
+            path: "/api/v1/status",
+            aspect: Aspect::Status,
+            table,
+            fails: |_| false,
+        };
         self.target.print(&report, WatchArgs::default())
     }
 
@@ -44,7 +49,10 @@ impl StatusArgs {
         let path = format!("/api/v1/ports?limit={}", ports::LIMIT);
         let all = (!self.target.cluster.is_used()).then(|| self.target.admin.get(&path).ok());
         let all = all.flatten().unwrap_or_default();
-        ports::table(list(&all, "ports"), number(&all, "rows").saturating_sub(ports::LIMIT as u64))
+        ports::table(
+            list(&all, "ports"),
+            number(&all, "rows").saturating_sub(ports::LIMIT as u64),
+        )
     }
 }
 
@@ -60,11 +68,19 @@ fn report(status: &Value, ports: &Text, colors: bool) -> Text {
         text.append(&table);
     };
 
-    let mut workers =
-        Table::new(["WORKER", "PID", "CONNECTIONS", "REQUESTS", "IN FLIGHT", "HANDSHAKES", "FAILED"]);
+    let mut workers = Table::new([
+        "WORKER",
+        "PID",
+        "CONNECTIONS",
+        "REQUESTS",
+        "IN FLIGHT",
+        "HANDSHAKES",
+        "FAILED",
+    ]);
     for worker in list(status, "workers") {
         let number = |key| Cell::from(number(worker, key).to_string());
-        let handshakes = self::number(worker, "handshakes_full") + self::number(worker, "handshakes_resumed");
+        let handshakes =
+            self::number(worker, "handshakes_full") + self::number(worker, "handshakes_resumed");
         workers.add([
             number("worker"),
             number("pid"),
@@ -79,9 +95,12 @@ fn report(status: &Value, ports: &Text, colors: bool) -> Text {
 
     // A single generation is already covered by the first table.
     if list(status, "generations").len() > 1 {
-        let mut generations = Table::new(["GENERATION", "PID", "STATE", "CONNECTIONS", "WAITING FOR"]);
+        let mut generations =
+            Table::new(["GENERATION", "PID", "STATE", "CONNECTIONS", "WAITING FOR"]);
         for generation in list(status, "generations") {
-            let connections = generation["connections"].as_u64().map_or(String::new(), |n| n.to_string());
+            let connections = generation["connections"]
+                .as_u64()
+                .map_or(String::new(), |n| n.to_string());
             generations.add([
                 number(generation, "generation").to_string().into(),
                 number(generation, "pid").to_string().into(),
@@ -95,18 +114,26 @@ fn report(status: &Value, ports: &Text, colors: bool) -> Text {
     if !list(status, "pending_restart").is_empty() {
         let mut pending = Table::new(["PENDING RESTART", "REASON"]);
         for change in list(status, "pending_restart") {
-            pending.add([Cell::new(string(change, "key"), Tone::Warning), string(change, "reason").into()]);
+            pending.add([
+                Cell::new(string(change, "key"), Tone::Warning),
+                string(change, "reason").into(),
+            ]);
         }
         section(pending.render(colors));
     }
     for (what, problem) in [
         ("last restart failed", &status["last_restart_error"]),
-        ("last change of the settings rejected", &status["settings"]["error"]),
+        (
+            "last change of the settings rejected",
+            &status["settings"]["error"],
+        ),
     ] {
         if let Some(problem) = problem.as_str() {
             // Escaped like other cells.
             let mut lines = Table::new([what]);
-            problem.lines().for_each(|line| lines.add([Cell::new(line, Tone::Bad)]));
+            problem
+                .lines()
+                .for_each(|line| lines.add([Cell::new(line, Tone::Bad)]));
             section(lines.render(colors));
         }
     }
@@ -122,18 +149,34 @@ fn report(status: &Value, ports: &Text, colors: bool) -> Text {
 fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
     let ready = match status["ready"].as_bool() {
         Some(true) => Cell::new("yes", Tone::Good),
-        _ => Cell::new(format!("no: {}", string(status, "not_ready_because")), Tone::Bad),
+        _ => Cell::new(
+            format!("no: {}", string(status, "not_ready_because")),
+            Tone::Bad,
+        ),
     };
     let diagnostics = &status["diagnostics"];
     let (errors, warnings) = (number(diagnostics, "error"), number(diagnostics, "warning"));
     let tone = if errors > 0 { Tone::Bad } else { Tone::Plain };
-    let counts = format!("{errors} error, {warnings} warning, {} info", number(diagnostics, "info"));
+    let counts = format!(
+        "{errors} error, {warnings} warning, {} info",
+        number(diagnostics, "info")
+    );
     let count = |key| Cell::from(number(status, key).to_string());
-    let own = list(status, "generations").iter().find(|generation| generation["pid"] == status["pid"]);
+    let own = list(status, "generations")
+        .iter()
+        .find(|generation| generation["pid"] == status["pid"]);
     let mut facts = vec![
         ("ready", ready),
-        ("version", version::describe(string(status, "version"), status["commit"].as_str()).into()),
-        ("generation", own.map_or(0, |own| number(own, "generation")).to_string().into()),
+        (
+            "version",
+            version::describe(string(status, "version"), status["commit"].as_str()).into(),
+        ),
+        (
+            "generation",
+            own.map_or(0, |own| number(own, "generation"))
+                .to_string()
+                .into(),
+        ),
         ("snapshot", count("generation")),
         ("uptime", uptime(number(status, "uptime_seconds")).into()),
         ("hosts", count("hosts")),
@@ -146,7 +189,10 @@ fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
     facts.extend(policies(&status["policies"]));
     let crash = &status["last_crash"];
     if let Some(reason) = crash["reason"].as_str() {
-        facts.push(("last crash", format!("{}: {reason}", string(crash, "at")).into()));
+        facts.push((
+            "last crash",
+            format!("{}: {reason}", string(crash, "at")).into(),
+        ));
     }
     if let Some(leader) = status["leader"].as_bool() {
         facts.push(("leader", if leader { "yes" } else { "no" }.into()));
@@ -162,9 +208,10 @@ fn backends(status: &Value) -> Cell {
     let (clusters, endpoints) = (count("clusters"), count("endpoints"));
     match count("endpoints_unhealthy") {
         0 => format!("{clusters} ({endpoints} endpoints)").into(),
-        unhealthy => {
-            Cell::new(format!("{clusters} ({endpoints} endpoints, {unhealthy} unhealthy)"), Tone::Warning)
-        }
+        unhealthy => Cell::new(
+            format!("{clusters} ({endpoints} endpoints, {unhealthy} unhealthy)"),
+            Tone::Warning,
+        ),
     }
 }
 
@@ -179,9 +226,15 @@ fn policies(policies: &Value) -> Vec<(&'static str, Cell)> {
     if count("dry_run") > 0 {
         applied += &format!(", {} in dry run", count("dry_run"));
     }
-    let mut facts = vec![("policies", applied.into()), ("denied", count("denied").to_string().into())];
+    let mut facts = vec![
+        ("policies", applied.into()),
+        ("denied", count("denied").to_string().into()),
+    ];
     if dangling > 0 {
-        let keys: Vec<_> = list(policies, "dangling_keys").iter().filter_map(Value::as_str).collect();
+        let keys: Vec<_> = list(policies, "dangling_keys")
+            .iter()
+            .filter_map(Value::as_str)
+            .collect();
         let words = format!(
             "{dangling} references to missing policies, which deny all connections: {}",
             keys.join(", ")
@@ -199,9 +252,10 @@ fn describe_source(source: &Value) -> Cell {
     let name = string(source, "name");
     match (source["synced"].as_bool(), source["last_error"].as_str()) {
         (_, Some(error)) => match source["stale_since"].as_str() {
-            Some(since) => {
-                Cell::new(format!("{name}: from the on-disk cache of {since}: {error}"), Tone::Bad)
-            }
+            Some(since) => Cell::new(
+                format!("{name}: from the on-disk cache of {since}: {error}"),
+                Tone::Bad,
+            ),
             None => Cell::new(format!("{name}: {error}"), Tone::Bad),
         },
         (Some(true), None) if source["absent"] == true => format!("{name}: not installed").into(),
@@ -286,7 +340,12 @@ mod tests {
 
     #[test]
     fn unknown_responses_never_panic() {
-        for status in [json!({}), json!([]), json!(null), json!({ "workers": [1], "sources": 2 })] {
+        for status in [
+            json!({}),
+            json!([]),
+            json!(null),
+            json!({ "workers": [1], "sources": 2 }),
+        ] {
             assert!(report(&status, &Text::default(), true).contains("ready"));
         }
     }

@@ -13,7 +13,10 @@ pub struct Cell {
 impl Cell {
     pub fn new(text: impl AsRef<str>, tone: Tone) -> Self {
         // Escaped here for its width.
-        Self { text: printable(text.as_ref()), tone }
+        Self {
+            text: printable(text.as_ref()),
+            tone,
+        }
     }
 }
 
@@ -30,7 +33,9 @@ pub struct Table<const COLUMNS: usize> {
 
 impl<const COLUMNS: usize> Table<COLUMNS> {
     pub fn new(head: [&str; COLUMNS]) -> Self {
-        Self { rows: vec![head.map(|title| Cell::new(title, Tone::Faint))] }
+        Self {
+            rows: vec![head.map(|title| Cell::new(title, Tone::Faint))],
+        }
     }
 
     pub fn add(&mut self, row: [Cell; COLUMNS]) {
@@ -94,7 +99,9 @@ mod tests {
     fn colors_do_not_affect_the_width() {
         let colored = table().render(true).to_string();
         assert!(colored.contains("\x1b[32mgood\x1b[0m   x"), "{colored:?}");
-        let plain = ["\x1b[32m", "\x1b[2m", "\x1b[0m"].iter().fold(colored, |text, c| text.replace(c, ""));
+        let plain = ["\x1b[32m", "\x1b[2m", "\x1b[0m"]
+            .iter()
+            .fold(colored, |text, c| text.replace(c, ""));
         assert_eq!(plain, *table().render(false));
     }
 }

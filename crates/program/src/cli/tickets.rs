@@ -27,7 +27,8 @@ use crate::runtime;
 /// Size of a key in bytes.
 const KEY_SIZE: usize = 80;
 /// Name format of keys; sorts by date.
-const NAME: &[BorrowedFormatItem<'_>] = format_description!("[year][month][day]T[hour][minute][second]Z");
+const NAME: &[BorrowedFormatItem<'_>] =
+    format_description!("[year][month][day]T[hour][minute][second]Z");
 
 /// Create and rotate the session ticket keys that replicas share
 #[derive(Args, Clone, Debug)]
@@ -95,8 +96,18 @@ impl TicketsArgs {
             Some(file) => args.rotate_file(file)?,
             None => args.rotate_in_cluster()?,
         };
-        let names: Vec<_> = rotated.data.iter().flatten().rev().map(|(name, _)| name.as_str()).collect();
-        outln!("Secret {} has the keys {} (newest first).", args.secret, names.join(", "));
+        let names: Vec<_> = rotated
+            .data
+            .iter()
+            .flatten()
+            .rev()
+            .map(|(name, _)| name.as_str())
+            .collect();
+        outln!(
+            "Secret {} has the keys {} (newest first).",
+            args.secret,
+            names.join(", ")
+        );
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -105,13 +116,20 @@ impl RotateArgs {
     fn rotate_in_cluster(&self) -> Result<Secret, TicketsError> {
         let runtime = runtime::current_thread().map_err(TicketsError::Runtime)?;
         runtime.block_on(async {
-            let client = portcullis_kube::connect(self.kubeconfig.as_deref()).await?.client().clone();
+            let client = portcullis_kube::connect(self.kubeconfig.as_deref())
+                .await?
+                .client()
+                .clone();
             let secrets: Api<Secret> = Api::namespaced(client, &self.secret.namespace);
             let before = secrets.get_opt(&self.secret.name).await.map_err(Box::new)?;
             let after = self.rotated(before.clone())?;
             // With the version that was read, so that concurrent changes are not overwritten.
             let written = match before {
-                Some(_) => secrets.replace(&self.secret.name, &PostParams::default(), &after).await,
+                Some(_) => {
+                    secrets
+                        .replace(&self.secret.name, &PostParams::default(), &after)
+                        .await
+                }
                 None => secrets.create(&PostParams::default(), &after).await,
             };
             Ok(written.map_err(Box::new)?)
@@ -120,13 +138,18 @@ impl RotateArgs {
 
     /// Replaces the file atomically.
     fn rotate_file(&self, file: &Path) -> Result<Secret, TicketsError> {
-        let failed = |source| TicketsError::File { file: file.to_owned(), source };
+        let failed = |source| TicketsError::File {
+            file: file.to_owned(),
+            source,
+        };
         let before = match portcullis_base::text::read_to_string(file) {
             Ok(text) => {
                 // By way of JSON: a YAML decoder for this type takes long to compile.
-                let json: serde_json::Value =
-                    serde_saphyr::from_str_with_options(&text, portcullis_settings::yaml::options())
-                        .unwrap_or_default();
+                let json: serde_json::Value = serde_saphyr::from_str_with_options(
+                    &text,
+                    portcullis_settings::yaml::options(),
+                )
+                .unwrap_or_default();
                 let secret: Option<Secret> = serde_json::from_str(&json.to_string()).ok();
                 let named = secret.filter(|secret| {
                     let namespace = secret.metadata.namespace.as_deref().unwrap_or("default");
@@ -139,12 +162,14 @@ impl RotateArgs {
             Err(error) => return Err(failed(error)),
         };
         let after = self.rotated(before)?;
-        let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+        let folder = file
+            .parent()
+            .filter(|folder| !folder.as_os_str().is_empty());
         let mut json = serde_json::to_vec_pretty(&after).map_err(|error| failed(error.into()))?;
         json.push(b'\n');
         // The directory source ignores hidden files.
-        let next =
-            state_files::stage_in(folder.unwrap_or(Path::new(".")), ".tickets-", &json).map_err(failed)?;
+        let next = state_files::stage_in(folder.unwrap_or(Path::new(".")), ".tickets-", &json)
+            .map_err(failed)?;
         next.persist(file).map_err(|error| failed(error.error))?;
         Ok(after)
     }
@@ -161,7 +186,10 @@ impl RotateArgs {
 fn unused_timestamp(before: Option<&Secret>) -> OffsetDateTime {
     let now = OffsetDateTime::now_utc();
     let name = now.format(NAME).unwrap_or_default();
-    if before.and_then(|secret| secret.data.as_ref()).is_none_or(|keys| !keys.contains_key(&name)) {
+    if before
+        .and_then(|secret| secret.data.as_ref())
+        .is_none_or(|keys| !keys.contains_key(&name))
+    {
         return now;
     }
     let rest = 1_000_000_000_u32.saturating_sub(now.nanosecond());
@@ -191,7 +219,9 @@ fn rotated(
         return Err(TicketsError::WrongType(name.clone()));
     }
     let text = secret.string_data.take().unwrap_or_default();
-    let text = text.into_iter().map(|(name, value)| (name, ByteString(value.into_bytes())));
+    let text = text
+        .into_iter()
+        .map(|(name, value)| (name, ByteString(value.into_bytes())));
     let mut keys: BTreeMap<_, _> = secret.data.take().unwrap_or_default();
     keys.extend(text);
     // Cannot fail for years with four digits.
@@ -199,7 +229,10 @@ fn rotated(
     if let Some((last, _)) = keys.last_key_value()
         && *last >= new
     {
-        return Err(TicketsError::NotNewest { secret: name.clone(), name: last.clone() });
+        return Err(TicketsError::NotNewest {
+            secret: name.clone(),
+            name: last.clone(),
+        });
     }
     keys.insert(new, key);
     while keys.len() > keep {
@@ -223,13 +256,24 @@ mod tests {
     use super::*;
 
     fn names(secret: &Secret) -> Vec<&str> {
-        secret.data.iter().flatten().map(|(name, _)| name.as_str()).collect()
+        secret
+            .data
+            .iter()
+            .flatten()
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 
     fn rotate(before: Option<Secret>, second: u64) -> Result<Secret, TicketsError> {
         let now = OffsetDateTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000 + second);
         let name = ObjectName::new("edge", "tickets");
-        rotated(before, &name, 3, now, ByteString(vec![second as u8; KEY_SIZE]))
+        rotated(
+            before,
+            &name,
+            3,
+            now,
+            ByteString(vec![second as u8; KEY_SIZE]),
+        )
     }
 
     #[test]
@@ -239,7 +283,10 @@ mod tests {
         for second in 1..4 {
             secret = rotate(Some(secret), second).unwrap();
         }
-        assert_eq!(names(&secret), ["20270115T080001Z", "20270115T080002Z", "20270115T080003Z"]);
+        assert_eq!(
+            names(&secret),
+            ["20270115T080001Z", "20270115T080002Z", "20270115T080003Z"]
+        );
         let newest = secret.data.as_ref().unwrap().last_key_value().unwrap().1;
         assert_eq!(newest.0, [3; KEY_SIZE]);
     }
@@ -249,17 +296,30 @@ mod tests {
         let mut secret = rotate(None, 0).unwrap();
         secret.string_data = Some([("2026".to_owned(), "text".to_owned())].into());
         let secret = rotate(Some(secret), 1).unwrap();
-        assert_eq!(names(&secret), ["2026", "20270115T080000Z", "20270115T080001Z"]);
+        assert_eq!(
+            names(&secret),
+            ["2026", "20270115T080000Z", "20270115T080001Z"]
+        );
     }
 
     #[test]
     fn rejects_a_key_that_would_not_be_the_newest() {
         let mut secret = rotate(None, 0).unwrap();
-        secret.data.as_mut().unwrap().insert("current".into(), ByteString(Vec::new()));
+        secret
+            .data
+            .as_mut()
+            .unwrap()
+            .insert("current".into(), ByteString(Vec::new()));
         let refused = rotate(Some(secret.clone()), 1).unwrap_err();
-        assert!(matches!(&refused, TicketsError::NotNewest { name, .. } if name == "current"), "{refused}");
+        assert!(
+            matches!(&refused, TicketsError::NotNewest { name, .. } if name == "current"),
+            "{refused}"
+        );
         secret.type_ = Some("Opaque".into());
-        assert!(matches!(rotate(Some(secret), 1), Err(TicketsError::WrongType(_))));
+        assert!(matches!(
+            rotate(Some(secret), 1),
+            Err(TicketsError::WrongType(_))
+        ));
     }
 
     #[test]
@@ -273,14 +333,25 @@ mod tests {
             kubeconfig: None,
         };
         let first = args("tickets").rotate_file(&file).unwrap();
-        let read = || serde_json::from_str::<Secret>(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        let read =
+            || serde_json::from_str::<Secret>(&std::fs::read_to_string(&file).unwrap()).unwrap();
         assert_eq!(read(), first);
-        assert!(matches!(args("other").rotate_file(&file), Err(TicketsError::Manifest(_))));
+        assert!(matches!(
+            args("other").rotate_file(&file),
+            Err(TicketsError::Manifest(_))
+        ));
         assert_eq!(read(), first);
         let second = args("tickets").rotate_file(&file).unwrap();
-        assert_eq!(names(&second).len(), 2, "a rotation in the same second waits for the next");
+        assert_eq!(
+            names(&second).len(),
+            2,
+            "a rotation in the same second waits for the next"
+        );
         assert_eq!(read(), second);
         std::fs::write(&file, "kind: [").unwrap();
-        assert!(matches!(args("tickets").rotate_file(&file), Err(TicketsError::Manifest(_))));
+        assert!(matches!(
+            args("tickets").rotate_file(&file),
+            Err(TicketsError::Manifest(_))
+        ));
     }
 }

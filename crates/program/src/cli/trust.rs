@@ -48,7 +48,11 @@ impl TrustArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let folder = state_files::folder(self.state_dir.as_deref())?;
         if !LocalCa::exists(&folder) {
-            ensure!(!self.remove, "there is no local CA in {}: set --state-dir", folder.display());
+            ensure!(
+                !self.remove,
+                "there is no local CA in {}: set --state-dir",
+                folder.display()
+            );
             ensure!(
                 self.state_dir.is_some() || std::env::var_os("SUDO_USER").is_none(),
                 "with sudo, this would create a second CA for root: run it without sudo, or set --state-dir"
@@ -60,9 +64,23 @@ impl TrustArgs {
     /// Prints the commands and runs them after confirmation. Returns whether all stores are as requested.
     pub(super) fn change_stores(&self, ca: &LocalCa) -> anyhow::Result<bool> {
         let stores = self.stores();
-        ensure!(!stores.is_empty(), "no trust store found: import {} in your client", ca.root_file.display());
-        let plan = |store: &TrustStore| if self.remove { store.removal(ca) } else { store.installation(ca) };
-        let plans: Vec<_> = stores.iter().map(plan).filter(|steps| !steps.is_empty()).collect();
+        ensure!(
+            !stores.is_empty(),
+            "no trust store found: import {} in your client",
+            ca.root_file.display()
+        );
+        let plan = |store: &TrustStore| {
+            if self.remove {
+                store.removal(ca)
+            } else {
+                store.installation(ca)
+            }
+        };
+        let plans: Vec<_> = stores
+            .iter()
+            .map(plan)
+            .filter(|steps| !steps.is_empty())
+            .collect();
         if plans.is_empty() {
             outln!("The root certificate is not installed.");
             return Ok(true);
@@ -71,14 +89,19 @@ impl TrustArgs {
             outln!("The local CA can only issue certificates for names in:");
             outln!("  {}", DOMAINS.join(", "));
         }
-        outln!("These commands {} its root certificate:", if self.remove { "remove" } else { "install" });
+        outln!(
+            "These commands {} its root certificate:",
+            if self.remove { "remove" } else { "install" }
+        );
         plans.iter().flatten().for_each(|step| outln!("  {step}"));
         if !self.yes && !confirm()? {
             outln!("No trust store was changed.");
             return Ok(false);
         }
-        let errors: Vec<_> =
-            plans.iter().filter_map(|steps| steps.iter().try_for_each(Step::run).err()).collect();
+        let errors: Vec<_> = plans
+            .iter()
+            .filter_map(|steps| steps.iter().try_for_each(Step::run).err())
+            .collect();
         errors.iter().for_each(print_error);
         outln!(
             "Changed {} of {} trust stores. Running programs, such as your browser, need a restart.",
@@ -94,9 +117,15 @@ impl TrustArgs {
         }
         let mut stores = Vec::new();
         if self.only != Some(Kind::System) {
-            stores.extend(std::env::home_dir().iter().flat_map(|home| TrustStore::of_browsers(home)));
+            stores.extend(
+                std::env::home_dir()
+                    .iter()
+                    .flat_map(|home| TrustStore::of_browsers(home)),
+            );
             if stores.is_empty() && !self.remove {
-                outln!("No browser profile was found. Start your browser once, then run `portcullis trust`.");
+                outln!(
+                    "No browser profile was found. Start your browser once, then run `portcullis trust`."
+                );
             }
         }
         if self.only != Some(Kind::Browsers) {

@@ -29,8 +29,14 @@ pub enum Accident {
 }
 
 impl Accident {
-    pub const ALL: [Self; 6] =
-        [Self::Expired, Self::Staging, Self::OtherName, Self::OtherKey, Self::Early, Self::ForClients];
+    pub const ALL: [Self; 6] = [
+        Self::Expired,
+        Self::Staging,
+        Self::OtherName,
+        Self::OtherKey,
+        Self::Early,
+        Self::ForClients,
+    ];
 
     pub fn description(self) -> &'static str {
         match self {
@@ -67,17 +73,23 @@ impl Accident {
     fn issue(self, authority: &DemoCa) -> Result<CertificateAndKey, rcgen::Error> {
         let (now, day) = (OffsetDateTime::now_utc(), time::Duration::days(1));
         match self {
-            Self::Expired => {
-                authority.issue_with(ROTATED, |it| (it.not_before, it.not_after) = (now - day * 2, now - day))
-            }
+            Self::Expired => authority.issue_with(ROTATED, |it| {
+                (it.not_before, it.not_after) = (now - day * 2, now - day)
+            }),
             Self::Early => authority.issue_with(ROTATED, |it| it.not_before = now + day),
-            Self::ForClients => authority
-                .issue_with(ROTATED, |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]),
-            Self::Staging => DemoCa::named("(STAGING) Portcullis Demo CA")?.issue_with(ROTATED, |_| {}),
+            Self::ForClients => authority.issue_with(ROTATED, |it| {
+                it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
+            }),
+            Self::Staging => {
+                DemoCa::named("(STAGING) Portcullis Demo CA")?.issue_with(ROTATED, |_| {})
+            }
             Self::OtherName => authority.issue_with("other.demo.test", |_| {}),
             Self::OtherKey => {
                 let key = rcgen::KeyPair::generate()?.serialize_pem();
-                Ok(CertificateAndKey { key, ..authority.issue_with(ROTATED, |_| {})? })
+                Ok(CertificateAndKey {
+                    key,
+                    ..authority.issue_with(ROTATED, |_| {})?
+                })
             }
         }
     }
@@ -85,8 +97,9 @@ impl Accident {
 
 async fn certificates(admin: SocketAddr) -> anyhow::Result<serde_json::Value> {
     const MAX_BODY: usize = 16 << 20;
-    let request =
-        Request::get("/api/v1/certificates").header(HOST, admin.to_string()).body(Full::default())?;
+    let request = Request::get("/api/v1/certificates")
+        .header(HOST, admin.to_string())
+        .body(Full::default())?;
     let response = response(TcpStream::connect(admin).await?, request, MAX_BODY).await?;
     Ok(serde_json::from_slice(response.body())?)
 }

@@ -27,13 +27,17 @@ where
     tokio::task::spawn_local(async move {
         // Errors concern one client or are temporary, such as a lack of file descriptors.
         loop {
-            let Ok((stream, _)) = listener.accept().await else { continue };
+            let Ok((stream, _)) = listener.accept().await else {
+                continue;
+            };
             let handler = handler.clone();
             let service = service_fn(move |request| {
                 let answer = handler(request);
                 async move { Ok::<_, Infallible>(answer.await) }
             });
-            tokio::task::spawn_local(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+            tokio::task::spawn_local(
+                http1::Builder::new().serve_connection(TokioIo::new(stream), service),
+            );
         }
     });
     Ok(address)
@@ -49,20 +53,31 @@ const MAX_BODY_SIZE: usize = 1 << 20;
 async fn echo(name: Arc<str>, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (head, body) = request.into_parts();
     let Ok(body) = Limited::new(body, MAX_BODY_SIZE).collect().await else {
-        let mut refusal =
-            Response::new(Full::from("the demo backend accepts request bodies of up to 1 MiB\n"));
+        let mut refusal = Response::new(Full::from(
+            "the demo backend accepts request bodies of up to 1 MiB\n",
+        ));
         *refusal.status_mut() = StatusCode::PAYLOAD_TOO_LARGE;
         return refusal;
     };
     let body = body.to_bytes();
-    let mut text = format!("served by  {name}\nrequest    {} {}\n", head.method, head.uri);
+    let mut text = format!(
+        "served by  {name}\nrequest    {} {}\n",
+        head.method, head.uri
+    );
     for (field, value) in &head.headers {
-        let _ = writeln!(text, "           {field}: {}", String::from_utf8_lossy(value.as_bytes()));
+        let _ = writeln!(
+            text,
+            "           {field}: {}",
+            String::from_utf8_lossy(value.as_bytes())
+        );
     }
     if !body.is_empty() {
         let _ = writeln!(text, "body       {}", String::from_utf8_lossy(&body));
     }
     let mut response = Response::new(Full::from(text));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response.headers_mut().insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("text/plain; charset=utf-8"),
+    );
     response
 }

@@ -6,9 +6,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256,
-    RsaKeySize, SerialNumber,
+    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    PKCS_RSA_SHA256, RsaKeySize, SerialNumber,
 };
 use rustls_pki_types::CertificateDer;
 use time::{Duration, OffsetDateTime};
@@ -47,8 +47,11 @@ impl DemoCa {
         let mut params = valid_params(Vec::new())?;
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages =
-            vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+        params.key_usages = vec![
+            KeyUsagePurpose::KeyCertSign,
+            KeyUsagePurpose::CrlSign,
+            KeyUsagePurpose::DigitalSignature,
+        ];
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         Ok(Self {
             root: CertifiedIssuer::self_signed(params, key)?,
@@ -82,7 +85,9 @@ impl DemoCa {
         responder: Option<&str>,
     ) -> Result<CertificateAndKey, rcgen::Error> {
         self.sign(host, key, |params| {
-            params.custom_extensions.extend(responder.map(authority_information_access))
+            params
+                .custom_extensions
+                .extend(responder.map(authority_information_access))
         })
     }
 
@@ -115,7 +120,11 @@ impl DemoCa {
         self.issued.borrow_mut().insert(number.to_bytes());
         // OCSP requests need the issuer certificate in the chain.
         let chain = certificate.pem() + &self.root.pem();
-        Ok(CertificateAndKey { certificate: chain, key: key.serialize_pem(), serial })
+        Ok(CertificateAndKey {
+            certificate: chain,
+            key: key.serialize_pem(),
+            serial,
+        })
     }
 }
 
@@ -129,7 +138,10 @@ fn valid_params(names: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
 
 /// DER integers have no leading zeros (X.690, section 8.3.2).
 fn minimal(bytes: &[u8]) -> &[u8] {
-    let first = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len());
+    let first = bytes
+        .iter()
+        .position(|byte| *byte != 0)
+        .unwrap_or(bytes.len());
     bytes.get(first..).unwrap_or_default()
 }
 

@@ -28,8 +28,16 @@ pub struct DemoFiles {
 
 impl DemoFiles {
     /// `backends` are the endpoints of the Service; `responder` is the URL of the OCSP responder.
-    pub fn create(authority: &DemoCa, backends: &[SocketAddr], responder: &str) -> anyhow::Result<Self> {
-        let files = Self { folder: tempfile::Builder::new().prefix("portcullis-demo-").tempdir()? };
+    pub fn create(
+        authority: &DemoCa,
+        backends: &[SocketAddr],
+        responder: &str,
+    ) -> anyhow::Result<Self> {
+        let files = Self {
+            folder: tempfile::Builder::new()
+                .prefix("portcullis-demo-")
+                .tempdir()?,
+        };
         fs::create_dir_all(files.manifests().join("secrets"))?;
         fs::write(files.root_certificate(), authority.pem())?;
         fs::write(files.settings(), SETTINGS)?;
@@ -86,7 +94,12 @@ impl DemoFiles {
     fn write_secret(&self, name: &str, pair: &CertificateAndKey) -> io::Result<()> {
         let draft = self.folder.path().join(name);
         let staged = state_files::stage_unsynced_at(&draft, 0o666, secret(name, pair).as_bytes())?;
-        staged.persist(self.manifests().join("secrets").join(name).with_extension("yaml"))?;
+        staged.persist(
+            self.manifests()
+                .join("secrets")
+                .join(name)
+                .with_extension("yaml"),
+        )?;
         Ok(())
     }
 }
@@ -149,5 +162,9 @@ fn indented(pem: &str) -> String {
 pub fn shell(path: &Path) -> String {
     let text = portcullis_base::text::printable(path.display());
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
-    if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    if text.chars().all(plain) {
+        text
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
 }

@@ -72,7 +72,11 @@ impl Gateway {
             .kill_on_drop(true)
             .spawn()
             .context("cannot start the gateway")?;
-        Ok(Self { process, ports, log: files.log() })
+        Ok(Self {
+            process,
+            ports,
+            log: files.log(),
+        })
     }
 
     pub fn http(&self) -> SocketAddr {
@@ -110,12 +114,19 @@ impl Gateway {
     }
 
     pub fn failure(&self, what: String) -> anyhow::Error {
-        GatewayFailure { what, log: log_of(&self.log) }.into()
+        GatewayFailure {
+            what,
+            log: log_of(&self.log),
+        }
+        .into()
     }
 
     /// Returns whether the gateway exited in time and without an error.
     pub async fn stop(mut self) -> anyhow::Result<bool> {
-        let pid = self.process.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+        let pid = self
+            .process
+            .id()
+            .and_then(|id| Pid::from_raw(id.try_into().ok()?));
         if let Some(pid) = pid {
             kill_process(pid, Signal::TERM)?;
         }
@@ -137,7 +148,11 @@ impl Ports {
         let held = [free()?, free()?, free()?];
         let [http, https, admin] = [&held[0], &held[1], &held[2]].map(TcpListener::local_addr);
         let or = |given: u16, free: SocketAddr| if given == 0 { free.port() } else { given };
-        Ok(Self { http: or(self.http, http?), https: or(self.https, https?), admin: or(self.admin, admin?) })
+        Ok(Self {
+            http: or(self.http, http?),
+            https: or(self.https, https?),
+            admin: or(self.admin, admin?),
+        })
     }
 }
 
@@ -149,5 +164,8 @@ fn log_of(file: &std::path::Path) -> String {
     const LINES: usize = 20;
     let text = fs::read_to_string(file).unwrap_or_default();
     let lines: Vec<_> = text.lines().collect();
-    lines.get(lines.len().saturating_sub(LINES)..).unwrap_or_default().join("\n")
+    lines
+        .get(lines.len().saturating_sub(LINES)..)
+        .unwrap_or_default()
+        .join("\n")
 }

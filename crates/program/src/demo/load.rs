@@ -46,7 +46,11 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 impl Clients {
     pub fn new(address: SocketAddr, root: CertificateDer<'static>) -> Self {
-        Self { address, root, stats: LoadStats::default() }
+        Self {
+            address,
+            root,
+            stats: LoadStats::default(),
+        }
     }
 
     /// Makes a full handshake and returns the serial number of the certificate. Not counted in the statistics.
@@ -56,12 +60,18 @@ impl Clients {
         let connect = async {
             let tcp = TcpStream::connect(self.address).await?;
             tcp.set_nodelay(true)?;
-            Ok::<_, anyhow::Error>(tls.connect(tcp, host, self.address.ip(), Alpn::Http1).await?)
+            Ok::<_, anyhow::Error>(
+                tls.connect(tcp, host, self.address.ip(), Alpn::Http1)
+                    .await?,
+            )
         };
-        let stream = timeout(TIMEOUT, connect).await.context("handshake timed out")??;
+        let stream = timeout(TIMEOUT, connect)
+            .await
+            .context("handshake timed out")??;
         let certificates = stream.get_ref().1.peer_certificates();
-        let leaf =
-            certificates.and_then(|chain| chain.first()).context("the gateway presented no certificate")?;
+        let leaf = certificates
+            .and_then(|chain| chain.first())
+            .context("the gateway presented no certificate")?;
         let serial = serial_of(leaf)?;
         Ok((stream, serial))
     }
@@ -69,7 +79,10 @@ impl Clients {
     /// Opens a connection for each request, with alternating hosts.
     pub async fn send_on_new_connections(self: Rc<Self>) {
         let mut newest = 0;
-        for host in [ROTATED, RSA, ROTATED, BOTH, ROTATED, WILD, ROTATED, FILES].into_iter().cycle() {
+        for host in [ROTATED, RSA, ROTATED, BOTH, ROTATED, WILD, ROTATED, FILES]
+            .into_iter()
+            .cycle()
+        {
             match self.connect(host).await {
                 Ok((stream, serial)) => {
                     count(&self.stats.handshakes);
@@ -123,7 +136,11 @@ impl Clients {
 
     /// Returns whether the request succeeded.
     async fn request(&self, requests: &mut SendRequest<Empty<Bytes>>, host: &str) -> bool {
-        match timeout(TIMEOUT, get(requests, host)).await.context("request timed out").flatten() {
+        match timeout(TIMEOUT, get(requests, host))
+            .await
+            .context("request timed out")
+            .flatten()
+        {
             Ok(()) => {
                 count(&self.stats.requests);
                 true
@@ -155,9 +172,15 @@ impl LoadStats {
 
 async fn get(requests: &mut SendRequest<Empty<Bytes>>, host: &str) -> anyhow::Result<()> {
     requests.ready().await?;
-    let request = Request::get("/load").header("host", host).body(Empty::new())?;
+    let request = Request::get("/load")
+        .header("host", host)
+        .body(Empty::new())?;
     let response = requests.send_request(request).await?;
-    ensure!(response.status() == StatusCode::OK, "status {}", response.status());
+    ensure!(
+        response.status() == StatusCode::OK,
+        "status {}",
+        response.status()
+    );
     response.into_body().collect().await?;
     Ok(())
 }
@@ -168,5 +191,8 @@ fn count(counter: &Cell<u64>) {
 
 fn serial_of(certificate: &CertificateDer<'_>) -> anyhow::Result<u64> {
     let (_, certificate) = X509Certificate::from_der(certificate)?;
-    Ok(certificate.raw_serial().iter().fold(0, |number, byte| (number << 8) | u64::from(*byte)))
+    Ok(certificate
+        .raw_serial()
+        .iter()
+        .fold(0, |number, byte| (number << 8) | u64::from(*byte)))
 }

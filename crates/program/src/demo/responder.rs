@@ -19,8 +19,8 @@ use x509_cert::der::asn1::{BitString, GeneralizedTime, ObjectIdentifier};
 use x509_cert::der::{Decode, Encode};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_ocsp::{
-    BasicOcspResponse, CertStatus, OcspGeneralizedTime, OcspRequest, OcspResponse, ResponderId, ResponseData,
-    SingleResponse, Version,
+    BasicOcspResponse, CertStatus, OcspGeneralizedTime, OcspRequest, OcspResponse, ResponderId,
+    ResponseData, SingleResponse, Version,
 };
 
 use super::ca::DemoCa;
@@ -32,12 +32,18 @@ const MAX_REQUEST_SIZE: usize = 4096;
 
 /// The OCSP request is in the path (GET) or in the body (POST).
 pub async fn answer(authority: Rc<DemoCa>, request: Request<Incoming>) -> Response<Full<Bytes>> {
-    let response = match read(request).await.and_then(|request| OcspRequest::from_der(&request).ok()) {
+    let response = match read(request)
+        .await
+        .and_then(|request| OcspRequest::from_der(&request).ok())
+    {
         Some(request) => respond(&authority, &request).unwrap_or_else(OcspResponse::internal_error),
         None => OcspResponse::malformed_request(),
     };
     let mut answer = Response::new(Full::from(response.to_der().unwrap_or_default()));
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/ocsp-response"));
+    answer.headers_mut().insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("application/ocsp-response"),
+    );
     answer
 }
 
@@ -47,7 +53,9 @@ async fn read(request: Request<Incoming>) -> Option<Bytes> {
         let encoded: Vec<u8> = percent_decode_str(encoded).collect();
         return STANDARD.decode(encoded).ok().map(Bytes::from);
     }
-    let body = Limited::new(request.into_body(), MAX_REQUEST_SIZE).collect().await;
+    let body = Limited::new(request.into_body(), MAX_REQUEST_SIZE)
+        .collect()
+        .await;
     body.ok().map(|body| body.to_bytes())
 }
 
@@ -78,7 +86,10 @@ fn respond(authority: &DemoCa, request: &OcspRequest) -> Option<OcspResponse> {
     let signature = authority.key().sign(&data.to_der().ok()?).ok()?;
     let basic = BasicOcspResponse {
         tbs_response_data: data,
-        signature_algorithm: AlgorithmIdentifierOwned { oid: ECDSA_WITH_SHA256, parameters: None },
+        signature_algorithm: AlgorithmIdentifierOwned {
+            oid: ECDSA_WITH_SHA256,
+            parameters: None,
+        },
         signature: BitString::from_bytes(&signature).ok()?,
         certs: None,
     };
@@ -87,5 +98,7 @@ fn respond(authority: &DemoCa, request: &OcspRequest) -> Option<OcspResponse> {
 
 fn time(since_epoch: Duration) -> Option<OcspGeneralizedTime> {
     let seconds = Duration::from_secs(since_epoch.as_secs());
-    GeneralizedTime::from_unix_duration(seconds).ok().map(OcspGeneralizedTime)
+    GeneralizedTime::from_unix_duration(seconds)
+        .ok()
+        .map(OcspGeneralizedTime)
 }

@@ -24,7 +24,10 @@ impl Terminal {
     pub fn new() -> Self {
         let terminal = stdout().is_terminal();
         let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        Self { terminal, color: terminal && !plain }
+        Self {
+            terminal,
+            color: terminal && !plain,
+        }
     }
 
     pub fn print_introduction(&self, files: &DemoFiles, gateway: &Gateway, rotate_every: Duration) {
@@ -34,14 +37,23 @@ impl Terminal {
             ("HTTP", http.to_string()),
             ("HTTPS", https.to_string()),
             ("Admin", format!("http://{admin}/")),
-            ("Files", format!("{}   edit them, changes apply immediately", shell(&files.manifests()))),
+            (
+                "Files",
+                format!(
+                    "{}   edit them, changes apply immediately",
+                    shell(&files.manifests())
+                ),
+            ),
             ("Log", shell(&files.log())),
         ] {
             text += &format!("  {}  {value}\n", self.paint("2", &format!("{name:<5}")));
         }
         text += "\nCommands to run in another terminal:\n";
         for (about, command) in commands(files, gateway) {
-            text += &format!("\n  {}\n  {command}\n", self.paint("32", &format!("# {about}")));
+            text += &format!(
+                "\n  {}\n  {command}\n",
+                self.paint("32", &format!("# {about}"))
+            );
         }
         text += &format!(
             "\nReplacing the certificate of {} every {} s while clients connect, at first also with bad ones. Ctrl-C ends the demo.\n\n",
@@ -62,17 +74,26 @@ impl Terminal {
     /// `reason` is that of the hold.
     pub fn print_accident(&self, accident: Accident, reason: Option<&str>) {
         let outcome = match reason {
-            Some(reason) => self.paint("32", &format!("held ({})", portcullis_base::text::printable(reason))),
+            Some(reason) => self.paint(
+                "32",
+                &format!("held ({})", portcullis_base::text::printable(reason)),
+            ),
             None => self.paint("1;31", "not held"),
         };
         let start = if self.terminal { "\r\x1b[2K" } else { "" };
-        self.write(&format!("{start}  renewed with {}: {outcome}\n", accident.description()));
+        self.write(&format!(
+            "{start}  renewed with {}: {outcome}\n",
+            accident.description()
+        ));
     }
 
     pub fn refresh(&self, rotations: &Rotations, stats: &LoadStats) {
         if self.terminal {
             // Disables line wrapping: a wrapped line could not be overwritten.
-            self.write(&format!("\r\x1b[2K\x1b[?7l{}\x1b[?7h", self.line(rotations, stats)));
+            self.write(&format!(
+                "\r\x1b[2K\x1b[?7l{}\x1b[?7h",
+                self.line(rotations, stats)
+            ));
         }
     }
 
@@ -106,7 +127,10 @@ impl Terminal {
             self.failures(stats.lost_connections.get()),
         );
         if let Some(error) = &*stats.last_error.borrow() {
-            text += &format!("  last error   {}\n", portcullis_base::text::printable(error));
+            text += &format!(
+                "  last error   {}\n",
+                portcullis_base::text::printable(error)
+            );
         }
         self.write(&text);
     }
@@ -114,7 +138,10 @@ impl Terminal {
     fn line(&self, rotations: &Rotations, stats: &LoadStats) -> String {
         let (before, now) = rotations.serials;
         let rotation = match rotations.latencies.last() {
-            Some(latency) => format!("serial {before:x} -> {now:x}  served after {}", milliseconds(*latency)),
+            Some(latency) => format!(
+                "serial {before:x} -> {now:x}  served after {}",
+                milliseconds(*latency)
+            ),
             None => format!("serial {now:x}"),
         };
         format!(
@@ -132,7 +159,11 @@ impl Terminal {
     }
 
     fn paint(&self, code: &str, text: &str) -> String {
-        if self.color { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
+        if self.color {
+            format!("\x1b[{code}m{text}\x1b[0m")
+        } else {
+            text.to_owned()
+        }
     }
 
     /// The demo continues if the reader exits, such as `head`.
@@ -155,7 +186,9 @@ fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)>
         shell(&files.root_certificate())
     };
 
-    let curl = |more: &str| format!("curl --silent --show-error --cacert {ca} --connect-to ::{https} {more}");
+    let curl = |more: &str| {
+        format!("curl --silent --show-error --cacert {ca} --connect-to ::{https} {more}")
+    };
     let openssl = |name: &str, more: &str, filter: &str| {
         format!(
             "openssl s_client -connect {https} -servername {name} -CAfile {ca} -verify_return_error {more}\
@@ -165,29 +198,49 @@ fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)>
     let certificate = "openssl x509 -noout -serial -dates -ext subjectAltName";
     let key = "openssl x509 -noout -text | grep 'Public Key Algorithm'";
     commands.extend([
-        ("A request, as the backend received it", curl(&format!("https://{ROTATED}/hello"))),
+        (
+            "A request, as the backend received it",
+            curl(&format!("https://{ROTATED}/hello")),
+        ),
         (
             "A request with a body over HTTP/1.1",
-            curl(&format!("--http1.1 --data 'some text' https://{ROTATED}/form")),
+            curl(&format!(
+                "--http1.1 --data 'some text' https://{ROTATED}/form"
+            )),
         ),
         (
             "Redirect from HTTP to HTTPS",
-            format!("curl --silent --show-error --head --connect-to ::{http} http://{ROTATED}/hello"),
+            format!(
+                "curl --silent --show-error --head --connect-to ::{http} http://{ROTATED}/hello"
+            ),
         ),
         (
             "The certificate that is rotated: run it again for a new serial number",
             openssl(ROTATED, "", certificate),
         ),
-        ("A host that matches a wildcard", curl(&format!("https://{WILD}/"))),
+        (
+            "A host that matches a wildcard",
+            curl(&format!("https://{WILD}/")),
+        ),
         (
             "A host with two certificates: clients without ECDSA get the RSA certificate",
             openssl(BOTH, "-sigalgs rsa_pss_rsae_sha256 ", key),
         ),
-        ("The same host: other clients get the ECDSA certificate", openssl(BOTH, "", key)),
-        ("A certificate from PEM files, as written by certbot", curl(&format!("https://{FILES}/"))),
+        (
+            "The same host: other clients get the ECDSA certificate",
+            openssl(BOTH, "", key),
+        ),
+        (
+            "A certificate from PEM files, as written by certbot",
+            curl(&format!("https://{FILES}/")),
+        ),
         (
             "OCSP stapling: the handshake contains the response of the demo's responder",
-            openssl(OCSP, "-status ", "grep -E 'OCSP [Rr]esponse|Cert Status|Next Update'"),
+            openssl(
+                OCSP,
+                "-status ",
+                "grep -E 'OCSP [Rr]esponse|Cert Status|Next Update'",
+            ),
         ),
         (
             "Readiness check, as used by load balancers",

@@ -48,7 +48,10 @@ impl Supervisor {
                 tracing::error!("{reason}");
                 self.next_image.take(number);
                 self.retry.failed(Instant::now());
-                let ended = lifecycle::Ended { reason, code: Some(1) };
+                let ended = lifecycle::Ended {
+                    reason,
+                    code: Some(1),
+                };
                 self.lifecycle.ended(number, &ended, Clock::now())
             }
         }
@@ -93,8 +96,12 @@ impl Supervisor {
 
     /// Progress of all generations, including those that have exited.
     pub(super) fn published(&self) -> Progress {
-        let all = self.generations.values().map(|generation| &generation.progress);
-        all.filter_map(|progress| progress.read().ok()).fold(self.last_good.published, Progress::max)
+        let all = self
+            .generations
+            .values()
+            .map(|generation| &generation.progress);
+        all.filter_map(|progress| progress.read().ok())
+            .fold(self.last_good.published, Progress::max)
     }
 
     /// Versions of objects that the next generation must refuse.
@@ -133,7 +140,9 @@ impl Supervisor {
 
     /// Records the state of this generation for the next one.
     pub(super) fn remember_state(&mut self, number: u64) {
-        let Some(generation) = self.generations.get(&number) else { return };
+        let Some(generation) = self.generations.get(&number) else {
+            return;
+        };
         self.last_good.listeners.clone_from(&generation.listeners);
         if let Some(settings) = &generation.settings {
             self.logging.set(settings);
@@ -146,8 +155,13 @@ impl Supervisor {
         // First, so that the draining generation is the last process to close these sockets.
         self.close_unused();
         let closing = self.closing();
-        let Some(generation) = self.generations.get_mut(&number) else { return };
-        let settings = generation.settings.as_ref().unwrap_or(&self.last_good.settings);
+        let Some(generation) = self.generations.get_mut(&number) else {
+            return;
+        };
+        let settings = generation
+            .settings
+            .as_ref()
+            .unwrap_or(&self.last_good.settings);
         generation.deadline = Some(Instant::now() + settings.worker_shutdown_timeout + KILL_GRACE);
         tracing::info!(generation = number, pid = generation.pid, "draining");
         generation.send(&ToGeneration::Drain { closing });
@@ -158,7 +172,10 @@ impl Supervisor {
         if self.lifecycle.is_stopping() {
             return Closing::All;
         }
-        let serving = self.generations.iter().filter(|(n, _)| self.lifecycle.serves(**n));
+        let serving = self
+            .generations
+            .iter()
+            .filter(|(n, _)| self.lifecycle.serves(**n));
         let addresses = serving
             .flat_map(|(_, generation)| &generation.listeners)
             .flat_map(|listener| self.sockets.of(listener))

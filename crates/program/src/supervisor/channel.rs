@@ -13,8 +13,9 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{
-    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, ReturnFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, ReturnFlags,
+    SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recvmsg,
+    sendmsg, socketpair,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -81,7 +82,11 @@ impl Channel {
     }
 
     /// Sends the message completely or not at all. `descriptors` stay open in this process.
-    pub fn send(&self, message: &impl Serialize, descriptors: &[BorrowedFd<'_>]) -> Result<(), ChannelError> {
+    pub fn send(
+        &self,
+        message: &impl Serialize,
+        descriptors: &[BorrowedFd<'_>],
+    ) -> Result<(), ChannelError> {
         send(self.0.as_fd(), message, descriptors)
     }
 
@@ -126,7 +131,11 @@ impl AsFd for AsyncChannel {
 
 impl AsyncChannel {
     /// Like [`Channel::send`], without waiting.
-    pub fn send(&self, message: &impl Serialize, descriptors: &[BorrowedFd<'_>]) -> Result<(), ChannelError> {
+    pub fn send(
+        &self,
+        message: &impl Serialize,
+        descriptors: &[BorrowedFd<'_>],
+    ) -> Result<(), ChannelError> {
         send(self.0.as_fd(), message, descriptors)
     }
 
@@ -144,7 +153,9 @@ impl AsyncChannel {
             });
             match (done, result?) {
                 (Ok(()), Some(received)) => return Ok(received),
-                (Err(error), _) if error.kind() != io::ErrorKind::WouldBlock => return Err(error.into()),
+                (Err(error), _) if error.kind() != io::ErrorKind::WouldBlock => {
+                    return Err(error.into());
+                }
                 _ => {}
             }
         }
@@ -164,7 +175,10 @@ fn send(
         return send_bytes(channel, &bytes, descriptors);
     }
     let memory = memory::holding("portcullis-message", &bytes)?;
-    let descriptors: Vec<_> = [memory.as_fd()].into_iter().chain(descriptors.iter().copied()).collect();
+    let descriptors: Vec<_> = [memory.as_fd()]
+        .into_iter()
+        .chain(descriptors.iter().copied())
+        .collect();
     send_bytes(channel, IN_MEMORY, &descriptors)
 }
 
@@ -178,7 +192,12 @@ fn send_bytes(
     if !descriptors.is_empty() && !control.push(SendAncillaryMessage::ScmRights(descriptors)) {
         return Err(ChannelError::TooLarge);
     }
-    match sendmsg(channel, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL) {
+    match sendmsg(
+        channel,
+        &[IoSlice::new(bytes)],
+        &mut control,
+        SendFlags::NOSIGNAL,
+    ) {
         Ok(_) => Ok(()),
         Err(Errno::PIPE | Errno::CONNRESET | Errno::NOTCONN) => Err(ChannelError::Closed),
         Err(Errno::AGAIN) => Err(ChannelError::Full),
@@ -186,13 +205,21 @@ fn send_bytes(
     }
 }
 
-fn try_receive<M: DeserializeOwned>(channel: BorrowedFd<'_>) -> Result<Option<Received<M>>, ChannelError> {
+fn try_receive<M: DeserializeOwned>(
+    channel: BorrowedFd<'_>,
+) -> Result<Option<Received<M>>, ChannelError> {
     let mut bytes = Zeroizing::new(vec![0; MAX_INLINE_SIZE]);
     let mut space = [MaybeUninit::uninit(); CONTROL];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let flags = RecvFlags::CMSG_CLOEXEC;
-    let received =
-        retry_on_intr(|| recvmsg(channel, &mut [IoSliceMut::new(&mut bytes)], &mut control, flags));
+    let received = retry_on_intr(|| {
+        recvmsg(
+            channel,
+            &mut [IoSliceMut::new(&mut bytes)],
+            &mut control,
+            flags,
+        )
+    });
     let received = match received {
         Ok(received) => received,
         Err(Errno::AGAIN) => return Ok(None),
@@ -209,7 +236,10 @@ fn try_receive<M: DeserializeOwned>(channel: BorrowedFd<'_>) -> Result<Option<Re
     if received.bytes == 0 {
         return Err(ChannelError::Closed);
     }
-    if received.flags.intersects(ReturnFlags::TRUNC | ReturnFlags::CTRUNC) {
+    if received
+        .flags
+        .intersects(ReturnFlags::TRUNC | ReturnFlags::CTRUNC)
+    {
         return Err(ChannelError::TooLarge);
     }
     bytes.truncate(received.bytes);
@@ -221,7 +251,10 @@ fn try_receive<M: DeserializeOwned>(channel: BorrowedFd<'_>) -> Result<Option<Re
         bytes = memory::contents(&memory)?;
     }
     let message = serde_json::from_slice(&bytes);
-    Ok(Some(Received { message: message.map_err(|error| malformed(&error))?, descriptors }))
+    Ok(Some(Received {
+        message: message.map_err(|error| malformed(&error))?,
+        descriptors,
+    }))
 }
 
 fn malformed(error: &serde_json::Error) -> ChannelError {
@@ -244,11 +277,18 @@ mod tests {
         let (a, b) = Channel::pair().unwrap();
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         a.send(&"first", &[]).unwrap();
-        a.send(&"second", &[socket.as_fd(), socket.as_fd()]).unwrap();
+        a.send(&"second", &[socket.as_fd(), socket.as_fd()])
+            .unwrap();
         let first: Received<String> = b.receive().unwrap();
-        assert_eq!((first.message.as_str(), first.descriptors.len()), ("first", 0));
+        assert_eq!(
+            (first.message.as_str(), first.descriptors.len()),
+            ("first", 0)
+        );
         let second: Received<String> = b.receive().unwrap();
-        assert_eq!((second.message.as_str(), second.descriptors.len()), ("second", 2));
+        assert_eq!(
+            (second.message.as_str(), second.descriptors.len()),
+            ("second", 2)
+        );
         let same = TcpListener::from(second.descriptors.into_iter().next().unwrap());
         assert_eq!(same.local_addr().unwrap(), socket.local_addr().unwrap());
         assert!(b.try_receive::<String>().unwrap().is_none());
@@ -280,16 +320,25 @@ mod tests {
         send_bytes(a.0.as_fd(), IN_MEMORY, &[memory.as_fd()]).unwrap();
         assert!(matches!(b.receive::<String>(), Err(ChannelError::TooLarge)));
         send_bytes(a.0.as_fd(), IN_MEMORY, &[]).unwrap();
-        assert!(matches!(b.receive::<String>(), Err(ChannelError::Malformed(..))));
+        assert!(matches!(
+            b.receive::<String>(),
+            Err(ChannelError::Malformed(..))
+        ));
     }
 
     #[test]
     fn too_many_bytes_or_descriptors_are_rejected() {
         let (a, b) = Channel::pair().unwrap();
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
-        assert!(matches!(a.send(&1, &[socket.as_fd(); MAX_DESCRIPTORS + 1]), Err(ChannelError::TooLarge)));
+        assert!(matches!(
+            a.send(&1, &[socket.as_fd(); MAX_DESCRIPTORS + 1]),
+            Err(ChannelError::TooLarge)
+        ));
         a.send(&1, &[socket.as_fd(); MAX_DESCRIPTORS]).unwrap();
-        assert_eq!(b.receive::<u8>().unwrap().descriptors.len(), MAX_DESCRIPTORS);
+        assert_eq!(
+            b.receive::<u8>().unwrap().descriptors.len(),
+            MAX_DESCRIPTORS
+        );
 
         let longer = vec![b' '; MAX_INLINE_SIZE + 1];
         send_raw(&a.0, &longer, SendFlags::empty()).unwrap();

@@ -11,9 +11,20 @@ use super::messages::GenerationState;
 impl Supervisor {
     pub(super) fn next_deadline(&self) -> Instant {
         const LONG: Duration = Duration::from_secs(3600);
-        let deadlines = self.generations.values().filter_map(|generation| generation.deadline);
-        let others = [self.replace_at, self.kill_at, self.retry.at(), self.successor.map(|(_, until)| until)];
-        deadlines.chain(others.into_iter().flatten()).min().unwrap_or_else(|| Instant::now() + LONG)
+        let deadlines = self
+            .generations
+            .values()
+            .filter_map(|generation| generation.deadline);
+        let others = [
+            self.replace_at,
+            self.kill_at,
+            self.retry.at(),
+            self.successor.map(|(_, until)| until),
+        ];
+        deadlines
+            .chain(others.into_iter().flatten())
+            .min()
+            .unwrap_or_else(|| Instant::now() + LONG)
     }
 
     pub(super) fn time_out(&mut self) -> Vec<Action> {
@@ -40,8 +51,12 @@ impl Supervisor {
             match self.lifecycle.state(*number) {
                 Some(GenerationState::Starting) => {
                     let limit = self.last_good.settings.restart_timeout.as_secs_f32();
-                    let waiting = generation.waiting_for.as_deref().unwrap_or("it reported no reason");
-                    let reason = format!("generation {number}: not ready within {limit} s: {waiting}");
+                    let waiting = generation
+                        .waiting_for
+                        .as_deref()
+                        .unwrap_or("it reported no reason");
+                    let reason =
+                        format!("generation {number}: not ready within {limit} s: {waiting}");
                     tracing::error!("{reason}");
                     self.retry.failed(now);
                     actions.extend(self.lifecycle.timed_out(*number, reason));

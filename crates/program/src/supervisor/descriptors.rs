@@ -44,7 +44,9 @@ impl Incoming {
     pub fn take<T: From<OwnedFd>>(&mut self, Slot(position): Slot) -> io::Result<T> {
         match self.0.get_mut(position).and_then(Option::take) {
             Some(descriptor) => Ok(descriptor.into()),
-            None => Err(io::Error::other(format!("descriptor {position} is missing"))),
+            None => Err(io::Error::other(format!(
+                "descriptor {position} is missing"
+            ))),
         }
     }
 

@@ -28,17 +28,25 @@ impl Supervisor {
         let mut ended = Vec::new();
         while let Ok(Some((pid, exit))) = wait(WaitOptions::NOHANG) {
             let pid = u32::try_from(pid.as_raw_nonzero().get()).unwrap_or_default();
-            let ours = self.generations.iter_mut().find(|(_, generation)| generation.pid == pid);
+            let ours = self
+                .generations
+                .iter_mut()
+                .find(|(_, generation)| generation.pid == pid);
             if let Some((number, generation)) = ours {
                 generation.exit = Some(exit);
                 ended.push(*number);
             }
         }
-        ended.into_iter().flat_map(|number| self.remove_exited(number)).collect()
+        ended
+            .into_iter()
+            .flat_map(|number| self.remove_exited(number))
+            .collect()
     }
 
     pub(super) fn handle(&mut self, number: u64, event: GenerationEvent) -> Vec<Action> {
-        let Some(generation) = self.generations.get_mut(&number) else { return Vec::new() };
+        let Some(generation) = self.generations.get_mut(&number) else {
+            return Vec::new();
+        };
         let (message, descriptors) = match event {
             GenerationEvent::Message(message, descriptors) => (message, descriptors),
             GenerationEvent::Closed => {
@@ -64,12 +72,15 @@ impl Supervisor {
                 if self.lifecycle.serves(number) {
                     self.quic_sockets.steer_to(number);
                     // What `proxy` adds to the supervisor would not survive `exec`.
-                    self.is_outdated = self.shutdown.on_start.is_none() && self.image.differs_from_own();
+                    self.is_outdated =
+                        self.shutdown.on_start.is_none() && self.image.differs_from_own();
                 }
                 self.systemd.started();
                 return self.lifecycle.accepts(number);
             }
-            FromGeneration::RestartRequired { keys } => return self.restart_required(number, &keys),
+            FromGeneration::RestartRequired { keys } => {
+                return self.restart_required(number, &keys);
+            }
             FromGeneration::Tickets { keys } => {
                 // A draining generation has older keys than its successor.
                 if self.lifecycle.state(number) != Some(GenerationState::Draining) {
@@ -79,12 +90,14 @@ impl Supervisor {
             FromGeneration::Certificates => {
                 // Only the serving generation has the current certificates.
                 if self.lifecycle.serves(number) {
-                    self.last_good.certificates = descriptors.into_iter().next().map(HandoverState::from);
+                    self.last_good.certificates =
+                        descriptors.into_iter().next().map(HandoverState::from);
                 }
             }
             FromGeneration::TrafficState => {
                 if self.lifecycle.serves(number) {
-                    self.last_good.traffic_state = descriptors.into_iter().next().map(HandoverState::from);
+                    self.last_good.traffic_state =
+                        descriptors.into_iter().next().map(HandoverState::from);
                     return self.promote_successor();
                 }
             }
@@ -110,7 +123,9 @@ impl Supervisor {
         };
         if let Err(error) = self.sockets.listen(&generation.listeners) {
             // The generation exits with this reason.
-            generation.send(&ToGeneration::Refused { reason: error.to_string() });
+            generation.send(&ToGeneration::Refused {
+                reason: error.to_string(),
+            });
             return Vec::new();
         }
         (generation.deadline, generation.waiting_for) = (None, None);
@@ -124,7 +139,9 @@ impl Supervisor {
     }
 
     pub(super) fn promote_successor(&mut self) -> Vec<Action> {
-        self.successor.take().map_or_else(Vec::new, |(number, _)| self.lifecycle.ready(number, Clock::now()))
+        self.successor.take().map_or_else(Vec::new, |(number, _)| {
+            self.lifecycle.ready(number, Clock::now())
+        })
     }
 
     fn restart_required(&mut self, number: u64, keys: &[String]) -> Vec<Action> {
@@ -151,12 +168,23 @@ impl Supervisor {
     }
 
     fn provide_sockets(&mut self, number: u64, listeners: Vec<SocketRequest>) {
-        let opened = if self.lifecycle.is_stopping() { return } else { self.sockets.open(&listeners) };
-        let Some(generation) = self.generations.get_mut(&number) else { return };
+        let opened = if self.lifecycle.is_stopping() {
+            return;
+        } else {
+            self.sockets.open(&listeners)
+        };
+        let Some(generation) = self.generations.get_mut(&number) else {
+            return;
+        };
         let refusal = match opened {
             Ok(()) => {
-                let sockets = listeners.iter().map(|listener| (listener, self.sockets.of(listener)));
-                generation.send_sockets(sockets).err().map(|error| error.to_string())
+                let sockets = listeners
+                    .iter()
+                    .map(|listener| (listener, self.sockets.of(listener)));
+                generation
+                    .send_sockets(sockets)
+                    .err()
+                    .map(|error| error.to_string())
             }
             Err(error) => Some(error.to_string()),
         };
@@ -174,7 +202,10 @@ impl Supervisor {
 
     /// Removes the generation if it has exited and all its messages are read.
     fn remove_exited(&mut self, number: u64) -> Vec<Action> {
-        let Some(ended) = self.generations.get(&number).and_then(|generation| generation.ended(number))
+        let Some(ended) = self
+            .generations
+            .get(&number)
+            .and_then(|generation| generation.ended(number))
         else {
             return Vec::new();
         };
@@ -183,9 +214,15 @@ impl Supervisor {
         if let Some(mut generation) = self.generations.remove(&number)
             && let Some(marks) = generation.marks.take()
         {
-            let is_active = matches!(state, Some(GenerationState::Starting | GenerationState::Serving));
-            let refusals =
-                marks.settle(if is_active { generation.exit_kind() } else { crash_marks::Exit::Intended });
+            let is_active = matches!(
+                state,
+                Some(GenerationState::Starting | GenerationState::Serving)
+            );
+            let refusals = marks.settle(if is_active {
+                generation.exit_kind()
+            } else {
+                crash_marks::Exit::Intended
+            });
             if state != Some(GenerationState::Draining) {
                 crash_marks::merge(self.last_good.refusals.get_or_insert_default(), refusals);
             }
@@ -196,11 +233,17 @@ impl Supervisor {
         match state {
             Some(GenerationState::Serving) => {
                 tracing::error!(reason = ended.reason, "a generation crashed");
-                self.last_crash = Some(Crash { reason: ended.reason, at: clock::now() });
+                self.last_crash = Some(Crash {
+                    reason: ended.reason,
+                    at: clock::now(),
+                });
             }
             Some(GenerationState::Starting) => {
                 // One log line for each problem.
-                ended.reason.lines().for_each(|line| tracing::error!("not started: {line}"));
+                ended
+                    .reason
+                    .lines()
+                    .for_each(|line| tracing::error!("not started: {line}"));
             }
             Some(GenerationState::Draining) => tracing::info!(generation = number, "drained"),
             None => {}

@@ -83,7 +83,10 @@ impl Generation {
 
     /// Sends the start message, which the new process waits for.
     pub fn start(&self, start: Start, state: Option<&HandoverState>) -> Result<(), ChannelError> {
-        let descriptors: Vec<_> = [self.progress.as_fd()].into_iter().chain(state.map(AsFd::as_fd)).collect();
+        let descriptors: Vec<_> = [self.progress.as_fd()]
+            .into_iter()
+            .chain(state.map(AsFd::as_fd))
+            .collect();
         self.channel.send(&ToGeneration::Start(start), &descriptors)
     }
 
@@ -95,12 +98,17 @@ impl Generation {
 
     /// Like [`send`](Self::send), with attached state.
     pub fn send_with(&self, message: &ToGeneration, state: Option<&HandoverState>) {
-        match self.channel.send(message, state.map(AsFd::as_fd).as_slice()) {
+        match self
+            .channel
+            .send(message, state.map(AsFd::as_fd).as_slice())
+        {
             Ok(()) => {}
             Err(error @ ChannelError::Closed) => {
                 tracing::debug!(pid = self.pid, %error, "message not sent: the generation has exited")
             }
-            Err(error) => tracing::error!(pid = self.pid, %error, "cannot send a message to a generation"),
+            Err(error) => {
+                tracing::error!(pid = self.pid, %error, "cannot send a message to a generation")
+            }
         }
     }
 
@@ -114,7 +122,10 @@ impl Generation {
             let mut chunks = sockets.chunks(MAX_DESCRIPTORS).peekable();
             while let Some(chunk) = chunks.next() {
                 let more = chunks.peek().is_some() || listeners.peek().is_some();
-                let message = ToGeneration::Sockets { listener: listener.clone(), more };
+                let message = ToGeneration::Sockets {
+                    listener: listener.clone(),
+                    more,
+                };
                 let descriptors: Vec<_> = chunk.iter().map(AsFd::as_fd).collect();
                 self.channel.send(&message, &descriptors)?;
             }
@@ -124,16 +135,32 @@ impl Generation {
 
     /// Replies to [`FromGeneration::ListenQuic`].
     pub fn send_quic_sockets(&self, lease: std::io::Result<Lease<'_>>) {
-        let sent = lease.and_then(|Lease { first, sockets, secret }| {
-            for (chunk, first) in sockets.chunks(MAX_DESCRIPTORS).zip((first..).step_by(MAX_DESCRIPTORS)) {
-                let descriptors: Vec<_> = chunk.iter().map(AsFd::as_fd).collect();
-                let message = ToGeneration::QuicSockets { first, secret: secret.clone() };
-                self.channel.send(&message, &descriptors).map_err(std::io::Error::other)?;
-            }
-            Ok(())
-        });
+        let sent = lease.and_then(
+            |Lease {
+                 first,
+                 sockets,
+                 secret,
+             }| {
+                for (chunk, first) in sockets
+                    .chunks(MAX_DESCRIPTORS)
+                    .zip((first..).step_by(MAX_DESCRIPTORS))
+                {
+                    let descriptors: Vec<_> = chunk.iter().map(AsFd::as_fd).collect();
+                    let message = ToGeneration::QuicSockets {
+                        first,
+                        secret: secret.clone(),
+                    };
+                    self.channel
+                        .send(&message, &descriptors)
+                        .map_err(std::io::Error::other)?;
+                }
+                Ok(())
+            },
+        );
         if let Err(error) = sent {
-            self.send(&ToGeneration::Refused { reason: error.to_string() });
+            self.send(&ToGeneration::Refused {
+                reason: error.to_string(),
+            });
         }
     }
 
@@ -160,14 +187,19 @@ impl Generation {
     /// Why the generation ended, once its process has exited and all its messages are read.
     pub fn ended(&self, number: u64) -> Option<Ended> {
         let exit = self.exit.filter(|_| self.channel_closed)?;
-        let code = exit.exit_status().map(|code| u8::try_from(code).unwrap_or(1));
+        let code = exit
+            .exit_status()
+            .map(|code| u8::try_from(code).unwrap_or(1));
         let how = match (&self.failure, code, exit.terminating_signal()) {
             (Some(reason), ..) => reason.clone(),
             (None, Some(code), _) => format!("exited with code {code}"),
             (None, None, Some(signal)) => format!("killed by signal {signal}"),
             (None, None, None) => "exited".into(),
         };
-        Some(Ended { reason: format!("generation {number}: {how}"), code })
+        Some(Ended {
+            reason: format!("generation {number}: {how}"),
+            code,
+        })
     }
 }
 

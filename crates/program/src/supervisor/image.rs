@@ -67,7 +67,10 @@ impl Image {
     /// # Errors
     /// `/proc` is not mounted.
     pub fn own() -> io::Result<(Self, PathBuf)> {
-        Ok((Self(File::open("/proc/self/exe")?), std::env::current_exe()?))
+        Ok((
+            Self(File::open("/proc/self/exe")?),
+            std::env::current_exe()?,
+        ))
     }
 
     pub fn at(path: &Path) -> io::Result<Self> {
@@ -77,7 +80,11 @@ impl Image {
     /// Starts a generation with the arguments of `serve` and `channel` as its standard input. Returns its process ID.
     pub fn start(&self, arguments: &[OsString], channel: Channel) -> io::Result<u32> {
         let mut command = self.command(channel);
-        command.arg0("portcullis").arg(SUBCOMMAND).args(arguments).env_remove("NOTIFY_SOCKET");
+        command
+            .arg0("portcullis")
+            .arg(SUBCOMMAND)
+            .args(arguments)
+            .env_remove("NOTIFY_SOCKET");
         Ok(command.spawn()?.id())
     }
 
@@ -93,7 +100,11 @@ impl Image {
     pub fn replace_supervisor(&self, state: Channel) -> io::Error {
         let mut arguments = std::env::args_os();
         let name = arguments.next().unwrap_or_default();
-        self.command(state).arg0(name).args(arguments).env(UPGRADED, "1").exec()
+        self.command(state)
+            .arg0(name)
+            .args(arguments)
+            .env(UPGRADED, "1")
+            .exec()
     }
 
     fn command(&self, stdin: Channel) -> Command {

@@ -91,8 +91,20 @@ impl Lifecycle {
     /// Continues the work of another supervisor, whose only generation is `serving`. `last` is the highest number
     /// that it has used.
     pub fn resume(serving: u64, last: u64, restart_error: Option<String>, now: Instant) -> Self {
-        let generations = BTreeMap::from([(serving, State::Serving { since: now, order: 1 })]);
-        Self { generations, last, order: 1, restart_error, ..Self::default() }
+        let generations = BTreeMap::from([(
+            serving,
+            State::Serving {
+                since: now,
+                order: 1,
+            },
+        )]);
+        Self {
+            generations,
+            last,
+            order: 1,
+            restart_error,
+            ..Self::default()
+        }
     }
 
     /// The number of the last generation that was started.
@@ -135,9 +147,17 @@ impl Lifecycle {
     }
 
     pub fn ready(&mut self, number: u64, now: Instant) -> Vec<Action> {
-        let Some(State::Starting(role)) = self.generations.get(&number).copied() else { return Vec::new() };
+        let Some(State::Starting(role)) = self.generations.get(&number).copied() else {
+            return Vec::new();
+        };
         self.order += 1;
-        self.generations.insert(number, State::Serving { since: now, order: self.order });
+        self.generations.insert(
+            number,
+            State::Serving {
+                since: now,
+                order: self.order,
+            },
+        );
         self.crash = None;
         let mut actions = vec![Action::Serve(number)];
         let restart_requested = std::mem::take(&mut self.restart_requested);
@@ -153,13 +173,16 @@ impl Lifecycle {
 
     /// The generation accepts connections: those that were ready before it can drain.
     pub fn accepts(&mut self, number: u64) -> Vec<Action> {
-        let Some(State::Serving { order: last, .. }) = self.generations.get(&number).copied() else {
+        let Some(State::Serving { order: last, .. }) = self.generations.get(&number).copied()
+        else {
             return Vec::new();
         };
         let generations = self.generations.iter_mut();
-        let before =
-            generations.filter(|(_, state)| matches!(state, State::Serving { order, .. } if *order < last));
-        before.map(|(number, state)| drain(*number, state)).collect()
+        let before = generations
+            .filter(|(_, state)| matches!(state, State::Serving { order, .. } if *order < last));
+        before
+            .map(|(number, state)| drain(*number, state))
+            .collect()
     }
 
     /// The candidate was not ready in time. Generations that take over from no other one have no time limit.
@@ -203,7 +226,11 @@ impl Lifecycle {
         if self.stopping || self.is_replacing() {
             return Vec::new();
         }
-        let role = if self.order > 0 { Role::Replacement } else { Role::First };
+        let role = if self.order > 0 {
+            Role::Replacement
+        } else {
+            Role::First
+        };
         vec![self.start_next(role)]
     }
 
@@ -250,19 +277,28 @@ impl Lifecycle {
 
     /// Whether a generation is ready, even if it has not accepted a connection yet.
     pub fn is_serving(&self) -> bool {
-        self.generations.values().any(|state| matches!(state, State::Serving { .. }))
+        self.generations
+            .values()
+            .any(|state| matches!(state, State::Serving { .. }))
     }
 
     /// Whether a generation is starting, or is ready and has not taken over yet.
     pub fn is_restarting(&self) -> bool {
-        let is_starting = self.generations.values().any(|state| matches!(state, State::Starting(_)));
-        let serving = self.generations.values().filter(|state| matches!(state, State::Serving { .. }));
+        let is_starting = self
+            .generations
+            .values()
+            .any(|state| matches!(state, State::Starting(_)));
+        let serving = self
+            .generations
+            .values()
+            .filter(|state| matches!(state, State::Serving { .. }));
         is_starting || serving.count() > 1
     }
 
     /// Whether a generation is starting because no other one exists.
     fn is_replacing(&self) -> bool {
-        let starting = |state: &State| matches!(state, State::Starting(Role::First | Role::Replacement));
+        let starting =
+            |state: &State| matches!(state, State::Starting(Role::First | Role::Replacement));
         self.generations.values().any(starting)
     }
 
@@ -273,7 +309,10 @@ impl Lifecycle {
     }
 
     fn abandon(&mut self, role: Role) -> Vec<Action> {
-        let starting = self.generations.iter_mut().filter(|(_, state)| **state == State::Starting(role));
+        let starting = self
+            .generations
+            .iter_mut()
+            .filter(|(_, state)| **state == State::Starting(role));
         starting
             .map(|(number, state)| {
                 *state = State::Abandoned;
@@ -297,7 +336,11 @@ impl Lifecycle {
     }
 
     fn exit_when_empty(&self) -> Vec<Action> {
-        if self.generations.is_empty() { vec![Action::Exit(Exit::Stopped)] } else { Vec::new() }
+        if self.generations.is_empty() {
+            vec![Action::Exit(Exit::Stopped)]
+        } else {
+            Vec::new()
+        }
     }
 }
 

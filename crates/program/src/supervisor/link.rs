@@ -41,25 +41,51 @@ impl Link {
         if !matches!(socket_type(&stdin), Ok(SocketType::SEQPACKET)) {
             return Err(LinkError::NoSupervisor);
         }
-        let end = stdin.as_fd().try_clone_to_owned().map_err(ChannelError::Io)?;
+        let end = stdin
+            .as_fd()
+            .try_clone_to_owned()
+            .map_err(ChannelError::Io)?;
         let channel = Channel::new(end);
-        let Received { message, descriptors } = channel.receive()?;
-        let ToGeneration::Start(start) = message else { return Err(LinkError::Unexpected) };
+        let Received {
+            message,
+            descriptors,
+        } = channel.receive()?;
+        let ToGeneration::Start(start) = message else {
+            return Err(LinkError::Unexpected);
+        };
         let mut descriptors = descriptors.into_iter();
         let progress = descriptors.next().map(SharedProgress::from);
         let state = descriptors.next().map(HandoverState::from);
-        Ok((Self { channel, progress, state }, start))
+        Ok((
+            Self {
+                channel,
+                progress,
+                state,
+            },
+            start,
+        ))
     }
 
     /// Requests sockets for `listeners` and waits for them. Returns them in the same order.
-    pub fn listen(&self, listeners: Vec<SocketRequest>) -> Result<Vec<Vec<TcpListener>>, LinkError> {
+    pub fn listen(
+        &self,
+        listeners: Vec<SocketRequest>,
+    ) -> Result<Vec<Vec<TcpListener>>, LinkError> {
         let mut sockets: Vec<Vec<TcpListener>> = listeners.iter().map(|_| Vec::new()).collect();
-        self.channel.send(&FromGeneration::Listen { listeners: listeners.clone() }, &[])?;
+        self.channel.send(
+            &FromGeneration::Listen {
+                listeners: listeners.clone(),
+            },
+            &[],
+        )?;
         loop {
             let (ToGeneration::Sockets { listener, more }, descriptors) = self.reply()? else {
                 return Err(LinkError::Unexpected);
             };
-            let place = listeners.iter().zip(&mut sockets).find(|(wanted, _)| **wanted == listener);
+            let place = listeners
+                .iter()
+                .zip(&mut sockets)
+                .find(|(wanted, _)| **wanted == listener);
             let (_, place) = place.ok_or(LinkError::Unexpected)?;
             place.extend(descriptors.into_iter().map(TcpListener::from));
             if !more {
@@ -69,15 +95,29 @@ impl Link {
     }
 
     /// Requests `count` UDP sockets for HTTP/3 and waits for them.
-    pub fn listen_quic(&self, address: SocketAddr, count: u16) -> Result<Vec<EndpointSocket>, LinkError> {
-        self.channel.send(&FromGeneration::ListenQuic { address, sockets: count }, &[])?;
+    pub fn listen_quic(
+        &self,
+        address: SocketAddr,
+        count: u16,
+    ) -> Result<Vec<EndpointSocket>, LinkError> {
+        self.channel.send(
+            &FromGeneration::ListenQuic {
+                address,
+                sockets: count,
+            },
+            &[],
+        )?;
         let mut sockets = Vec::new();
         while sockets.len() < count.into() {
             let (ToGeneration::QuicSockets { first, secret }, descriptors) = self.reply()? else {
                 return Err(LinkError::Unexpected);
             };
             for (socket, number) in descriptors.into_iter().zip(first..) {
-                sockets.push(EndpointSocket { socket: socket.into(), number, secret: secret.clone() });
+                sockets.push(EndpointSocket {
+                    socket: socket.into(),
+                    number,
+                    secret: secret.clone(),
+                });
             }
         }
         Ok(sockets)
@@ -86,7 +126,10 @@ impl Link {
     /// Waits for the next part of the reply to a request for sockets.
     fn reply(&self) -> Result<(ToGeneration, Vec<OwnedFd>), LinkError> {
         loop {
-            let Received { message, descriptors } = self.channel.receive()?;
+            let Received {
+                message,
+                descriptors,
+            } = self.channel.receive()?;
             match message {
                 ToGeneration::Refused { reason } => return Err(LinkError::Refused(reason)),
                 ToGeneration::Status(_) | ToGeneration::Unknown => {}
@@ -115,7 +158,8 @@ impl Link {
     /// whether it was sent.
     pub fn send_state(&self, message: &FromGeneration, state: &impl AsFd) -> bool {
         let sent = self.channel.send(message, &[state.as_fd()]);
-        sent.inspect_err(|error| tracing::debug!(%error, "cannot send state to the supervisor")).is_ok()
+        sent.inspect_err(|error| tracing::debug!(%error, "cannot send state to the supervisor"))
+            .is_ok()
     }
 
     /// Records the published snapshot and changes, from which the next generation continues to count.
@@ -141,7 +185,10 @@ impl Messages {
     pub async fn next(&self) -> Option<(ToGeneration, Vec<OwnedFd>)> {
         loop {
             match self.0.receive().await {
-                Ok(Received { message, descriptors }) => return Some((message, descriptors)),
+                Ok(Received {
+                    message,
+                    descriptors,
+                }) => return Some((message, descriptors)),
                 Err(ChannelError::Closed | ChannelError::Io(_)) => return None,
                 Err(error) => {
                     tracing::warn!(%error, "ignored a message of the supervisor that cannot be read")

@@ -27,9 +27,16 @@ impl MarksFile {
     /// Installs the marks of this process. Without `inherited` refusals, they come from the files of earlier processes.
     pub fn install(state_dir: Option<&Path>, inherited: Option<&[Refusal]>) -> io::Result<Self> {
         let folder = state_dir.map(|state_dir| state_dir.join(FOLDER));
-        let files = folder.iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
+        let files = folder
+            .iter()
+            .flat_map(fs::read_dir)
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
         let unlocked = |path: &Path| File::open(path).ok().filter(|file| file.try_lock().is_ok());
-        let left: Vec<_> = files.filter_map(|path| Some((Self(unlocked(&path)?), path))).collect();
+        let left: Vec<_> = files
+            .filter_map(|path| Some((Self(unlocked(&path)?), path)))
+            .collect();
         let mut refusals = inherited.unwrap_or_default().to_vec();
         for (file, _) in left.iter().filter(|_| inherited.is_none()) {
             crash_marks::merge(&mut refusals, file.refusals(Exit::Killed));
@@ -57,7 +64,9 @@ impl MarksFile {
 
     /// The refusals for the next generation, if this one ends with `exit` now.
     pub fn refusals(&self, exit: Exit) -> Vec<Refusal> {
-        self.read().map(|words| Record::new(&words).refusals_after(exit, now())).unwrap_or_default()
+        self.read()
+            .map(|words| Record::new(&words).refusals_after(exit, now()))
+            .unwrap_or_default()
     }
 
     /// Replaces the marks of a generation that has ended by their result, for the next supervisor.

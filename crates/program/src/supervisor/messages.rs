@@ -160,7 +160,11 @@ impl Port {
     /// Whether clients of the routes connect to it. Such a port listens only once a generation can serve.
     pub const fn is_for_traffic(self) -> bool {
         match self {
-            Self::HttpPort | Self::HttpsPort | Self::RedirectPort | Self::MeshPort | Self::HbonePort => true,
+            Self::HttpPort
+            | Self::HttpsPort
+            | Self::RedirectPort
+            | Self::MeshPort
+            | Self::HbonePort => true,
             Self::AdminPort | Self::CaPort | Self::CaBundlePort | Self::WebhookPort => false,
         }
     }
@@ -200,9 +204,9 @@ pub(super) mod tests {
     /// Newer versions may add fields.
     fn is_subset(old: &Value, new: &Value) -> bool {
         match (old, new) {
-            (Value::Object(old), Value::Object(new)) => {
-                old.iter().all(|(key, old)| new.get(key).is_some_and(|new| is_subset(old, new)))
-            }
+            (Value::Object(old), Value::Object(new)) => old
+                .iter()
+                .all(|(key, old)| new.get(key).is_some_and(|new| is_subset(old, new))),
             (Value::Array(old), Value::Array(new)) => {
                 old.len() == new.len() && old.iter().zip(new).all(|(old, new)| is_subset(old, new))
             }
@@ -223,24 +227,43 @@ pub(super) mod tests {
 
     #[test]
     fn unknown_messages_and_fields_are_ignored() {
-        let message: FromGeneration = serde_json::from_str(r#"{"says":"something-new","more":1}"#).unwrap();
+        let message: FromGeneration =
+            serde_json::from_str(r#"{"says":"something-new","more":1}"#).unwrap();
         assert!(matches!(message, FromGeneration::Unknown));
         let message: ToGeneration =
-            serde_json::from_str(r#"{"says":"start","generation":3,"succeeds":true,"news":1}"#).unwrap();
-        assert!(matches!(message, ToGeneration::Start(Start { generation: 3, takes_over: true, .. })));
+            serde_json::from_str(r#"{"says":"start","generation":3,"succeeds":true,"news":1}"#)
+                .unwrap();
+        assert!(matches!(
+            message,
+            ToGeneration::Start(Start {
+                generation: 3,
+                takes_over: true,
+                ..
+            })
+        ));
     }
 
     #[test]
     fn debug_output_contains_no_keys() {
         let tickets = Some(TicketKeys::new("c2VjcmV0".to_owned().into()));
-        let start = ToGeneration::Start(Start { tickets, ..Start::default() });
+        let start = ToGeneration::Start(Start {
+            tickets,
+            ..Start::default()
+        });
         assert!(!format!("{start:?}").contains("c2VjcmV0"));
     }
 
     #[test]
     fn settings_arrive_as_they_were_sent() {
-        let settings = Box::new(Settings { workers: 7, http_port: 81, ..Settings::default() });
-        let sent = serde_json::to_string(&FromGeneration::Settings { settings: settings.clone() }).unwrap();
+        let settings = Box::new(Settings {
+            workers: 7,
+            http_port: 81,
+            ..Settings::default()
+        });
+        let sent = serde_json::to_string(&FromGeneration::Settings {
+            settings: settings.clone(),
+        })
+        .unwrap();
         match serde_json::from_str(&sent).unwrap() {
             FromGeneration::Settings { settings: arrived } => assert_eq!(arrived, settings),
             other => panic!("{other:?}"),

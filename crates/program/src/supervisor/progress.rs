@@ -37,7 +37,11 @@ impl SharedProgress {
     }
 
     pub fn write(&self, entry: &Progress) -> io::Result<()> {
-        let ChangeCounts { dynamic, restart, rejected } = entry.changes;
+        let ChangeCounts {
+            dynamic,
+            restart,
+            rejected,
+        } = entry.changes;
         let numbers = [entry.revision, dynamic, restart, rejected];
         let mut bytes = [0; SIZE];
         for (place, number) in bytes.chunks_exact_mut(8).zip(numbers) {
@@ -65,13 +69,23 @@ impl SharedProgress {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let [revision, dynamic, restart, rejected] = numbers.map(u64::from_ne_bytes);
-        Ok(Progress { revision, changes: ChangeCounts { dynamic, restart, rejected } })
+        Ok(Progress {
+            revision,
+            changes: ChangeCounts {
+                dynamic,
+                restart,
+                rejected,
+            },
+        })
     }
 }
 
 impl Progress {
     pub fn max(self, other: Self) -> Self {
-        Self { revision: self.revision.max(other.revision), changes: self.changes.max(other.changes) }
+        Self {
+            revision: self.revision.max(other.revision),
+            changes: self.changes.max(other.changes),
+        }
     }
 }
 
@@ -101,7 +115,11 @@ mod tests {
         for revision in [1, u64::MAX] {
             let entry = Progress {
                 revision,
-                changes: ChangeCounts { dynamic: revision / 2, restart: 2, rejected: 1 },
+                changes: ChangeCounts {
+                    dynamic: revision / 2,
+                    restart: 2,
+                    rejected: 1,
+                },
             };
             theirs.write(&entry).unwrap();
             assert_eq!(ours.read().unwrap(), entry);
@@ -112,7 +130,11 @@ mod tests {
     fn max_takes_the_larger_of_each_number() {
         let entry = |revision, dynamic, restart| Progress {
             revision,
-            changes: ChangeCounts { dynamic, restart, rejected: restart },
+            changes: ChangeCounts {
+                dynamic,
+                restart,
+                rejected: restart,
+            },
         };
         assert_eq!(entry(5, 1, 9).max(entry(4, 8, 2)), entry(5, 8, 9));
     }
@@ -123,8 +145,17 @@ mod tests {
         ftruncate(&older.0, MIN_SIZE as u64).unwrap();
         older.0.write_all_at(&[1; 16], 0).unwrap();
         let number = u64::from_ne_bytes([1; 8]);
-        let changes = ChangeCounts { dynamic: number, ..ChangeCounts::default() };
-        assert_eq!(older.read().unwrap(), Progress { revision: number, changes });
+        let changes = ChangeCounts {
+            dynamic: number,
+            ..ChangeCounts::default()
+        };
+        assert_eq!(
+            older.read().unwrap(),
+            Progress {
+                revision: number,
+                changes
+            }
+        );
     }
 
     #[test]

@@ -41,7 +41,12 @@ pub struct Lease<'a> {
 }
 
 impl QuicSockets {
-    pub fn lease(&mut self, generation: u64, address: SocketAddr, count: u16) -> io::Result<Lease<'_>> {
+    pub fn lease(
+        &mut self,
+        generation: u64,
+        address: SocketAddr,
+        count: u16,
+    ) -> io::Result<Lease<'_>> {
         if !self.groups.keys().any(|ours| overlap(*ours, address)) {
             steering::check_unused(address)?;
         }
@@ -50,13 +55,19 @@ impl QuicSockets {
             None => Group::open(address)?,
         };
         let group = self.groups.entry(address).or_insert(group);
-        let numbers = group.find_free(count).ok_or_else(|| io::Error::other("too many sockets"))?;
+        let numbers = group
+            .find_free(count)
+            .ok_or_else(|| io::Error::other("too many sockets"))?;
         while group.sockets.len() < numbers.end.into() {
             group.sockets.push(steering::join(address)?);
         }
         group.leases.insert(generation, numbers.clone());
         let sockets = &group.sockets[numbers.start.into()..numbers.end.into()];
-        Ok(Lease { first: numbers.start, sockets, secret: &group.secret })
+        Ok(Lease {
+            first: numbers.start,
+            sockets,
+            secret: &group.secret,
+        })
     }
 
     /// Leads new connections to this generation.
@@ -97,15 +108,33 @@ impl QuicSockets {
 
     pub fn restore(saved: SavedQuicSockets, descriptors: &mut Incoming) -> io::Result<Self> {
         let mut groups = BTreeMap::new();
-        for (address, Group { sockets, leases, accepting, secret }) in saved.0 {
+        for (
+            address,
+            Group {
+                sockets,
+                leases,
+                accepting,
+                secret,
+            },
+        ) in saved.0
+        {
             let sockets = descriptors.take_all(sockets)?;
-            groups.insert(address, Group { sockets, leases, accepting, secret });
+            groups.insert(
+                address,
+                Group {
+                    sockets,
+                    leases,
+                    accepting,
+                    secret,
+                },
+            );
         }
         Ok(Self { groups })
     }
 
     fn close_unused(&mut self) {
-        self.groups.retain(|_, group| group.accepting.is_some() || !group.leases.is_empty());
+        self.groups
+            .retain(|_, group| group.accepting.is_some() || !group.leases.is_empty());
     }
 }
 
@@ -113,7 +142,10 @@ impl Group {
     fn open(address: SocketAddr) -> io::Result<Self> {
         let first = steering::join(address)?;
         steering::steer(&first, 0..1).map_err(|error| {
-            io::Error::new(error.kind(), format!("the kernel refuses SO_ATTACH_REUSEPORT_CBPF: {error}"))
+            io::Error::new(
+                error.kind(),
+                format!("the kernel refuses SO_ATTACH_REUSEPORT_CBPF: {error}"),
+            )
         })?;
         Ok(Self {
             sockets: vec![first],
@@ -128,9 +160,15 @@ impl Group {
     fn find_free(&self, count: u16) -> Option<Range<u16>> {
         let free_from = |start: u16| {
             let end = start.checked_add(count)?;
-            self.leases.values().all(|used| used.end <= start || end <= used.start).then_some(start..end)
+            self.leases
+                .values()
+                .all(|used| used.end <= start || end <= used.start)
+                .then_some(start..end)
         };
-        self.accepting.into_iter().chain(0..u16::MAX).find_map(free_from)
+        self.accepting
+            .into_iter()
+            .chain(0..u16::MAX)
+            .find_map(free_from)
     }
 }
 
@@ -162,8 +200,13 @@ mod tests {
         sockets.lease(1, address, 2).unwrap();
         sockets.steer_to(1);
         sockets.steer_to(2);
-        assert!(QuicSockets::default().lease(1, address, 1).is_err(), "another gateway cannot join");
+        assert!(
+            QuicSockets::default().lease(1, address, 1).is_err(),
+            "another gateway cannot join"
+        );
         sockets.release(1);
-        eventually("the port is free", || steering::check_unused(address).is_ok());
+        eventually("the port is free", || {
+            steering::check_unused(address).is_ok()
+        });
     }
 }

@@ -18,7 +18,10 @@ pub struct RestartRetry {
 impl RestartRetry {
     /// Schedules retries until the restart succeeds.
     pub fn wanted() -> Self {
-        Self { wanted: true, ..Self::default() }
+        Self {
+            wanted: true,
+            ..Self::default()
+        }
     }
 
     /// A restart has failed.
@@ -57,7 +60,10 @@ mod tests {
             pauses.push(at.duration_since(now).as_secs());
             assert!(!retry.take_due(at - Duration::from_millis(1)));
             assert!(retry.take_due(at));
-            assert!(!retry.take_due(at + BACKOFF.max), "not before the next failure");
+            assert!(
+                !retry.take_due(at + BACKOFF.max),
+                "not before the next failure"
+            );
         }
         assert_eq!(pauses, [10, 20, 40, 80, 160, 300, 300, 300]);
     }

@@ -87,14 +87,20 @@ impl Supervisor {
 
     /// Executes the program of the serving generation. Returns only if that fails, and does not try it again.
     pub(super) fn upgrade_self(&mut self) {
-        let Some((number, generation)) = self.upgraded_generation() else { return };
+        let Some((number, generation)) = self.upgraded_generation() else {
+            return;
+        };
 
         let Err(error) = self.execute_program_of(number, generation);
         tracing::warn!(%error, "the supervisor keeps its previous program until you restart the service");
         self.is_outdated = false;
     }
 
-    fn execute_program_of(&self, number: u64, generation: &Generation) -> Result<Infallible, ChannelError> {
+    fn execute_program_of(
+        &self,
+        number: u64,
+        generation: &Generation,
+    ) -> Result<Infallible, ChannelError> {
         let mut descriptors = Outgoing::default();
         let state = self.save(number, generation, &mut descriptors);
 
@@ -112,7 +118,12 @@ impl Supervisor {
         Err(error.into())
     }
 
-    fn save<'a>(&'a self, number: u64, generation: &'a Generation, descriptors: &mut Outgoing<'a>) -> State {
+    fn save<'a>(
+        &'a self,
+        number: u64,
+        generation: &'a Generation,
+        descriptors: &mut Outgoing<'a>,
+    ) -> State {
         State {
             path: self.path.clone().into(),
             sockets: self.sockets.save(descriptors),
@@ -162,8 +173,12 @@ impl Supervisor {
         };
 
         let number = state.generation.number;
-        self.lifecycle =
-            Lifecycle::resume(number, state.last_number, state.last_restart_error, Instant::now());
+        self.lifecycle = Lifecycle::resume(
+            number,
+            state.last_number,
+            state.last_restart_error,
+            Instant::now(),
+        );
         self.adopt(state.generation, &mut descriptors)?;
 
         tracing::info!(generation = number, "the supervisor runs the new program");
@@ -174,8 +189,13 @@ impl Supervisor {
         let channel = Channel::new(descriptors.take(saved.channel)?);
         let progress = descriptors.take(saved.progress)?;
 
-        let mut generation =
-            Generation::new(saved.number, saved.pid, channel, progress, self.sender.clone())?;
+        let mut generation = Generation::new(
+            saved.number,
+            saved.pid,
+            channel,
+            progress,
+            self.sender.clone(),
+        )?;
         generation.marks = descriptors.take_optional(saved.marks)?;
         generation.listeners = saved.listeners;
         generation.send(&ToGeneration::SupervisorUpgraded);
@@ -204,6 +224,8 @@ mod tests {
     /// The lines of this file must never change: a running supervisor of any version from 0.4.0 on writes them.
     #[test]
     fn the_state_keeps_its_format() {
-        assert_compatible::<Message>(include_str!("../../../../tests/golden/supervisor/self-upgrade.jsonl"));
+        assert_compatible::<Message>(include_str!(
+            "../../../../tests/golden/supervisor/self-upgrade.jsonl"
+        ));
     }
 }

@@ -10,8 +10,14 @@ use tokio::signal::unix::{self, SignalKind};
 
 /// Without a handler, each of these would end the process at once. Scripts that were written for nginx send the last
 /// three.
-const HANDLED: [Signal; 6] =
-    [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
+const HANDLED: [Signal; 6] = [
+    Signal::TERM,
+    Signal::INT,
+    Signal::HUP,
+    Signal::QUIT,
+    Signal::USR1,
+    Signal::USR2,
+];
 
 /// Handlers for all of these signals. A process that never asks for the next signal ignores them.
 pub struct Signals(Vec<(Signal, unix::Signal)>);

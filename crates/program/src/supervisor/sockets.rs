@@ -69,7 +69,8 @@ fn advice(port: Port, address: &SocketAddr, error: &std::io::Error) -> String {
             )
         }
         ErrorKind::AddrNotAvailable => {
-            "; this machine does not have that address: use one from `ip address`, or :: for all".into()
+            "; this machine does not have that address: use one from `ip address`, or :: for all"
+                .into()
         }
         _ => String::new(),
     }
@@ -77,39 +78,62 @@ fn advice(port: Port, address: &SocketAddr, error: &std::io::Error) -> String {
 
 impl Sockets {
     pub fn new(activated: Vec<ActivatedSocket>) -> Self {
-        Self { groups: Vec::new(), activated }
+        Self {
+            groups: Vec::new(),
+            activated,
+        }
     }
 
     /// Binds the sockets of `wanted` that are not open yet. After an error, those already bound stay open until
     /// [`Sockets::keep`].
     pub fn open(&mut self, wanted: &[SocketRequest]) -> Result<(), OpenError> {
         for listener in wanted {
-            self.open_one(listener).map_err(|source| OpenError::new(listener, source))?;
+            self.open_one(listener)
+                .map_err(|source| OpenError::new(listener, source))?;
         }
-        self.listen(wanted.iter().filter(|listener| !listener.port.is_for_traffic()))
+        self.listen(
+            wanted
+                .iter()
+                .filter(|listener| !listener.port.is_for_traffic()),
+        )
     }
 
     /// Listens on the first socket of each listener, which reserves the port. The generation that serves listens on the
     /// others, because it must accept from exactly the sockets that it was given.
-    pub fn listen<'a>(&self, wanted: impl IntoIterator<Item = &'a SocketRequest>) -> Result<(), OpenError> {
+    pub fn listen<'a>(
+        &self,
+        wanted: impl IntoIterator<Item = &'a SocketRequest>,
+    ) -> Result<(), OpenError> {
         wanted.into_iter().try_for_each(|listener| {
-            self.listen_one(listener).map_err(|source| OpenError::new(listener, source))
+            self.listen_one(listener)
+                .map_err(|source| OpenError::new(listener, source))
         })
     }
 
     /// The sockets of `listener`: at least one, but possibly more or fewer than requested.
     pub fn of(&self, listener: &SocketRequest) -> &[TcpListener] {
-        self.groups.iter().find(|group| group.is(listener)).map_or(&[], |group| &group.sockets)
+        self.groups
+            .iter()
+            .find(|group| group.is(listener))
+            .map_or(&[], |group| &group.sockets)
     }
 
     /// Closes the sockets that no listener in `wanted` uses.
     pub fn keep(&mut self, wanted: &[SocketRequest]) {
         self.groups.retain_mut(|group| {
-            let wanted = wanted.iter().filter(|listener| group.is(listener)).map(|listener| listener.sockets);
-            let Some(most) = wanted.max() else { return false };
+            let wanted = wanted
+                .iter()
+                .filter(|listener| group.is(listener))
+                .map(|listener| listener.sockets);
+            let Some(most) = wanted.max() else {
+                return false;
+            };
             // Sockets that have listened may have queued connections.
-            let used =
-                group.sockets.iter().skip(most).filter(|socket| socket_acceptconn(socket).unwrap_or(true));
+            let used = group
+                .sockets
+                .iter()
+                .skip(most)
+                .filter(|socket| socket_acceptconn(socket).unwrap_or(true));
             let count = most + used.count();
             group.sockets.truncate(count);
             true
@@ -122,8 +146,16 @@ impl Sockets {
     }
 
     pub fn save<'a>(&'a self, descriptors: &mut Outgoing<'a>) -> SavedSockets {
-        let mut saved = SavedSockets { groups: Vec::new(), activated: Vec::new() };
-        for Group { port, address, sockets } in &self.groups {
+        let mut saved = SavedSockets {
+            groups: Vec::new(),
+            activated: Vec::new(),
+        };
+        for Group {
+            port,
+            address,
+            sockets,
+        } in &self.groups
+        {
             saved.groups.push(Group {
                 port: *port,
                 address: *address,
@@ -131,18 +163,32 @@ impl Sockets {
             });
         }
         for ActivatedSocket { name, socket } in &self.activated {
-            saved.activated.push((name.clone(), descriptors.add(socket)));
+            saved
+                .activated
+                .push((name.clone(), descriptors.add(socket)));
         }
         saved
     }
 
     pub fn restore(saved: SavedSockets, descriptors: &mut Incoming) -> std::io::Result<Self> {
         let mut restored = Self::default();
-        for Group { port, address, sockets } in saved.groups {
-            restored.groups.push(Group { port, address, sockets: descriptors.take_all(sockets)? });
+        for Group {
+            port,
+            address,
+            sockets,
+        } in saved.groups
+        {
+            restored.groups.push(Group {
+                port,
+                address,
+                sockets: descriptors.take_all(sockets)?,
+            });
         }
         for (name, slot) in saved.activated {
-            restored.activated.push(ActivatedSocket { name, socket: descriptors.take(slot)? });
+            restored.activated.push(ActivatedSocket {
+                name,
+                socket: descriptors.take(slot)?,
+            });
         }
         Ok(restored)
     }
@@ -151,40 +197,65 @@ impl Sockets {
         if let Some(group) = self.groups.iter_mut().find(|group| group.is(wanted)) {
             return group.grow(wanted.sockets);
         }
-        let (activated, others): (Vec<_>, _) =
-            self.activated.drain(..).partition(|activated| is_for(activated, wanted));
+        let (activated, others): (Vec<_>, _) = self
+            .activated
+            .drain(..)
+            .partition(|activated| is_for(activated, wanted));
         self.activated = others;
         let sockets = if !activated.is_empty() {
-            activated.into_iter().map(|activated| activated.socket).collect()
+            activated
+                .into_iter()
+                .map(|activated| activated.socket)
+                .collect()
         } else if wanted.is_shared || self.listens_beside(wanted.address) {
             reserve(wanted.address, wanted.sockets)?
         } else {
             bind(wanted.address, wanted.sockets)?
         };
-        self.groups.push(Group { port: wanted.port, address: wanted.address, sockets });
+        self.groups.push(Group {
+            port: wanted.port,
+            address: wanted.address,
+            sockets,
+        });
         Ok(())
     }
 
     fn listen_one(&self, wanted: &SocketRequest) -> std::io::Result<()> {
-        let Some(first) = self.of(wanted).first() else { return Ok(()) };
+        let Some(first) = self.of(wanted).first() else {
+            return Ok(());
+        };
         if socket_acceptconn(first)? {
             return Ok(());
         }
-        if wanted.is_shared || self.listens_beside(first.local_addr()?) { start(first) } else { claim(first) }
+        if wanted.is_shared || self.listens_beside(first.local_addr()?) {
+            start(first)
+        } else {
+            claim(first)
+        }
     }
 
     /// Whether the gateway already listens on an overlapping address with the same port, such as `::` and
     /// `127.0.0.1`. Then no other process can use the port, and [`claim`] would fail because of our own socket.
     fn listens_beside(&self, address: SocketAddr) -> bool {
         let listening = |socket: &&TcpListener| socket_acceptconn(socket).unwrap_or(false);
-        let firsts = self.groups.iter().filter_map(|group| group.sockets.first()).filter(listening);
-        firsts.filter_map(|socket| socket.local_addr().ok()).any(|ours| overlap(ours, address))
+        let firsts = self
+            .groups
+            .iter()
+            .filter_map(|group| group.sockets.first())
+            .filter(listening);
+        firsts
+            .filter_map(|socket| socket.local_addr().ok())
+            .any(|ours| overlap(ours, address))
     }
 }
 
 impl OpenError {
     fn new(listener: &SocketRequest, source: std::io::Error) -> Self {
-        Self { port: listener.port, address: listener.address, source }
+        Self {
+            port: listener.port,
+            address: listener.address,
+            source,
+        }
     }
 }
 
@@ -195,7 +266,9 @@ impl Group {
     }
 
     fn grow(&mut self, count: usize) -> std::io::Result<()> {
-        let Some(first) = self.sockets.first() else { return Ok(()) };
+        let Some(first) = self.sockets.first() else {
+            return Ok(());
+        };
         // Sockets from systemd may lack SO_REUSEPORT; then the workers share one.
         if self.sockets.len() < count && socket_reuseport(first)? {
             let more = reserve(first.local_addr()?, count - self.sockets.len())?;
@@ -226,7 +299,10 @@ fn is_for(activated: &ActivatedSocket, wanted: &SocketRequest) -> bool {
     if names.contains(&activated.name.as_str()) {
         activated.name == wanted.port.as_str()
     } else {
-        activated.socket.local_addr().is_ok_and(|address| address == wanted.address)
+        activated
+            .socket
+            .local_addr()
+            .is_ok_and(|address| address == wanted.address)
     }
 }
 
@@ -239,7 +315,12 @@ mod tests {
     use super::*;
 
     fn listener(port: Port, address: SocketAddr, sockets: usize) -> SocketRequest {
-        SocketRequest { port, address, sockets, is_shared: false }
+        SocketRequest {
+            port,
+            address,
+            sockets,
+            is_shared: false,
+        }
     }
 
     const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -251,7 +332,10 @@ mod tests {
     #[test]
     fn ports_chosen_by_the_system_are_kept() {
         let mut sockets = Sockets::default();
-        let (http, https) = (listener(Port::HttpPort, ANY, 2), listener(Port::HttpsPort, ANY, 2));
+        let (http, https) = (
+            listener(Port::HttpPort, ANY, 2),
+            listener(Port::HttpsPort, ANY, 2),
+        );
         sockets.open(&[http.clone(), https.clone()]).unwrap();
         let before = (local(&sockets, &http), local(&sockets, &https));
         assert_ne!(before.0, before.1);
@@ -262,7 +346,10 @@ mod tests {
     #[test]
     fn sockets_that_have_listened_stay_open() {
         let mut sockets = Sockets::default();
-        let (two, four) = (listener(Port::HttpPort, ANY, 2), listener(Port::HttpPort, ANY, 4));
+        let (two, four) = (
+            listener(Port::HttpPort, ANY, 2),
+            listener(Port::HttpPort, ANY, 4),
+        );
         sockets.open(std::slice::from_ref(&two)).unwrap();
         sockets.open(std::slice::from_ref(&four)).unwrap();
         assert_eq!(sockets.of(&two).len(), 4);
@@ -270,7 +357,10 @@ mod tests {
         assert_eq!(sockets.of(&two).len(), 2, "they were not in use");
 
         sockets.open(std::slice::from_ref(&four)).unwrap();
-        sockets.of(&four).iter().for_each(|socket| start(socket).unwrap());
+        sockets
+            .of(&four)
+            .iter()
+            .for_each(|socket| start(socket).unwrap());
         sockets.keep(std::slice::from_ref(&two));
         assert_eq!(sockets.of(&two).len(), 4);
         let address = local(&sockets, &two);
@@ -296,9 +386,14 @@ mod tests {
     #[test]
     fn traffic_ports_refuse_connections_until_they_listen() {
         let mut sockets = Sockets::default();
-        let wanted = [Port::HttpPort, Port::HbonePort, Port::AdminPort].map(|port| listener(port, ANY, 1));
+        let wanted =
+            [Port::HttpPort, Port::HbonePort, Port::AdminPort].map(|port| listener(port, ANY, 1));
         sockets.open(&wanted).unwrap();
-        let accepts = || wanted.each_ref().map(|it| TcpStream::connect(local(&sockets, it)).is_ok());
+        let accepts = || {
+            wanted
+                .each_ref()
+                .map(|it| TcpStream::connect(local(&sockets, it)).is_ok())
+        };
         assert_eq!(accepts(), [false, false, true]);
         sockets.listen(&wanted).unwrap();
         assert_eq!(accepts(), [true; 3]);
@@ -308,33 +403,59 @@ mod tests {
     fn the_error_for_a_port_in_use_names_the_setting() {
         let taken = TcpListener::bind(ANY).unwrap();
         let address = taken.local_addr().unwrap();
-        let error = Sockets::default().open(&[listener(Port::HttpsPort, address, 1)]).unwrap_err();
+        let error = Sockets::default()
+            .open(&[listener(Port::HttpsPort, address, 1)])
+            .unwrap_err();
         assert!(
-            error.to_string().starts_with(&format!("cannot listen on {address} (https-port): ")),
+            error
+                .to_string()
+                .starts_with(&format!("cannot listen on {address} (https-port): ")),
             "{error}"
         );
     }
 
     #[test]
     fn the_error_for_a_privileged_port_names_the_capability_and_an_alternative() {
-        let (address, source) = (([127, 0, 0, 1], 443).into(), std::io::ErrorKind::PermissionDenied.into());
-        let error = OpenError { port: Port::HttpsPort, address, source }.to_string();
-        assert!(error.contains("CAP_NET_BIND_SERVICE") && error.ends_with("use port 8443"), "{error}");
+        let (address, source) = (
+            ([127, 0, 0, 1], 443).into(),
+            std::io::ErrorKind::PermissionDenied.into(),
+        );
+        let error = OpenError {
+            port: Port::HttpsPort,
+            address,
+            source,
+        }
+        .to_string();
+        assert!(
+            error.contains("CAP_NET_BIND_SERVICE") && error.ends_with("use port 8443"),
+            "{error}"
+        );
     }
 
     #[test]
     fn sockets_from_systemd_match_by_name_or_address() {
-        let socket =
-            |name: &str| ActivatedSocket { name: name.into(), socket: TcpListener::bind(ANY).unwrap() };
+        let socket = |name: &str| ActivatedSocket {
+            name: name.into(),
+            socket: TcpListener::bind(ANY).unwrap(),
+        };
         let (named, unnamed) = (socket("https-port"), socket("unknown"));
-        let (of_named, of_unnamed) =
-            (named.socket.local_addr().unwrap(), unnamed.socket.local_addr().unwrap());
+        let (of_named, of_unnamed) = (
+            named.socket.local_addr().unwrap(),
+            unnamed.socket.local_addr().unwrap(),
+        );
         let mut sockets = Sockets::new(vec![named, unnamed]);
         let https = listener(Port::HttpsPort, (Ipv4Addr::UNSPECIFIED, 443).into(), 4);
         let http = listener(Port::HttpPort, of_unnamed, 4);
         sockets.open(&[http.clone(), https.clone()]).unwrap();
-        assert_eq!((local(&sockets, &https), local(&sockets, &http)), (of_named, of_unnamed));
+        assert_eq!(
+            (local(&sockets, &https), local(&sockets, &http)),
+            (of_named, of_unnamed)
+        );
         sockets.open(std::slice::from_ref(&https)).unwrap();
-        assert_eq!(sockets.of(&https).len(), 1, "there can be no second socket without SO_REUSEPORT");
+        assert_eq!(
+            sockets.of(&https).len(),
+            1,
+            "there can be no second socket without SO_REUSEPORT"
+        );
     }
 }

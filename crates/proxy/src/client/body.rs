@@ -55,7 +55,10 @@ impl RequestBody {
     /// Removes the trailer fields for which `is_removed` holds.
     #[must_use]
     pub fn without_trailers(self, is_removed: impl Fn(&HeaderName) -> bool + 'static) -> Self {
-        Self::Filtered(Box::new(Filtered { body: self, is_removed: Box::new(is_removed) }))
+        Self::Filtered(Box::new(Filtered {
+            body: self,
+            is_removed: Box::new(is_removed),
+        }))
     }
 
     /// The body, and a copy of it. Unless the body is stored, what the copy has not read counts towards `share`.
@@ -73,7 +76,14 @@ impl RequestBody {
     /// Counts the bytes, and fails after more than `limit`.
     pub fn limited(self, limit: Option<u64>) -> (Self, Rc<Cell<u64>>) {
         let received = Rc::<Cell<u64>>::default();
-        (Self::Limited(Box::new(Limited { body: self, limit, received: received.clone() })), received)
+        (
+            Self::Limited(Box::new(Limited {
+                body: self,
+                limit,
+                received: received.clone(),
+            })),
+            received,
+        )
     }
 
     /// Timeout for pauses after the response has started, and for all those of a gRPC stream. It applies if it is longer
@@ -87,9 +97,10 @@ impl RequestBody {
             Self::Limited(limited) => limited.body.allow_pause(pause, is_grpc),
             Self::Filtered(filtered) => filtered.body.allow_pause(pause, is_grpc),
             Self::Copying(copying) => copying.body.allow_pause(pause, is_grpc),
-            Self::Buffered(buffered) => {
-                buffered.source.iter_mut().for_each(|it| it.allow_pause(pause, is_grpc))
-            }
+            Self::Buffered(buffered) => buffered
+                .source
+                .iter_mut()
+                .for_each(|it| it.allow_pause(pause, is_grpc)),
         }
     }
 }
@@ -118,11 +129,15 @@ impl From<StreamBody<http3::RequestStream>> for RequestBody {
 }
 
 impl Limited {
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+    fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         if let Some(Ok(frame)) = &frame {
             let length = frame.data_ref().map_or(0, Bytes::len) as u64;
-            self.received.set(self.received.get().saturating_add(length));
+            self.received
+                .set(self.received.get().saturating_add(length));
             if self.limit.is_some_and(|limit| self.received.get() > limit) {
                 return Poll::Ready(Some(Err(RequestBodyError::TooLarge)));
             }
@@ -132,10 +147,20 @@ impl Limited {
 }
 
 impl Filtered {
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+    fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         let mut frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if let Some(trailers) = frame.as_mut().and_then(|frame| frame.as_mut().ok()?.trailers_mut()) {
-            let removed: Vec<_> = trailers.keys().filter(|name| (self.is_removed)(name)).cloned().collect();
+        if let Some(trailers) = frame
+            .as_mut()
+            .and_then(|frame| frame.as_mut().ok()?.trailers_mut())
+        {
+            let removed: Vec<_> = trailers
+                .keys()
+                .filter(|name| (self.is_removed)(name))
+                .cloned()
+                .collect();
             removed.iter().for_each(|name| _ = trailers.remove(name));
         }
         Poll::Ready(frame)
@@ -160,7 +185,10 @@ impl Body for RequestBody {
             Self::Copying(copying) => copying.poll_frame(cx),
             Self::Copied(copied) => copied.poll_frame(cx),
             Self::Buffered(buffered) => buffered.poll_frame(cx, RequestBodyError::Io),
-            Self::Stored(stored) => stored.poll_data(cx).map_ok(Frame::data).map_err(RequestBodyError::Io),
+            Self::Stored(stored) => stored
+                .poll_data(cx)
+                .map_ok(Frame::data)
+                .map_err(RequestBodyError::Io),
         }
     }
 

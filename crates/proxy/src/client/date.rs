@@ -12,7 +12,9 @@ thread_local! {
 
 pub fn now() -> HeaderValue {
     let now = SystemTime::now();
-    let second = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let second = now
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs());
     WRITTEN.with_borrow_mut(|(written, value)| {
         if *written != second || value.is_empty() {
             let text = httpdate::fmt_http_date(now);
@@ -33,6 +35,9 @@ mod tests {
         let date = httpdate::parse_http_date(now().to_str().unwrap()).unwrap();
         let after = SystemTime::now();
         let second = std::time::Duration::from_secs(1);
-        assert!(before - second <= date && date <= after, "{before:?} {date:?} {after:?}");
+        assert!(
+            before - second <= date && date <= after,
+            "{before:?} {date:?} {after:?}"
+        );
     }
 }

@@ -57,7 +57,10 @@ pub trait Services: 'static {
     type Backend: Backend;
 
     /// The caller has authorized the client.
-    fn connect_pod(&self, address: SocketAddr) -> impl Future<Output = Result<Self::Backend, TunnelRefusal>>;
+    fn connect_pod(
+        &self,
+        address: SocketAddr,
+    ) -> impl Future<Output = Result<Self::Backend, TunnelRefusal>>;
 
     /// Connects to an endpoint that `guard` authorizes.
     fn connect(
@@ -99,7 +102,11 @@ impl Connect {
     /// If the stream was reset, its next use fails.
     fn accept(&mut self) {
         if !std::mem::replace(&mut self.is_accepted, true)
-            && self.stream.send.send_head(StatusCode::OK, &Fields::new(), false).is_ok()
+            && self
+                .stream
+                .send
+                .send_head(StatusCode::OK, &Fields::new(), false)
+                .is_ok()
         {
             self.record.status = StatusCode::OK;
         }
@@ -116,18 +123,38 @@ impl<S: Services> Hbone<S> {
         drain: &DrainWatch,
     ) -> Self {
         let activity = Activity::new(drain.connection.clone());
-        Self { services, worker, peer: canonical(peer), local: canonical(local), client, activity }
+        Self {
+            services,
+            worker,
+            peer: canonical(peer),
+            local: canonical(local),
+            client,
+            activity,
+        }
     }
 
     /// Serves the connection until it closes. Tunnels stay open while the worker drains.
-    pub async fn serve(self: Rc<Self>, stream: ClientStream, limits: Http2Limits, drain: DrainWatch) {
+    pub async fn serve(
+        self: Rc<Self>,
+        stream: ClientStream,
+        limits: Http2Limits,
+        drain: DrainWatch,
+    ) {
         let timing = Timing::from(ClientLimits::new(&self.worker.settings()));
-        let config = Http2Limits { extended_connect: false, ..limits }.config(TUNNEL_WINDOWS);
+        let config = Http2Limits {
+            extended_connect: false,
+            ..limits
+        }
+        .config(TUNNEL_WINDOWS);
         drive(&self.worker, stream, &config, timing, &self, drain).await;
     }
 
     async fn tunnel(&self, request: http2::Request) {
-        let http2::Request { head, body, mut response } = request;
+        let http2::Request {
+            head,
+            body,
+            mut response,
+        } = request;
         let Ok(request) = read_head(head, Version::HTTP_2, false, false) else {
             self.log_unread();
             return response.reject();
@@ -140,18 +167,30 @@ impl<S: Services> Hbone<S> {
         if let Some(client) = &self.client {
             record.set_source(&client.id);
         }
-        let connect = Connect { stream: TunnelStream::new(body, response), record, is_accepted: false };
+        let connect = Connect {
+            stream: TunnelStream::new(body, response),
+            record,
+            is_accepted: false,
+        };
         match self.target(&request) {
             Err(error) => self.refuse(connect, TunnelRefusal::bad_target(error)),
-            Ok(_) if self.client.as_ref().is_some_and(|client| client.has_expired()) => {
+            Ok(_)
+                if self
+                    .client
+                    .as_ref()
+                    .is_some_and(|client| client.has_expired()) =>
+            {
                 self.refuse(connect, TunnelRefusal::denied(Reason::Untrusted));
             }
             Ok(TunnelTarget::Pod(pod)) => {
                 let guard = self.register();
-                self.open(connect, &guard, self.connect_pod(pod, &guard)).await;
+                self.open(connect, &guard, self.connect_pod(pod, &guard))
+                    .await;
             }
             // Boxed, to keep tunnels to pods small.
-            Ok(TunnelTarget::Service(service)) => Box::pin(self.serve_service(connect, service)).await,
+            Ok(TunnelTarget::Service(service)) => {
+                Box::pin(self.serve_service(connect, service)).await
+            }
         }
     }
 
@@ -159,12 +198,18 @@ impl<S: Services> Hbone<S> {
         if request.method() != Method::CONNECT {
             return Err(TargetError::Method);
         }
-        let authority = request.uri().authority().map_or("", |authority| authority.as_str());
+        let authority = request
+            .uri()
+            .authority()
+            .map_or("", |authority| authority.as_str());
         self.worker.with_snapshot(|snapshot| {
             TunnelTarget::find(
                 authority,
                 snapshot,
-                LocalPorts { at: self.local, settings: &snapshot.settings },
+                LocalPorts {
+                    at: self.local,
+                    settings: &snapshot.settings,
+                },
             )
         })
     }
@@ -188,8 +233,9 @@ impl<S: Services> Hbone<S> {
         PodTarget { address, namespace }: PodTarget,
         guard: &ExchangeGuard,
     ) -> Result<S::Backend, TunnelRefusal> {
-        if let Err(denial) =
-            self.worker.with_snapshot(|snapshot| guard.authorize(snapshot, address, &namespace))
+        if let Err(denial) = self
+            .worker
+            .with_snapshot(|snapshot| guard.authorize(snapshot, address, &namespace))
         {
             tracing::info!(client = %self.peer, %address, "tunnel denied: {}", denial.describe());
             return Err(TunnelRefusal::denied(denial.reason));
@@ -197,7 +243,11 @@ impl<S: Services> Hbone<S> {
         let pod = ObjectName::new(namespace, address.ip().to_string());
         let backend = Arc::new(ClusterKey::default_of(&pod));
         guard
-            .hold(|| self.worker.budgets.admit(&backend, self.worker.settings().max_connections))
+            .hold(|| {
+                self.worker
+                    .budgets
+                    .admit(&backend, self.worker.settings().max_connections)
+            })
             .map_err(TunnelRefusal::exhausted)?;
         // Boxed, so that an open tunnel does not keep the memory of a handshake.
         Box::pin(self.services.connect_pod(address)).await
@@ -206,20 +256,36 @@ impl<S: Services> Hbone<S> {
     async fn serve_service(
         &self,
         mut connect: Connect,
-        ServiceTarget { name, address, protocol }: ServiceTarget,
+        ServiceTarget {
+            name,
+            address,
+            protocol,
+        }: ServiceTarget,
     ) {
         let (peer, client, local) = (self.peer, self.client.clone(), self.local.ip());
-        let tunnel = Rc::new(ServiceTunnel { service: name, address, peer, client, local });
+        let tunnel = Rc::new(ServiceTunnel {
+            service: name,
+            address,
+            peer,
+            client,
+            local,
+        });
         let detected = self.detect(&mut connect, &tunnel, protocol).await;
         if detected == Detected::Tcp {
             let guard = self.register_tcp(&tunnel);
-            return self.open(connect, &guard, self.services.connect(&tunnel, &guard)).await;
+            return self
+                .open(connect, &guard, self.services.connect(&tunnel, &guard))
+                .await;
         }
         let stats = &self.worker.journal.stats.tunnels;
         stats.opened.add_one();
         stats.open.enter();
         let stream = ClientStream::Tunnel(Box::new(connect.stream));
-        Box::pin(self.services.serve_http(tunnel, stream, detected == Detected::Http2)).await;
+        Box::pin(
+            self.services
+                .serve_http(tunnel, stream, detected == Detected::Http2),
+        )
+        .await;
         stats.open.leave();
     }
 
@@ -230,8 +296,10 @@ impl<S: Services> Hbone<S> {
         tunnel: &Rc<ServiceTunnel>,
         protocol: AppProtocol,
     ) -> Detected {
-        let allows_tcp =
-            || self.worker.with_snapshot(|snapshot| self.register_tcp(tunnel).check(snapshot).is_ok());
+        let allows_tcp = || {
+            self.worker
+                .with_snapshot(|snapshot| self.register_tcp(tunnel).check(snapshot).is_ok())
+        };
         let timeout = match protocol {
             AppProtocol::Tcp => return Detected::Tcp,
             AppProtocol::Detect if allows_tcp() => DETECTION_TIMEOUT,
@@ -274,9 +342,11 @@ impl<S: Services> Hbone<S> {
             // The client cancelled the request.
             None => {
                 self.activity.count_cancelled(self.worker.deadlines.now());
-                connect
-                    .record
-                    .set_reason(self.activity.abuse().map_or("", |abuse| abuse.name(http::Version::HTTP_2)));
+                connect.record.set_reason(
+                    self.activity
+                        .abuse()
+                        .map_or("", |abuse| abuse.name(http::Version::HTTP_2)),
+                );
             }
             Some(Err(refusal)) => self.refuse(connect, refusal),
             Some(Ok(backend)) => {
@@ -284,13 +354,26 @@ impl<S: Services> Hbone<S> {
                 let stats = &self.worker.journal.stats.tunnels;
                 stats.opened.add_one();
                 stats.open.enter();
-                self.relay(Tunnel::new(connect.stream, backend), guard, &mut connect.record).await;
+                self.relay(
+                    Tunnel::new(connect.stream, backend),
+                    guard,
+                    &mut connect.record,
+                )
+                .await;
                 stats.open.leave();
             }
         }
     }
 
-    fn refuse(&self, Connect { mut stream, mut record, is_accepted }: Connect, refusal: TunnelRefusal) {
+    fn refuse(
+        &self,
+        Connect {
+            mut stream,
+            mut record,
+            is_accepted,
+        }: Connect,
+        refusal: TunnelRefusal,
+    ) {
         let stats = &self.worker.journal.stats.tunnels;
         match refusal.status {
             StatusCode::UNAUTHORIZED => stats.denied.add_one(),
@@ -307,14 +390,20 @@ impl<S: Services> Hbone<S> {
     }
 
     fn log_unread(&self) {
-        let mut record = Record::unread(&self.worker.journal, Version::HTTP_2, self.peer.ip(), true);
+        let mut record =
+            Record::unread(&self.worker.journal, Version::HTTP_2, self.peer.ip(), true);
         record.tunnel = true;
         record.status = HeadError::HeaderBlock.status();
         record.set_reason(HeadError::HeaderBlock.name());
         self.worker.journal.stats.tunnels.refused.add_one();
     }
 
-    async fn relay(&self, mut tunnel: Tunnel<impl Backend>, guard: &ExchangeGuard, record: &mut Record) {
+    async fn relay(
+        &self,
+        mut tunnel: Tunnel<impl Backend>,
+        guard: &ExchangeGuard,
+        record: &mut Record,
+    ) {
         let idle = self.worker.settings().hbone_idle_timeout;
         let started = Instant::now();
         let mut idle_deadline = self.worker.deadlines.deadline(idle);
@@ -328,7 +417,9 @@ impl<S: Services> Hbone<S> {
             }
             match copied {
                 Poll::Ready(()) => Poll::Ready(Ok(())),
-                Poll::Pending => idle_deadline.poll_passed(cx).map(|()| Err(TunnelError::Idle)),
+                Poll::Pending => idle_deadline
+                    .poll_passed(cx)
+                    .map(|()| Err(TunnelError::Idle)),
             }
         })
         .await;
@@ -336,7 +427,9 @@ impl<S: Services> Hbone<S> {
         (record.received, record.sent) = (tunnel.received(), tunnel.sent());
         if let Err(error) = ended {
             record.set_reason(
-                self.activity.abuse().map_or(error.name(), |abuse| abuse.name(http::Version::HTTP_2)),
+                self.activity
+                    .abuse()
+                    .map_or(error.name(), |abuse| abuse.name(http::Version::HTTP_2)),
             );
             tunnel.abort(error);
         }

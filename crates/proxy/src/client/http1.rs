@@ -50,14 +50,18 @@ pub async fn serve(
     mut drain: DrainWatch,
 ) -> Option<(ClientStream, BytesMut)> {
     let connection = Http1Connection::new(stream, deadlines);
-    drain.connection.set_server(Rc::<Http1Connection>::downgrade(&connection));
+    drain
+        .connection
+        .set_server(Rc::<Http1Connection>::downgrade(&connection));
     let mut deadline = deadlines.deadline(Duration::ZERO);
     let (mut requests, mut is_sending) = (0_u32, false);
     loop {
         let (mut limits, first) = (service.limits(), requests == 0);
         let head = match next_head(&connection, &limits, first, &mut deadline, &mut drain).await {
             Ok(Some(head)) => head,
-            Ok(None) if first && connection.starts_with(HTTP2_PREFACE) => return connection.into_parts(),
+            Ok(None) if first && connection.starts_with(HTTP2_PREFACE) => {
+                return connection.into_parts();
+            }
             Ok(None) => break,
             Err(error) => {
                 let response = service.refuse(error, Version::HTTP_11);
@@ -72,7 +76,9 @@ pub async fn serve(
         }
         drain.connection.set_busy();
         // Boxed, so that an idle connection does not keep the memory of a request.
-        match pin_in_place(|| exchange(&connection, head, service, &limits, deadlines, &drain)).await {
+        match pin_in_place(|| exchange(&connection, head, service, &limits, deadlines, &drain))
+            .await
+        {
             Next::Request => {}
             Next::Linger => {
                 is_sending = true;
@@ -91,12 +97,23 @@ pub async fn serve(
         }
     }
     // The client may have closed the connection already.
-    let _ = deadlines.timeout(SHUTDOWN_TIMEOUT, connection.shutdown()).await;
+    let _ = deadlines
+        .timeout(SHUTDOWN_TIMEOUT, connection.shutdown())
+        .await;
     // With pipelining, responses are not delivered one by one.
-    if is_sending || drain.started() || connection.written() > UNTRACKED && connection.unsent() > MIN_PROGRESS
+    if is_sending
+        || drain.started()
+        || connection.written() > UNTRACKED && connection.unsent() > MIN_PROGRESS
     {
         // Boxed, to keep the future of an idle connection small.
-        Box::pin(linger(&connection, is_sending, &service.limits(), &drain, deadlines)).await;
+        Box::pin(linger(
+            &connection,
+            is_sending,
+            &service.limits(),
+            &drain,
+            deadlines,
+        ))
+        .await;
     }
     None
 }
@@ -124,12 +141,18 @@ async fn next_head(
     if !started && !first {
         drain.connection.set_idle();
     }
-    deadline.reset(if started || first { limits.header_timeout } else { limits.keep_alive });
+    deadline.reset(if started || first {
+        limits.header_timeout
+    } else {
+        limits.keep_alive
+    });
     loop {
         if first && connection.starts_with(HTTP2_PREFACE) {
             return Ok(None);
         }
-        if let Some(head) = connection.with_input(|input| take_head(input, &mut scanned, limits.head))? {
+        if let Some(head) =
+            connection.with_input(|input| take_head(input, &mut scanned, limits.head))?
+        {
             return Ok(Some(head));
         }
         let read = poll_fn(|cx| match connection.poll_read_head(cx) {
@@ -138,7 +161,9 @@ async fn next_head(
             Poll::Pending if drain.connection.is_evicted() => Poll::Ready(None),
             // A keep-alive connection stays open for a moment: if it closed at once, a request that is in transit
             // would be lost. A new connection gets the usual time.
-            Poll::Pending if !started && !first && !leaving && drain.poll_started(cx).is_ready() => {
+            Poll::Pending
+                if !started && !first && !leaving && drain.poll_started(cx).is_ready() =>
+            {
                 leaving = true;
                 deadline.reset(limits.keep_alive.min(drain.http1_idle_time()));
                 deadline.poll_passed(cx).map(|()| None)
@@ -169,7 +194,8 @@ async fn exchange<S: Service>(
 ) -> Next<<S::Body as DownloadBody>::Tunnel> {
     connection.expect_body(&head, limits.body_timeout);
     // Data after a CONNECT is meant for a tunnel (RFC 9110, section 9.3.6).
-    let keep_alive = head.keep_alive && !limits.keep_alive.is_zero() && head.method != http::Method::CONNECT;
+    let keep_alive =
+        head.keep_alive && !limits.keep_alive.is_zero() && head.method != http::Method::CONNECT;
     // The client may have sent the next request already.
     let client_keep_alive = head.keep_alive;
     let trailers = head.takes_trailers;
@@ -187,12 +213,25 @@ async fn exchange<S: Service>(
         let call = pin!(service.call(request(connection, head), None));
         response_of(connection, call).await
     };
-    let Some(mut response) = response else { return Next::Abort };
+    let Some(mut response) = response else {
+        return Next::Abort;
+    };
     // An unread body must not be parsed as the next request.
     let whole = connection.is_body_read() || discard_later(connection);
     info.keep_alive &= whole && !drain.is_ending();
-    let tunnel = if upgrade { response.body_mut().take_tunnel() } else { None };
-    let responded = respond(connection, &info, &mut response, deadlines, limits.body_timeout).await;
+    let tunnel = if upgrade {
+        response.body_mut().take_tunnel()
+    } else {
+        None
+    };
+    let responded = respond(
+        connection,
+        &info,
+        &mut response,
+        deadlines,
+        limits.body_timeout,
+    )
+    .await;
     drop(response);
     connection.invalidate_body();
     match responded {
@@ -277,7 +316,14 @@ async fn refuse(
         keeps_case: limits.head.keeps_case,
     };
     // The connection closes either way.
-    let _ = respond(connection, &info, &mut response, deadlines, limits.body_timeout).await;
+    let _ = respond(
+        connection,
+        &info,
+        &mut response,
+        deadlines,
+        limits.body_timeout,
+    )
+    .await;
 }
 
 /// Discards input until the client has everything, and for some time longer if it may still be sending. Otherwise the
@@ -302,7 +348,9 @@ async fn linger(
         while is_reading {
             connection.with_input(|input| input.clear());
             match connection.poll_read_head(cx) {
-                Poll::Ready(Ok(1..)) => pause.iter_mut().for_each(|pause| pause.reset(LINGER_PAUSE)),
+                Poll::Ready(Ok(1..)) => {
+                    pause.iter_mut().for_each(|pause| pause.reset(LINGER_PAUSE))
+                }
                 Poll::Ready(_) => is_reading = false,
                 Poll::Pending => break,
             }

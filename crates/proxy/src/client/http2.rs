@@ -37,9 +37,21 @@ pub async fn serve<S: Service + 'static>(
     let timing = Timing::from(service.limits());
     let activity = Activity::new(drain.connection.clone());
     let websockets = WebSockets::new(limits.extended_connect, limits.streams);
-    let requests =
-        Requests(Rc::new(ServedConnection { worker: worker.clone(), service, activity, websockets }));
-    drive(worker, stream, &limits.config(REQUEST_WINDOWS), timing, &requests, drain).await;
+    let requests = Requests(Rc::new(ServedConnection {
+        worker: worker.clone(),
+        service,
+        activity,
+        websockets,
+    }));
+    drive(
+        worker,
+        stream,
+        &limits.config(REQUEST_WINDOWS),
+        timing,
+        &requests,
+        drain,
+    )
+    .await;
 }
 
 struct Requests<S>(Rc<ServedConnection<S>>);
@@ -54,6 +66,8 @@ impl<S: Service + 'static> StreamHandler for Requests<S> {
     }
 
     fn log_invalid_head(&self) {
-        self.0.service.log_refused(HeadError::HeaderBlock, Version::HTTP_2);
+        self.0
+            .service
+            .log_refused(HeadError::HeaderBlock, Version::HTTP_2);
     }
 }

@@ -51,11 +51,18 @@ pub struct Server<S> {
 }
 
 impl<S: Service + 'static> Server<S> {
-    pub fn new(worker: &Rc<WorkerState>, quic: quic::QuicConnection, service: S, drain: DrainWatch) -> Self {
+    pub fn new(
+        worker: &Rc<WorkerState>,
+        quic: quic::QuicConnection,
+        service: S,
+        drain: DrainWatch,
+    ) -> Self {
         let (limits, activity) = (service.limits(), Activity::new(drain.connection.clone()));
         let settings = worker.settings();
-        let websockets =
-            WebSockets::new(settings.use_extended_connect, settings.http3_max_concurrent_streams);
+        let websockets = WebSockets::new(
+            settings.use_extended_connect,
+            settings.http3_max_concurrent_streams,
+        );
         Self {
             connection: Http3Connection::new(
                 quic,
@@ -63,7 +70,12 @@ impl<S: Service + 'static> Server<S> {
                 websockets.are_allowed,
                 &worker.deadlines,
             ),
-            served: Rc::new(ServedConnection { worker: worker.clone(), service, activity, websockets }),
+            served: Rc::new(ServedConnection {
+                worker: worker.clone(),
+                service,
+                activity,
+                websockets,
+            }),
             lifetime: Lifetime::new(&limits, drain, &worker.deadlines),
             header_timeout: limits.header_timeout,
         }
@@ -72,15 +84,29 @@ impl<S: Service + 'static> Server<S> {
     pub async fn serve(&mut self) {
         let result = poll_fn(|cx| self.poll(cx)).await;
         self.close(result);
-        let _ = self.served.worker.deadlines.timeout(CLOSE_TIMEOUT, self.connection.quic.drained()).await;
+        let _ = self
+            .served
+            .worker
+            .deadlines
+            .timeout(CLOSE_TIMEOUT, self.connection.quic.drained())
+            .await;
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
-        self.connection.receive(cx, |mut request| match request.poll_head(cx) {
-            Poll::Ready(read) => start(&self.served, request, read),
-            Poll::Pending => _ = spawn_local(start_later(self.served.clone(), request, self.header_timeout)),
-        })?;
-        let over = self.lifetime.poll_over(&mut self.connection, &self.served.activity, cx)?;
+        self.connection
+            .receive(cx, |mut request| match request.poll_head(cx) {
+                Poll::Ready(read) => start(&self.served, request, read),
+                Poll::Pending => {
+                    _ = spawn_local(start_later(
+                        self.served.clone(),
+                        request,
+                        self.header_timeout,
+                    ))
+                }
+            })?;
+        let over = self
+            .lifetime
+            .poll_over(&mut self.connection, &self.served.activity, cx)?;
         self.connection.flush(cx)?;
         over.map(Ok)
     }
@@ -122,8 +148,16 @@ async fn start_later<S: Service + 'static>(
     mut request: IncomingRequest,
     timeout: Duration,
 ) {
-    let read = connection.worker.deadlines.timeout(timeout, poll_fn(|cx| request.poll_head(cx))).await;
-    start(&connection, request, read.unwrap_or(Err(ErrorCode::RequestRejected)));
+    let read = connection
+        .worker
+        .deadlines
+        .timeout(timeout, poll_fn(|cx| request.poll_head(cx)))
+        .await;
+    start(
+        &connection,
+        request,
+        read.unwrap_or(Err(ErrorCode::RequestRejected)),
+    );
 }
 
 #[inline]
@@ -132,10 +166,19 @@ fn start<S: Service + 'static>(
     mut request: IncomingRequest,
     read: Result<(), ErrorCode>,
 ) {
-    let Err(code) = read else { return stream::spawn(connection, request.into_request()) };
+    let Err(code) = read else {
+        return stream::spawn(connection, request.into_request());
+    };
     request.abort(code);
-    if matches!(code, ErrorCode::MessageError | ErrorCode::DecompressionFailed) {
-        connection.service.log_refused(HeadError::HeaderBlock, Version::HTTP_3);
+    if matches!(
+        code,
+        ErrorCode::MessageError | ErrorCode::DecompressionFailed
+    ) {
+        connection
+            .service
+            .log_refused(HeadError::HeaderBlock, Version::HTTP_3);
     }
-    connection.activity.count_cancelled(connection.worker.deadlines.now());
+    connection
+        .activity
+        .count_cancelled(connection.worker.deadlines.now());
 }

@@ -39,10 +39,12 @@ impl RequestStream for http2::RequestStream {
     }
 
     fn poll_tunnel_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
-        self.poll_data_in_order(cx).map_err(|_| Reset).map_ok(|data| {
-            self.release(data.len());
-            data
-        })
+        self.poll_data_in_order(cx)
+            .map_err(|_| Reset)
+            .map_ok(|data| {
+                self.release(data.len());
+                data
+            })
     }
 
     fn take_trailers(&mut self) -> Option<HeaderMap> {

@@ -65,10 +65,19 @@ impl World {
         let (plan, deadlines, snapshot) = (Rc::new(plan), Deadlines::new(), Arc::new(snapshot()));
         let log = AccessLogs::start(std::io::sink()).unwrap().for_worker();
         let journal = Journal::new(Arc::default(), log, deadlines.clone(), &snapshot.settings);
-        let worker =
-            WorkerState::new(Shared::new(snapshot).reader(), deadlines.clone(), journal, Default::default());
+        let worker = WorkerState::new(
+            Shared::new(snapshot).reader(),
+            deadlines.clone(),
+            journal,
+            Default::default(),
+        );
         spawn_local(async move { deadlines.run(|| None).await });
-        Self { backend: Backend::new(&plan), plan, worker, drain: Drain::default() }
+        Self {
+            backend: Backend::new(&plan),
+            plan,
+            worker,
+            drain: Drain::default(),
+        }
     }
 
     /// Runs all streams of the plan, and records their faults.
@@ -80,25 +89,37 @@ impl World {
                 drain.start();
             });
         }
-        let independent = self.plan.streams.iter().filter(|stream| !stream.behavior.is_stalled());
+        let independent = self
+            .plan
+            .streams
+            .iter()
+            .filter(|stream| !stream.behavior.is_stalled());
         let left = Cell::new(independent.count());
         if left.get() == 0 {
             self.backend.end_stalls();
         }
-        let streams = self.plan.streams.iter().enumerate().map(async |(index, stream)| {
-            sleep(stream.start).await;
-            let outcome = tokio::time::timeout(self.plan.limit, self.exchange(client, index)).await;
-            let is_refused = self.drain.started() && !self.backend.has_seen(index);
-            match outcome {
-                Ok(Err(error)) if !is_refused => self.backend.fault(format!("stream {index}: {error}")),
-                Ok(_) => {}
-                Err(_) => self.backend.fault(format!("stream {index} hangs")),
-            }
-            left.set(left.get() - usize::from(!stream.behavior.is_stalled()));
-            if left.get() == 0 {
-                self.backend.end_stalls();
-            }
-        });
+        let streams = self
+            .plan
+            .streams
+            .iter()
+            .enumerate()
+            .map(async |(index, stream)| {
+                sleep(stream.start).await;
+                let outcome =
+                    tokio::time::timeout(self.plan.limit, self.exchange(client, index)).await;
+                let is_refused = self.drain.started() && !self.backend.has_seen(index);
+                match outcome {
+                    Ok(Err(error)) if !is_refused => {
+                        self.backend.fault(format!("stream {index}: {error}"))
+                    }
+                    Ok(_) => {}
+                    Err(_) => self.backend.fault(format!("stream {index} hangs")),
+                }
+                left.set(left.get() - usize::from(!stream.behavior.is_stalled()));
+                if left.get() == 0 {
+                    self.backend.end_stalls();
+                }
+            });
         join_all(streams).await;
     }
 
@@ -110,7 +131,12 @@ impl World {
             while sent < stream.upload.length {
                 let length = stream.upload.chunk.min(stream.upload.length - sent);
                 stream.upload.wait_to_write(length).await;
-                upload.send(content(index, sent, length), sent + length == stream.upload.length).await?;
+                upload
+                    .send(
+                        content(index, sent, length),
+                        sent + length == stream.upload.length,
+                    )
+                    .await?;
                 sent += length;
             }
             Ok(())
@@ -121,8 +147,10 @@ impl World {
                 return Ok(());
             }
             let mut received = 0;
-            while let Some(data) =
-                download.next().await.map_err(|error| format!("after {received} bytes: {error}"))?
+            while let Some(data) = download
+                .next()
+                .await
+                .map_err(|error| format!("after {received} bytes: {error}"))?
             {
                 if data != content(index, received, data.len()) {
                     return Err(format!("wrong data at {received}"));
@@ -130,7 +158,9 @@ impl World {
                 received += data.len();
                 stream.download.wait_to_read(data.len()).await;
                 // The server may reset a stream whose request it has not read.
-                if stream.behavior == Behavior::BackendAnswersEarly && received == stream.download.length {
+                if stream.behavior == Behavior::BackendAnswersEarly
+                    && received == stream.download.length
+                {
                     break;
                 }
             }
@@ -143,10 +173,16 @@ impl World {
         };
         let both = async {
             let (sent, received): (Result<(), String>, _) = join(sending, receiving).await;
-            received.and(if stream.behavior == Behavior::BackendAnswersEarly { Ok(()) } else { sent })
+            received.and(if stream.behavior == Behavior::BackendAnswersEarly {
+                Ok(())
+            } else {
+                sent
+            })
         };
         match stream.behavior {
-            Behavior::ClientResets(after) => tokio::time::timeout(after, both).await.unwrap_or(Ok(())),
+            Behavior::ClientResets(after) => {
+                tokio::time::timeout(after, both).await.unwrap_or(Ok(()))
+            }
             _ => both.await,
         }
     }
@@ -155,13 +191,23 @@ impl World {
 /// Runs `simulate` for each seed in a runtime of its own, and fails with all faults that it returns.
 fn for_seeds(default: Range<u64>, is_paused: bool, simulate: impl AsyncFn(u64) -> Vec<String>) {
     let seeds = std::env::var("PORTCULLIS_SEEDS").map_or(default, |range| {
-        let (start, end) = range.split_once("..").expect("PORTCULLIS_SEEDS is a range such as 0..100");
+        let (start, end) = range
+            .split_once("..")
+            .expect("PORTCULLIS_SEEDS is a range such as 0..100");
         start.parse().unwrap()..end.parse().unwrap()
     });
     let run = |seed| {
         let mut builder = tokio::runtime::Builder::new_current_thread();
-        let runtime = builder.enable_all().start_paused(is_paused).build_local(Default::default()).unwrap();
-        runtime.block_on(simulate(seed)).into_iter().take(5).map(move |fault| format!("seed {seed}: {fault}"))
+        let runtime = builder
+            .enable_all()
+            .start_paused(is_paused)
+            .build_local(Default::default())
+            .unwrap();
+        runtime
+            .block_on(simulate(seed))
+            .into_iter()
+            .take(5)
+            .map(move |fault| format!("seed {seed}: {fault}"))
     };
     let faults: Vec<String> = seeds.flat_map(run).collect();
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));

@@ -55,7 +55,9 @@ impl ClientStream {
     #[must_use]
     pub fn resumed(self, read: BytesMut) -> Self {
         match self {
-            Self::Plain(stream) if !read.is_empty() => Self::Resumed(Box::new(Resumed { read, stream })),
+            Self::Plain(stream) if !read.is_empty() => {
+                Self::Resumed(Box::new(Resumed { read, stream }))
+            }
             stream => stream,
         }
     }
@@ -71,7 +73,11 @@ impl ClientStream {
 
     /// Bytes that the socket has not taken.
     fn buffered(&self) -> u64 {
-        if let Self::Tls(stream) = self { stream.buffered() as u64 } else { 0 }
+        if let Self::Tls(stream) = self {
+            stream.buffered() as u64
+        } else {
+            0
+        }
     }
 
     /// Ends the TLS session with the next flush.
@@ -123,7 +129,11 @@ impl RelayStream for ClientStream {
     }
 
     fn plain(&self) -> Option<&TcpStream> {
-        if let Self::Plain(stream) = self { Some(stream) } else { None }
+        if let Self::Plain(stream) = self {
+            Some(stream)
+        } else {
+            None
+        }
     }
 }
 
@@ -146,7 +156,11 @@ impl AsyncRead for ClientStream {
 }
 
 impl AsyncWrite for ClientStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         delegate!(self, stream => stream.poll_write(cx, buf))
     }
 

@@ -24,20 +24,40 @@ pub struct TunnelStream {
 
 impl TunnelStream {
     pub fn new(receive: Option<RequestStream>, send: ResponseStream) -> Self {
-        Self { receive, send, unread: Bytes::new(), is_shut_down: false }
+        Self {
+            receive,
+            send,
+            unread: Bytes::new(),
+            is_shut_down: false,
+        }
     }
 
     /// Appends the next data to `unread`. Returns `false` at the end of the stream.
     pub(super) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        let Some(receive) = &mut self.receive else { return Poll::Ready(Ok(false)) };
-        let Some(data) = ready!(receive.poll_data(cx)) else { return Poll::Ready(Ok(false)) };
+        let Some(receive) = &mut self.receive else {
+            return Poll::Ready(Ok(false));
+        };
+        let Some(data) = ready!(receive.poll_data(cx)) else {
+            return Poll::Ready(Ok(false));
+        };
         let data = data.map_err(|_| io::ErrorKind::ConnectionReset)?;
-        self.unread = if self.unread.is_empty() { data } else { [&*self.unread, &*data].concat().into() };
+        self.unread = if self.unread.is_empty() {
+            data
+        } else {
+            [&*self.unread, &*data].concat().into()
+        };
         Poll::Ready(Ok(true))
     }
 
-    fn poll_send(&mut self, cx: &mut Context<'_>, data: &[u8], last: bool) -> Poll<io::Result<usize>> {
-        let sent = self.send.poll_send(cx, &mut Bytes::copy_from_slice(data), last);
+    fn poll_send(
+        &mut self,
+        cx: &mut Context<'_>,
+        data: &[u8],
+        last: bool,
+    ) -> Poll<io::Result<usize>> {
+        let sent = self
+            .send
+            .poll_send(cx, &mut Bytes::copy_from_slice(data), last);
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
@@ -64,7 +84,11 @@ impl AsyncRead for TunnelStream {
 }
 
 impl AsyncWrite for TunnelStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_send(cx, data.get(..CHUNK).unwrap_or(data), false)
     }
 

@@ -179,7 +179,11 @@ impl Budgets {
 
     /// Admits a request, tunnel or relayed connection to `backend`.
     #[inline]
-    pub fn admit(&self, backend: &Arc<ClusterKey>, max_connections: usize) -> Result<InFlight, Exhausted> {
+    pub fn admit(
+        &self,
+        backend: &Arc<ClusterKey>,
+        max_connections: usize,
+    ) -> Result<InFlight, Exhausted> {
         let backend = self.backends.get(backend);
         let open = self.size_queues();
         let has_room = open < self.files.usable() && self.has_slot(&backend, max_connections);
@@ -200,7 +204,9 @@ impl Budgets {
     #[inline(always)]
     fn has_slot(&self, backend: &Backend, max_connections: usize) -> bool {
         let usable = self.files.usable();
-        let slots = usable.saturating_sub(self.backends.total()).min(max_connections);
+        let slots = usable
+            .saturating_sub(self.backends.total())
+            .min(max_connections);
         let free = slots.saturating_sub(self.connections.busy());
         backend.has_room(free, usable.min(max_connections), max_connections)
     }
@@ -219,8 +225,13 @@ impl Budgets {
     #[cold]
     fn holds_too_much(&self, backend: &Backend) -> bool {
         let (memory, requests) = (self.memory.get(), backend.requests());
-        let least = if self.pressure.get() == Pressure::ClosingConnections { requests * OPEN } else { 0 };
-        backend.held().max(least) > memory.kept() && requests >= (memory.room() / BLOCKED).max(MIN_REQUESTS)
+        let least = if self.pressure.get() == Pressure::ClosingConnections {
+            requests * OPEN
+        } else {
+            0
+        };
+        backend.held().max(least) > memory.kept()
+            && requests >= (memory.room() / BLOCKED).max(MIN_REQUESTS)
     }
 
     /// Records the estimated memory of all requests, so that only the backends that hold much are refused.
@@ -244,7 +255,11 @@ impl Budgets {
         }
 
         let is_allowed = self.pressure.get() < Pressure::NoCompression;
-        let share = if is_allowed { self.encoders.take(namespace, size, capacity) } else { None };
+        let share = if is_allowed {
+            self.encoders.take(namespace, size, capacity)
+        } else {
+            None
+        };
         match fallback {
             EncoderFallback::Gzip => share,
             EncoderFallback::Uncompressed => self.count_missing(share, Shedding::Compression),
@@ -253,22 +268,35 @@ impl Budgets {
 
     pub fn take_mirror(&self, namespace: &Arc<str>) -> Option<MirrorShare> {
         let memory = self.memory.get().fraction(MIRROR_FRACTION);
-        let capacity = Capacity { worker: MAX_MIRRORS, process: (memory / BLOCKED).max(1) };
+        let capacity = Capacity {
+            worker: MAX_MIRRORS,
+            process: (memory / BLOCKED).max(1),
+        };
         let is_allowed = self.pressure.get() < Pressure::NoMirrors;
-        let open = if is_allowed { self.mirrors.take(namespace, 1, capacity) } else { None };
+        let open = if is_allowed {
+            self.mirrors.take(namespace, 1, capacity)
+        } else {
+            None
+        };
         let open = self.count_missing(open, Shedding::Mirror)?;
 
-        let body = self.mirrored.empty(namespace, self.capacity(MAX_MIRRORED, BODY_FRACTION));
+        let body = self
+            .mirrored
+            .empty(namespace, self.capacity(MAX_MIRRORED, BODY_FRACTION));
         Some(MirrorShare { open, body })
     }
 
     /// An empty share of the memory for buffered request bodies.
     pub fn take_buffer(&self, namespace: &Arc<str>) -> Share {
-        self.buffered.empty(namespace, self.capacity(MAX_BUFFERED, BODY_FRACTION))
+        self.buffered
+            .empty(namespace, self.capacity(MAX_BUFFERED, BODY_FRACTION))
     }
 
     fn capacity(&self, of_worker: usize, fraction_of_limit: usize) -> Capacity {
-        Capacity { worker: of_worker, process: self.memory.get().fraction(fraction_of_limit) }
+        Capacity {
+            worker: of_worker,
+            process: self.memory.get().fraction(fraction_of_limit),
+        }
     }
 
     /// Returns borrowed files, and reports the backends that are at their limit. Must be called about every second

@@ -67,17 +67,36 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
         Self {
             source: Some(source),
             end: None,
-            queue: Queue { open: Some(open), memory, ..Queue::default() },
+            queue: Queue {
+                open: Some(open),
+                memory,
+                ..Queue::default()
+            },
         }
     }
 
     /// Requires that [`Self::poll_fill`] has reached the end of the source, and that nothing was read. Drops the
     /// trailers.
     pub fn into_stored(self) -> Stored {
-        let Queue { file, unread, unwritten, newest, memory, .. } = self.queue;
-        let rest =
-            if unwritten.is_empty() { newest.freeze() } else { [&*unwritten, &*newest].concat().into() };
-        Stored::new(Content { file, in_file: unread.end, rest, _memory: memory })
+        let Queue {
+            file,
+            unread,
+            unwritten,
+            newest,
+            memory,
+            ..
+        } = self.queue;
+        let rest = if unwritten.is_empty() {
+            newest.freeze()
+        } else {
+            [&*unwritten, &*newest].concat().into()
+        };
+        Stored::new(Content {
+            file,
+            in_file: unread.end,
+            rest,
+            _memory: memory,
+        })
     }
 
     /// Bytes that were read ahead.
@@ -106,7 +125,10 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
         unreadable: fn(io::Error) -> E,
     ) -> Poll<Option<Result<Frame<Bytes>, E>>> {
         if self.queue.length > 0 {
-            return self.queue.poll_pop(cx).map(|data| Some(data.map(Frame::data).map_err(unreadable)));
+            return self
+                .queue
+                .poll_pop(cx)
+                .map(|data| Some(data.map(Frame::data).map_err(unreadable)));
         }
         match &mut self.source {
             Some(source) => Pin::new(source).poll_frame(cx),
@@ -115,7 +137,9 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
     }
 
     pub fn is_end_stream(&self) -> bool {
-        self.queue.length == 0 && self.end.is_none() && self.source.as_ref().is_none_or(Body::is_end_stream)
+        self.queue.length == 0
+            && self.end.is_none()
+            && self.source.as_ref().is_none_or(Body::is_end_stream)
     }
 
     pub fn size_hint(&self) -> SizeHint {
@@ -123,7 +147,9 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
             Some(source) => source.size_hint().exact(),
             None => self.end.is_none().then_some(0),
         };
-        left.map_or_else(SizeHint::default, |left| SizeHint::with_exact(left + self.queue.length as u64))
+        left.map_or_else(SizeHint::default, |left| {
+            SizeHint::with_exact(left + self.queue.length as u64)
+        })
     }
 }
 
@@ -138,7 +164,11 @@ impl Queue {
     /// Moves the data in memory to the file, if it is too much.
     fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Overflow>> {
         ready!(self.poll_written(cx))?;
-        let most = if self.memory.is_some() { MAX_IN_MEMORY } else { buffers::read_size(MAX_IN_MEMORY) };
+        let most = if self.memory.is_some() {
+            MAX_IN_MEMORY
+        } else {
+            buffers::read_size(MAX_IN_MEMORY)
+        };
         if self.newest.len() <= most && !self.is_over_budget {
             return Poll::Ready(Ok(()));
         }
@@ -161,7 +191,9 @@ impl Queue {
     }
 
     fn poll_written(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Overflow>> {
-        let Some(writing) = &mut self.writing else { return Poll::Ready(Ok(())) };
+        let Some(writing) = &mut self.writing else {
+            return Poll::Ready(Ok(()));
+        };
         let written = ready!(writing.poll_unpin(cx));
         self.writing = None;
         match written {
@@ -179,10 +211,13 @@ impl Queue {
         }
         let data = match &mut self.file {
             Some((file, _)) if !self.unread.is_empty() => {
-                let (start, size) =
-                    (self.unread.start, self.unread.len().min(buffers::read_size(MAX_IN_MEMORY)));
-                let reading =
-                    self.reading.get_or_insert_with(|| file.read(start..start + size).boxed_local());
+                let (start, size) = (
+                    self.unread.start,
+                    self.unread.len().min(buffers::read_size(MAX_IN_MEMORY)),
+                );
+                let reading = self
+                    .reading
+                    .get_or_insert_with(|| file.read(start..start + size).boxed_local());
                 let read = ready!(reading.poll_unpin(cx));
                 self.reading = None;
                 let data = file.settle(read?);
@@ -201,7 +236,9 @@ impl Queue {
     }
 
     fn release_memory(&mut self) {
-        self.memory.iter_mut().for_each(|memory| memory.shrink(usize::MAX));
+        self.memory
+            .iter_mut()
+            .for_each(|memory| memory.shrink(usize::MAX));
         self.is_over_budget = false;
     }
 }

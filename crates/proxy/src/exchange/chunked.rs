@@ -62,7 +62,11 @@ impl ChunkDecoder {
     }
 
     pub fn of_response(is_tolerant: bool) -> Self {
-        Self { padded: true, is_tolerant, ..Self::of_request() }
+        Self {
+            padded: true,
+            is_tolerant,
+            ..Self::of_request()
+        }
     }
 
     pub fn without(self, hop_by_hop: Box<[HeaderName]>) -> Self {
@@ -88,12 +92,21 @@ impl ChunkDecoder {
     }
 
     /// Decodes the end of the body, with its trailers, if `input` starts with it. Leaves data in `input`.
-    pub fn decode_end(&mut self, input: &mut BytesMut) -> Result<Option<Option<HeaderMap>>, ChunkError> {
+    pub fn decode_end(
+        &mut self,
+        input: &mut BytesMut,
+    ) -> Result<Option<Option<HeaderMap>>, ChunkError> {
         loop {
             match self.state {
                 State::Size => {
-                    let Some(size) = self.take_size(input)? else { return Ok(None) };
-                    self.state = if size == 0 { State::Trailers } else { State::Data(size) };
+                    let Some(size) = self.take_size(input)? else {
+                        return Ok(None);
+                    };
+                    self.state = if size == 0 {
+                        State::Trailers
+                    } else {
+                        State::Data(size)
+                    };
                 }
                 State::Data(_) => return Ok(None),
                 State::DataEnd => match &**input {
@@ -105,7 +118,9 @@ impl ChunkDecoder {
                     _ => return Err(ChunkError("chunk longer than its size")),
                 },
                 State::Trailers => {
-                    let Some(mut trailers) = self.take_trailers(input)? else { return Ok(None) };
+                    let Some(mut trailers) = self.take_trailers(input)? else {
+                        return Ok(None);
+                    };
                     for name in std::mem::take(&mut self.hop_by_hop) {
                         trailers.remove(name);
                     }
@@ -130,12 +145,21 @@ impl ChunkDecoder {
             return Ok(None);
         };
         let line = input.split_to(end + 1);
-        let line = line.strip_suffix(b"\r\n").ok_or(ChunkError("chunk size line without CR"))?;
-        let digits = line.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
+        let line = line
+            .strip_suffix(b"\r\n")
+            .ok_or(ChunkError("chunk size line without CR"))?;
+        let digits = line
+            .iter()
+            .take_while(|byte| byte.is_ascii_hexdigit())
+            .count();
         let (digits, extension) = line.split_at(digits);
-        let digits = std::str::from_utf8(digits).ok().filter(|digits| digits.len() <= MAX_DIGITS);
+        let digits = std::str::from_utf8(digits)
+            .ok()
+            .filter(|digits| digits.len() <= MAX_DIGITS);
         let size = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        let size = size.filter(|size| *size < MAX_CHUNK).ok_or(ChunkError("bad chunk size"))?;
+        let size = size
+            .filter(|size| *size < MAX_CHUNK)
+            .ok_or(ChunkError("bad chunk size"))?;
         self.extensions += extension.len();
         if self.extensions > MAX_EXTENSIONS {
             return Err(ChunkError("too many chunk extensions"));
@@ -152,11 +176,15 @@ impl ChunkDecoder {
         let unseen = section.get(self.searched..).unwrap_or_default();
         for end in memchr_iter(b'\n', unseen).map(|at| self.searched + at) {
             // httparse accepts a bare LF as line end.
-            let line = section.get(..end).and_then(|before| before.strip_suffix(b"\r"));
+            let line = section
+                .get(..end)
+                .and_then(|before| before.strip_suffix(b"\r"));
             let line = line.ok_or(ChunkError("trailer without CR"))?;
             if line.is_empty() || line.ends_with(b"\r\n") {
                 let section = input.split_to(end + 1);
-                return parse_trailers(&section).map_or_else(|| self.parse_sloppy(&section), Ok).map(Some);
+                return parse_trailers(&section)
+                    .map_or_else(|| self.parse_sloppy(&section), Ok)
+                    .map(Some);
             }
         }
         self.searched = section.len();
@@ -169,7 +197,9 @@ impl ChunkDecoder {
     fn parse_sloppy(&self, section: &[u8]) -> Result<HeaderMap, ChunkError> {
         match sloppy::repaired_trailers(section).and_then(|section| parse_trailers(&section)) {
             Some(trailers) if self.is_tolerant => Ok(trailers),
-            Some(_) if self.padded => Err(ChunkError("malformed trailers (tolerant-http accepts them)")),
+            Some(_) if self.padded => Err(ChunkError(
+                "malformed trailers (tolerant-http accepts them)",
+            )),
             _ => Err(ChunkError("malformed trailers")),
         }
     }
@@ -177,7 +207,9 @@ impl ChunkDecoder {
 
 /// Whether `rest` is a valid chunk extension. Whitespace is allowed before the `;` (RFC 9112, section 7.1.1).
 fn is_extension(rest: &[u8], padded: bool) -> bool {
-    let is_clean = rest.iter().all(|byte| *byte == b'\t' || (*byte >= b' ' && *byte != 0x7f));
+    let is_clean = rest
+        .iter()
+        .all(|byte| *byte == b'\t' || (*byte >= b' ' && *byte != 0x7f));
     match rest.iter().find(|byte| !matches!(byte, b' ' | b'\t')) {
         Some(first) => *first == b';' && is_clean,
         None => rest.is_empty() || padded,
@@ -186,7 +218,9 @@ fn is_extension(rest: &[u8], padded: bool) -> bool {
 
 fn parse_trailers(section: &[u8]) -> Option<HeaderMap> {
     let mut fields = [httparse::EMPTY_HEADER; MAX_TRAILER_FIELDS];
-    let httparse::Status::Complete((_, fields)) = httparse::parse_headers(section, &mut fields).ok()? else {
+    let httparse::Status::Complete((_, fields)) =
+        httparse::parse_headers(section, &mut fields).ok()?
+    else {
         return None;
     };
     let mut trailers = HeaderMap::with_capacity(fields.len());

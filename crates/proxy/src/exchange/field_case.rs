@@ -4,7 +4,13 @@
 use bytes::Bytes;
 
 /// Names whose usual form has more than one capital letter in a word.
-const USUAL: [&str; 5] = ["ETag", "TE", "WWW-Authenticate", "X-Real-IP", "X-Request-ID"];
+const USUAL: [&str; 5] = [
+    "ETag",
+    "TE",
+    "WWW-Authenticate",
+    "X-Real-IP",
+    "X-Request-ID",
+];
 
 /// Extension of a request or response: its head as it arrived over HTTP/1.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,16 +20,22 @@ pub struct ReceivedHead(pub Bytes);
 #[cold]
 pub fn respell(head: &mut [u8], received: Option<&ReceivedHead>) {
     let is_line_end = |byte: &u8| *byte == b'\n';
-    let lines = received.into_iter().flat_map(|received| received.0.split(is_line_end).skip(1));
+    let lines = received
+        .into_iter()
+        .flat_map(|received| received.0.split(is_line_end).skip(1));
     let names = lines.filter_map(|line| line.split(|byte| *byte == b':').next());
     let known: Vec<&[u8]> = names.chain(USUAL.map(str::as_bytes)).collect();
     for line in head.split_mut(is_line_end).skip(1) {
-        let Some(name) = line.split_mut(|byte| *byte == b':').next() else { continue };
+        let Some(name) = line.split_mut(|byte| *byte == b':').next() else {
+            continue;
+        };
         match known.iter().find(|known| known.eq_ignore_ascii_case(name)) {
             Some(known) => name.copy_from_slice(known),
             None => {
                 let words = name.split_mut(|byte| *byte == b'-');
-                words.filter_map(<[u8]>::first_mut).for_each(u8::make_ascii_uppercase);
+                words
+                    .filter_map(<[u8]>::first_mut)
+                    .for_each(u8::make_ascii_uppercase);
             }
         }
     }
@@ -37,7 +49,8 @@ mod tests {
 
     #[test]
     fn changes_only_names() {
-        let received = ReceivedHead("get: /a HTTP/1.1\r\nSOAPAction: a\r\nsec-ch-ua: x-b\r\n\r\n".into());
+        let received =
+            ReceivedHead("get: /a HTTP/1.1\r\nSOAPAction: a\r\nsec-ch-ua: x-b\r\n\r\n".into());
         let mut head =
             *b"get /a:b HTTP/1.1\r\nsoapaction: a-b:c\r\nsec-ch-ua: d\r\nx-b: e\r\nx-real-ip: f\r\n\r\n";
         respell(&mut head, Some(&received));

@@ -135,42 +135,81 @@ impl Denial {
 impl Exchange {
     /// In Unix seconds; `u64::MAX` without a client certificate.
     fn certificate_expiry(&self) -> u64 {
-        self.peer.client.as_ref().map_or(u64::MAX, |client| client.not_after())
+        self.peer
+            .client
+            .as_ref()
+            .map_or(u64::MAX, |client| client.not_after())
     }
 
     fn verify_certificate(&self, snapshot: &Snapshot, now: impl Fn() -> u64) -> Result<(), Reason> {
-        let Some(client) = &self.peer.client else { return Ok(()) };
+        let Some(client) = &self.peer.client else {
+            return Ok(());
+        };
         if self.is_late || snapshot.settings.mesh_close_at_expiry && now() > client.not_after() {
             return Err(Reason::Untrusted);
         }
-        match snapshot.trust.as_ref().map(|trust| client.chain_status(trust)) {
+        match snapshot
+            .trust
+            .as_ref()
+            .map(|trust| client.chain_status(trust))
+        {
             None | Some(ChainStatus::Valid) => Ok(()),
             Some(ChainStatus::Revoked) => Err(Reason::Revoked),
             Some(ChainStatus::Untrusted) => Err(Reason::Untrusted),
         }
     }
 
-    fn authorize(&self, snapshot: &Snapshot, now: impl Fn() -> u64) -> Result<PolicyDecision, Denial> {
-        self.verify_certificate(snapshot, now).map_err(|reason| Denial { policy: None, reason })?;
+    fn authorize(
+        &self,
+        snapshot: &Snapshot,
+        now: impl Fn() -> u64,
+    ) -> Result<PolicyDecision, Denial> {
+        self.verify_certificate(snapshot, now)
+            .map_err(|reason| Denial {
+                policy: None,
+                reason,
+            })?;
         let at_waypoint = self.authorize_at_waypoint(snapshot)?;
-        let Some(destination) = &self.destination else { return Ok(at_waypoint) };
-        if snapshot.workloads.is_undecidable(destination.address.ip(), &snapshot.settings.mesh_root_namespace)
-        {
-            return Err(Denial { policy: None, reason: Reason::Undecidable });
+        let Some(destination) = &self.destination else {
+            return Ok(at_waypoint);
+        };
+        if snapshot.workloads.is_undecidable(
+            destination.address.ip(),
+            &snapshot.settings.mesh_root_namespace,
+        ) {
+            return Err(Denial {
+                policy: None,
+                reason: Reason::Undecidable,
+            });
         }
         let connection = self.connection(snapshot, destination);
-        let at_pod = outcome(snapshot.workloads.decide(&destination.service_namespace, &connection))?;
-        Ok(if at_waypoint.policy.is_some() { at_waypoint } else { at_pod })
+        let at_pod = outcome(
+            snapshot
+                .workloads
+                .decide(&destination.service_namespace, &connection),
+        )?;
+        Ok(if at_waypoint.policy.is_some() {
+            at_waypoint
+        } else {
+            at_pod
+        })
     }
 
     fn authorize_at_waypoint(&self, snapshot: &Snapshot) -> Result<PolicyDecision, Denial> {
         if let Some(service) = &self.service
-            && let Some(policies) =
-                service.policies(snapshot).map_err(|reason| Denial { policy: None, reason })?
+            && let Some(policies) = service.policies(snapshot).map_err(|reason| Denial {
+                policy: None,
+                reason,
+            })?
         {
-            return outcome(policies.decide_request(&service.to_service(), service.request.as_ref()));
+            return outcome(
+                policies.decide_request(&service.to_service(), service.request.as_ref()),
+            );
         }
-        Ok(PolicyDecision { policy: None, reason: Reason::NoAllowPolicy })
+        Ok(PolicyDecision {
+            policy: None,
+            reason: Reason::NoAllowPolicy,
+        })
     }
 
     fn connection<'a>(
@@ -184,19 +223,34 @@ impl Exchange {
             destination: destination.address.ip(),
             port: destination.address.port(),
         };
-        self.service.as_ref().map_or(from_client, |service| service.to_pod(snapshot, from_client))
+        self.service
+            .as_ref()
+            .map_or(from_client, |service| service.to_pod(snapshot, from_client))
     }
 }
 
-fn outcome(Decision { allowed, policy, reason }: Decision<'_>) -> Result<PolicyDecision, Denial> {
+fn outcome(
+    Decision {
+        allowed,
+        policy,
+        reason,
+    }: Decision<'_>,
+) -> Result<PolicyDecision, Denial> {
     let policy = policy.cloned();
-    if allowed { Ok(PolicyDecision { policy, reason }) } else { Err(Denial { policy, reason }) }
+    if allowed {
+        Ok(PolicyDecision { policy, reason })
+    } else {
+        Err(Denial { policy, reason })
+    }
 }
 
 impl ExchangeRegistry {
     pub fn register(&self, peer: Peer) -> ExchangeGuard {
         let exchange = Exchange {
-            is_late: peer.client.as_ref().is_some_and(|client| client.has_expired()),
+            is_late: peer
+                .client
+                .as_ref()
+                .is_some_and(|client| client.has_expired()),
             peer,
             destination: None,
             service: None,
@@ -207,9 +261,14 @@ impl ExchangeRegistry {
             waker: None,
         };
         if !exchange.is_late {
-            self.0.next_expiry.set(self.0.next_expiry.get().min(exchange.certificate_expiry()));
+            self.0
+                .next_expiry
+                .set(self.0.next_expiry.get().min(exchange.certificate_expiry()));
         }
-        ExchangeGuard { registry: self.clone(), key: self.0.exchanges.borrow_mut().insert(exchange) }
+        ExchangeGuard {
+            registry: self.clone(),
+            key: self.0.exchanges.borrow_mut().insert(exchange),
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -220,20 +279,26 @@ impl ExchangeRegistry {
     pub fn time_to_next_expiry(&self, now: u64) -> Option<Duration> {
         let expiry = self.0.next_expiry.get();
         // `notAfter` is inclusive (RFC 5280, section 4.1.2.5).
-        (expiry < u64::MAX).then(|| Duration::from_secs(expiry.saturating_sub(now).saturating_add(1)))
+        (expiry < u64::MAX)
+            .then(|| Duration::from_secs(expiry.saturating_sub(now).saturating_add(1)))
     }
 
     /// Closes exchanges that are no longer allowed, after a change of policies or an expired client certificate. `now`
     /// is in Unix seconds.
     pub fn reauthorize(&self, snapshot: &Snapshot, now: u64) {
-        let unchanged =
-            self.0.change_count.replace(snapshot.workloads.change_count) == snapshot.workloads.change_count;
+        let unchanged = self.0.change_count.replace(snapshot.workloads.change_count)
+            == snapshot.workloads.change_count;
         if unchanged && now <= self.0.next_expiry.get() {
             return;
         }
         let mut next_expiry = u64::MAX;
         let mut wakers = Vec::new();
-        for (_, exchange) in self.0.exchanges.borrow_mut().iter_mut().filter(|(_, exchange)| !exchange.denied)
+        for (_, exchange) in self
+            .0
+            .exchanges
+            .borrow_mut()
+            .iter_mut()
+            .filter(|(_, exchange)| !exchange.denied)
         {
             if let Err(denial) = exchange.authorize(snapshot, || now) {
                 tracing::info!(
@@ -244,7 +309,10 @@ impl ExchangeRegistry {
                 );
                 exchange.denied = true;
                 wakers.extend(exchange.waker.take());
-                self.count(PolicyDecision { policy: denial.policy, reason: denial.reason });
+                self.count(PolicyDecision {
+                    policy: denial.policy,
+                    reason: denial.reason,
+                });
             } else if now <= exchange.certificate_expiry() {
                 next_expiry = next_expiry.min(exchange.certificate_expiry());
             }
@@ -256,10 +324,13 @@ impl ExchangeRegistry {
     /// Divides the memory of each connection among the backends of its requests.
     pub fn divide_memory(&self, budgets: &Budgets) {
         let exchanges = self.0.exchanges.borrow();
-        let requests =
-            exchanges.iter().filter_map(|(_, it)| it.in_flight.as_ref().zip(it.peer.connection.as_ref()));
+        let requests = exchanges
+            .iter()
+            .filter_map(|(_, it)| it.in_flight.as_ref().zip(it.peer.connection.as_ref()));
         let mut counts = HashMap::<_, usize>::new();
-        requests.clone().for_each(|(_, connection)| *counts.entry(Rc::as_ptr(connection)).or_default() += 1);
+        requests
+            .clone()
+            .for_each(|(_, connection)| *counts.entry(Rc::as_ptr(connection)).or_default() += 1);
         let part = |connection: &Rc<OpenConnection>| {
             connection.held() / counts.get(&Rc::as_ptr(connection)).unwrap_or(&1)
         };
@@ -272,7 +343,9 @@ impl ExchangeRegistry {
         if !decisions.is_empty() {
             let decisions = decisions.drain();
             stats.add(
-                decisions.map(|(PolicyDecision { policy, reason }, count)| (policy, reason.label(), count)),
+                decisions.map(|(PolicyDecision { policy, reason }, count)| {
+                    (policy, reason.label(), count)
+                }),
             );
         }
         if !dry_run_results.is_empty() {
@@ -282,9 +355,17 @@ impl ExchangeRegistry {
 
     fn count_dry_run<'a>(&self, results: impl Iterator<Item = (&'a Authorization, bool)>) {
         for (policy, matches) in results {
-            let result =
-                DryRunResult { policy: policy.name.clone(), action: policy.action.as_str(), matches };
-            *self.0.dry_run_results.borrow_mut().entry(result).or_default() += 1;
+            let result = DryRunResult {
+                policy: policy.name.clone(),
+                action: policy.action.as_str(),
+                matches,
+            };
+            *self
+                .0
+                .dry_run_results
+                .borrow_mut()
+                .entry(result)
+                .or_default() += 1;
         }
     }
 
@@ -303,7 +384,10 @@ impl ExchangeGuard {
     /// Makes later authorizations include the waypoint of the Service. `request` is `None` without HTTP.
     pub fn set_service(&self, tunnel: &Rc<ServiceTunnel>, request: Option<RequestAttributes>) {
         if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
-            exchange.service = Some(Box::new(ServiceExchange { tunnel: tunnel.clone(), request }));
+            exchange.service = Some(Box::new(ServiceExchange {
+                tunnel: tunnel.clone(),
+                request,
+            }));
             // It is part of the stream that the tunnel is.
             exchange.is_late = false;
         }
@@ -312,14 +396,26 @@ impl ExchangeGuard {
     /// Denies an exchange with a Service that requires its waypoint, unless it has passed that.
     #[inline]
     pub fn check_waypoint(&self, snapshot: &Snapshot, service: &ObjectName) -> Result<(), Denial> {
-        let is_in_tunnel =
-            || self.registry.0.exchanges.borrow().get(self.key).is_some_and(|it| it.service.is_some());
+        let is_in_tunnel = || {
+            self.registry
+                .0
+                .exchanges
+                .borrow()
+                .get(self.key)
+                .is_some_and(|it| it.service.is_some())
+        };
         if !snapshot.workloads.requires_waypoint(service) || is_in_tunnel() {
             return Ok(());
         }
         let reason = Reason::WaypointRequired;
-        self.registry.count(PolicyDecision { policy: None, reason });
-        Err(Denial { policy: None, reason })
+        self.registry.count(PolicyDecision {
+            policy: None,
+            reason,
+        });
+        Err(Denial {
+            policy: None,
+            reason,
+        })
     }
 
     /// Must be called for each endpoint that is tried, before anything is sent to it.
@@ -331,14 +427,29 @@ impl ExchangeGuard {
     ) -> Result<PolicyDecision, Denial> {
         let mut exchanges = self.registry.0.exchanges.borrow_mut();
         let Some(exchange) = exchanges.get_mut(self.key) else {
-            return Err(Denial { policy: None, reason: Reason::DanglingPolicy });
+            return Err(Denial {
+                policy: None,
+                reason: Reason::DanglingPolicy,
+            });
         };
-        exchange.destination = Some(Destination { address, service_namespace: service_namespace.clone() });
+        exchange.destination = Some(Destination {
+            address,
+            service_namespace: service_namespace.clone(),
+        });
         // ExternalName endpoints have the unspecified address until DNS resolution.
         let endpoint = Some(address).filter(|address| !address.ip().is_unspecified());
-        if exchange.peer.client.is_none() && exchange.service.is_none() && snapshot.workloads.is_empty() {
-            exchange.authorization = AuthorizationRecord { endpoint, ..AuthorizationRecord::default() };
-            return Ok(PolicyDecision { policy: None, reason: Reason::NoAllowPolicy });
+        if exchange.peer.client.is_none()
+            && exchange.service.is_none()
+            && snapshot.workloads.is_empty()
+        {
+            exchange.authorization = AuthorizationRecord {
+                endpoint,
+                ..AuthorizationRecord::default()
+            };
+            return Ok(PolicyDecision {
+                policy: None,
+                reason: Reason::NoAllowPolicy,
+            });
         }
         let result = exchange.authorize(snapshot, clock::seconds);
         let workloads = snapshot.workloads.at(address.ip(), service_namespace);
@@ -352,35 +463,50 @@ impl ExchangeGuard {
                 Err(denial) => denial.policy.clone(),
             },
         };
-        let waypoint =
-            exchange.service.as_ref().and_then(|service| Some((service, service.policies(snapshot).ok()??)));
+        let waypoint = exchange
+            .service
+            .as_ref()
+            .and_then(|service| Some((service, service.policies(snapshot).ok()??)));
         let has_policies = workloads.iter().any(|workload| workload.policies.any())
             || waypoint.is_some_and(|(_, policies)| policies.any());
         // Where no policy applies, only denials are worth a metric.
         if result.is_err() || has_policies {
             let decision = match &result {
                 Ok(decision) => decision.clone(),
-                Err(denial) => PolicyDecision { policy: denial.policy.clone(), reason: denial.reason },
+                Err(denial) => PolicyDecision {
+                    policy: denial.policy.clone(),
+                    reason: denial.reason,
+                },
             };
             self.registry.count(decision);
         }
         if let Some(destination) = exchange.destination.as_ref().filter(|_| has_policies) {
             let connection = exchange.connection(snapshot, destination);
-            self.registry
-                .count_dry_run(workloads.iter().flat_map(|workload| workload.policies.dry_run(&connection)));
+            self.registry.count_dry_run(
+                workloads
+                    .iter()
+                    .flat_map(|workload| workload.policies.dry_run(&connection)),
+            );
         }
         if let Some((service, policies)) = waypoint {
-            self.registry
-                .count_dry_run(policies.dry_run_request(&service.to_service(), service.request.as_ref()));
+            self.registry.count_dry_run(
+                policies.dry_run_request(&service.to_service(), service.request.as_ref()),
+            );
         }
         result
     }
 
     /// Counts the exchange at its backend until it ends. Calls `admit` only for the first attempt.
     #[inline]
-    pub fn hold(&self, admit: impl FnOnce() -> Result<InFlight, Exhausted>) -> Result<(), Exhausted> {
+    pub fn hold(
+        &self,
+        admit: impl FnOnce() -> Result<InFlight, Exhausted>,
+    ) -> Result<(), Exhausted> {
         let mut exchanges = self.registry.0.exchanges.borrow_mut();
-        if let Some(exchange) = exchanges.get_mut(self.key).filter(|exchange| exchange.in_flight.is_none()) {
+        if let Some(exchange) = exchanges
+            .get_mut(self.key)
+            .filter(|exchange| exchange.in_flight.is_none())
+        {
             exchange.in_flight = Some(admit()?);
         }
         Ok(())
@@ -388,9 +514,9 @@ impl ExchangeGuard {
 
     pub fn check(&self, snapshot: &Snapshot) -> Result<(), Denial> {
         let exchanges = self.registry.0.exchanges.borrow();
-        exchanges
-            .get(self.key)
-            .map_or(Ok(()), |exchange| exchange.authorize(snapshot, clock::seconds).map(drop))
+        exchanges.get(self.key).map_or(Ok(()), |exchange| {
+            exchange.authorize(snapshot, clock::seconds).map(drop)
+        })
     }
 
     /// Follows [`Self::authorize`] for an endpoint that has no address.
@@ -402,13 +528,18 @@ impl ExchangeGuard {
 
     pub fn authorization(&self) -> AuthorizationRecord {
         let exchanges = self.registry.0.exchanges.borrow();
-        exchanges.get(self.key).map(|exchange| exchange.authorization.clone()).unwrap_or_default()
+        exchanges
+            .get(self.key)
+            .map(|exchange| exchange.authorization.clone())
+            .unwrap_or_default()
     }
 
     /// Ready when the exchange is no longer allowed. The caller must then close it.
     pub fn poll_denied(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut exchanges = self.registry.0.exchanges.borrow_mut();
-        let Some(exchange) = exchanges.get_mut(self.key) else { return Poll::Ready(()) };
+        let Some(exchange) = exchanges.get_mut(self.key) else {
+            return Poll::Ready(());
+        };
         if exchange.denied {
             return Poll::Ready(());
         }

@@ -22,7 +22,8 @@ pub const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY: HeaderName = HeaderName::from_static("proxy");
 pub const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
-pub const X_ORIGINAL_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-original-forwarded-for");
+pub const X_ORIGINAL_FORWARDED_FOR: HeaderName =
+    HeaderName::from_static("x-original-forwarded-for");
 const X_ORIGINAL_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-original-forwarded-host");
 pub const FORWARDED: HeaderName = HeaderName::from_static("forwarded");
 pub const SSL_CLIENT_CERT: HeaderName = HeaderName::from_static("ssl-client-cert");
@@ -58,7 +59,10 @@ const MANAGED: [(HeaderName, Handling); 18] = [
     (X_ORIGINAL_FORWARDED_FOR, Handling::Dropped),
     (X_ORIGINAL_FORWARDED_HOST, Handling::Dropped),
     (X_FORWARDED_FOR, Handling::Renamed(X_ORIGINAL_FORWARDED_FOR)),
-    (X_FORWARDED_HOST, Handling::Renamed(X_ORIGINAL_FORWARDED_HOST)),
+    (
+        X_FORWARDED_HOST,
+        Handling::Renamed(X_ORIGINAL_FORWARDED_HOST),
+    ),
     (X_FORWARDED_PORT, Handling::Dropped),
     (X_FORWARDED_PROTO, Handling::Dropped),
     (X_FORWARDED_SCHEME, Handling::Dropped),
@@ -81,7 +85,11 @@ pub fn strip_request(headers: &mut Fields, underscores: bool) -> Option<HeaderVa
     // gRPC clients send `TE: trailers`, which is forwarded.
     let is_kept = |headers: &Fields| headers.get_all(TE).eq(["trailers"]);
     let has_hop_by_hop = has_hop_by_hop(headers) || (headers.contains(TE) && !is_kept(headers));
-    let upgrade = if has_hop_by_hop { strip_hop_by_hop(headers) } else { None };
+    let upgrade = if has_hop_by_hop {
+        strip_hop_by_hop(headers)
+    } else {
+        None
+    };
     if headers.may_have_odd_names() {
         strip_aliases(headers, underscores);
     }
@@ -139,8 +147,12 @@ pub fn stays_here(name: &str) -> bool {
 /// Whether the gateway removes or renames the field if a client sends it.
 fn is_claim(name: &HeaderName) -> bool {
     // Excludes nearly all fields without a search.
-    matches!(name.as_str().as_bytes(), [b'x', b'-', ..] | [b'f', ..] | [b's', b's', ..])
-        && MANAGED.iter().any(|(managed, handling)| *handling != Handling::Decided && managed == name)
+    matches!(
+        name.as_str().as_bytes(),
+        [b'x', b'-', ..] | [b'f', ..] | [b's', b's', ..]
+    ) && MANAGED
+        .iter()
+        .any(|(managed, handling)| *handling != Handling::Decided && managed == name)
 }
 
 pub fn is_managed(name: &str) -> bool {
@@ -150,7 +162,8 @@ pub fn is_managed(name: &str) -> bool {
 /// Normalizes a name for backends that treat all punctuation alike.
 pub fn dashed(name: &str) -> Cow<'_, str> {
     if has_odd_letter(name) {
-        name.replace(|char: char| !char.is_ascii_alphanumeric(), "-").into()
+        name.replace(|char: char| !char.is_ascii_alphanumeric(), "-")
+            .into()
     } else {
         name.into()
     }
@@ -158,7 +171,8 @@ pub fn dashed(name: &str) -> Cow<'_, str> {
 
 /// Whether a backend could take two lower-case names for the same: CGI variables have `_` for all punctuation.
 pub fn is_spelling_of(name: &str, other: &str) -> bool {
-    let is_alike = |(a, b): (u8, u8)| a == b || !(a.is_ascii_alphanumeric() || b.is_ascii_alphanumeric());
+    let is_alike =
+        |(a, b): (u8, u8)| a == b || !(a.is_ascii_alphanumeric() || b.is_ascii_alphanumeric());
     name.len() == other.len() && name.bytes().zip(other.bytes()).all(is_alike)
 }
 
@@ -168,7 +182,8 @@ fn is_odd(name: &HeaderName) -> bool {
 }
 
 fn has_odd_letter(name: &str) -> bool {
-    name.bytes().any(|byte| !byte.is_ascii_alphanumeric() && byte != b'-')
+    name.bytes()
+        .any(|byte| !byte.is_ascii_alphanumeric() && byte != b'-')
 }
 
 fn strip_claims(headers: &mut Fields) {
@@ -189,7 +204,9 @@ fn strip_claims(headers: &mut Fields) {
 pub fn joined(headers: &Fields, name: &HeaderName, separator: &[u8]) -> Option<HeaderValue> {
     let lines: Vec<&[u8]> = headers.get_all(name).map(Value::as_bytes).collect();
     // Valid values joined by a separator are valid.
-    HeaderValue::from_bytes(&lines.join(separator)).ok().filter(|value| !value.is_empty())
+    HeaderValue::from_bytes(&lines.join(separator))
+        .ok()
+        .filter(|value| !value.is_empty())
 }
 
 /// Joins `Cookie` fields, which HTTP/2 clients may split (RFC 9113, section 8.2.3).
@@ -216,7 +233,10 @@ pub fn strip_response(headers: &mut Fields, status: StatusCode) {
 /// Whether `Upgrade` is for the client (RFC 9110, sections 15.2.2 and 15.5.22).
 #[inline]
 pub fn names_protocol(status: StatusCode) -> bool {
-    matches!(status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED)
+    matches!(
+        status,
+        StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED
+    )
 }
 
 /// Removes the fields that `Connection` names (RFC 9110, section 7.6.1), except those that are always hop-by-hop.
@@ -229,7 +249,9 @@ pub fn strip_named_by_connection(headers: &mut Fields) {
 }
 
 pub fn named_by_connection(headers: &Fields) -> impl Iterator<Item = HeaderName> {
-    let names = headers.get_all(CONNECTION).flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    let names = headers
+        .get_all(CONNECTION)
+        .flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
     names
         .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
         .filter(|name| *name != HOST && name != "close" && !stays_here(name.as_str()))
@@ -253,7 +275,9 @@ fn strip_connection(headers: &mut Fields) {
 
 /// Returns the protocol of an upgrade request. Upgrades that carry HTTP are ignored.
 fn wanted_upgrade(headers: &Fields) -> Option<HeaderValue> {
-    let listed = headers.get_all(CONNECTION).any(|value| has_token(value, "upgrade"));
+    let listed = headers
+        .get_all(CONNECTION)
+        .any(|value| has_token(value, "upgrade"));
     listed.then(|| upgrade::offer(headers))?
 }
 

@@ -40,7 +40,10 @@ pub struct Journal {
     access_log: AccessLog,
     /// `None` if the access log is off.
     logging: RefCell<Option<AccessLogOptions>>,
-    #[allow(clippy::vec_box, reason = "they move into records, which must stay small")]
+    #[allow(
+        clippy::vec_box,
+        reason = "they move into records, which must stay small"
+    )]
     spare: RefCell<Vec<Box<LogFields>>>,
     /// The next tick writes the log.
     deadlines: Deadlines,
@@ -104,7 +107,8 @@ impl Journal {
             is_nginx: settings.is_nginx(),
         }));
         let is_for_log = logged && settings.is_nginx() && settings.log_format_upstream.is_some();
-        self.measures_as_nginx.set(is_for_log || self.buckets.is_some());
+        self.measures_as_nginx
+            .set(is_for_log || self.buckets.is_some());
     }
 
     #[inline]
@@ -114,11 +118,25 @@ impl Journal {
 
     /// Returns `None` if the request is not logged.
     #[inline]
-    pub(super) fn open<B>(&self, request: &Request<B>, client: IpAddr, tls: bool) -> Option<Box<LogFields>> {
+    pub(super) fn open<B>(
+        &self,
+        request: &Request<B>,
+        client: IpAddr,
+        tls: bool,
+    ) -> Option<Box<LogFields>> {
         let logging = self.logging.borrow();
         let AccessLogOptions { named, skipped, .. } = logging.as_ref()?;
-        let target = || request.uri().path_and_query().map_or("", |target| target.as_str()).as_bytes();
-        if skipped.as_ref().is_some_and(|it| work::bounded(|| it.matches(target())) == Some(true)) {
+        let target = || {
+            request
+                .uri()
+                .path_and_query()
+                .map_or("", |target| target.as_str())
+                .as_bytes()
+        };
+        if skipped
+            .as_ref()
+            .is_some_and(|it| work::bounded(|| it.matches(target())) == Some(true))
+        {
             return None;
         }
         let mut log = self.spare.borrow_mut().pop().unwrap_or_default();
@@ -129,7 +147,10 @@ impl Journal {
     /// Writes the line of a request, unless its route has none.
     pub(super) fn close(&self, mut log: Box<LogFields>, request: &EndedRequest<'_>) {
         if let Some(logging) = &*self.logging.borrow()
-            && request.route.as_ref().is_none_or(|route| route.policy.is_logged)
+            && request
+                .route
+                .as_ref()
+                .is_none_or(|route| route.policy.is_logged)
         {
             self.write(&log, request, logging);
             self.deadlines.wake();
@@ -143,7 +164,11 @@ impl Journal {
     #[inline]
     fn write(&self, log: &LogFields, request: &EndedRequest<'_>, options: &AccessLogOptions) {
         let (texts, authorization) = (&log.texts, &log.authorization);
-        let reason = if log.reason.is_empty() { self.aborting.get() } else { log.reason };
+        let reason = if log.reason.is_empty() {
+            self.aborting.get()
+        } else {
+            log.reason
+        };
         let nginx = request.nginx.as_deref().filter(|_| options.is_nginx);
         let main = nginx.and_then(|nginx| nginx.main.as_ref());
         let canary = main.and_then(|_| Some(backend(request.route.as_ref()?)?.upstream_name()));
@@ -160,12 +185,18 @@ impl Journal {
             original_length: custom.original_length,
             earlier_upstreams: &custom.upstreams.earlier,
             upstream: custom.upstreams.page.or_else(|| {
-                let is_failed_tunnel =
-                    request.method == Method::CONNECT && !reason.is_empty() && !request.status.is_success();
-                let has_responded =
-                    request.upstream.is_some() && !custom.upstreams.is_discarded && !is_failed_tunnel;
+                let is_failed_tunnel = request.method == Method::CONNECT
+                    && !reason.is_empty()
+                    && !request.status.is_success();
+                let has_responded = request.upstream.is_some()
+                    && !custom.upstreams.is_discarded
+                    && !is_failed_tunnel;
                 let (status, address) = (request.status, authorization.endpoint);
-                has_responded.then_some(Upstream { status, address, duration: *request.upstream })
+                has_responded.then_some(Upstream {
+                    status,
+                    address,
+                    duration: *request.upstream,
+                })
             }),
             service: main
                 .or(request.route.as_ref())
@@ -216,7 +247,9 @@ impl Journal {
     /// Passes buffered lines and events to the threads that read them.
     pub fn flush(&self) {
         self.access_log.flush();
-        self.stats.host_events.append(&mut self.host_events.borrow_mut());
+        self.stats
+            .host_events
+            .append(&mut self.host_events.borrow_mut());
     }
 
     /// Drops a request, which logs it with `reason`.
@@ -237,7 +270,11 @@ impl Journal {
 }
 
 fn backend(route: &Route) -> Option<&ClusterKey> {
-    if let RouteAction::Forward(backend) = &route.action { Some(backend) } else { None }
+    if let RouteAction::Forward(backend) = &route.action {
+        Some(backend)
+    } else {
+        None
+    }
 }
 
 fn principal(id: &Option<SpiffeId>) -> &str {

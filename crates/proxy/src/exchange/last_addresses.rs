@@ -44,18 +44,35 @@ pub struct SavedAddresses(Vec<(Name, Vec<SocketAddr>)>);
 
 impl Name {
     fn new(host: &EndpointHost, port: u16) -> Self {
-        Self { host: (**host).to_owned(), port, is_of_tenant: host.is_of_tenant() }
+        Self {
+            host: (**host).to_owned(),
+            port,
+            is_of_tenant: host.is_of_tenant(),
+        }
     }
 }
 
 impl LastAddresses {
     pub fn save_state(&self) -> SavedAddresses {
-        SavedAddresses(self.table().iter().map(|(name, it)| (name.clone(), it.addresses.clone())).collect())
+        SavedAddresses(
+            self.table()
+                .iter()
+                .map(|(name, it)| (name.clone(), it.addresses.clone()))
+                .collect(),
+        )
     }
 
     pub fn restore_state(&self, SavedAddresses(saved): SavedAddresses) {
         self.table()
-            .extend(saved.into_iter().map(|(name, addresses)| (name, Entry { addresses, outage: None })));
+            .extend(saved.into_iter().map(|(name, addresses)| {
+                (
+                    name,
+                    Entry {
+                        addresses,
+                        outage: None,
+                    },
+                )
+            }));
     }
 
     pub fn get(&self, host: &EndpointHost, port: u16) -> Option<Vec<SocketAddr>> {
@@ -63,18 +80,32 @@ impl LastAddresses {
     }
 
     pub fn outage(&self, host: &EndpointHost, port: u16, now: i64) -> Option<Outage> {
-        self.table().get(&Name::new(host, port))?.outage.clone().filter(|outage| now < outage.until)
+        self.table()
+            .get(&Name::new(host, port))?
+            .outage
+            .clone()
+            .filter(|outage| now < outage.until)
     }
 
     pub fn has_outage(&self, now: i64) -> bool {
-        self.table().values().flat_map(|it| &it.outage).any(|outage| now < outage.until)
+        self.table()
+            .values()
+            .flat_map(|it| &it.outage)
+            .any(|outage| now < outage.until)
     }
 
     /// Records a failed lookup, until the next [`set`](Self::set).
     pub fn fail(&self, host: &EndpointHost, port: u16, error: &str, now: i64) {
         if let Some(Entry { outage, .. }) = self.table().get_mut(&Name::new(host, port)) {
-            let since = outage.take().filter(|it| now < it.until).map_or(now, |it| it.since);
-            *outage = Some(Outage { error: error.into(), since, until: now + OUTAGE_LIFE });
+            let since = outage
+                .take()
+                .filter(|it| now < it.until)
+                .map_or(now, |it| it.since);
+            *outage = Some(Outage {
+                error: error.into(),
+                since,
+                until: now + OUTAGE_LIFE,
+            });
         }
     }
 
@@ -86,7 +117,13 @@ impl LastAddresses {
         }
         if !addresses.is_empty() {
             let addresses = addresses.iter().take(MAX_ADDRESSES).copied().collect();
-            table.insert(name, Entry { addresses, outage: None });
+            table.insert(
+                name,
+                Entry {
+                    addresses,
+                    outage: None,
+                },
+            );
         }
     }
 
@@ -102,7 +139,11 @@ mod tests {
     #[test]
     fn a_tenant_does_not_get_the_addresses_of_an_operator() {
         let (last, host) = (LastAddresses::default(), EndpointHost::from("store"));
-        last.set(&host.clone().of_operator(), 80, &[([127, 0, 0, 1], 80).into()]);
+        last.set(
+            &host.clone().of_operator(),
+            80,
+            &[([127, 0, 0, 1], 80).into()],
+        );
         assert!(last.get(&host, 80).is_none() && last.get(&host.of_operator(), 80).is_some());
     }
 
@@ -112,7 +153,9 @@ mod tests {
         let since = |now| last.outage(&host, 80, now).map(|it| it.since);
         let answer = || last.set(&host, 80, &[([192, 0, 2, 1], 80).into()]);
         answer();
-        [100, 150].into_iter().for_each(|now| last.fail(&host, 80, "no response", now));
+        [100, 150]
+            .into_iter()
+            .for_each(|now| last.fail(&host, 80, "no response", now));
         assert_eq!([since(200), since(210)], [Some(100), None]);
         answer();
         assert_eq!(since(200), None);
@@ -123,7 +166,10 @@ mod tests {
         let (last, host) = (LastAddresses::default(), EndpointHost::from("store"));
         let set = |port: usize| last.set(&host, port as u16, &[([192, 0, 2, 1], 80).into(); 100]);
         (0..MAX_NAMES).chain(0..MAX_NAMES).for_each(set);
-        assert_eq!(last.table().values().flat_map(|it| &it.addresses).count(), MAX_NAMES * MAX_ADDRESSES);
+        assert_eq!(
+            last.table().values().flat_map(|it| &it.addresses).count(),
+            MAX_NAMES * MAX_ADDRESSES
+        );
         set(MAX_NAMES);
         assert_eq!(last.table().len(), 1);
     }

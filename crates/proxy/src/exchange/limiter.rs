@@ -82,11 +82,17 @@ pub struct LimitedObject<'a> {
 
 impl<'a> LimitedObject<'a> {
     pub fn of(route: &'a Route) -> Self {
-        Self { kind: route.kind, name: &route.owner }
+        Self {
+            kind: route.kind,
+            name: &route.owner,
+        }
     }
 
     pub fn gateway(name: &'a ObjectName) -> Self {
-        Self { kind: Kind::Gateway, name }
+        Self {
+            kind: Kind::Gateway,
+            name,
+        }
     }
 }
 
@@ -154,14 +160,21 @@ impl Limiter {
         let now = self.since_start(now);
         let mut clients = Vec::new();
         for set in self.rates.iter().filter_map(OnceLock::get).flatten() {
-            clients.extend(locked(set).clients(now).filter(|(.., ahead)| *ahead >= MIN_SAVED_DELAY));
+            clients.extend(
+                locked(set)
+                    .clients(now)
+                    .filter(|(.., ahead)| *ahead >= MIN_SAVED_DELAY),
+            );
         }
         clients.sort_unstable_by_key(|(.., ahead)| std::cmp::Reverse(*ahead));
         let clients: Vec<_> = in_turns(clients, |(_, owner, _)| *owner)
             .take(MAX_SAVED_CLIENTS)
             .map(|(key, _, ahead)| (key, u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX)))
             .collect();
-        (!clients.is_empty()).then_some(SavedLimits { seeds: self.seeds, clients })
+        (!clients.is_empty()).then_some(SavedLimits {
+            seeds: self.seeds,
+            clients,
+        })
     }
 
     /// Counts a connection that has nothing but the address of its `client`, or returns the exceeded limit.
@@ -184,11 +197,18 @@ impl Limiter {
         object: LimitedObject<'_>,
         client: IpAddr,
     ) -> Result<Option<Slot>, ExceededLimit> {
-        let Some(most) = limits.connections.filter(|_| !limits.exempt.contains(client)) else {
+        let Some(most) = limits
+            .connections
+            .filter(|_| !limits.exempt.contains(client))
+        else {
             return Ok(None);
         };
-        let key = self.keys.hash_one((object, network_of(client), LimitKind::Connections));
-        self.enter(key, most.get()).map(Some).ok_or(ExceededLimit::Connections)
+        let key = self
+            .keys
+            .hash_one((object, network_of(client), LimitKind::Connections));
+        self.enter(key, most.get())
+            .map(Some)
+            .ok_or(ExceededLimit::Connections)
     }
 
     /// Counts a request for each rate whose key has a value, or for none if one refuses it. With an empty value, it
@@ -201,13 +221,20 @@ impl Limiter {
         value_of: impl Fn(&LimitKey) -> Option<Cow<'v, [u8]>>,
         now: Instant,
     ) -> Result<(), ExceededLimit> {
-        let rates = limits.rates().filter(|limit| !limit.exempt.contains(client));
-        let mut rates =
-            rates.filter_map(|limit| Some(self.count(limit, object, client, &value_of(limit.key)?)));
+        let rates = limits
+            .rates()
+            .filter(|limit| !limit.exempt.contains(client));
+        let mut rates = rates
+            .filter_map(|limit| Some(self.count(limit, object, client, &value_of(limit.key)?)));
         let counts: [_; Limits::MAX_RATES] = std::array::from_fn(|_| rates.next());
         let (owner, time) = (self.owner(&object.name.namespace), self.since_start(now));
         // A set is always found, because the table is not empty.
-        let sets = || counts.iter().flatten().filter_map(|it| Some((it, locked(self.set_for(it.key)?))));
+        let sets = || {
+            counts
+                .iter()
+                .flatten()
+                .filter_map(|it| Some((it, locked(self.set_for(it.key)?))))
+        };
         if matches!(counts, [_, Some(_), ..]) {
             for (Count { limit, key, .. }, mut set) in sets() {
                 set.check(*key, owner, limit.rate, time)
@@ -215,17 +242,25 @@ impl Limiter {
             }
         }
         for (Count { limit, key, digest }, mut set) in sets() {
-            set.charge(*key, owner, limit.rate, time).map_err(|wait| ExceededLimit::of(limit.kind, wait))?;
+            set.charge(*key, owner, limit.rate, time)
+                .map_err(|wait| ExceededLimit::of(limit.kind, wait))?;
             if let Some(digest) = digest.filter(|_| limit.is_shared) {
                 // Under the lock of the set, so that `merge` sees the request in both places or in neither.
-                self.pending.add(&object.name.namespace, digest, limit.rate, now);
+                self.pending
+                    .add(&object.name.namespace, digest, limit.rate, now);
             }
         }
         Ok(())
     }
 
     /// Counts a request in a zone of `limit_req`. Returns how early it is, or `None` if that exceeds the burst.
-    pub fn charge_zone(&self, zone: &str, key: &[u8], rate: Rate, now: Instant) -> Option<Duration> {
+    pub fn charge_zone(
+        &self,
+        zone: &str,
+        key: &[u8],
+        rate: Rate,
+        now: Instant,
+    ) -> Option<Duration> {
         let (owner, key, now) = (
             self.keys.hash_one(("zone", zone)) as Owner,
             self.keys.hash_one((zone, key)),
@@ -250,8 +285,8 @@ impl Limiter {
         value: &[u8],
     ) -> Count<'a> {
         let client = network_of(client);
-        let digest =
-            (limit.is_shared || !value.is_empty()).then(|| Digest::new(limit, object, client, value));
+        let digest = (limit.is_shared || !value.is_empty())
+            .then(|| Digest::new(limit, object, client, value));
         let key = match digest {
             Some(digest) => self.keys.hash_one(digest),
             None => self.keys.hash_one((object, client, limit.kind)),
@@ -263,9 +298,16 @@ impl Limiter {
     /// after `ahead`.
     pub fn merge(&self, namespace: &str, digest: Digest, ahead: Duration, now: Instant) {
         let (key, now) = (self.keys.hash_one(digest), self.since_start(now));
-        let Some(mut set) = self.set_for(key).map(locked) else { return };
+        let Some(mut set) = self.set_for(key).map(locked) else {
+            return;
+        };
         let ahead = ahead.saturating_add(self.pending.cost(namespace, digest));
-        set.advance(key, self.owner(namespace), now.saturating_add(nanoseconds(ahead)), now);
+        set.advance(
+            key,
+            self.owner(namespace),
+            now.saturating_add(nanoseconds(ahead)),
+            now,
+        );
     }
 
     fn owner(&self, namespace: &str) -> Owner {
@@ -274,7 +316,10 @@ impl Limiter {
 
     fn set_for(&self, key: u64) -> Option<&Mutex<Set>> {
         let allocate = || (0..SETS / SHARDS).map(|_| Mutex::default()).collect();
-        shard_for(shard_for(&self.rates, key)?.get_or_init(allocate), key / SHARDS as u64)
+        shard_for(
+            shard_for(&self.rates, key)?.get_or_init(allocate),
+            key / SHARDS as u64,
+        )
     }
 
     fn since_start(&self, now: Instant) -> u64 {
@@ -288,17 +333,27 @@ impl Limiter {
             return None;
         }
         *count += 1;
-        Some(Slot { limiter: self.clone(), key, outer: None })
+        Some(Slot {
+            limiter: self.clone(),
+            key,
+            outer: None,
+        })
     }
 
     fn running(&self, key: u64) -> Option<&Shard> {
-        shard_for(self.running.get_or_init(|| (0..SHARDS).map(|_| Mutex::default()).collect()), key)
+        shard_for(
+            self.running
+                .get_or_init(|| (0..SHARDS).map(|_| Mutex::default()).collect()),
+            key,
+        )
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let Some(running) = self.limiter.running(self.key) else { return };
+        let Some(running) = self.limiter.running(self.key) else {
+            return;
+        };
         let mut running = locked(running);
         if let Some(count) = running.get_mut(&self.key) {
             *count -= 1;
@@ -311,7 +366,11 @@ impl Drop for Slot {
 
 impl ExceededLimit {
     fn of(kind: LimitKind, wait: Duration) -> Self {
-        if kind == LimitKind::Global { Self::Global(wait) } else { Self::Requests }
+        if kind == LimitKind::Global {
+            Self::Global(wait)
+        } else {
+            Self::Requests
+        }
     }
 
     pub fn reason(self) -> Reason {
@@ -353,11 +412,19 @@ mod tests {
     use super::*;
 
     fn limits(per_second: u32, burst_multiplier: u32) -> Arc<Limits> {
-        Limits::new(&StatedLimits { per_second, burst_multiplier, ..StatedLimits::default() }).unwrap()
+        Limits::new(&StatedLimits {
+            per_second,
+            burst_multiplier,
+            ..StatedLimits::default()
+        })
+        .unwrap()
     }
 
     fn of_ingress(name: &ObjectName) -> LimitedObject<'_> {
-        LimitedObject { kind: Kind::Ingress, name }
+        LimitedObject {
+            kind: Kind::Ingress,
+            name,
+        }
     }
 
     #[test]
@@ -376,15 +443,21 @@ mod tests {
 
     impl Fixture {
         fn new() -> Self {
-            Self { limiter: Arc::default(), now: Instant::now() }
+            Self {
+                limiter: Arc::default(),
+                now: Instant::now(),
+            }
         }
 
         /// Sends `wanted` requests at once and returns how many are allowed.
         fn admitted(&self, limits: &Limits, ingress: &str, client: &str, wanted: usize) -> usize {
             let ingress = ObjectName::new("shop", ingress);
             let client = client.parse().unwrap();
-            let admit =
-                |_: &usize| self.limiter.admit(limits, of_ingress(&ingress), client, self.now).is_ok();
+            let admit = |_: &usize| {
+                self.limiter
+                    .admit(limits, of_ingress(&ingress), client, self.now)
+                    .is_ok()
+            };
             (0..wanted).filter(admit).count()
         }
     }
@@ -397,7 +470,12 @@ mod tests {
             window: Some(Duration::from_secs(2)),
             ..Default::default()
         };
-        let stated = StatedLimits { per_minute: 5, burst_multiplier: 1, global, ..StatedLimits::default() };
+        let stated = StatedLimits {
+            per_minute: 5,
+            burst_multiplier: 1,
+            global,
+            ..StatedLimits::default()
+        };
         let limits = Limits::new(&stated).unwrap();
         for expected in [2, 2, 2, 0] {
             assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 100), expected);
@@ -423,13 +501,19 @@ mod tests {
     fn keeps_limits_after_a_restart() {
         let mut fixture = Fixture::new();
         // One request per minute.
-        let limits = Limits::new(&StatedLimits { per_minute: 1, ..StatedLimits::default() }).unwrap();
+        let limits = Limits::new(&StatedLimits {
+            per_minute: 1,
+            ..StatedLimits::default()
+        })
+        .unwrap();
         assert!(fixture.limiter.save_state(fixture.now).is_none());
         assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 100), 6);
-        let known = serde_json::to_string(&fixture.limiter.save_state(fixture.now).unwrap()).unwrap();
+        let known =
+            serde_json::to_string(&fixture.limiter.save_state(fixture.now).unwrap()).unwrap();
         let known = serde_json::from_str(&known).unwrap();
 
-        let after = |seconds| Arc::new(Limiter::restore_state(&known, Duration::from_secs(seconds)));
+        let after =
+            |seconds| Arc::new(Limiter::restore_state(&known, Duration::from_secs(seconds)));
         (fixture.limiter, fixture.now) = (after(0), Instant::now());
         assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 100), 0);
         assert_eq!(fixture.admitted(&limits, "a", "192.0.2.2", 100), 6);
@@ -450,7 +534,11 @@ mod tests {
             ("a", "2001:db8::2:1", 0),
             ("a", "2001:db8:0:1::1", 2),
         ] {
-            assert_eq!(fixture.admitted(&limits, ingress, client, 5), admitted, "{ingress} {client}");
+            assert_eq!(
+                fixture.admitted(&limits, ingress, client, 5),
+                admitted,
+                "{ingress} {client}"
+            );
         }
     }
 
@@ -471,13 +559,22 @@ mod tests {
 
     #[test]
     fn releases_a_connection_slot_after_the_request() {
-        let limits = Limits::new(&StatedLimits { connections: 2, ..StatedLimits::default() }).unwrap();
+        let limits = Limits::new(&StatedLimits {
+            connections: 2,
+            ..StatedLimits::default()
+        })
+        .unwrap();
         let fixture = Fixture::new();
         let ingress = ObjectName::new("shop", "a");
         let admit = |client: &str| {
             fixture
                 .limiter
-                .admit(&limits, of_ingress(&ingress), client.parse().unwrap(), fixture.now)
+                .admit(
+                    &limits,
+                    of_ingress(&ingress),
+                    client.parse().unwrap(),
+                    fixture.now,
+                )
                 .map(Option::unwrap)
         };
         let (first, _second) = (admit("192.0.2.1").unwrap(), admit("192.0.2.1").unwrap());
@@ -488,13 +585,24 @@ mod tests {
         assert!(admit("192.0.2.1").is_err());
         drop((third, _second, other));
         let left = |shards: &[Shard]| shards.iter().map(|s| locked(s).len()).sum::<usize>();
-        assert_eq!(fixture.limiter.running.get().map(|shards| left(shards)), Some(0));
+        assert_eq!(
+            fixture.limiter.running.get().map(|shards| left(shards)),
+            Some(0)
+        );
     }
 
     fn global(requests: u32, seconds: u64) -> Arc<Limits> {
         let window = Some(Duration::from_secs(seconds));
-        let global = StatedGlobalLimit { requests: Some(requests), window, ..StatedGlobalLimit::default() };
-        Limits::new(&StatedLimits { global, ..StatedLimits::default() }).unwrap()
+        let global = StatedGlobalLimit {
+            requests: Some(requests),
+            window,
+            ..StatedGlobalLimit::default()
+        };
+        Limits::new(&StatedLimits {
+            global,
+            ..StatedLimits::default()
+        })
+        .unwrap()
     }
 
     #[test]
@@ -504,9 +612,17 @@ mod tests {
         assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 10), 4);
         let refusal = fixture
             .limiter
-            .admit(&limits, of_ingress(&ingress), "192.0.2.1".parse().unwrap(), fixture.now)
+            .admit(
+                &limits,
+                of_ingress(&ingress),
+                "192.0.2.1".parse().unwrap(),
+                fixture.now,
+            )
             .err();
-        assert_eq!(refusal, Some(ExceededLimit::Global(Duration::from_secs(15))));
+        assert_eq!(
+            refusal,
+            Some(ExceededLimit::Global(Duration::from_secs(15)))
+        );
         assert_eq!(fixture.admitted(&global(5, 1), "a", "192.0.2.1", 10), 5);
     }
 
@@ -520,7 +636,9 @@ mod tests {
         assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 2), 2);
         // Three replicas have each allowed a burst. A lower time, as from a restarted server, changes nothing.
         for ahead in [30, 0] {
-            fixture.limiter.merge("shop", digest, Duration::from_secs(ahead), fixture.now);
+            fixture
+                .limiter
+                .merge("shop", digest, Duration::from_secs(ahead), fixture.now);
         }
         fixture.now += Duration::from_secs(22);
         assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 10), 0);
@@ -532,8 +650,15 @@ mod tests {
     fn a_namespace_with_many_clients_leaves_room_in_the_saved_state() {
         let (limiter, now) = (Arc::new(Limiter::with_seeds([1, 2, 3, 4])), Instant::now());
         let (daily, greedy) = (global(1, 86_400), ObjectName::new("greedy", "a"));
-        for client in (0..).take(MAX_SAVED_CLIENTS + 100).map(std::net::Ipv4Addr::from_bits) {
-            assert!(limiter.admit(&daily, of_ingress(&greedy), client.into(), now).is_ok());
+        for client in (0..)
+            .take(MAX_SAVED_CLIENTS + 100)
+            .map(std::net::Ipv4Addr::from_bits)
+        {
+            assert!(
+                limiter
+                    .admit(&daily, of_ingress(&greedy), client.into(), now)
+                    .is_ok()
+            );
         }
         let mut fixture = Fixture { limiter, now };
         assert_eq!(fixture.admitted(&global(1, 3600), "a", "192.0.2.1", 2), 1);

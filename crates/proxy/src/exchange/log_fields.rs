@@ -42,8 +42,11 @@ impl Texts {
     fn add_lines(&mut self, headers: &Fields, name: &HeaderName) -> Option<Text> {
         let start = self.0.len();
         for line in headers.get_all(name).map(Value::as_bytes) {
-            let (separator, line) =
-                if name == COOKIE { (b"; ", own_cookies::without(line)) } else { (b", ", line.into()) };
+            let (separator, line) = if name == COOKIE {
+                (b"; ", own_cookies::without(line))
+            } else {
+                (b", ", line.into())
+            };
             if self.0.len() > start && !line.is_empty() {
                 self.0.extend_from_slice(separator);
             }
@@ -122,11 +125,15 @@ pub(super) struct NamedFields {
 
 impl NamedFields {
     pub fn new(form: &LogLineFormat) -> Self {
-        let has_cookie = form.others().any(|(name, _)| strip_prefix(name, "cookie_").is_some());
+        let has_cookie = form
+            .others()
+            .any(|(name, _)| strip_prefix(name, "cookie_").is_some());
         let names = form.fields().cloned().chain(has_cookie.then_some(COOKIE));
         Self {
             // Credentials on every route, whether the gateway verifies them or the backend does.
-            names: names.filter(|name| name != AUTHORIZATION && name != PROXY_AUTHORIZATION).collect(),
+            names: names
+                .filter(|name| name != AUTHORIZATION && name != PROXY_AUTHORIZATION)
+                .collect(),
             has_user: form.has(Variable::User),
             has_path: form.has(Variable::Path),
             has_forwarded_for: form.has(Variable::ForwardedFor),
@@ -157,13 +164,31 @@ impl Default for LogFields {
 impl LogFields {
     /// Follows [`Self::default`] or [`Self::clear`]. `named` is set for a custom format.
     #[inline]
-    pub fn start<B>(&mut self, request: &Request<B>, client: IpAddr, tls: bool, named: Option<&NamedFields>) {
-        (self.client, self.tls, self.protocol) = (client, tls, LoggedProtocol::Http(request.version()));
-        let target = request.uri().path_and_query().map_or("", |target| target.as_str());
+    pub fn start<B>(
+        &mut self,
+        request: &Request<B>,
+        client: IpAddr,
+        tls: bool,
+        named: Option<&NamedFields>,
+    ) {
+        (self.client, self.tls, self.protocol) =
+            (client, tls, LoggedProtocol::Http(request.version()));
+        let target = request
+            .uri()
+            .path_and_query()
+            .map_or("", |target| target.as_str());
         self.target = self.texts.add(target.as_bytes());
-        self.user_agent = self.texts.add(request.headers().get(USER_AGENT).map_or(&[], Value::as_bytes));
+        self.user_agent = self.texts.add(
+            request
+                .headers()
+                .get(USER_AGENT)
+                .map_or(&[], Value::as_bytes),
+        );
         // The query has an authorization code.
-        if target.strip_prefix(CALLBACK_PATH).is_some_and(|rest| rest.starts_with('?')) {
+        if target
+            .strip_prefix(CALLBACK_PATH)
+            .is_some_and(|rest| rest.starts_with('?'))
+        {
             self.withhold_query();
         }
         if let Some(named) = named {
@@ -174,14 +199,18 @@ impl LogFields {
     fn start_custom(&mut self, named: &NamedFields, path: &str, headers: &Fields) {
         let Self { texts, custom, .. } = self;
         custom.fields.extend(named.names.iter().map(|name| {
-            let value = texts.add_lines(headers, name).map_or(LoggedValue::Absent, LoggedValue::Present);
+            let value = texts
+                .add_lines(headers, name)
+                .map_or(LoggedValue::Absent, LoggedValue::Present);
             (name.clone(), value)
         }));
         if named.has_user {
             custom.user = user(headers).unwrap_or_default();
         }
         if named.has_path && path.starts_with('/') {
-            custom.path = canonical_path(path).ok().map(|path| texts.add(decoded_path(&path).as_bytes()));
+            custom.path = canonical_path(path)
+                .ok()
+                .map(|path| texts.add(decoded_path(&path).as_bytes()));
         }
         if named.has_forwarded_for {
             custom.forwarded_for = texts.add_lines(headers, &X_FORWARDED_FOR);
@@ -193,7 +222,12 @@ impl LogFields {
     #[inline]
     pub fn clear(&mut self) -> bool {
         self.texts.0.clear();
-        (self.host, self.is_query_withheld, self.request_id, self.reason) = (0..0, false, None, "");
+        (
+            self.host,
+            self.is_query_withheld,
+            self.request_id,
+            self.reason,
+        ) = (0..0, false, None, "");
         self.authorization = AuthorizationRecord::default();
         if std::mem::take(&mut self.is_custom) {
             let mut fields = std::mem::take(&mut self.custom).fields;
@@ -225,19 +259,33 @@ impl LogFields {
     }
 
     pub fn withhold_fields(&mut self, is_withheld: impl Fn(&HeaderName) -> bool) {
-        for (_, value) in self.custom.fields.iter_mut().filter(|(name, _)| is_withheld(name)) {
+        for (_, value) in self
+            .custom
+            .fields
+            .iter_mut()
+            .filter(|(name, _)| is_withheld(name))
+        {
             *value = LoggedValue::Withheld;
         }
     }
 
     pub fn set_field(&mut self, field: &HeaderName, new: &[u8]) {
-        for (_, value) in self.custom.fields.iter_mut().filter(|(name, _)| name == field) {
+        for (_, value) in self
+            .custom
+            .fields
+            .iter_mut()
+            .filter(|(name, _)| name == field)
+        {
             *value = LoggedValue::Present(self.texts.add(new));
         }
     }
 
     fn value(&self, name: &HeaderName) -> Option<&LoggedValue> {
-        self.custom.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value)
+        self.custom
+            .fields
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value)
     }
 }
 
@@ -260,14 +308,27 @@ impl NamedValues for LogFields {
             }
             None => self.is_query_withheld && reads_query(name),
         };
-        let variable = self.custom.variables.iter().find(|(known, _)| **known == *name);
-        variable.filter(|_| !is_withheld).map_or(&[], |(_, value)| value)
+        let variable = self
+            .custom
+            .variables
+            .iter()
+            .find(|(known, _)| **known == *name);
+        variable
+            .filter(|_| !is_withheld)
+            .map_or(&[], |(_, value)| value)
     }
 }
 
 fn reads_query(variable: &str) -> bool {
-    let whole = ["args", "query_string", "request", "request_uri", "escaped_request_uri"];
-    strip_prefix(variable, "arg_").is_some() || whole.iter().any(|it| it.eq_ignore_ascii_case(variable))
+    let whole = [
+        "args",
+        "query_string",
+        "request",
+        "request_uri",
+        "escaped_request_uri",
+    ];
+    strip_prefix(variable, "arg_").is_some()
+        || whole.iter().any(|it| it.eq_ignore_ascii_case(variable))
 }
 
 /// The names of variables are case-insensitive.

@@ -4,7 +4,10 @@ use portcullis_base::regex::{BoundedRegex, Bounds, Options};
 use portcullis_settings::map_pattern::{Compared, MapPattern};
 
 /// Larger than for Ingresses, because only administrators change the settings.
-const BOUNDS: Bounds = Bounds { text: 16 << 10, automaton: 2 << 20 };
+const BOUNDS: Bounds = Bounds {
+    text: 16 << 10,
+    automaton: 2 << 20,
+};
 
 /// Matches if any of the patterns does.
 pub struct Matcher {
@@ -18,7 +21,11 @@ pub struct Matcher {
 impl Matcher {
     /// Returns `None` for an empty list.
     pub fn new(patterns: &[MapPattern]) -> Option<Self> {
-        let mut matcher = Self { texts: Vec::new(), expressions: Vec::new(), matches_all: false };
+        let mut matcher = Self {
+            texts: Vec::new(),
+            expressions: Vec::new(),
+            matches_all: false,
+        };
         for pattern in patterns {
             let (text, ignores_case) = match pattern.compared() {
                 Compared::Text(text) => {
@@ -27,7 +34,14 @@ impl Matcher {
                 }
                 Compared::Expression { text, ignores_case } => (text, ignores_case),
             };
-            match BoundedRegex::with(text, Options { ignores_case, ..Options::default() }, BOUNDS) {
+            match BoundedRegex::with(
+                text,
+                Options {
+                    ignores_case,
+                    ..Options::default()
+                },
+                BOUNDS,
+            ) {
                 Ok(expression) => {
                     expression.compile();
                     matcher.expressions.push(expression);
@@ -40,8 +54,14 @@ impl Matcher {
 
     pub fn matches(&self, text: &[u8]) -> bool {
         self.matches_all
-            || self.texts.iter().any(|known| known.eq_ignore_ascii_case(text))
-            || self.expressions.iter().any(|expression| expression.is_match(text))
+            || self
+                .texts
+                .iter()
+                .any(|known| known.eq_ignore_ascii_case(text))
+            || self
+                .expressions
+                .iter()
+                .any(|expression| expression.is_match(text))
     }
 }
 

@@ -24,22 +24,32 @@ pub(super) struct NginxRecord {
 impl NginxRecord {
     #[inline(never)]
     pub fn new<B>(request: &Request<B>) -> Box<Self> {
-        let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+        let target = request
+            .uri()
+            .path_and_query()
+            .map_or(0, |target| target.as_str().len());
         let line = request.method().as_str().len() + target + "  HTTP/1.1".len();
-        Box::new(Self { request_head: length(line, request.headers()), ..Self::default() })
+        Box::new(Self {
+            request_head: length(line, request.headers()),
+            ..Self::default()
+        })
     }
 
     #[inline(never)]
     pub fn set_response(&mut self, status: StatusCode, headers: &Fields) {
-        self.response_head =
-            length("HTTP/1.1 200 ".len() + status.canonical_reason().map_or(0, str::len), headers);
+        self.response_head = length(
+            "HTTP/1.1 200 ".len() + status.canonical_reason().map_or(0, str::len),
+            headers,
+        );
     }
 
     pub fn measured(&self, request: &Observation<'_>) -> Measured {
         let sent = Some(request.sent.saturating_add(self.response_head));
         [
             Some(micros(request.duration)),
-            request.upstream.map(|_| micros(request.duration.saturating_sub(self.before_upstream))),
+            request
+                .upstream
+                .map(|_| micros(request.duration.saturating_sub(self.before_upstream))),
             request.upstream.map(micros),
             Some(request.received.saturating_add(self.request_head)),
             sent,
@@ -49,7 +59,9 @@ impl NginxRecord {
 }
 
 fn length(first_line: usize, headers: &Fields) -> u64 {
-    let fields: usize =
-        headers.iter().map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len()).sum();
+    let fields: usize = headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len())
+        .sum();
     (first_line + fields + "\r\n\r\n".len()) as u64
 }

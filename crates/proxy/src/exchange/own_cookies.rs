@@ -16,7 +16,8 @@ pub const PREFIX: &str = "__Host-portcullis-";
 /// For cookies that browsers send only to one path, which [`PREFIX`] does not allow.
 pub const PATH_PREFIX: &str = "__Secure-portcullis-";
 
-static FINDERS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| [PREFIX, PATH_PREFIX].map(Finder::new));
+static FINDERS: LazyLock<[Finder<'static>; 2]> =
+    LazyLock::new(|| [PREFIX, PATH_PREFIX].map(Finder::new));
 
 /// Whether a `Cookie` field may have one.
 pub fn are_in(field: Value<'_>) -> bool {
@@ -33,7 +34,10 @@ pub fn of(field: Value<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
 }
 
 #[inline]
-pub fn with_prefix<'a>(field: Value<'a>, prefix: &'static str) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+pub fn with_prefix<'a>(
+    field: Value<'a>,
+    prefix: &'static str,
+) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
     pairs(field.as_bytes()).filter_map(move |pair| {
         let pair = pair.strip_prefix(prefix.as_bytes())?;
         let (name, value) = pair.split_at_checked(memchr::memchr(b'=', pair)?)?;
@@ -43,18 +47,25 @@ pub fn with_prefix<'a>(field: Value<'a>, prefix: &'static str) -> impl Iterator<
 
 /// The field with only the other cookies, if it has any.
 pub fn others(field: Value<'_>) -> Option<HeaderValue> {
-    HeaderValue::try_from(join_others(field.as_bytes())).ok().filter(|kept| !kept.is_empty())
+    HeaderValue::try_from(join_others(field.as_bytes()))
+        .ok()
+        .filter(|kept| !kept.is_empty())
 }
 
 /// The value of a `Cookie` field, unchanged if it has no cookie of the login.
 pub fn without(field: &[u8]) -> Cow<'_, [u8]> {
-    if has_any(field) { join_others(field).into() } else { field.into() }
+    if has_any(field) {
+        join_others(field).into()
+    } else {
+        field.into()
+    }
 }
 
 fn join_others(field: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
-    let is_own =
-        |pair: &[u8]| pair.starts_with(PREFIX.as_bytes()) || pair.starts_with(PATH_PREFIX.as_bytes());
+    let is_own = |pair: &[u8]| {
+        pair.starts_with(PREFIX.as_bytes()) || pair.starts_with(PATH_PREFIX.as_bytes())
+    };
     for pair in pairs(field).filter(|pair| !pair.is_empty() && !is_own(pair)) {
         if kept.is_empty() {
             kept.reserve(field.len());
@@ -69,19 +80,26 @@ fn join_others(field: &[u8]) -> Vec<u8> {
 /// Removes the lines of `Set-Cookie` with which another server would replace the session of a user.
 pub fn remove_planted(response: &mut Fields) {
     if response.get_all(SET_COOKIE).any(are_in) {
-        let kept: Vec<_> = response.get_all(SET_COOKIE).filter(|it| !are_in(*it)).map(Value::owned).collect();
+        let kept: Vec<_> = response
+            .get_all(SET_COOKIE)
+            .filter(|it| !are_in(*it))
+            .map(Value::owned)
+            .collect();
         response.remove(SET_COOKIE);
-        kept.into_iter().for_each(|line| response.append(SET_COOKIE, line));
+        kept.into_iter()
+            .for_each(|line| response.append(SET_COOKIE, line));
     }
 }
 
 fn pairs(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut start = 0;
-    memchr_iter(b';', bytes).chain(iter::once(bytes.len())).filter_map(move |end| {
-        let pair = bytes.get(start..end)?;
-        start = end + 1;
-        Some(pair.trim_ascii())
-    })
+    memchr_iter(b';', bytes)
+        .chain(iter::once(bytes.len()))
+        .filter_map(move |end| {
+            let pair = bytes.get(start..end)?;
+            start = end + 1;
+            Some(pair.trim_ascii())
+        })
 }
 
 /// Extension of a response of the gateway: `Set-Cookie` lines that are added after header rules and the log have seen
@@ -98,8 +116,9 @@ impl SetCookies {
     /// `name` follows [`PATH_PREFIX`], unless the path is `/`.
     pub fn add_for(&mut self, path: &str, name: &str, value: &str, seconds: u64) {
         let prefix = if path == "/" { PREFIX } else { PATH_PREFIX };
-        let line =
-            format!("{prefix}{name}={value}; Max-Age={seconds}; Path={path}; Secure; HttpOnly; SameSite=Lax");
+        let line = format!(
+            "{prefix}{name}={value}; Max-Age={seconds}; Path={path}; Secure; HttpOnly; SameSite=Lax"
+        );
         self.0.extend(HeaderValue::try_from(line));
     }
 }

@@ -34,7 +34,10 @@ struct Key {
 
 impl Key {
     fn new(bytes: [u8; 32]) -> Self {
-        Self { bytes: Zeroizing::new(bytes), hmac: hmac::Key::new(hmac::HMAC_SHA256, &bytes) }
+        Self {
+            bytes: Zeroizing::new(bytes),
+            hmac: hmac::Key::new(hmac::HMAC_SHA256, &bytes),
+        }
     }
 
     fn random() -> Option<Self> {
@@ -54,14 +57,18 @@ impl PasswordCache {
             return SecretText::default();
         }
         let bytes = key.bytes.iter().chain(entries.iter().flatten());
-        STANDARD.encode(Zeroizing::new(bytes.copied().collect::<Vec<_>>())).into()
+        STANDARD
+            .encode(Zeroizing::new(bytes.copied().collect::<Vec<_>>()))
+            .into()
     }
 
     /// Restores the result of [`Self::save_state`].
     pub fn restore_state(text: &str) -> Self {
         let bytes = Zeroizing::new(STANDARD.decode(text).unwrap_or_default());
         let (parts, _) = bytes.as_chunks::<32>();
-        let Some((key, entries)) = parts.split_first() else { return Self::default() };
+        let Some((key, entries)) = parts.split_first() else {
+            return Self::default();
+        };
         Self {
             key: OnceLock::from(Some(Key::new(*key))),
             entries: ArcSwap::from_pointee(entries.iter().copied().collect()),
@@ -94,8 +101,17 @@ impl PasswordCache {
     /// Copies the whole set, which is much faster than a password check.
     pub fn insert(&self, entry: PasswordDigest) {
         self.entries.rcu(|entries| {
-            let evicted = if entries.len() < MAX_ENTRIES { 0 } else { EVICTED };
-            entries.iter().copied().skip(evicted).chain([entry]).collect::<HashSet<_>>()
+            let evicted = if entries.len() < MAX_ENTRIES {
+                0
+            } else {
+                EVICTED
+            };
+            entries
+                .iter()
+                .copied()
+                .skip(evicted)
+                .chain([entry])
+                .collect::<HashSet<_>>()
         });
     }
 }
@@ -106,10 +122,19 @@ mod tests {
 
     #[test]
     fn a_full_cache_keeps_most_entries() {
-        let entry = |number: usize| -> PasswordDigest { number.to_le_bytes().repeat(4).try_into().unwrap() };
+        let entry = |number: usize| -> PasswordDigest {
+            number.to_le_bytes().repeat(4).try_into().unwrap()
+        };
         let entries = ArcSwap::from_pointee((1..MAX_ENTRIES).map(entry).collect());
-        let cache = PasswordCache { entries, ..PasswordCache::default() };
-        let held = || (0..=MAX_ENTRIES).filter(|number| cache.contains(&entry(*number))).count();
+        let cache = PasswordCache {
+            entries,
+            ..PasswordCache::default()
+        };
+        let held = || {
+            (0..=MAX_ENTRIES)
+                .filter(|number| cache.contains(&entry(*number)))
+                .count()
+        };
         cache.insert(entry(0));
         assert_eq!(held(), MAX_ENTRIES);
         cache.insert(entry(MAX_ENTRIES));

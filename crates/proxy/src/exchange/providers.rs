@@ -39,11 +39,18 @@ pub struct Documents {
 impl Documents {
     pub fn new(keys: KeySet, metadata: Option<Metadata>) -> Self {
         // Each string of a list has a header and an allocation of its own.
-        let strings =
-            |it: &Metadata| it.scopes_supported.len() + it.token_endpoint_auth_methods_supported.len();
-        let size =
-            keys.to_json().len() + metadata.as_ref().map_or(0, |it| it.to_json().len() + 48 * strings(it));
-        Self { keys, metadata: metadata.map(Arc::new), size }
+        let strings = |it: &Metadata| {
+            it.scopes_supported.len() + it.token_endpoint_auth_methods_supported.len()
+        };
+        let size = keys.to_json().len()
+            + metadata
+                .as_ref()
+                .map_or(0, |it| it.to_json().len() + 48 * strings(it));
+        Self {
+            keys,
+            metadata: metadata.map(Arc::new),
+            size,
+        }
     }
 }
 
@@ -105,32 +112,59 @@ impl Providers {
         insufficient: Option<&Weak<Documents>>,
         now: u64,
     ) -> (Lookup, Option<Fetch>) {
-        self.lock().update(&provider.namespace, &provider.id, |entry| entry.look_up(insufficient, now))
+        self.lock()
+            .update(&provider.namespace, &provider.id, |entry| {
+                entry.look_up(insufficient, now)
+            })
     }
 
     pub fn current(&self, provider: &Provider) -> Option<Arc<Documents>> {
-        self.lock().namespaces.get(&provider.namespace)?.entries.get(&provider.id)?.documents.clone()
+        self.lock()
+            .namespaces
+            .get(&provider.namespace)?
+            .entries
+            .get(&provider.id)?
+            .documents
+            .clone()
     }
 
     /// Set if the last fetch failed, with whether there are keys nevertheless.
     pub fn outage(&self, provider: &Provider) -> Option<(Outage, bool)> {
         let table = self.lock();
-        let entry = table.namespaces.get(&provider.namespace)?.entries.get(&provider.id)?;
-        Some((entry.outage.clone()?, entry.documents.as_ref().is_some_and(|it| !it.keys.is_empty())))
+        let entry = table
+            .namespaces
+            .get(&provider.namespace)?
+            .entries
+            .get(&provider.id)?;
+        Some((
+            entry.outage.clone()?,
+            entry
+                .documents
+                .as_ref()
+                .is_some_and(|it| !it.keys.is_empty()),
+        ))
     }
 
     /// Ends a fetch.
     pub fn finish(&self, provider: &Provider, fetch: Fetch, outcome: Fetched, now: u64) {
-        let Fetched { documents: fetched, error } = outcome;
-        self.lock().update(&provider.namespace, &provider.id, |entry| {
-            let since = entry.outage.as_ref().map_or(now, |outage| outage.since);
-            (entry.checked, entry.outage) = (now, error.map(|error| Outage { error, since }));
-            let known = entry.documents.as_ref().map(|known| (&known.keys, &known.metadata));
-            // Replacing them makes the workers verify their cached tokens again.
-            if let Some(changed) = fetched.filter(|it| known != Some((&it.keys, &it.metadata))) {
-                entry.documents = Some(Arc::new(changed));
-            }
-        });
+        let Fetched {
+            documents: fetched,
+            error,
+        } = outcome;
+        self.lock()
+            .update(&provider.namespace, &provider.id, |entry| {
+                let since = entry.outage.as_ref().map_or(now, |outage| outage.since);
+                (entry.checked, entry.outage) = (now, error.map(|error| Outage { error, since }));
+                let known = entry
+                    .documents
+                    .as_ref()
+                    .map(|known| (&known.keys, &known.metadata));
+                // Replacing them makes the workers verify their cached tokens again.
+                if let Some(changed) = fetched.filter(|it| known != Some((&it.keys, &it.metadata)))
+                {
+                    entry.documents = Some(Arc::new(changed));
+                }
+            });
         drop(fetch);
     }
 
@@ -139,22 +173,52 @@ impl Providers {
         for (namespace, tenant) in &self.lock().namespaces {
             let entries = tenant.entries.iter();
             known.extend(entries.filter_map(|(id, it)| {
-                Some((namespace.clone(), id.clone(), it.checked, it.documents.clone()?))
+                Some((
+                    namespace.clone(),
+                    id.clone(),
+                    it.checked,
+                    it.documents.clone()?,
+                ))
             }));
         }
-        let saved = known.into_iter().map(|(namespace, id, checked, documents)| {
-            let (keys, metadata) = (documents.keys.to_json(), documents.metadata.as_deref().cloned());
-            SavedProvider { namespace, id, checked, keys, metadata }
-        });
+        let saved = known
+            .into_iter()
+            .map(|(namespace, id, checked, documents)| {
+                let (keys, metadata) = (
+                    documents.keys.to_json(),
+                    documents.metadata.as_deref().cloned(),
+                );
+                SavedProvider {
+                    namespace,
+                    id,
+                    checked,
+                    keys,
+                    metadata,
+                }
+            });
         saved.collect()
     }
 
     pub fn restore_state(&self, saved: Vec<SavedProvider>) {
-        for SavedProvider { namespace, id, checked, keys, metadata } in saved {
-            let Ok(keys) = KeySet::from_json(keys.as_bytes()) else { continue };
+        for SavedProvider {
+            namespace,
+            id,
+            checked,
+            keys,
+            metadata,
+        } in saved
+        {
+            let Ok(keys) = KeySet::from_json(keys.as_bytes()) else {
+                continue;
+            };
             let documents = Some(Arc::new(Documents::new(keys, metadata)));
             self.lock().update(&namespace, &id, |it| {
-                *it = Entry { documents, checked, used: checked, ..Entry::default() }
+                *it = Entry {
+                    documents,
+                    checked,
+                    used: checked,
+                    ..Entry::default()
+                }
             });
         }
     }
@@ -188,7 +252,11 @@ struct Entry {
 }
 
 impl Entry {
-    fn look_up(&mut self, insufficient: Option<&Weak<Documents>>, now: u64) -> (Lookup, Option<Fetch>) {
+    fn look_up(
+        &mut self,
+        insufficient: Option<&Weak<Documents>>,
+        now: u64,
+    ) -> (Lookup, Option<Fetch>) {
         self.used = now;
         self.fetching.take_if(|it| it.has_changed().is_err());
         // A clock that was set back must not delay a fetch.
@@ -197,7 +265,12 @@ impl Entry {
             .zip(self.documents.as_ref())
             .is_some_and(|(old, it)| old.as_ptr() == Arc::as_ptr(it));
         let may_search = lacks_key && now.abs_diff(self.searched) >= UNKNOWN_KEY_INTERVAL;
-        let is_due = age >= if self.outage.is_some() { RETRY } else { REFRESH };
+        let is_due = age
+            >= if self.outage.is_some() {
+                RETRY
+            } else {
+                REFRESH
+            };
         let fetch = (self.fetching.is_none() && (is_due || may_search)).then(|| {
             let (sender, receiver) = watch::channel(());
             self.fetching = Some(receiver);
@@ -212,7 +285,12 @@ impl Entry {
     }
 
     fn size(&self, id: &str) -> usize {
-        ENTRY_BYTES + id.len() + self.documents.as_ref().map_or(0, |documents| documents.size)
+        ENTRY_BYTES
+            + id.len()
+            + self
+                .documents
+                .as_ref()
+                .map_or(0, |documents| documents.size)
     }
 }
 
@@ -230,7 +308,12 @@ struct Tenant {
 
 impl Table {
     /// Creates the entry if there is none, and keeps the table within its size.
-    fn update<T>(&mut self, namespace: &Arc<str>, id: &Arc<str>, change: impl FnOnce(&mut Entry) -> T) -> T {
+    fn update<T>(
+        &mut self,
+        namespace: &Arc<str>,
+        id: &Arc<str>,
+        change: impl FnOnce(&mut Entry) -> T,
+    ) -> T {
         let tenant = self.namespaces.entry(namespace.clone()).or_default();
         let before = tenant.entries.get(id).map_or(0, |entry| entry.size(id));
         let entry = tenant.entries.entry(id.clone()).or_default();
@@ -243,8 +326,16 @@ impl Table {
 
     /// Removes the least recently used provider of the namespace that has the most bytes.
     fn evict(&mut self) -> Option<()> {
-        let (namespace, tenant) = self.namespaces.iter_mut().max_by_key(|(_, tenant)| tenant.bytes)?;
-        let id = tenant.entries.iter().min_by_key(|(_, entry)| entry.used)?.0.clone();
+        let (namespace, tenant) = self
+            .namespaces
+            .iter_mut()
+            .max_by_key(|(_, tenant)| tenant.bytes)?;
+        let id = tenant
+            .entries
+            .iter()
+            .min_by_key(|(_, entry)| entry.used)?
+            .0
+            .clone();
         let size = tenant.entries.remove(&id)?.size(&id);
         (tenant.bytes, self.bytes) = (tenant.bytes - size, self.bytes - size);
         if tenant.entries.is_empty() {

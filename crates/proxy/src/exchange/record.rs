@@ -79,7 +79,9 @@ impl Record {
             trace: None,
             tunnel: false,
             log,
-            nginx: journal.measures_as_nginx().then(|| NginxRecord::new(request)),
+            nginx: journal
+                .measures_as_nginx()
+                .then(|| NginxRecord::new(request)),
         }
     }
 
@@ -197,7 +199,10 @@ impl Record {
 
     /// To be held while endpoints are tried.
     pub fn attempts<'a>(&'a mut self, guard: &'a ExchangeGuard) -> Attempts<'a> {
-        Attempts { record: self, guard }
+        Attempts {
+            record: self,
+            guard,
+        }
     }
 
     /// `took` is the time at the backend. The guard is kept while the response is sent.
@@ -227,8 +232,15 @@ impl Record {
 
     /// The current backend, whose response has this status.
     pub fn as_upstream(&self, status: StatusCode) -> Upstream {
-        let address = self.guard.as_ref().and_then(|guard| guard.authorization().endpoint);
-        Upstream { status, address, duration: self.upstream }
+        let address = self
+            .guard
+            .as_ref()
+            .and_then(|guard| guard.authorization().endpoint);
+        Upstream {
+            status,
+            address,
+            duration: self.upstream,
+        }
     }
 
     /// `None` unless the request is logged in a custom format.
@@ -238,17 +250,30 @@ impl Record {
 
     /// Records that the client gets no response of the current backend. `status` is `None` if that is not at fault.
     pub fn discard_upstream(&mut self, status: Option<StatusCode>) {
-        let (address, duration) =
-            (self.log.as_ref().and_then(|log| log.authorization.endpoint), self.upstream);
-        let Some(logged) = self.logged_upstreams() else { return };
+        let (address, duration) = (
+            self.log.as_ref().and_then(|log| log.authorization.endpoint),
+            self.upstream,
+        );
+        let Some(logged) = self.logged_upstreams() else {
+            return;
+        };
         let is_open = !std::mem::replace(&mut logged.is_discarded, true) && duration.is_some();
-        let own = status.filter(|_| is_open).map(|status| Upstream { status, address, duration });
-        logged.earlier.extend(own.into_iter().chain(logged.page.take()));
+        let own = status.filter(|_| is_open).map(|status| Upstream {
+            status,
+            address,
+            duration,
+        });
+        logged
+            .earlier
+            .extend(own.into_iter().chain(logged.page.take()));
     }
 
     pub fn is_without_body(&self) -> bool {
         self.method == Method::HEAD
-            || matches!(self.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
+            || matches!(
+                self.status,
+                StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED
+            )
     }
 
     pub fn is_broken(&self) -> bool {
@@ -283,19 +308,30 @@ impl Record {
         if let Some(trace) = &mut self.trace {
             trace.finish(self.status, duration);
         }
-        let stats = self.route.as_ref().map_or(&self.journal.stats.unrouted, |route| &route.stats);
+        let stats = self
+            .route
+            .as_ref()
+            .map_or(&self.journal.stats.unrouted, |route| &route.stats);
         if !self.tunnel {
             let observation = Observation {
                 method: &self.method,
                 status: self.status,
                 duration,
                 upstream: self.upstream,
-                received: self.counted.as_ref().map_or(self.received, |counted| counted.get()),
+                received: self
+                    .counted
+                    .as_ref()
+                    .map_or(self.received, |counted| counted.get()),
                 sent: self.sent,
             };
             stats.observe(&observation);
             if let Some((nginx, buckets)) = self.nginx.as_ref().zip(self.journal.buckets.as_ref()) {
-                stats.observe_as_nginx(&self.method, self.status, buckets, &nginx.measured(&observation));
+                stats.observe_as_nginx(
+                    &self.method,
+                    self.status,
+                    buckets,
+                    &nginx.measured(&observation),
+                );
             }
         }
         duration
@@ -304,7 +340,9 @@ impl Record {
     /// Counts an error for the host of the route.
     pub fn count_error(&self, error: HostError) {
         if let Some(route) = &self.route {
-            self.journal.host_events().add_errors(route.host.clone(), error, 1);
+            self.journal
+                .host_events()
+                .add_errors(route.host.clone(), error, 1);
         }
     }
 

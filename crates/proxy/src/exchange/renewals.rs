@@ -63,11 +63,20 @@ struct Table {
 
 impl Renewals {
     pub fn keeping(memory: u64) -> Self {
-        Self { replica: RandomState::new().hash_one(()) as u32, memory, table: Mutex::default() }
+        Self {
+            replica: RandomState::new().hash_one(()) as u32,
+            memory,
+            table: Mutex::default(),
+        }
     }
 
     /// The renewal of a session of `size` bytes. If there is a sender, the caller must ask the provider.
-    pub fn join(&self, key: Key, size: usize, now: u64) -> (Pending, Option<watch::Sender<Option<Renewal>>>) {
+    pub fn join(
+        &self,
+        key: Key,
+        size: usize,
+        now: u64,
+    ) -> (Pending, Option<watch::Sender<Option<Renewal>>>) {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         table.prune(now, self.memory);
         let holds = |known: &&Pending| match *known.borrow() {
@@ -88,11 +97,18 @@ impl Renewals {
 
     /// Records a logout.
     pub fn end(&self, login: Key, now: u64) {
-        self.join(login, 0, now).1.into_iter().for_each(|it| _ = it.send_replace(Some(Renewal::Refused)));
+        self.join(login, 0, now)
+            .1
+            .into_iter()
+            .for_each(|it| _ = it.send_replace(Some(Renewal::Refused)));
     }
 
     pub fn has_ended(&self, login: Key) -> bool {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner).entries.contains_key(&login)
+        self.table
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entries
+            .contains_key(&login)
     }
 }
 
@@ -121,9 +137,14 @@ mod tests {
         assert!(starts(0).is_none());
         first.send_replace(Some(Renewal::Unreachable(1)));
         assert!(starts(RETRY).is_none());
-        starts(RETRY + 1).unwrap().send_replace(Some(Renewal::Granted("next".into())));
+        starts(RETRY + 1)
+            .unwrap()
+            .send_replace(Some(Renewal::Granted("next".into())));
         let (known, sender) = renewals.join([0; 32], 100, MEMORY - 1);
-        assert_eq!((known.borrow().clone(), sender.is_none()), (Some(Renewal::Granted("next".into())), true));
+        assert_eq!(
+            (known.borrow().clone(), sender.is_none()),
+            (Some(Renewal::Granted("next".into())), true)
+        );
         assert!(starts(MEMORY).is_some());
     }
 
@@ -133,7 +154,11 @@ mod tests {
         let starts = |number: u32| {
             let mut key = [0; 32];
             key[..4].copy_from_slice(&number.to_be_bytes());
-            renewals.join(key, 1000, 0).1.map(|sender| sender.send_replace(Some(Renewal::Refused))).is_some()
+            renewals
+                .join(key, 1000, 0)
+                .1
+                .map(|sender| sender.send_replace(Some(Renewal::Refused)))
+                .is_some()
         };
         assert!((0..10_000).all(starts) && !(0..10_000).any(starts));
         assert!((10_000..12_000).all(starts) && starts(0));

@@ -29,7 +29,10 @@ pub struct Spool {
 
 impl Default for Spool {
     fn default() -> Self {
-        Self { held: Mutex::default(), operations: Arc::new(Semaphore::new(MAX_OPERATIONS)) }
+        Self {
+            held: Mutex::default(),
+            operations: Arc::new(Semaphore::new(MAX_OPERATIONS)),
+        }
     }
 }
 
@@ -75,14 +78,25 @@ impl Room {
 
 impl Spool {
     pub fn file(self: &Arc<Self>, room: Room) -> SpoolFile {
-        SpoolFile { spool: self.clone(), room, file: Arc::default(), held: 0..0, can_free: true }
+        SpoolFile {
+            spool: self.clone(),
+            room,
+            file: Arc::default(),
+            held: 0..0,
+            can_free: true,
+        }
     }
 
     async fn run<T: Send + 'static>(
         &self,
         operation: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let permit = self.operations.clone().acquire_owned().await.map_err(io::Error::other)?;
+        let permit = self
+            .operations
+            .clone()
+            .acquire_owned()
+            .await
+            .map_err(io::Error::other)?;
         spawn_blocking(move || {
             let _permit = permit;
             operation()
@@ -101,7 +115,11 @@ impl SpoolFile {
         if self.held.len() + length > self.room.most() {
             return Err(SpoolError::TooLarge);
         }
-        if !self.spool.held().add(&self.room.namespace, length, self.room.capacity) {
+        if !self
+            .spool
+            .held()
+            .add(&self.room.namespace, length, self.room.capacity)
+        {
             return Err(SpoolError::Full);
         }
         self.held.end += length;
@@ -109,16 +127,24 @@ impl SpoolFile {
     }
 
     /// Must be complete before the next write.
-    pub fn write(&self, position: usize, data: Bytes) -> impl Future<Output = io::Result<()>> + use<> {
+    pub fn write(
+        &self,
+        position: usize,
+        data: Bytes,
+    ) -> impl Future<Output = io::Result<()>> + use<> {
         let (spool, file) = (self.spool.clone(), self.file.clone());
-        let folder =
-            file.get().is_none().then(|| self.room.folder.clone().unwrap_or_else(std::env::temp_dir));
+        let folder = file
+            .get()
+            .is_none()
+            .then(|| self.room.folder.clone().unwrap_or_else(std::env::temp_dir));
         let write = move || {
             if let Some(folder) = folder {
                 // No other write is running.
                 let _ = file.set(tempfile::tempfile_in(folder)?);
             }
-            file.get().ok_or(io::ErrorKind::NotFound)?.write_all_at(&data, position as u64)
+            file.get()
+                .ok_or(io::ErrorKind::NotFound)?
+                .write_all_at(&data, position as u64)
         };
         async move {
             spool.run(write).await.inspect_err(|error| {
@@ -151,13 +177,19 @@ impl SpoolFile {
     ) -> impl Future<Output = io::Result<Read>> + use<> {
         let (spool, file) = (self.spool.clone(), self.file.clone());
         let read = move || {
-            let (file, mut data) = (file.get().ok_or(io::ErrorKind::NotFound)?, vec![0; range.len()]);
+            let (file, mut data) = (
+                file.get().ok_or(io::ErrorKind::NotFound)?,
+                vec![0; range.len()],
+            );
             file.read_exact_at(&mut data, range.start as u64)?;
             let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
             let free = |done: Range<usize>| {
                 fallocate(file, hole, done.start as u64, done.len() as u64).map(|()| done.len())
             };
-            Ok(Read { data: data.into(), freed: done.map_or(Ok(0), free).ok() })
+            Ok(Read {
+                data: data.into(),
+                freed: done.map_or(Ok(0), free).ok(),
+            })
         };
         async move { spool.run(read).await }
     }
@@ -181,7 +213,9 @@ pub struct Read {
 
 impl Drop for SpoolFile {
     fn drop(&mut self) {
-        self.spool.held().remove(&self.room.namespace, self.held.len());
+        self.spool
+            .held()
+            .remove(&self.room.namespace, self.held.len());
         // Closing a large file frees its blocks, which takes too long for a worker.
         if let Ok(runtime) = Handle::try_current() {
             let file = std::mem::take(&mut self.file);
@@ -202,10 +236,18 @@ mod tests {
         piece: usize,
     ) -> (SpoolFile, SpoolError) {
         let (folder, namespace) = (Some(folder.path().into()), namespace.into());
-        let mut file = spool.file(Room { folder, namespace, capacity: 100 * piece, limit: usize::MAX });
+        let mut file = spool.file(Room {
+            folder,
+            namespace,
+            capacity: 100 * piece,
+            limit: usize::MAX,
+        });
         loop {
             match file.reserve(piece) {
-                Ok(at) => file.write(at, vec![(at / piece) as u8; piece].into()).await.unwrap(),
+                Ok(at) => file
+                    .write(at, vec![(at / piece) as u8; piece].into())
+                    .await
+                    .unwrap(),
                 Err(error) => return (file, error),
             }
         }
@@ -215,14 +257,23 @@ mod tests {
     async fn files_share_the_capacity_and_have_no_name() {
         let (spool, folder) = (Arc::default(), tempfile::tempdir().unwrap());
         let (first, error) = fill(&spool, &folder, "a", 10).await;
-        assert!(matches!((first.held.len(), error), (800, SpoolError::TooLarge)));
+        assert!(matches!(
+            (first.held.len(), error),
+            (800, SpoolError::TooLarge)
+        ));
         let (second, error) = fill(&spool, &folder, "a", 10).await;
         assert!(matches!((second.held.len(), error), (0, SpoolError::Full)));
         let (of_other, error) = fill(&spool, &folder, "b", 10).await;
-        assert!(matches!((of_other.held.len(), error), (160, SpoolError::Full)));
+        assert!(matches!(
+            (of_other.held.len(), error),
+            (160, SpoolError::Full)
+        ));
         assert_eq!(folder.path().read_dir().unwrap().count(), 0);
 
-        assert_eq!(first.read(789..800).await.unwrap().data, [&[78][..], &[79; 10]].concat());
+        assert_eq!(
+            first.read(789..800).await.unwrap().data,
+            [&[78][..], &[79; 10]].concat()
+        );
         drop((first, second, of_other));
         assert_eq!(fill(&spool, &folder, "b", 10).await.0.held.len(), 800);
     }

@@ -35,21 +35,36 @@ pub(super) struct Content {
 impl Stored {
     /// `memory` counts `data`.
     pub fn in_memory(data: Bytes, memory: Share) -> Self {
-        Self::new(Content { file: None, in_file: 0, rest: data, _memory: Some(memory) })
+        Self::new(Content {
+            file: None,
+            in_file: 0,
+            rest: data,
+            _memory: Some(memory),
+        })
     }
 
     pub(super) fn new(content: Content) -> Self {
-        Self { content: Some(Rc::new(content)), position: 0, reading: None }
+        Self {
+            content: Some(Rc::new(content)),
+            position: 0,
+            reading: None,
+        }
     }
 
     /// `None` after the end.
     pub fn duplicate(&self) -> Option<Self> {
-        Some(Self { content: Some(self.content.clone()?), position: 0, reading: None })
+        Some(Self {
+            content: Some(self.content.clone()?),
+            position: 0,
+            reading: None,
+        })
     }
 
     /// In bytes.
     pub fn left(&self) -> usize {
-        self.content.as_ref().map_or(0, |content| content.in_file + content.rest.len() - self.position)
+        self.content.as_ref().map_or(0, |content| {
+            content.in_file + content.rest.len() - self.position
+        })
     }
 
     pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
@@ -58,9 +73,15 @@ impl Stored {
         };
         let data = match &content.file {
             Some((file, _)) if self.position < content.in_file => {
-                let range = self.position..content.in_file.min(self.position + buffers::read_size(MAX_READ));
-                let read =
-                    ready!(self.reading.get_or_insert_with(|| file.peek(range).boxed_local()).poll_unpin(cx));
+                let range = self.position
+                    ..content
+                        .in_file
+                        .min(self.position + buffers::read_size(MAX_READ));
+                let read = ready!(
+                    self.reading
+                        .get_or_insert_with(|| file.peek(range).boxed_local())
+                        .poll_unpin(cx)
+                );
                 self.reading = None;
                 read?
             }

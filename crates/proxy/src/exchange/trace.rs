@@ -44,18 +44,35 @@ impl Trace {
 
     #[cold]
     pub fn finish(&mut self, status: StatusCode, duration: Duration) {
-        let Some(Recording { mut span, queue, settings }) = self.recording.take() else { return };
+        let Some(Recording {
+            mut span,
+            queue,
+            settings,
+        }) = self.recording.take()
+        else {
+            return;
+        };
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         span.end_time_unix_nano = nanos(clock::since_epoch());
         span.start_time_unix_nano = span.end_time_unix_nano.saturating_sub(nanos(duration));
-        span.attributes.push(KeyValue::integer("http.response.status_code", status.as_u16().into()));
+        span.attributes.push(KeyValue::integer(
+            "http.response.status_code",
+            status.as_u16().into(),
+        ));
         if !self.reason.is_empty() {
-            span.attributes.push(KeyValue::text("portcullis.reason", self.reason));
+            span.attributes
+                .push(KeyValue::text("portcullis.reason", self.reason));
         }
         if status.is_server_error() || self.is_broken {
-            let kind = if self.is_broken { self.reason } else { status.as_str() };
+            let kind = if self.is_broken {
+                self.reason
+            } else {
+                status.as_str()
+            };
             span.attributes.push(KeyValue::text("error.type", kind));
-            span.status = Some(Status { code: STATUS_CODE_ERROR });
+            span.status = Some(Status {
+                code: STATUS_CODE_ERROR,
+            });
         }
         queue.push(span, &settings);
     }

@@ -6,7 +6,9 @@ use http_body::Body;
 use crate::exchange::body_error::RequestBodyError;
 
 /// The default is an empty body.
-pub trait UploadBody: Body<Data = Bytes, Error = RequestBodyError> + Default + Unpin + 'static {
+pub trait UploadBody:
+    Body<Data = Bytes, Error = RequestBodyError> + Default + Unpin + 'static
+{
     /// Another reader from the start, if the body is stored completely.
     fn duplicate(&self) -> Option<Self> {
         None

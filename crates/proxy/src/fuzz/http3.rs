@@ -19,9 +19,15 @@ pub fn http3_frames(bytes: &[u8]) {
     let [whole, split] = [usize::MAX, 1].map(|size| {
         let packets = || bytes.chunks(size).map(Bytes::copy_from_slice);
         let (mut stream, mut types, quota) = (UniReader::default(), Seen::default(), quota());
-        (request(packets()), packets().try_for_each(|packet| stream.read(packet, &mut types, &quota)))
+        (
+            request(packets()),
+            packets().try_for_each(|packet| stream.read(packet, &mut types, &quota)),
+        )
     });
-    assert!(whole == split || bytes.len() > WITHIN_BUDGET, "{whole:?}, {split:?}");
+    assert!(
+        whole == split || bytes.len() > WITHIN_BUDGET,
+        "{whole:?}, {split:?}"
+    );
 }
 
 fn quota() -> Rc<Quota> {
@@ -47,11 +53,18 @@ fn request(packets: impl Iterator<Item = Bytes>) -> String {
 
 /// Each decoded field must be the same after it is encoded and decoded again.
 pub fn qpack_block(bytes: &[u8]) {
-    let Ok(mut decoder) = Decoder::new(bytes) else { return };
+    let Ok(mut decoder) = Decoder::new(bytes) else {
+        return;
+    };
     while let Ok(Some((name, value))) = decoder.next_field() {
-        let Ok(text) = std::str::from_utf8(name) else { continue };
+        let Ok(text) = std::str::from_utf8(name) else {
+            continue;
+        };
         let mut block = vec![0, 0];
         encode_field(text, value, value.len().is_multiple_of(2), &mut block);
-        assert_eq!(Decoder::new(&block).expect("a prefix").next_field(), Ok(Some((name, value))));
+        assert_eq!(
+            Decoder::new(&block).expect("a prefix").next_field(),
+            Ok(Some((name, value)))
+        );
     }
 }

@@ -31,7 +31,12 @@ pub struct Budget {
 
 impl Budget {
     pub fn new(deadlines: &Deadlines) -> Self {
-        Self { paid: 0, allowance: ALLOWANCE, since: deadlines.now(), deadlines: deadlines.clone() }
+        Self {
+            paid: 0,
+            allowance: ALLOWANCE,
+            since: deadlines.now(),
+            deadlines: deadlines.clone(),
+        }
     }
 
     /// Counts a header block from the client.

@@ -28,9 +28,17 @@ impl Config {
     /// Covers the windows of all streams, so that those which are not read block no other. The rest is for credit
     /// that is not yet returned.
     pub fn connection_window(&self) -> u32 {
-        let Windows { initial, largest, spare } = self.windows;
-        let streams = initial.saturating_mul(self.limits.streams).saturating_add(spare);
-        streams.saturating_add(largest).clamp(DEFAULT_WINDOW, (u32::MAX >> 1) - MAX_BUDGET)
+        let Windows {
+            initial,
+            largest,
+            spare,
+        } = self.windows;
+        let streams = initial
+            .saturating_mul(self.limits.streams)
+            .saturating_add(spare);
+        streams
+            .saturating_add(largest)
+            .clamp(DEFAULT_WINDOW, (u32::MAX >> 1) - MAX_BUDGET)
     }
 }
 

@@ -125,12 +125,15 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
     /// Lets the streams fill what the queues of the connection have passed on.
     fn schedule(&mut self, cx: &Context<'_>) {
         let mut state = self.state.borrow_mut();
-        if self.unsent > 0 || state.delivery.needs_measurement() || state.scheduler.has_deliveries() {
+        if self.unsent > 0 || state.delivery.needs_measurement() || state.scheduler.has_deliveries()
+        {
             self.unsent = self.stream.unsent();
             state.measure(self.unsent);
         }
         // Only a write that blocks makes the socket report when it has room again, so one frame is always allowed.
-        let room = MAX_QUEUED.saturating_sub(self.unsent as usize).max(frame::MAX_PAYLOAD);
+        let room = MAX_QUEUED
+            .saturating_sub(self.unsent as usize)
+            .max(frame::MAX_PAYLOAD);
         state.scheduler.capacity = if self.unflushed { 0 } else { room };
         if state.next_round() {
             cx.waker().wake_by_ref();
@@ -160,7 +163,8 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
                 match opened {
                     Ok(Some(opened)) => accept(Request {
                         head: opened.head,
-                        body: (!opened.is_complete).then(|| RequestStream::new(&self.state, opened.key)),
+                        body: (!opened.is_complete)
+                            .then(|| RequestStream::new(&self.state, opened.key)),
                         response: ResponseStream::new(&self.state, opened.key),
                     }),
                     Ok(None) => break,
@@ -211,7 +215,10 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         if self.shutdown == Shutdown::None {
             self.shutdown = Shutdown::Announced;
             self.goaway(u32::MAX >> 1, ErrorCode::NO_ERROR);
-            self.state.borrow_mut().output.frame(frame::PING, 0, 0, &SHUTDOWN_PING);
+            self.state
+                .borrow_mut()
+                .output
+                .frame(frame::PING, 0, 0, &SHUTDOWN_PING);
         }
     }
 
@@ -236,7 +243,10 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
 
     fn goaway(&mut self, last: u32, code: ErrorCode) {
         let payload = [last.to_be_bytes(), code.0.to_be_bytes()].concat();
-        self.state.borrow_mut().output.frame(frame::GOAWAY, 0, 0, &payload);
+        self.state
+            .borrow_mut()
+            .output
+            .frame(frame::GOAWAY, 0, 0, &payload);
     }
 
     /// Sends the remaining output, then discards input until the client closes the connection. Without this, late
@@ -245,7 +255,12 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
     ///
     /// A graceful end leaves the first FIN to a client that may still be reading, because Node discards the data that
     /// its application has not taken when the connection closes.
-    pub async fn linger(&mut self, deadlines: &Deadlines, pause_limit: Duration, is_graceful: bool) {
+    pub async fn linger(
+        &mut self,
+        deadlines: &Deadlines,
+        pause_limit: Duration,
+        is_graceful: bool,
+    ) {
         let (sent, mut left) = {
             let state = self.state.borrow();
             (state.delivery.queued, state.receive_window.size() as usize)
@@ -255,7 +270,11 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         let (mut stall, mut is_written, mut delivered) = (Stall::new(pause_limit), false, None);
         poll_fn(|cx| {
             if !is_written {
-                match if stays_open { self.poll_flush(cx) } else { self.poll_shutdown(cx) } {
+                match if stays_open {
+                    self.poll_flush(cx)
+                } else {
+                    self.poll_shutdown(cx)
+                } {
                     Poll::Ready(Err(_)) => return Poll::Ready(()),
                     written => is_written = written.is_ready(),
                 }
@@ -266,12 +285,19 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             }
             if delivered.is_none() {
                 let queued = self.state.borrow().output.len() as u64 + self.stream.unacknowledged();
-                if !ready!(poll_emptied(cx, &self.stream, queued, &mut stall, deadlines)) {
+                if !ready!(poll_emptied(
+                    cx,
+                    &self.stream,
+                    queued,
+                    &mut stall,
+                    deadlines
+                )) {
                     return Poll::Ready(());
                 }
             }
             let [fin, quiet, total] = delivered.get_or_insert_with(|| {
-                [FIN_DELAY, pause, pause.saturating_mul(LINGER_PAUSES)].map(|time| deadlines.deadline(time))
+                [FIN_DELAY, pause, pause.saturating_mul(LINGER_PAUSES)]
+                    .map(|time| deadlines.deadline(time))
             });
             if stays_open && fin.poll_passed(cx).is_ready() {
                 (stays_open, is_written) = (false, false);
@@ -280,7 +306,11 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             if left < before {
                 quiet.reset(pause);
             }
-            if quiet.poll_passed(cx).is_ready() { Poll::Ready(()) } else { total.poll_passed(cx) }
+            if quiet.poll_passed(cx).is_ready() {
+                Poll::Ready(())
+            } else {
+                total.poll_passed(cx)
+            }
         })
         .await;
         if stays_open {

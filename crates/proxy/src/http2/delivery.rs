@@ -44,6 +44,8 @@ impl Delivery {
 
     /// Bytes before `position` that were not sent. A few may be the headers of later frames, and do not count.
     pub fn missing(&self, position: u64) -> u64 {
-        Some(position.saturating_sub(self.sent)).filter(|missing| *missing >= MIN_PROGRESS).unwrap_or(0)
+        Some(position.saturating_sub(self.sent))
+            .filter(|missing| *missing >= MIN_PROGRESS)
+            .unwrap_or(0)
     }
 }

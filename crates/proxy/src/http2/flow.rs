@@ -20,14 +20,20 @@ pub struct SendWindow {
 
 impl Default for SendWindow {
     fn default() -> Self {
-        Self { window: INITIAL_WINDOW, initial: INITIAL_WINDOW }
+        Self {
+            window: INITIAL_WINDOW,
+            initial: INITIAL_WINDOW,
+        }
     }
 }
 
 impl SendWindow {
     /// Returns the window of a new stream. Only for the window of the connection.
     pub fn for_stream(&self) -> Self {
-        Self { window: self.initial, initial: self.initial }
+        Self {
+            window: self.initial,
+            initial: self.initial,
+        }
     }
 
     pub fn room(&self) -> usize {
@@ -41,7 +47,10 @@ impl SendWindow {
     pub fn change(&mut self, change: i64) -> Result<(), Violation> {
         self.window += change;
         if self.window > MAX_WINDOW {
-            return Err(Violation::new(ErrorCode::FLOW_CONTROL_ERROR, "flow-control window too large"));
+            return Err(Violation::new(
+                ErrorCode::FLOW_CONTROL_ERROR,
+                "flow-control window too large",
+            ));
         }
         Ok(())
     }
@@ -71,7 +80,14 @@ pub struct ReceiveWindow {
 
 impl ReceiveWindow {
     pub fn new(size: u32, step: u32) -> Self {
-        Self { size, step, initial: size, borrowed: 0, held: 0, released: 0 }
+        Self {
+            size,
+            step,
+            initial: size,
+            borrowed: 0,
+            held: 0,
+            released: 0,
+        }
     }
 
     pub fn size(&self) -> u32 {
@@ -84,7 +100,9 @@ impl ReceiveWindow {
 
     /// Grows towards `largest` at the expense of `spare`. Returns the growth.
     pub fn grow(&mut self, largest: u32, spare: &mut u32) -> u32 {
-        let growth = largest.saturating_sub(self.initial + self.borrowed).min(*spare);
+        let growth = largest
+            .saturating_sub(self.initial + self.borrowed)
+            .min(*spare);
         *spare -= growth;
         self.borrowed += growth;
         self.size += growth;
@@ -118,7 +136,9 @@ impl ReceiveWindow {
     /// Reduces the window permanently.
     pub fn withhold(&mut self, length: usize) {
         self.held = self.held.saturating_sub(length);
-        self.size = self.size.saturating_sub(u32::try_from(length).unwrap_or(u32::MAX));
+        self.size = self
+            .size
+            .saturating_sub(u32::try_from(length).unwrap_or(u32::MAX));
     }
 
     /// Returns the value for a WINDOW_UPDATE if one is due.

@@ -35,7 +35,12 @@ pub struct FrameHeader {
 impl FrameHeader {
     pub fn parse([a, b, c, kind, flags, stream @ ..]: [u8; HEAD]) -> Self {
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
-        Self { length, kind, flags, stream: u32::from_be_bytes(stream) & (u32::MAX >> 1) }
+        Self {
+            length,
+            kind,
+            flags,
+            stream: u32::from_be_bytes(stream) & (u32::MAX >> 1),
+        }
     }
 
     pub fn has(&self, flag: u8) -> bool {
@@ -56,9 +61,13 @@ type WholeFrame<'a> = (FrameHeader, &'a [u8], &'a [u8]);
 /// Returns the first frame of `input` if it is complete.
 #[inline]
 pub fn split(input: &[u8]) -> Result<Option<WholeFrame<'_>>, Violation> {
-    let Some((head, rest)) = input.split_first_chunk() else { return Ok(None) };
+    let Some((head, rest)) = input.split_first_chunk() else {
+        return Ok(None);
+    };
     let head = checked(FrameHeader::parse(*head))?;
-    Ok(rest.split_at_checked(head.length).map(|(payload, rest)| (head, payload, rest)))
+    Ok(rest
+        .split_at_checked(head.length)
+        .map(|(payload, rest)| (head, payload, rest)))
 }
 
 #[inline]
@@ -95,12 +104,17 @@ pub fn number(payload: &[u8]) -> Option<u32> {
 
 /// The header block in a HEADERS frame, and the stream that its priority depends on.
 #[inline]
-pub fn header_fragment(head: FrameHeader, payload: &[u8]) -> Result<(&[u8], Option<u32>), Violation> {
+pub fn header_fragment(
+    head: FrameHeader,
+    payload: &[u8],
+) -> Result<(&[u8], Option<u32>), Violation> {
     let fragment = unpadded(head, payload)?;
     if !head.has(WITH_PRIORITY) {
         return Ok((fragment, None));
     }
-    let parts = fragment.split_at_checked(5).map(|(priority, rest)| (rest, stream_id(priority)));
+    let parts = fragment
+        .split_at_checked(5)
+        .map(|(priority, rest)| (rest, stream_id(priority)));
     parts.ok_or(Violation::size("HEADERS frame too short for its priority"))
 }
 

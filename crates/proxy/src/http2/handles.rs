@@ -32,7 +32,10 @@ pub struct ResponseStream {
 
 impl RequestStream {
     pub(super) fn new(state: &Rc<RefCell<Http2State>>, key: usize) -> Self {
-        Self { state: state.clone(), key }
+        Self {
+            state: state.clone(),
+            key,
+        }
     }
 
     /// Returns the next data. The flow-control window is returned to the client by [`Self::release`].
@@ -41,12 +44,19 @@ impl RequestStream {
     }
 
     /// Like [`Self::poll_data`], but a reset does not overtake the data and END_STREAM that preceded it.
-    pub fn poll_data_in_order(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, frame::Reset>>> {
+    pub fn poll_data_in_order(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Bytes, frame::Reset>>> {
         let polled = self.poll_data(cx);
-        let Poll::Ready(Some(Err(reset))) = polled else { return polled };
-        Poll::Ready(self.state.borrow_mut().stream(self.key).and_then(|stream| match stream.inbox.pop() {
-            Some(data) => Some(Ok(data)),
-            None => (!stream.received).then_some(Err(reset)),
+        let Poll::Ready(Some(Err(reset))) = polled else {
+            return polled;
+        };
+        Poll::Ready(self.state.borrow_mut().stream(self.key).and_then(|stream| {
+            match stream.inbox.pop() {
+                Some(data) => Some(Ok(data)),
+                None => (!stream.received).then_some(Err(reset)),
+            }
         }))
     }
 
@@ -63,14 +73,20 @@ impl RequestStream {
     /// A position in bytes that grows while the client takes the responses that precede its credit for this stream.
     pub fn progress(&self) -> u64 {
         let state = self.state.borrow();
-        state.streams.get(self.key).map_or(0, |stream| state.delivery.progress(stream.credit_position))
+        state
+            .streams
+            .get(self.key)
+            .map_or(0, |stream| state.delivery.progress(stream.credit_position))
     }
 
     /// Whether the complete body was read.
     pub fn is_end(&self) -> bool {
         let mut state = self.state.borrow_mut();
         state.stream(self.key).is_none_or(|stream| {
-            stream.received && stream.reset.is_none() && stream.inbox.is_empty() && stream.trailers.is_none()
+            stream.received
+                && stream.reset.is_none()
+                && stream.inbox.is_empty()
+                && stream.trailers.is_none()
         })
     }
 }
@@ -83,7 +99,10 @@ impl Drop for RequestStream {
 
 impl ResponseStream {
     pub(super) fn new(state: &Rc<RefCell<Http2State>>, key: usize) -> Self {
-        Self { state: state.clone(), key }
+        Self {
+            state: state.clone(),
+            key,
+        }
     }
 
     /// Resets the stream unless the response is complete.
@@ -101,7 +120,10 @@ impl response_stream::ResponseStream for ResponseStream {
     const VERSION: Version = Version::HTTP_2;
 
     fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset> {
-        self.state.borrow_mut().send_head(self.key, status, headers, last).map_err(|_| Reset)
+        self.state
+            .borrow_mut()
+            .send_head(self.key, status, headers, last)
+            .map_err(|_| Reset)
     }
 
     fn poll_send(
@@ -110,11 +132,17 @@ impl response_stream::ResponseStream for ResponseStream {
         data: &mut Bytes,
         last: bool,
     ) -> Poll<Result<usize, Reset>> {
-        self.state.borrow_mut().poll_send(self.key, cx, data, last).map_err(|_| Reset)
+        self.state
+            .borrow_mut()
+            .poll_send(self.key, cx, data, last)
+            .map_err(|_| Reset)
     }
 
     fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset> {
-        self.state.borrow_mut().send_trailers(self.key, trailers).map_err(|_| Reset)
+        self.state
+            .borrow_mut()
+            .send_trailers(self.key, trailers)
+            .map_err(|_| Reset)
     }
 
     /// Lags by one call.
@@ -141,11 +169,17 @@ impl response_stream::ResponseStream for ResponseStream {
     }
 
     fn is_reset(&self) -> bool {
-        self.state.borrow_mut().stream(self.key).is_none_or(|stream| stream.reset.is_some())
+        self.state
+            .borrow_mut()
+            .stream(self.key)
+            .is_none_or(|stream| stream.reset.is_some())
     }
 
     fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<Reset> {
-        self.state.borrow_mut().poll_reset(self.key, cx).map(|_| Reset)
+        self.state
+            .borrow_mut()
+            .poll_reset(self.key, cx)
+            .map(|_| Reset)
     }
 
     /// Waits for a client that is still sending, because some clients discard the response after a reset.

@@ -46,7 +46,15 @@ impl Output {
 
     pub fn frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
         let text = self.text();
-        text.extend_from_slice(&FrameHeader { length: payload.len(), kind, flags, stream }.to_bytes());
+        text.extend_from_slice(
+            &FrameHeader {
+                length: payload.len(),
+                kind,
+                flags,
+                stream,
+            }
+            .to_bytes(),
+        );
         text.extend_from_slice(payload);
     }
 
@@ -55,7 +63,13 @@ impl Output {
             return self.frame(frame::DATA, flags, stream, &data);
         }
         self.text().extend_from_slice(
-            &FrameHeader { length: data.len(), kind: frame::DATA, flags, stream }.to_bytes(),
+            &FrameHeader {
+                length: data.len(),
+                kind: frame::DATA,
+                flags,
+                stream,
+            }
+            .to_bytes(),
         );
         self.large_length += data.len();
         self.large.push_back((self.text.len(), data));
@@ -71,7 +85,12 @@ impl Output {
         if length > frame::MAX_PAYLOAD {
             return self.split_headers(flags, stream, start);
         }
-        let head = FrameHeader { length, kind: frame::HEADERS, flags: flags | frame::END_HEADERS, stream };
+        let head = FrameHeader {
+            length,
+            kind: frame::HEADERS,
+            flags: flags | frame::END_HEADERS,
+            stream,
+        };
         if let Some(place) = text.get_mut(start..start + frame::HEAD) {
             place.copy_from_slice(&head.to_bytes());
         }
@@ -84,7 +103,11 @@ impl Output {
         let mut pieces = block.chunks(frame::MAX_PAYLOAD).peekable();
         let (mut kind, mut flags) = (frame::HEADERS, flags);
         while let Some(piece) = pieces.next() {
-            let last = if pieces.peek().is_none() { frame::END_HEADERS } else { 0 };
+            let last = if pieces.peek().is_none() {
+                frame::END_HEADERS
+            } else {
+                0
+            };
             self.frame(kind, flags | last, stream, piece);
             (kind, flags) = (frame::CONTINUATION, 0);
         }

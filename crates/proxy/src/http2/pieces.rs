@@ -34,7 +34,11 @@ impl Pieces {
     }
 
     pub fn push(&mut self, data: &Bytes) {
-        if data.len() < Self::SHARED { self.copy(data) } else { self.push_large(data.clone()) }
+        if data.len() < Self::SHARED {
+            self.copy(data)
+        } else {
+            self.push_large(data.clone())
+        }
     }
 
     /// For the payload of a frame in a read buffer that cannot be shared.
@@ -58,7 +62,10 @@ impl Pieces {
         if self.is_empty() {
             return None;
         }
-        let piece = self.large.pop_front().unwrap_or_else(|| mem::take(&mut self.small).freeze());
+        let piece = self
+            .large
+            .pop_front()
+            .unwrap_or_else(|| mem::take(&mut self.small).freeze());
         self.length -= piece.len();
         Some(piece)
     }
@@ -70,9 +77,18 @@ mod tests {
 
     #[test]
     fn small_pieces_are_merged_and_large_ones_shared() {
-        let (buffer, large) = (Bytes::from(vec![b'a'; 100_000]), Bytes::from(vec![b'b'; Pieces::SHARED]));
+        let (buffer, large) = (
+            Bytes::from(vec![b'a'; 100_000]),
+            Bytes::from(vec![b'b'; Pieces::SHARED]),
+        );
         let mut pieces = Pieces::default();
-        for piece in [buffer.slice(..1), buffer.slice(..2), large.clone(), Bytes::new(), buffer.slice(..1)] {
+        for piece in [
+            buffer.slice(..1),
+            buffer.slice(..2),
+            large.clone(),
+            Bytes::new(),
+            buffer.slice(..1),
+        ] {
             pieces.push(&piece);
         }
         assert!(buffer.is_unique() && !large.is_unique());

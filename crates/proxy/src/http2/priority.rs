@@ -8,12 +8,18 @@ use portcullis_net::turns::Priority;
 const UPDATES: usize = 256;
 
 /// The meaning of an empty field (RFC 9218, section 4).
-pub const EMPTY: Priority = Priority { urgency: 3, incremental: false };
+pub const EMPTY: Priority = Priority {
+    urgency: 3,
+    incremental: false,
+};
 
 /// Applies the members of one field line to `priority`. Those that are unknown or out of range have no effect.
 pub fn parse(value: &[u8], mut priority: Priority) -> Priority {
     for member in value.split(|byte| *byte == b',') {
-        let without_parameters = member.split(|byte| *byte == b';').next().unwrap_or_default();
+        let without_parameters = member
+            .split(|byte| *byte == b';')
+            .next()
+            .unwrap_or_default();
         match without_parameters.trim_ascii() {
             [b'u', b'=', digit @ b'0'..=b'7'] => priority.urgency = digit - b'0',
             b"i" | b"i=?1" => priority.incremental = true,
@@ -38,7 +44,11 @@ impl Updates {
 
     #[inline]
     pub fn take(&mut self, stream: u64) -> Option<Priority> {
-        if self.0.is_empty() { None } else { self.0.remove(&stream) }
+        if self.0.is_empty() {
+            None
+        } else {
+            self.0.remove(&stream)
+        }
     }
 }
 
@@ -59,7 +69,14 @@ mod tests {
             ("u=8, i=1", 3, false),
             ("u=-1, visible, u=1.5", 3, false),
         ] {
-            assert_eq!(parse(value.as_bytes(), EMPTY), Priority { urgency, incremental }, "{value}");
+            assert_eq!(
+                parse(value.as_bytes(), EMPTY),
+                Priority {
+                    urgency,
+                    incremental
+                },
+                "{value}"
+            );
         }
     }
 
@@ -67,7 +84,10 @@ mod tests {
     fn keeps_the_updates_of_the_newest_streams() {
         let mut updates = Updates::default();
         (0..=UPDATES as u64).for_each(|stream| updates.insert(stream, EMPTY));
-        assert_eq!([0, 1, 1].map(|stream| updates.take(stream)), [None, Some(EMPTY), None]);
+        assert_eq!(
+            [0, 1, 1].map(|stream| updates.take(stream)),
+            [None, Some(EMPTY), None]
+        );
     }
 
     proptest! {

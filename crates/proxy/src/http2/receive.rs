@@ -2,7 +2,8 @@
 
 use super::config::ReceiveLimits;
 use super::frame::{
-    self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, PREFACE, Violation, checked, number, stream_id, unpadded,
+    self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, PREFACE, Violation, checked, number,
+    stream_id, unpadded,
 };
 use super::hpack::Decoder;
 use super::priority::{self, Updates};
@@ -56,7 +57,10 @@ pub struct Opened {
 
 impl Receiver {
     pub fn new(config: ReceiveLimits) -> Self {
-        Self { config, ..Self::default() }
+        Self {
+            config,
+            ..Self::default()
+        }
     }
 
     pub fn has_started(&self) -> bool {
@@ -69,16 +73,28 @@ impl Receiver {
 
     /// Returns the number of the header block that is incomplete, if any.
     pub fn open_block(&self) -> Option<u64> {
-        let in_headers =
-            || matches!(self.partial.first_chunk(), Some([_, _, _, frame::HEADERS, _, _, _, _, _]));
+        let in_headers = || {
+            matches!(
+                self.partial.first_chunk(),
+                Some([_, _, _, frame::HEADERS, _, _, _, _, _])
+            )
+        };
         let is_open = self.block.is_some() || self.started && in_headers();
         is_open.then_some(self.blocks)
     }
 
     /// Processes frames from `input` until one opens a stream. Removes them from `input`.
-    pub fn read(&mut self, input: &mut &[u8], state: &mut Http2State) -> Result<Option<Opened>, Violation> {
+    pub fn read(
+        &mut self,
+        input: &mut &[u8],
+        state: &mut Http2State,
+    ) -> Result<Option<Opened>, Violation> {
         while !input.is_empty() {
-            let whole = if self.greeted && self.partial.is_empty() { frame::split(input)? } else { None };
+            let whole = if self.greeted && self.partial.is_empty() {
+                frame::split(input)?
+            } else {
+                None
+            };
             let opened = match whole {
                 Some((head, payload, rest)) => {
                     *input = rest;
@@ -113,7 +129,9 @@ impl Receiver {
         if !self.fill(input, HEAD) {
             return Ok(None);
         }
-        let Some(head) = self.partial.first_chunk() else { return Ok(None) };
+        let Some(head) = self.partial.first_chunk() else {
+            return Ok(None);
+        };
         let head = checked(FrameHeader::parse(*head))?;
         if !self.fill(input, HEAD + head.length) {
             return Ok(None);
@@ -196,7 +214,11 @@ impl Receiver {
         let opened = if head.has(frame::END_HEADERS) {
             self.finish_block(head.stream, ends_stream, fragment, state)?
         } else {
-            self.block = Some(Block { stream: head.stream, ends_stream, fragments: fragment.to_vec() });
+            self.block = Some(Block {
+                stream: head.stream,
+                ends_stream,
+                fragments: fragment.to_vec(),
+            });
             None
         };
         if depends_on == Some(head.stream) {
@@ -211,11 +233,19 @@ impl Receiver {
         payload: &[u8],
         state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
-        let Some(mut block) = self.block.take().filter(|block| block.stream == head.stream) else {
+        let Some(mut block) = self
+            .block
+            .take()
+            .filter(|block| block.stream == head.stream)
+        else {
             return Err(Violation::protocol("CONTINUATION without a header block"));
         };
         block.fragments.extend_from_slice(payload);
-        state.open_block = if head.has(frame::END_HEADERS) { 0 } else { block.fragments.len() };
+        state.open_block = if head.has(frame::END_HEADERS) {
+            0
+        } else {
+            block.fragments.len()
+        };
         // The encoded block is smaller than the size of its fields, unless a client uses Huffman coding for
         // unsuitable text.
         if block.fragments.len() > 2 * self.config.header_bytes as usize + MAX_PAYLOAD {
@@ -237,9 +267,14 @@ impl Receiver {
         state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
         self.blocks += 1;
-        let kind = if id > self.newest { Kind::Request } else { Kind::Trailers };
+        let kind = if id > self.newest {
+            Kind::Request
+        } else {
+            Kind::Trailers
+        };
         let mut fields = FieldCollector::new(kind, self.config.header_bytes as usize);
-        self.decoder.decode(block, |field, size| fields.add(field, size))?;
+        self.decoder
+            .decode(block, |field, size| fields.add(field, size))?;
         if kind == Kind::Trailers {
             trailers(id, ends_stream, fields, state)?;
             return Ok(None);
@@ -254,24 +289,50 @@ impl Receiver {
             state.reset_for_error(id, ErrorCode::REFUSED_STREAM);
             return Ok(None);
         }
-        let (size, mut head) = (self.config.header_bytes as usize - fields.room(), fields.request());
+        let (size, mut head) = (
+            self.config.header_bytes as usize - fields.room(),
+            fields.request(),
+        );
         let length = head.as_ref().ok().and_then(|head| head.length);
         if ends_stream && length.is_some_and(|length| length > 0) {
             head = Err(HeadFault::Malformed);
         }
         let requested = head.as_ref().map(|head| head.priority).unwrap_or_default();
-        let key = state.open(id, length, ends_stream, self.priorities.take(id.into()).unwrap_or(requested));
-        state.stream(key).into_iter().for_each(|stream| stream.request_bytes = size);
-        Ok(Some(Opened { key, head, is_complete: ends_stream }))
+        let key = state.open(
+            id,
+            length,
+            ends_stream,
+            self.priorities.take(id.into()).unwrap_or(requested),
+        );
+        state
+            .stream(key)
+            .into_iter()
+            .for_each(|stream| stream.request_bytes = size);
+        Ok(Some(Opened {
+            key,
+            head,
+            is_complete: ends_stream,
+        }))
     }
 
-    fn data(&mut self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+    fn data(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<(), Violation> {
         self.check_known(head.stream)?;
         if !state.receive_window.receive(payload.len()) {
-            return Err(Violation::new(ErrorCode::FLOW_CONTROL_ERROR, "flow-control window exceeded"));
+            return Err(Violation::new(
+                ErrorCode::FLOW_CONTROL_ERROR,
+                "flow-control window exceeded",
+            ));
         }
         let data = unpadded(head, payload)?;
-        let Some((key, stream)) = state.find(head.stream).filter(|(_, stream)| stream.takes_data()) else {
+        let Some((key, stream)) = state
+            .find(head.stream)
+            .filter(|(_, stream)| stream.takes_data())
+        else {
             state.release_connection(payload.len());
             late_data(head.stream, state);
             return Ok(());
@@ -320,7 +381,12 @@ impl Receiver {
         Ok(())
     }
 
-    fn reset(&self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+    fn reset(
+        &self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<(), Violation> {
         self.check_known(head.stream)?;
         let code = number(payload).ok_or(Violation::size("invalid length of RST_STREAM"))?;
         if let Some((key, _)) = state.find(head.stream) {
@@ -340,7 +406,9 @@ impl Receiver {
         }
         let id = stream_id(payload).ok_or(Violation::size("invalid length of PRIORITY_UPDATE"))?;
         if id.is_multiple_of(2) {
-            return Err(Violation::protocol("PRIORITY_UPDATE for a stream that is no request"));
+            return Err(Violation::protocol(
+                "PRIORITY_UPDATE for a stream that is no request",
+            ));
         }
         let priority = priority::parse(payload.get(4..).unwrap_or_default(), priority::EMPTY);
         if id > self.newest {
@@ -351,7 +419,12 @@ impl Receiver {
         Ok(())
     }
 
-    fn ping(&mut self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+    fn ping(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<(), Violation> {
         if head.stream != 0 {
             return Err(Violation::protocol("PING with a stream ID"));
         }
@@ -395,7 +468,11 @@ impl Receiver {
 }
 
 /// The priorities of RFC 7540 are only validated and otherwise ignored (RFC 9113, section 5.3.2).
-fn check_priority(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+fn check_priority(
+    head: FrameHeader,
+    payload: &[u8],
+    state: &mut Http2State,
+) -> Result<(), Violation> {
     if head.stream == 0 {
         return Err(Violation::protocol("PRIORITY without a stream ID"));
     }
@@ -426,7 +503,10 @@ fn trailers(
         if state.is_recently_reset(id) {
             return Ok(());
         }
-        return Err(Violation::new(ErrorCode::STREAM_CLOSED, "header block for a closed stream"));
+        return Err(Violation::new(
+            ErrorCode::STREAM_CLOSED,
+            "header block for a closed stream",
+        ));
     };
     match fields.trailers() {
         Ok(trailers) if ends_stream && stream.left.is_none_or(|left| left == 0) => {

@@ -150,17 +150,25 @@ impl FieldCollector {
             self.length = Some(parse_length(value.as_bytes())?);
         }
         if name == HOST && self.authority {
-            return self.second_host.replace(value.clone()).is_none().then_some(());
+            return self
+                .second_host
+                .replace(value.clone())
+                .is_none()
+                .then_some(());
         }
         if name.as_str() == "priority" {
-            self.priority = Some(priority::parse(value.as_bytes(), self.priority.unwrap_or(priority::EMPTY)));
+            self.priority = Some(priority::parse(
+                value.as_bytes(),
+                self.priority.unwrap_or(priority::EMPTY),
+            ));
         }
         self.headers.append(name, value);
         Some(())
     }
 
     pub fn trailers(self) -> Result<HeaderMap, HeadFault> {
-        self.fault.map_or_else(|| self.headers.to_map().ok_or(HeadFault::TooLarge), Err)
+        self.fault
+            .map_or_else(|| self.headers.to_map().ok_or(HeadFault::TooLarge), Err)
     }
 
     #[inline]
@@ -197,5 +205,9 @@ impl FieldCollector {
 /// Accepts up to 18 decimal digits.
 pub fn parse_length(value: &[u8]) -> Option<u64> {
     let digits = !value.is_empty() && value.len() <= 18 && value.iter().all(u8::is_ascii_digit);
-    std::str::from_utf8(value).ok().filter(|_| digits)?.parse().ok()
+    std::str::from_utf8(value)
+        .ok()
+        .filter(|_| digits)?
+        .parse()
+        .ok()
 }

@@ -26,8 +26,14 @@ pub fn announce(config: &Config, state: &mut Http2State) {
         (MAX_HEADER_LIST_SIZE, config.limits.header_bytes),
         (NO_RFC7540_PRIORITIES, 1),
     ];
-    let extended_connect = config.extended_connect.then_some((ENABLE_CONNECT_PROTOCOL, 1));
-    write(settings.into_iter().chain(extended_connect), config.connection_window(), &mut state.output);
+    let extended_connect = config
+        .extended_connect
+        .then_some((ENABLE_CONNECT_PROTOCOL, 1));
+    write(
+        settings.into_iter().chain(extended_connect),
+        config.connection_window(),
+        &mut state.output,
+    );
 }
 
 /// Applies and acknowledges the settings of the client.
@@ -49,7 +55,11 @@ pub fn apply(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Resul
 }
 
 /// Writes the first frames of a connection.
-pub fn write(settings: impl IntoIterator<Item = Setting>, connection_window: u32, output: &mut Output) {
+pub fn write(
+    settings: impl IntoIterator<Item = Setting>,
+    connection_window: u32,
+    output: &mut Output,
+) {
     let mut payload = Vec::new();
     for (setting, value) in settings {
         payload.extend(setting.to_be_bytes());
@@ -69,7 +79,9 @@ pub fn read(
     match payload.as_chunks::<6>() {
         _ if head.stream != 0 => Err(Violation::protocol("SETTINGS with a stream ID")),
         ([], []) if head.has(frame::ACK) => Ok(None),
-        _ if head.has(frame::ACK) => Err(Violation::size("SETTINGS acknowledgement with a payload")),
+        _ if head.has(frame::ACK) => {
+            Err(Violation::size("SETTINGS acknowledgement with a payload"))
+        }
         (settings, []) => Ok(Some(settings.iter().map(checked))),
         _ => Err(Violation::size("invalid length of SETTINGS")),
     }
@@ -77,15 +89,16 @@ pub fn read(
 
 fn checked([a, b, value @ ..]: &[u8; 6]) -> Result<Setting, Violation> {
     match (u16::from_be_bytes([*a, *b]), u32::from_be_bytes(*value)) {
-        (ENABLE_PUSH | ENABLE_CONNECT_PROTOCOL | NO_RFC7540_PRIORITIES, 2..) => {
-            Err(Violation::protocol("a setting that is a switch must be 0 or 1"))
-        }
-        (INITIAL_WINDOW_SIZE, size) if size > u32::MAX >> 1 => {
-            Err(Violation::new(ErrorCode::FLOW_CONTROL_ERROR, "SETTINGS_INITIAL_WINDOW_SIZE is too large"))
-        }
-        (MAX_FRAME_SIZE, size) if !(1 << 14..1 << 24).contains(&size) => {
-            Err(Violation::protocol("SETTINGS_MAX_FRAME_SIZE is out of range"))
-        }
+        (ENABLE_PUSH | ENABLE_CONNECT_PROTOCOL | NO_RFC7540_PRIORITIES, 2..) => Err(
+            Violation::protocol("a setting that is a switch must be 0 or 1"),
+        ),
+        (INITIAL_WINDOW_SIZE, size) if size > u32::MAX >> 1 => Err(Violation::new(
+            ErrorCode::FLOW_CONTROL_ERROR,
+            "SETTINGS_INITIAL_WINDOW_SIZE is too large",
+        )),
+        (MAX_FRAME_SIZE, size) if !(1 << 14..1 << 24).contains(&size) => Err(Violation::protocol(
+            "SETTINGS_MAX_FRAME_SIZE is out of range",
+        )),
         setting => Ok(setting),
     }
 }

@@ -118,7 +118,13 @@ impl Http2State {
     }
 
     /// `id` must be higher than all previous ones.
-    pub fn open(&mut self, id: u32, left: Option<u64>, received: bool, priority: Priority) -> usize {
+    pub fn open(
+        &mut self,
+        id: u32,
+        left: Option<u64>,
+        received: bool,
+        priority: Priority,
+    ) -> usize {
         self.active += 1;
         let window = ReceiveWindow::new(self.windows.initial, self.windows.initial / 2);
         let place = self.scheduler.turns.place(id.into(), priority);
@@ -185,7 +191,8 @@ impl Http2State {
 
     /// Sends RST_STREAM.
     pub fn write_reset(&mut self, id: u32, code: ErrorCode) {
-        self.output.frame(frame::RST_STREAM, 0, id, &code.0.to_be_bytes());
+        self.output
+            .frame(frame::RST_STREAM, 0, id, &code.0.to_be_bytes());
         if self.resets.len() == RECENT_RESETS {
             self.resets.pop_front();
         }
@@ -221,7 +228,9 @@ impl Http2State {
     }
 
     pub fn grow_window(&mut self, key: usize, growth: u32) -> Result<(), Violation> {
-        let Some(stream) = self.streams.get_mut(key) else { return Ok(()) };
+        let Some(stream) = self.streams.get_mut(key) else {
+            return Ok(());
+        };
         stream.send_window.change(i64::from(growth))?;
         stream.wake();
         Ok(())
@@ -237,7 +246,9 @@ impl Http2State {
         let stream = self.writable(key)?;
         let encoder = &mut self.encoder;
         let flags = if last { frame::END_STREAM } else { 0 };
-        self.output.headers(flags, stream, |text| encoder.encode_response(status, headers, text));
+        self.output.headers(flags, stream, |text| {
+            encoder.encode_response(status, headers, text)
+        });
         if last {
             self.end_sent(key);
         }
@@ -248,7 +259,9 @@ impl Http2State {
     pub fn send_trailers(&mut self, key: usize, trailers: &HeaderMap) -> Result<(), Reset> {
         let stream = self.writable(key)?;
         let encoder = &mut self.encoder;
-        self.output.headers(frame::END_STREAM, stream, |text| encoder.encode_trailers(trailers, text));
+        self.output.headers(frame::END_STREAM, stream, |text| {
+            encoder.encode_trailers(trailers, text)
+        });
         self.end_sent(key);
         self.wake();
         Ok(())
@@ -256,7 +269,10 @@ impl Http2State {
 
     /// Returns the ID of a stream that can send.
     fn writable(&self, key: usize) -> Result<u32, Reset> {
-        let stream = self.streams.get(key).ok_or(Reset(ErrorCode::INTERNAL_ERROR))?;
+        let stream = self
+            .streams
+            .get(key)
+            .ok_or(Reset(ErrorCode::INTERNAL_ERROR))?;
         match stream.reset {
             Some(code) => Err(Reset(code)),
             None if stream.sent => Err(Reset(ErrorCode::INTERNAL_ERROR)),
@@ -265,7 +281,9 @@ impl Http2State {
     }
 
     pub fn poll_reset(&mut self, key: usize, cx: &Context<'_>) -> Poll<ErrorCode> {
-        let Some(stream) = self.streams.get_mut(key) else { return Poll::Ready(ErrorCode::INTERNAL_ERROR) };
+        let Some(stream) = self.streams.get_mut(key) else {
+            return Poll::Ready(ErrorCode::INTERNAL_ERROR);
+        };
         match stream.reset {
             Some(code) => Poll::Ready(code),
             None => {
@@ -276,7 +294,11 @@ impl Http2State {
     }
 
     pub fn poll_closed(&mut self, key: usize, cx: &Context<'_>) -> Poll<()> {
-        let Some(stream) = self.streams.get_mut(key).filter(|stream| !stream.is_closed()) else {
+        let Some(stream) = self
+            .streams
+            .get_mut(key)
+            .filter(|stream| !stream.is_closed())
+        else {
             return Poll::Ready(());
         };
         stream.watch(cx);
@@ -285,7 +307,11 @@ impl Http2State {
 
     /// Resets a stream with a malformed request after its response.
     pub fn reject(&mut self, key: usize) {
-        if let Some(stream) = self.streams.get(key).filter(|stream| stream.reset.is_none()) {
+        if let Some(stream) = self
+            .streams
+            .get(key)
+            .filter(|stream| stream.reset.is_none())
+        {
             self.reset_for_error(stream.id, ErrorCode::PROTOCOL_ERROR);
         }
     }
@@ -298,8 +324,14 @@ impl Http2State {
     }
 
     /// Returns the next data, which must be released later.
-    pub fn poll_data(&mut self, key: usize, cx: &Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
-        let Some(stream) = self.streams.get_mut(key) else { return Poll::Ready(None) };
+    pub fn poll_data(
+        &mut self,
+        key: usize,
+        cx: &Context<'_>,
+    ) -> Poll<Option<Result<Bytes, Reset>>> {
+        let Some(stream) = self.streams.get_mut(key) else {
+            return Poll::Ready(None);
+        };
         if let Some(code) = stream.reset {
             return Poll::Ready(Some(Err(Reset(code))));
         }
@@ -320,15 +352,19 @@ impl Http2State {
             let is_read = stream.takes_data() && stream.discard.is_none();
             if let Some(round_trip) = self.path.distance().filter(|_| is_read) {
                 let growth = stream.growth.get_or_insert_default();
-                self.receive_window.resize(stream.receive_window.follow(growth, length, round_trip));
+                self.receive_window
+                    .resize(stream.receive_window.follow(growth, length, round_trip));
             }
             let update = stream.receive_window.release(length);
             if let Some(mut update) = update.filter(|_| stream.takes_data()) {
                 if is_read && !buffers::are_small() {
-                    update += stream.receive_window.grow(self.windows.largest, &mut self.windows.spare);
+                    update += stream
+                        .receive_window
+                        .grow(self.windows.largest, &mut self.windows.spare);
                 }
                 stream.credit_position = self.delivery.queued;
-                self.output.frame(frame::WINDOW_UPDATE, 0, stream.id, &update.to_be_bytes());
+                self.output
+                    .frame(frame::WINDOW_UPDATE, 0, stream.id, &update.to_be_bytes());
                 self.wake();
             }
         }
@@ -338,7 +374,8 @@ impl Http2State {
     /// The same for data of closed streams.
     pub fn release_connection(&mut self, length: usize) {
         if let Some(update) = self.receive_window.release(length) {
-            self.output.frame(frame::WINDOW_UPDATE, 0, 0, &update.to_be_bytes());
+            self.output
+                .frame(frame::WINDOW_UPDATE, 0, 0, &update.to_be_bytes());
             self.wake();
         }
     }
@@ -359,13 +396,19 @@ impl Http2State {
 
     /// Removes a stream when its last handle is dropped. Resets it if it is open.
     pub fn drop_handle(&mut self, key: usize) {
-        let Some(stream) = self.streams.get_mut(key) else { return };
+        let Some(stream) = self.streams.get_mut(key) else {
+            return;
+        };
         stream.handles -= 1;
         if stream.handles > 0 {
             return;
         }
         if !stream.is_closed() {
-            let code = if stream.sent { ErrorCode::NO_ERROR } else { ErrorCode::CANCEL };
+            let code = if stream.sent {
+                ErrorCode::NO_ERROR
+            } else {
+                ErrorCode::CANCEL
+            };
             let id = stream.id;
             self.abort(key, code);
             self.write_reset(id, code);

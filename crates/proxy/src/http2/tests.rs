@@ -23,9 +23,16 @@ mod priorities;
 mod windows;
 
 const CONFIG: Config = Config {
-    limits: ReceiveLimits { streams: 100, header_bytes: 10_000 },
+    limits: ReceiveLimits {
+        streams: 100,
+        header_bytes: 10_000,
+    },
     extended_connect: false,
-    windows: Windows { initial: 100_000, largest: 300_000, spare: 250_000 },
+    windows: Windows {
+        initial: 100_000,
+        largest: 300_000,
+        spare: 250_000,
+    },
 };
 
 struct Server {
@@ -51,7 +58,11 @@ impl Server {
     fn unstarted(room: usize) -> Self {
         let (client, server) = duplex(room);
         let connection = Http2Connection::new(server, &CONFIG, &Deadlines::new());
-        Self { connection, client, requests: Vec::new() }
+        Self {
+            connection,
+            client,
+            requests: Vec::new(),
+        }
     }
 
     /// The client has sent its preface and SETTINGS.
@@ -65,15 +76,24 @@ impl Server {
             .iter()
             .flat_map(|(id, value)| [&id.to_be_bytes()[..], &value.to_be_bytes()].concat())
             .collect();
-        let preface = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &frame(SETTINGS, 0, 0, &payload)[..]].concat();
+        let preface = [
+            b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+            &frame(SETTINGS, 0, 0, &payload)[..],
+        ]
+        .concat();
         assert_eq!(server.send(preface), Poll::Pending);
-        let kinds: Vec<_> = server.frames().iter().map(|frame| (frame.kind, frame.flags)).collect();
+        let kinds: Vec<_> = server
+            .frames()
+            .iter()
+            .map(|frame| (frame.kind, frame.flags))
+            .collect();
         assert_eq!(kinds, [(SETTINGS, 0), (WINDOW_UPDATE, 0), (SETTINGS, ACK)]);
         server
     }
 
     fn poll(&mut self) -> Poll<End> {
-        self.connection.poll(&mut context(), |request| self.requests.push(request))
+        self.connection
+            .poll(&mut context(), |request| self.requests.push(request))
     }
 
     fn send(&mut self, bytes: impl AsRef<[u8]>) -> Poll<End> {
@@ -107,8 +127,18 @@ impl Server {
         let mut frames = Vec::new();
         let mut rest = &bytes[..];
         while let Some((head, after)) = rest.split_first_chunk::<HEAD>() {
-            let FrameHeader { length, kind, flags, stream } = FrameHeader::parse(*head);
-            frames.push(Frame { kind, flags, stream, payload: after[..length].to_vec() });
+            let FrameHeader {
+                length,
+                kind,
+                flags,
+                stream,
+            } = FrameHeader::parse(*head);
+            frames.push(Frame {
+                kind,
+                flags,
+                stream,
+                payload: after[..length].to_vec(),
+            });
             rest = &after[length..];
         }
         frames
@@ -116,7 +146,10 @@ impl Server {
 
     /// Sends a request and returns it as received by the server.
     fn request(&mut self, stream: u32, fields: &[(&str, &str)], flags: u8) -> Request {
-        assert_eq!(self.send(frame(HEADERS, flags | END_HEADERS, stream, &block(fields))), Poll::Pending);
+        assert_eq!(
+            self.send(frame(HEADERS, flags | END_HEADERS, stream, &block(fields))),
+            Poll::Pending
+        );
         self.requests.pop().expect("a request")
     }
 }
@@ -128,11 +161,21 @@ fn post() -> [(&'static str, &'static str); 4] {
 }
 
 fn reset(stream: u32, code: ErrorCode) -> Frame {
-    Frame { kind: RST_STREAM, flags: 0, stream, payload: code.0.to_be_bytes().to_vec() }
+    Frame {
+        kind: RST_STREAM,
+        flags: 0,
+        stream,
+        payload: code.0.to_be_bytes().to_vec(),
+    }
 }
 
 fn data(stream: u32, flags: u8, payload: &[u8]) -> Frame {
-    Frame { kind: DATA, flags, stream, payload: payload.to_vec() }
+    Frame {
+        kind: DATA,
+        flags,
+        stream,
+        payload: payload.to_vec(),
+    }
 }
 
 /// Reads all available data.
@@ -148,23 +191,46 @@ fn received(body: &mut RequestStream) -> Vec<u8> {
 #[test]
 fn serves_a_request() {
     let mut server = Server::new(&[]);
-    let fields = [&get("a.example", "/a?b=\"c\"#d")[..], &[("accept", "*/*"), ("te", "Trailers")]].concat();
+    let fields = [
+        &get("a.example", "/a?b=\"c\"#d")[..],
+        &[("accept", "*/*"), ("te", "Trailers")],
+    ]
+    .concat();
     let mut request = server.request(1, &fields, END_STREAM);
     assert!(request.body.is_none());
     let head = request.head.unwrap();
-    assert_eq!((head.method, &head.path[..], head.length), (Method::GET, &b"/a?b=\"c\"#d"[..], None));
+    assert_eq!(
+        (head.method, &head.path[..], head.length),
+        (Method::GET, &b"/a?b=\"c\"#d"[..], None)
+    );
     let names: Vec<_> = head.headers.names().map(|name| name.as_str()).collect();
     assert_eq!(
-        (names, head.headers.get(name("host")).unwrap().to_str().unwrap()),
+        (
+            names,
+            head.headers.get(name("host")).unwrap().to_str().unwrap()
+        ),
         (vec!["host", "accept", "te"], "a.example")
     );
     let headers = Fields::from_iter([(name("server"), HeaderValue::from_static("x"))]);
-    request.response.send_head(StatusCode::OK, &headers, false).unwrap();
+    request
+        .response
+        .send_head(StatusCode::OK, &headers, false)
+        .unwrap();
     let mut body = Bytes::from_static(b"hello");
-    assert!(request.response.poll_send(&mut context(), &mut body, true).is_ready());
+    assert!(
+        request
+            .response
+            .poll_send(&mut context(), &mut body, true)
+            .is_ready()
+    );
     drop(request.response);
     let block = [0x88, 0x0f, 54 - 15, 1, b'x'].to_vec();
-    let head = Frame { kind: HEADERS, flags: END_HEADERS, stream: 1, payload: block };
+    let head = Frame {
+        kind: HEADERS,
+        flags: END_HEADERS,
+        stream: 1,
+        payload: block,
+    };
     assert_eq!(server.frames(), [head, data(1, END_STREAM, b"hello")]);
 }
 
@@ -174,24 +240,56 @@ fn reads_bodies_with_trailers() {
     let mut body = server.request(1, &post(), 0).body.unwrap();
     let padded = frame(DATA, PADDED, 1, b"\x03lo...");
     let _ = server.send([frame(DATA, 0, 1, b"hel"), padded].concat());
-    assert_eq!((received(&mut body), body.is_end()), (b"hello".to_vec(), false));
-    let _ = server.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, &block(&[("x-sum", "1")])));
+    assert_eq!(
+        (received(&mut body), body.is_end()),
+        (b"hello".to_vec(), false)
+    );
+    let _ = server.send(frame(
+        HEADERS,
+        END_HEADERS | END_STREAM,
+        1,
+        &block(&[("x-sum", "1")]),
+    ));
     assert!(matches!(body.poll_data(&mut context()), Poll::Ready(None)));
-    assert_eq!((body.is_end(), body.take_trailers().unwrap()["x-sum"].as_bytes()), (false, &b"1"[..]));
+    assert_eq!(
+        (
+            body.is_end(),
+            body.take_trailers().unwrap()["x-sum"].as_bytes()
+        ),
+        (false, &b"1"[..])
+    );
     assert!(body.is_end());
 }
 
 #[test]
 fn malformed_trailers_reset_the_stream() {
-    for (trailer, flags) in
-        [(":path", END_STREAM), ("Upper", END_STREAM), ("connection", END_STREAM), ("x", 0)]
-    {
+    for (trailer, flags) in [
+        (":path", END_STREAM),
+        ("Upper", END_STREAM),
+        ("connection", END_STREAM),
+        ("x", 0),
+    ] {
         let mut server = Server::new(&[]);
         let mut request = server.request(1, &post(), 0);
-        let _ = server.send(frame(HEADERS, END_HEADERS | flags, 1, &block(&[(trailer, "/admin")])));
-        assert_eq!(server.frames(), [reset(1, ErrorCode::PROTOCOL_ERROR)], "{trailer}");
+        let _ = server.send(frame(
+            HEADERS,
+            END_HEADERS | flags,
+            1,
+            &block(&[(trailer, "/admin")]),
+        ));
+        assert_eq!(
+            server.frames(),
+            [reset(1, ErrorCode::PROTOCOL_ERROR)],
+            "{trailer}"
+        );
         let end = request.body.as_mut().unwrap().poll_data(&mut context());
-        assert!(matches!(end, Poll::Ready(Some(Err(Reset(ErrorCode::PROTOCOL_ERROR))))), "{trailer}");
+        assert!(
+            matches!(
+                end,
+                Poll::Ready(Some(Err(Reset(ErrorCode::PROTOCOL_ERROR))))
+            ),
+            "{trailer}"
+        );
     }
 }
 
@@ -218,21 +316,35 @@ fn reports_malformed_and_large_heads() {
         let stream = 2 * number as u32 + 1;
         let mut request = server.request(stream, &fields, END_STREAM);
         assert_eq!(request.head.unwrap_err(), fault, "{name}: {value}");
-        request.response.send_head(StatusCode::BAD_REQUEST, &Fields::new(), true).unwrap();
+        request
+            .response
+            .send_head(StatusCode::BAD_REQUEST, &Fields::new(), true)
+            .unwrap();
         request.response.reject();
-        assert_eq!(server.frames()[1..], [reset(stream, ErrorCode::PROTOCOL_ERROR)]);
+        assert_eq!(
+            server.frames()[1..],
+            [reset(stream, ErrorCode::PROTOCOL_ERROR)]
+        );
     }
 }
 
 #[test]
 fn rejects_bodies_with_a_wrong_length() {
-    for pieces in [&[(0, "hello w")][..], &[(END_STREAM, "hel")], &[(0, "hel"), (END_STREAM, "")]] {
+    for pieces in [
+        &[(0, "hello w")][..],
+        &[(END_STREAM, "hel")],
+        &[(0, "hel"), (END_STREAM, "")],
+    ] {
         let mut server = Server::new(&[]);
         let _request = server.request(1, &[&post()[..], &[("content-length", "5")]].concat(), 0);
         for (flags, piece) in pieces {
             let _ = server.send(frame(DATA, *flags, 1, piece.as_bytes()));
         }
-        assert_eq!(server.frames(), [reset(1, ErrorCode::PROTOCOL_ERROR)], "{pieces:?}");
+        assert_eq!(
+            server.frames(),
+            [reset(1, ErrorCode::PROTOCOL_ERROR)],
+            "{pieces:?}"
+        );
     }
 }
 
@@ -240,7 +352,10 @@ fn rejects_bodies_with_a_wrong_length() {
 fn discards_unread_bodies() {
     let mut server = Server::new(&[]);
     let mut request = server.request(1, &post(), 0);
-    request.response.send_head(StatusCode::PAYLOAD_TOO_LARGE, &Fields::new(), true).unwrap();
+    request
+        .response
+        .send_head(StatusCode::PAYLOAD_TOO_LARGE, &Fields::new(), true)
+        .unwrap();
     drop(request.body.take());
     let mut sent = 0;
     let mut window = 100_000;
@@ -248,8 +363,10 @@ fn discards_unread_bodies() {
         let length = window.min(10_000);
         let _ = server.send(frame(DATA, 0, 1, &vec![b'x'; length]));
         (window, sent) = (window - length, sent + length);
-        let updates =
-            server.frames().into_iter().filter(|frame| (frame.kind, frame.stream) == (WINDOW_UPDATE, 1));
+        let updates = server
+            .frames()
+            .into_iter()
+            .filter(|frame| (frame.kind, frame.stream) == (WINDOW_UPDATE, 1));
         window += updates
             .map(|frame| u32::from_be_bytes(frame.payload.try_into().unwrap()) as usize)
             .sum::<usize>();
@@ -267,17 +384,24 @@ fn discards_unread_bodies() {
 fn streams_take_turns() {
     let mut server = Server::new(&[(4, 1 << 20)]);
     let _ = server.send(frame(WINDOW_UPDATE, 0, 0, &(1u32 << 20).to_be_bytes()));
-    let mut requests = [1, 3, 5].map(|stream| server.request(stream, &get("a.example", "/"), END_STREAM));
+    let mut requests =
+        [1, 3, 5].map(|stream| server.request(stream, &get("a.example", "/"), END_STREAM));
     let mut bodies = [(); 3].map(|()| Bytes::from(vec![b'x'; 200_000]));
     while bodies.iter().any(|body| !body.is_empty()) {
         for (request, body) in requests.iter_mut().zip(&mut bodies) {
-            while !body.is_empty() && request.response.poll_send(&mut context(), body, true).is_ready() {}
+            while !body.is_empty()
+                && request
+                    .response
+                    .poll_send(&mut context(), body, true)
+                    .is_ready()
+            {}
         }
         assert!(server.poll().is_pending());
     }
     let order: Vec<_> = server.frames().iter().map(|frame| frame.stream).collect();
     // The first stream fills the buffer; then all streams take turns.
-    let counts = [1, 3, 5].map(|stream| order[..21].iter().filter(|other| **other == stream).count());
+    let counts =
+        [1, 3, 5].map(|stream| order[..21].iter().filter(|other| **other == stream).count());
     assert!(counts.iter().all(|count| *count >= 5), "{order:?}");
     assert_eq!(order.len(), 3 * 200_000usize.div_ceil(16_384));
 }
@@ -288,7 +412,12 @@ fn reads_while_the_client_does_not() {
     let mut upload = server.request(1, &post(), 0);
     let mut download = server.request(3, &get("a.example", "/"), END_STREAM);
     let mut body = Bytes::from(vec![b'x'; 60_000]);
-    while !body.is_empty() && download.response.poll_send(&mut context(), &mut body, true).is_ready() {}
+    while !body.is_empty()
+        && download
+            .response
+            .poll_send(&mut context(), &mut body, true)
+            .is_ready()
+    {}
     for _ in 0..10 {
         let written = std::pin::Pin::new(&mut server.client)
             .poll_write(&mut context(), &frame(DATA, 0, 1, &[b'x'; 5000]));
@@ -302,12 +431,23 @@ fn supports_smaller_windows() {
     let mut server = Server::new(&[(4, 100)]);
     let mut request = server.request(1, &get("a.example", "/"), END_STREAM);
     let mut body = Bytes::from_static(&[b'x'; 150]);
-    assert!(matches!(request.response.poll_send(&mut context(), &mut body, true), Poll::Ready(Ok(100))));
+    assert!(matches!(
+        request.response.poll_send(&mut context(), &mut body, true),
+        Poll::Ready(Ok(100))
+    ));
     let _ = server.send(frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 40]));
     let _ = server.send(frame(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 60]));
-    assert!(request.response.poll_send(&mut context(), &mut body, true).is_pending());
+    assert!(
+        request
+            .response
+            .poll_send(&mut context(), &mut body, true)
+            .is_pending()
+    );
     let _ = server.send(frame(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 20]));
-    assert!(matches!(request.response.poll_send(&mut context(), &mut body, true), Poll::Ready(Ok(20))));
+    assert!(matches!(
+        request.response.poll_send(&mut context(), &mut body, true),
+        Poll::Ready(Ok(20))
+    ));
 }
 
 #[test]
@@ -316,11 +456,24 @@ fn splits_long_header_blocks() {
     let mut request = server.request(1, &get("a.example", "/"), END_STREAM);
     let value = HeaderValue::from_str(&"x".repeat(40_000)).unwrap();
     let headers = Fields::from_iter([(name("x"), value)]);
-    request.response.send_head(StatusCode::OK, &headers, true).unwrap();
-    let frames: Vec<_> =
-        server.frames().iter().map(|frame| (frame.kind, frame.flags, frame.payload.len())).collect();
+    request
+        .response
+        .send_head(StatusCode::OK, &headers, true)
+        .unwrap();
+    let frames: Vec<_> = server
+        .frames()
+        .iter()
+        .map(|frame| (frame.kind, frame.flags, frame.payload.len()))
+        .collect();
     let last = (CONTINUATION, END_HEADERS, 1 + 3 + 4 + 40_000 - 2 * 16_384);
-    assert_eq!(frames, [(HEADERS, END_STREAM, 16_384), (CONTINUATION, 0, 16_384), last]);
+    assert_eq!(
+        frames,
+        [
+            (HEADERS, END_STREAM, 16_384),
+            (CONTINUATION, 0, 16_384),
+            last
+        ]
+    );
 }
 
 #[test]
@@ -329,37 +482,80 @@ fn graceful_shutdown_sends_two_goaways() {
     let first = server.request(1, &get("a.example", "/"), END_STREAM);
     server.connection.finish();
     let frames = server.frames();
-    let [goaway, ping] = &frames[..] else { panic!("{frames:?}") };
-    assert_eq!((goaway.kind, &goaway.payload[..4]), (GOAWAY, &[0x7f, 0xff, 0xff, 0xff][..]));
+    let [goaway, ping] = &frames[..] else {
+        panic!("{frames:?}")
+    };
+    assert_eq!(
+        (goaway.kind, &goaway.payload[..4]),
+        (GOAWAY, &[0x7f, 0xff, 0xff, 0xff][..])
+    );
     let late = server.request(3, &get("a.example", "/"), END_STREAM);
     let _ = server.send(frame(PING, ACK, 0, &ping.payload));
-    let goaway = Frame { kind: GOAWAY, flags: 0, stream: 0, payload: vec![0, 0, 0, 3, 0, 0, 0, 0] };
+    let goaway = Frame {
+        kind: GOAWAY,
+        flags: 0,
+        stream: 0,
+        payload: vec![0, 0, 0, 3, 0, 0, 0, 0],
+    };
     assert_eq!(server.frames(), [goaway]);
-    let _ = server.send(frame(HEADERS, END_HEADERS | END_STREAM, 5, &block(&get("a.example", "/"))));
+    let _ = server.send(frame(
+        HEADERS,
+        END_HEADERS | END_STREAM,
+        5,
+        &block(&get("a.example", "/")),
+    ));
     assert_eq!(server.frames(), [reset(5, ErrorCode::REFUSED_STREAM)]);
     for mut request in [first, late] {
         assert_eq!(server.poll(), Poll::Pending);
-        request.response.send_head(StatusCode::OK, &Fields::new(), true).unwrap();
+        request
+            .response
+            .send_head(StatusCode::OK, &Fields::new(), true)
+            .unwrap();
     }
     assert_eq!(server.poll(), Poll::Ready(End::Finished));
 }
 
 #[test]
 fn reports_violations() {
-    let headers = |stream| frame(HEADERS, END_HEADERS | END_STREAM, stream, &block(&get("a.example", "/")));
+    let headers = |stream| {
+        frame(
+            HEADERS,
+            END_HEADERS | END_STREAM,
+            stream,
+            &block(&get("a.example", "/")),
+        )
+    };
     for (frames, code) in [
         (frame(DATA, 0, 1, b"x"), ErrorCode::PROTOCOL_ERROR),
         (frame(DATA, 0, 0, b"x"), ErrorCode::PROTOCOL_ERROR),
         (headers(2), ErrorCode::PROTOCOL_ERROR),
         (frame(5, END_HEADERS, 1, &[0; 4]), ErrorCode::PROTOCOL_ERROR),
-        (frame(CONTINUATION, END_HEADERS, 1, b""), ErrorCode::PROTOCOL_ERROR),
-        ([frame(HEADERS, 0, 1, b"\x82"), frame(PING, 0, 0, &[0; 8])].concat(), ErrorCode::PROTOCOL_ERROR),
-        (frame(HEADERS, END_HEADERS, 1, b"\x80"), ErrorCode::COMPRESSION_ERROR),
+        (
+            frame(CONTINUATION, END_HEADERS, 1, b""),
+            ErrorCode::PROTOCOL_ERROR,
+        ),
+        (
+            [frame(HEADERS, 0, 1, b"\x82"), frame(PING, 0, 0, &[0; 8])].concat(),
+            ErrorCode::PROTOCOL_ERROR,
+        ),
+        (
+            frame(HEADERS, END_HEADERS, 1, b"\x80"),
+            ErrorCode::COMPRESSION_ERROR,
+        ),
         (frame(PING, 0, 0, &[0; 7]), ErrorCode::FRAME_SIZE_ERROR),
         (frame(SETTINGS, 0, 0, &[0; 5]), ErrorCode::FRAME_SIZE_ERROR),
-        (frame(SETTINGS, 0, 0, &[0, 4, 0x80, 0, 0, 0]), ErrorCode::FLOW_CONTROL_ERROR),
-        (frame(WINDOW_UPDATE, 0, 0, &[0; 4]), ErrorCode::PROTOCOL_ERROR),
-        (frame(WINDOW_UPDATE, 0, 0, &[0x7f, 0xff, 0xff, 0xff]), ErrorCode::FLOW_CONTROL_ERROR),
+        (
+            frame(SETTINGS, 0, 0, &[0, 4, 0x80, 0, 0, 0]),
+            ErrorCode::FLOW_CONTROL_ERROR,
+        ),
+        (
+            frame(WINDOW_UPDATE, 0, 0, &[0; 4]),
+            ErrorCode::PROTOCOL_ERROR,
+        ),
+        (
+            frame(WINDOW_UPDATE, 0, 0, &[0x7f, 0xff, 0xff, 0xff]),
+            ErrorCode::FLOW_CONTROL_ERROR,
+        ),
         (frame(DATA, 0, 1, &[0; 16_385]), ErrorCode::FRAME_SIZE_ERROR),
         (
             frame(HEADERS, 0, 1, &[0; 9])
@@ -384,13 +580,24 @@ fn detects_incomplete_header_blocks() {
     let mut server = Server::new(&[]);
     let fields = block(&get("a.example", "/"));
     let (first, rest) = fields.split_at(10);
-    let frames = [frame(HEADERS, END_STREAM, 1, first), frame(CONTINUATION, END_HEADERS, 1, rest)].concat();
+    let frames = [
+        frame(HEADERS, END_STREAM, 1, first),
+        frame(CONTINUATION, END_HEADERS, 1, rest),
+    ]
+    .concat();
     for (number, byte) in frames.iter().enumerate() {
         // The frame type is known after the header of the first frame.
-        assert_eq!(server.connection.open_block().is_some(), number >= HEAD, "{number}");
+        assert_eq!(
+            server.connection.open_block().is_some(),
+            number >= HEAD,
+            "{number}"
+        );
         let _ = server.send([*byte]);
     }
-    assert_eq!((server.connection.open_block(), server.requests.len()), (None, 1));
+    assert_eq!(
+        (server.connection.open_block(), server.requests.len()),
+        (None, 1)
+    );
 }
 
 fn client_frames() -> impl Strategy<Value = Vec<u8>> {
@@ -401,8 +608,18 @@ fn client_frames() -> impl Strategy<Value = Vec<u8>> {
         Just(block(&[("x", "y")])),
         prop::collection::vec(any::<u8>(), 0..20),
     ];
-    let headers = (prop_oneof![Just(HEADERS), Just(CONTINUATION)], 0..64u8, stream.clone(), fields);
-    let other = (0..12u8, any::<u8>(), stream, prop::collection::vec(any::<u8>(), 0..12));
+    let headers = (
+        prop_oneof![Just(HEADERS), Just(CONTINUATION)],
+        0..64u8,
+        stream.clone(),
+        fields,
+    );
+    let other = (
+        0..12u8,
+        any::<u8>(),
+        stream,
+        prop::collection::vec(any::<u8>(), 0..12),
+    );
     let any = prop_oneof![headers, other]
         .prop_map(|(kind, flags, stream, payload)| frame(kind, flags, stream, &payload));
     prop::collection::vec(any, 0..20).prop_map(|frames| frames.concat())

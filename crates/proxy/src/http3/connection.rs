@@ -18,7 +18,8 @@ use crate::http2::priority::Updates;
 const MAX_FIELD_SECTION_SIZE: u64 = 6;
 const ENABLE_CONNECT_PROTOCOL: u64 = 8;
 const MAX_REQUEST_ID: u64 = (1 << 62) - 4;
-const CONTROL_STOPPED: Violation = ErrorCode::ClosedCriticalStream.because("the control stream was stopped");
+const CONTROL_STOPPED: Violation =
+    ErrorCode::ClosedCriticalStream.because("the control stream was stopped");
 
 #[derive(Debug, thiserror::Error)]
 pub enum End {
@@ -66,14 +67,22 @@ impl Http3Connection {
             priorities: Updates::default(),
             rejected: None,
         };
-        let settings =
-            [MAX_FIELD_SECTION_SIZE, header_bytes as u64, ENABLE_CONNECT_PROTOCOL, extended_connect.into()];
+        let settings = [
+            MAX_FIELD_SECTION_SIZE,
+            header_bytes as u64,
+            ENABLE_CONNECT_PROTOCOL,
+            extended_connect.into(),
+        ];
         connection.send_frame(SETTINGS, &settings);
         connection
     }
 
     /// Handles received packets, and calls `serve` for each new request. [`Self::flush`] must follow.
-    pub fn receive(&mut self, cx: &Context<'_>, mut serve: impl FnMut(IncomingRequest)) -> Result<(), End> {
+    pub fn receive(
+        &mut self,
+        cx: &Context<'_>,
+        mut serve: impl FnMut(IncomingRequest),
+    ) -> Result<(), End> {
         self.quic.update()?;
         self.quota.check()?;
         if self.quic.take_uni_event() {
@@ -112,7 +121,9 @@ impl Http3Connection {
                 Poll::Ready(Ok(Some(input))) => {
                     reader.read(input, &mut self.client_stream_types, &self.quota)?
                 }
-                Poll::Ready(Ok(None) | Err(_)) => self.client_streams.swap_remove(index).1.finish()?,
+                Poll::Ready(Ok(None) | Err(_)) => {
+                    self.client_streams.swap_remove(index).1.finish()?
+                }
             }
         }
         for (stream, priority) in self.quota.priority_updates.take() {
@@ -127,7 +138,8 @@ impl Http3Connection {
 
     /// Sends pending packets, and registers the task to be woken for further work.
     pub fn flush(&mut self, cx: &mut Context<'_>) -> Result<(), Violation> {
-        let forbidden = ErrorCode::GeneralProtocolError.because("the client allows no control stream");
+        let forbidden =
+            ErrorCode::GeneralProtocolError.because("the client allows no control stream");
         let control = self.control.as_mut().ok_or(forbidden)?;
         while !self.unsent.is_empty()
             && let Poll::Ready(written) = control.poll_write(cx, &mut self.unsent)
@@ -141,7 +153,9 @@ impl Http3Connection {
     fn send_frame(&mut self, kind: u64, integers: &[u64]) {
         let mut unsent = self.unsent.to_vec();
         frame::write(kind, &mut unsent, |payload| {
-            integers.iter().for_each(|integer| frame::write_integer(*integer, payload));
+            integers
+                .iter()
+                .for_each(|integer| frame::write_integer(*integer, payload));
         });
         self.unsent = unsent.into();
     }

@@ -6,7 +6,9 @@ use std::mem;
 use bytes::Bytes;
 
 use super::error::{ErrorCode, Violation};
-use super::frame::{self, CANCEL_PUSH, FrameReader, GOAWAY, IntegerReader, MAX_PUSH_ID, Piece, SETTINGS};
+use super::frame::{
+    self, CANCEL_PUSH, FrameReader, GOAWAY, IntegerReader, MAX_PUSH_ID, Piece, SETTINGS,
+};
 use super::frame::{PRIORITY_UPDATE, PUSH_PRIORITY_UPDATE};
 use super::quota::Quota;
 use crate::http2::priority;
@@ -54,24 +56,38 @@ impl Default for UniReader {
 
 impl UniReader {
     /// `types` are those of the connection's earlier streams.
-    pub fn read(&mut self, mut input: Bytes, types: &mut Seen, quota: &Quota) -> Result<(), Violation> {
+    pub fn read(
+        &mut self,
+        mut input: Bytes,
+        types: &mut Seen,
+        quota: &Quota,
+    ) -> Result<(), Violation> {
         match self {
             Self::Untyped(integer) => {
-                let Some(kind) = integer.read(&mut input) else { return Ok(()) };
+                let Some(kind) = integer.read(&mut input) else {
+                    return Ok(());
+                };
                 *self = Self::of_type(kind, types)?;
                 self.read(input, types, quota)
             }
             Self::Control(control) => control.read(input, quota),
-            Self::Encoder => input.iter().try_for_each(|byte| match *byte {
-                SET_CAPACITY_0 => quota.charge(1),
-                _ => Err(ErrorCode::EncoderStreamError.because("the capacity of the dynamic table is 0")),
-            }),
+            Self::Encoder => {
+                input.iter().try_for_each(|byte| match *byte {
+                    SET_CAPACITY_0 => quota.charge(1),
+                    _ => Err(ErrorCode::EncoderStreamError
+                        .because("the capacity of the dynamic table is 0")),
+                })
+            }
             // Only Stream Cancellation is valid (RFC 9204, section 4.4).
             Self::Decoder { is_inside_integer } => input.iter().try_for_each(|byte| {
                 *is_inside_integer = match (*is_inside_integer, *byte) {
                     (true, _) => byte & 0x80 != 0,
                     (false, 0x40..=0x7f) => *byte == 0x7f,
-                    _ => return Err(ErrorCode::DecoderStreamError.because("the dynamic table is not used")),
+                    _ => {
+                        return Err(
+                            ErrorCode::DecoderStreamError.because("the dynamic table is not used")
+                        );
+                    }
                 };
                 quota.charge(1)
             }),
@@ -83,8 +99,12 @@ impl UniReader {
         let reader = match kind {
             CONTROL_STREAM => Self::Control(Box::default()),
             ENCODER_STREAM => Self::Encoder,
-            DECODER_STREAM => Self::Decoder { is_inside_integer: false },
-            PUSH_STREAM => return Err(ErrorCode::StreamCreationError.because("push stream from a client")),
+            DECODER_STREAM => Self::Decoder {
+                is_inside_integer: false,
+            },
+            PUSH_STREAM => {
+                return Err(ErrorCode::StreamCreationError.because("push stream from a client"));
+            }
             _ => return Ok(Self::Unknown),
         };
         if types.is_repeated(kind) {
@@ -97,7 +117,9 @@ impl UniReader {
     pub fn finish(&self) -> Result<(), Violation> {
         match self {
             Self::Untyped(_) | Self::Unknown => Ok(()),
-            _ => Err(ErrorCode::ClosedCriticalStream.because("a control or QPACK stream was closed")),
+            _ => {
+                Err(ErrorCode::ClosedCriticalStream.because("a control or QPACK stream was closed"))
+            }
         }
     }
 }
@@ -121,7 +143,11 @@ impl ControlReader {
         while let Some(piece) = self.frames.read(&mut input) {
             match piece {
                 Piece::Start { kind, .. } => self.start(kind)?,
-                Piece::Payload { kind, bytes, is_last } => {
+                Piece::Payload {
+                    kind,
+                    bytes,
+                    is_last,
+                } => {
                     quota.charge(bytes.len())?;
                     if kind == PRIORITY_UPDATE {
                         self.update_priority(&bytes, is_last, quota)?;
@@ -138,7 +164,9 @@ impl ControlReader {
         self.integers = 0;
         match (mem::replace(&mut self.has_started, true), kind) {
             (false, SETTINGS) | (true, GOAWAY | MAX_PUSH_ID | PRIORITY_UPDATE) => Ok(()),
-            (false, _) => Err(ErrorCode::MissingSettings.because("the first frame is not SETTINGS")),
+            (false, _) => {
+                Err(ErrorCode::MissingSettings.because("the first frame is not SETTINGS"))
+            }
             (true, CANCEL_PUSH | PUSH_PRIORITY_UPDATE) => {
                 Err(ErrorCode::IdError.because("frame for a push that was not promised"))
             }
@@ -158,25 +186,43 @@ impl ControlReader {
             }
             self.integers += 1;
         }
-        let is_complete = if kind == SETTINGS { self.integers.is_multiple_of(2) } else { self.integers == 1 };
+        let is_complete = if kind == SETTINGS {
+            self.integers.is_multiple_of(2)
+        } else {
+            self.integers == 1
+        };
         if is_last && (!is_complete || self.integer.has_started()) {
-            return Err(ErrorCode::FrameError.because("the length of a frame does not match its content"));
+            return Err(
+                ErrorCode::FrameError.because("the length of a frame does not match its content")
+            );
         }
         Ok(())
     }
 
-    fn update_priority(&mut self, bytes: &[u8], is_last: bool, quota: &Quota) -> Result<(), Violation> {
-        self.update.extend(bytes.iter().take(MAX_PRIORITY_UPDATE - self.update.len()));
+    fn update_priority(
+        &mut self,
+        bytes: &[u8],
+        is_last: bool,
+        quota: &Quota,
+    ) -> Result<(), Violation> {
+        self.update
+            .extend(bytes.iter().take(MAX_PRIORITY_UPDATE - self.update.len()));
         if !is_last {
             return Ok(());
         }
         let mut payload = Bytes::from(mem::take(&mut self.update));
         let stream = IntegerReader::default().read(&mut payload);
-        let stream = stream.ok_or(ErrorCode::FrameError.because("PRIORITY_UPDATE without a stream ID"))?;
+        let stream =
+            stream.ok_or(ErrorCode::FrameError.because("PRIORITY_UPDATE without a stream ID"))?;
         if !stream.is_multiple_of(4) {
-            return Err(ErrorCode::IdError.because("PRIORITY_UPDATE for a stream that is no request"));
+            return Err(
+                ErrorCode::IdError.because("PRIORITY_UPDATE for a stream that is no request")
+            );
         }
-        quota.priority_updates.borrow_mut().push((stream, priority::parse(&payload, priority::EMPTY)));
+        quota
+            .priority_updates
+            .borrow_mut()
+            .push((stream, priority::parse(&payload, priority::EMPTY)));
         Ok(())
     }
 

@@ -15,7 +15,10 @@ pub const PUSH_PRIORITY_UPDATE: u64 = 0xf0701;
 
 /// Whether RFC 9114 or RFC 9218 defines or forbids the frame type. Other frames are ignored.
 pub fn is_known(kind: u64) -> bool {
-    matches!(kind, 0..=9 | MAX_PUSH_ID | PRIORITY_UPDATE | PUSH_PRIORITY_UPDATE)
+    matches!(
+        kind,
+        0..=9 | MAX_PUSH_ID | PRIORITY_UPDATE | PUSH_PRIORITY_UPDATE
+    )
 }
 
 #[derive(Default)]
@@ -31,8 +34,14 @@ impl IntegerReader {
         loop {
             let byte = input.try_get_u8().ok()?;
             *self = match self.missing {
-                0 => Self { value: u64::from(byte & 0x3f), missing: (1 << (byte >> 6)) - 1 },
-                missing => Self { value: self.value << 8 | u64::from(byte), missing: missing - 1 },
+                0 => Self {
+                    value: u64::from(byte & 0x3f),
+                    missing: (1 << (byte >> 6)) - 1,
+                },
+                missing => Self {
+                    value: self.value << 8 | u64::from(byte),
+                    missing: missing - 1,
+                },
             };
             if !self.has_started() {
                 return Some(self.value);
@@ -47,8 +56,15 @@ impl IntegerReader {
 
 /// A frame is its `Start` and at least one `Payload`, which is empty only if the frame is.
 pub enum Piece {
-    Start { kind: u64, length: u64 },
-    Payload { kind: u64, bytes: Bytes, is_last: bool },
+    Start {
+        kind: u64,
+        length: u64,
+    },
+    Payload {
+        kind: u64,
+        bytes: Bytes,
+        is_last: bool,
+    },
 }
 
 #[derive(Default)]
@@ -66,18 +82,29 @@ impl FrameReader {
         let kind = self.kind?;
         let Some(left) = &mut self.left else {
             self.left = self.integer.read(input);
-            return Some(Piece::Start { kind, length: self.left? });
+            return Some(Piece::Start {
+                kind,
+                length: self.left?,
+            });
         };
         if input.is_empty() && *left > 0 {
             return None;
         }
-        let bytes = input.split_to(input.len().min(usize::try_from(*left).unwrap_or(usize::MAX)));
+        let bytes = input.split_to(
+            input
+                .len()
+                .min(usize::try_from(*left).unwrap_or(usize::MAX)),
+        );
         *left -= bytes.len() as u64;
         let is_last = *left == 0;
         if is_last {
             *self = Self::default();
         }
-        Some(Piece::Payload { kind, bytes, is_last })
+        Some(Piece::Payload {
+            kind,
+            bytes,
+            is_last,
+        })
     }
 
     pub fn is_inside_frame(&self) -> bool {

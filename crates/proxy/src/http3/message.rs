@@ -53,8 +53,14 @@ impl MessageReader {
         while let Some(piece) = self.frames.read(input) {
             let part = match piece {
                 Piece::Start { kind, length } => self.start(kind, length)?,
-                Piece::Payload { kind: HEADERS, bytes, is_last } => self.collect(&bytes, is_last)?,
-                Piece::Payload { kind: DATA, bytes, .. } if !bytes.is_empty() => {
+                Piece::Payload {
+                    kind: HEADERS,
+                    bytes,
+                    is_last,
+                } => self.collect(&bytes, is_last)?,
+                Piece::Payload {
+                    kind: DATA, bytes, ..
+                } if !bytes.is_empty() => {
                     self.quota.budget.borrow_mut().add_data();
                     Some(Part::Data(bytes))
                 }
@@ -70,7 +76,9 @@ impl MessageReader {
     /// Checks that the stream may end here.
     pub fn finish(&self) -> Result<(), Http3Error> {
         if self.frames.is_inside_frame() {
-            return Err(ErrorCode::FrameError.because("the stream ends inside a frame").into());
+            return Err(ErrorCode::FrameError
+                .because("the stream ends inside a frame")
+                .into());
         }
         match (self.expected, self.left) {
             (Expected::Head, _) => Err(Http3Error::Stream(ErrorCode::RequestIncomplete)),
@@ -82,16 +90,21 @@ impl MessageReader {
     fn start(&mut self, kind: u64, length: u64) -> Result<Option<Part>, Http3Error> {
         let is_too_large = length > self.quota.header_bytes as u64;
         match (kind, self.expected) {
-            (HEADERS, Expected::Head) => Ok(is_too_large.then_some(Part::Head(Err(HeadFault::TooLarge)))),
+            (HEADERS, Expected::Head) => {
+                Ok(is_too_large.then_some(Part::Head(Err(HeadFault::TooLarge))))
+            }
             (HEADERS, Expected::Body) if is_too_large => Err(MALFORMED),
             (HEADERS, Expected::Body) => Ok(None),
             (DATA, Expected::Body) => {
-                self.left = self.left.map(|left| left.checked_sub(length).ok_or(MALFORMED)).transpose()?;
+                self.left = self
+                    .left
+                    .map(|left| left.checked_sub(length).ok_or(MALFORMED))
+                    .transpose()?;
                 Ok(None)
             }
-            _ if frame::is_known(kind) => {
-                Err(ErrorCode::FrameUnexpected.because("unexpected frame on a request stream").into())
-            }
+            _ if frame::is_known(kind) => Err(ErrorCode::FrameUnexpected
+                .because("unexpected frame on a request stream")
+                .into()),
             _ => Ok(None),
         }
     }
@@ -117,12 +130,17 @@ impl MessageReader {
     }
 
     fn decode(&mut self, block: &[u8]) -> Result<Part, Http3Error> {
-        let kind = if self.expected == Expected::Head { BlockKind::Request } else { BlockKind::Trailers };
+        let kind = if self.expected == Expected::Head {
+            BlockKind::Request
+        } else {
+            BlockKind::Trailers
+        };
         let mut fields = FieldCollector::new(kind, self.quota.header_bytes);
-        self.quota
-            .recent_fields
-            .borrow_mut()
-            .decode(block, self.quota.header_bytes, |field, size| fields.add(field, size))?;
+        self.quota.recent_fields.borrow_mut().decode(
+            block,
+            self.quota.header_bytes,
+            |field, size| fields.add(field, size),
+        )?;
         if kind == BlockKind::Trailers {
             self.expected = Expected::End;
             return fields.trailers().map(Part::Trailers).map_err(|_| MALFORMED);

@@ -27,15 +27,23 @@ pub struct Decoder<'a> {
 impl<'a> Decoder<'a> {
     pub fn new(block: &'a [u8]) -> Result<Self, Violation> {
         // Required Insert Count is 0, and Base is not negative (RFC 9204, section 4.5.1).
-        let [0, 0..0x80, ..] = block else { return Err(INVALID) };
+        let [0, 0..0x80, ..] = block else {
+            return Err(INVALID);
+        };
         let mut rest = &block[1..];
         integer(&mut rest, 7)?;
-        Ok(Self { rest, name: Vec::new(), value: Vec::new() })
+        Ok(Self {
+            rest,
+            name: Vec::new(),
+            value: Vec::new(),
+        })
     }
 
     pub fn next_field(&mut self) -> Result<Option<Field<'_>>, Violation> {
         let Self { rest, name, value } = self;
-        let Some(first) = rest.first() else { return Ok(None) };
+        let Some(first) = rest.first() else {
+            return Ok(None);
+        };
         let name = match first >> 4 {
             0b1100.. => return entry(rest, 6).map(Some),
             0b0101 | 0b0111 => entry(rest, 4)?.0,
@@ -52,7 +60,9 @@ fn integer(rest: &mut &[u8], prefix: u32) -> Result<usize, Violation> {
 }
 
 fn entry(rest: &mut &[u8], prefix: u32) -> Result<Field<'static>, Violation> {
-    let (name, value) = static_table::FIELDS.get(integer(rest, prefix)?).ok_or(INVALID)?;
+    let (name, value) = static_table::FIELDS
+        .get(integer(rest, prefix)?)
+        .ok_or(INVALID)?;
     Ok((name.as_bytes(), value.as_bytes()))
 }
 
@@ -81,7 +91,12 @@ pub fn encode(status: Option<StatusCode>, headers: &Fields, output: &mut Vec<u8>
         None => {}
     }
     for (name, value) in headers.iter() {
-        encode_field(name.as_str(), value.as_bytes(), value.is_sensitive(), output);
+        encode_field(
+            name.as_str(),
+            value.as_bytes(),
+            value.is_sensitive(),
+            output,
+        );
     }
 }
 
@@ -90,7 +105,12 @@ pub fn encode_field(name: &str, value: &[u8], is_sensitive: bool, output: &mut V
     match static_table::index_of(name) {
         Some(index) => encode_integer(if is_sensitive { 0x70 } else { 0x50 }, 4, index, output),
         None => {
-            encode_integer(if is_sensitive { 0x30 } else { 0x20 }, 3, name.len(), output);
+            encode_integer(
+                if is_sensitive { 0x30 } else { 0x20 },
+                3,
+                name.len(),
+                output,
+            );
             output.extend_from_slice(name.as_bytes());
         }
     }

@@ -31,7 +31,14 @@ impl Quota {
     pub fn new(header_bytes: usize, deadlines: &Deadlines) -> Self {
         let budget = RefCell::new(Budget::new(deadlines));
         let (buffered, recent_fields, violation, priority_updates) = Default::default();
-        Self { header_bytes, budget, buffered, recent_fields, violation, priority_updates }
+        Self {
+            header_bytes,
+            budget,
+            buffered,
+            recent_fields,
+            violation,
+            priority_updates,
+        }
     }
 
     pub fn check(&self) -> Result<(), Violation> {

@@ -25,8 +25,18 @@ pub struct IncomingRequest {
 
 impl IncomingRequest {
     pub(super) fn new(stream: RecvStream, response: SendStream, quota: Rc<Quota>) -> Self {
-        let reader = Reader { stream, message: MessageReader::new(quota), input: Bytes::new() };
-        Self { reader, response: ResponseStream::new(response), head: None, first: None, has_body: false }
+        let reader = Reader {
+            stream,
+            message: MessageReader::new(quota),
+            input: Bytes::new(),
+        };
+        Self {
+            reader,
+            response: ResponseStream::new(response),
+            head: None,
+            first: None,
+            has_body: false,
+        }
     }
 
     /// Ready when the head has arrived. After an error, the stream must be aborted with its code.
@@ -53,7 +63,13 @@ impl IncomingRequest {
     /// Must be called after [`Self::poll_head`] has succeeded.
     #[inline]
     pub fn into_request(self) -> Request<RequestStream, ResponseStream> {
-        let Self { mut reader, mut response, head, first, has_body } = self;
+        let Self {
+            mut reader,
+            mut response,
+            head,
+            first,
+            has_body,
+        } = self;
         if let Some(Ok(head)) = &head {
             response.set_priority(head.priority);
         }
@@ -66,7 +82,11 @@ impl IncomingRequest {
             trailers: None,
             error: response.upload_error(),
         });
-        Request { head: head.unwrap_or(Err(HeadFault::Malformed)), body, response }
+        Request {
+            head: head.unwrap_or(Err(HeadFault::Malformed)),
+            body,
+            response,
+        }
     }
 
     pub fn abort(&mut self, code: ErrorCode) {
@@ -78,8 +98,10 @@ impl IncomingRequest {
 /// A HEADERS frame does not say whether a body follows, and the end of the stream may be in a later packet. Without
 /// waiting for it, a plain GET would reach the backend with a chunked body and could not be retried.
 fn probably_ends(head: &RequestHead) -> bool {
-    matches!(head.method, Method::GET | Method::HEAD | Method::DELETE | Method::OPTIONS)
-        && head.length.is_none()
+    matches!(
+        head.method,
+        Method::GET | Method::HEAD | Method::DELETE | Method::OPTIONS
+    ) && head.length.is_none()
         && !head.headers.contains(EXPECT)
 }
 
@@ -118,7 +140,8 @@ impl RequestStream {
 
     /// Whether the complete body was read.
     pub fn is_end(&self) -> bool {
-        let has_more = self.first.is_some() || self.trailers.is_some() || self.error.get().is_some();
+        let has_more =
+            self.first.is_some() || self.trailers.is_some() || self.error.get().is_some();
         !has_more && self.reader.is_end()
     }
 }
@@ -162,7 +185,9 @@ impl Reader {
             match ready!(self.stream.poll_read(cx)) {
                 Ok(Some(input)) => self.input = input,
                 Ok(None) => return Poll::Ready(self.message.finish().map(|()| None)),
-                Err(Aborted) => return Poll::Ready(Err(Http3Error::Stream(ErrorCode::RequestCancelled))),
+                Err(Aborted) => {
+                    return Poll::Ready(Err(Http3Error::Stream(ErrorCode::RequestCancelled)));
+                }
             }
         }
     }

@@ -52,7 +52,13 @@ enum Phase {
 
 impl ResponseStream {
     pub(super) fn new(stream: SendStream) -> Self {
-        Self { stream, collected: Vec::new(), blocked: Bytes::new(), phase: Phase::Open, upload_error: None }
+        Self {
+            stream,
+            collected: Vec::new(),
+            blocked: Bytes::new(),
+            phase: Phase::Open,
+            upload_error: None,
+        }
     }
 
     pub(super) fn upload_error(&mut self) -> UploadError {
@@ -67,12 +73,19 @@ impl ResponseStream {
         self.upload_error.as_ref()?.get()
     }
 
-    fn send_block(&mut self, status: Option<StatusCode>, fields: &Fields, last: bool) -> Result<(), Reset> {
+    fn send_block(
+        &mut self,
+        status: Option<StatusCode>,
+        fields: &Fields,
+        last: bool,
+    ) -> Result<(), Reset> {
         if self.is_reset() {
             return Err(Reset);
         }
         self.collected.reserve(HEAD_CAPACITY);
-        frame::write(HEADERS, &mut self.collected, |block| qpack::encode(status, fields, block));
+        frame::write(HEADERS, &mut self.collected, |block| {
+            qpack::encode(status, fields, block)
+        });
         self.end_frame(last);
         Ok(())
     }

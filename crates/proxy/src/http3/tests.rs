@@ -13,14 +13,20 @@ fn reads_the_integers_of_the_specification() {
     let mut input =
         Bytes::from_static(b"\xc2\x19\x7c\x5e\xff\x14\xe8\x8c\x9d\x7f\x3e\x7d\x7b\xbd\x25\x40\x25");
     let values: Vec<_> = std::iter::from_fn(|| IntegerReader::default().read(&mut input)).collect();
-    assert_eq!(values, [151_288_809_941_952_652, 494_878_333, 15_293, 37, 37]);
+    assert_eq!(
+        values,
+        [151_288_809_941_952_652, 494_878_333, 15_293, 37, 37]
+    );
 }
 
 /// RFC 9204, appendix B.1.
 #[test]
 fn decodes_the_block_of_the_specification() {
     let mut decoder = Decoder::new(b"\0\0\x51\x0b/index.html").unwrap();
-    assert_eq!(decoder.next_field(), Ok(Some((&b":path"[..], &b"/index.html"[..]))));
+    assert_eq!(
+        decoder.next_field(),
+        Ok(Some((&b":path"[..], &b"/index.html"[..])))
+    );
     assert_eq!(decoder.next_field(), Ok(None));
 }
 

@@ -29,12 +29,17 @@ pub async fn pass_through(
     destination: Option<SocketAddr>,
 ) {
     let source = address.ip().to_canonical();
-    let protocol = if name.is_some() { LoggedProtocol::Tls } else { LoggedProtocol::Tcp };
+    let protocol = if name.is_some() {
+        LoggedProtocol::Tls
+    } else {
+        LoggedProtocol::Tcp
+    };
     let mut record = Record::relayed(&pipeline.worker.journal, protocol, source);
     match (&name, &stream) {
-        (None, ClientStream::Plain(tcp)) => {
-            tcp.local_addr().iter().for_each(|it| record.set_host(&format!(":{}", it.port())))
-        }
+        (None, ClientStream::Plain(tcp)) => tcp
+            .local_addr()
+            .iter()
+            .for_each(|it| record.set_host(&format!(":{}", it.port()))),
         _ => record.set_host(name.as_ref().map_or("", HostName::as_str)),
     }
     record.route = Some(passthrough.route.clone());
@@ -44,12 +49,23 @@ pub async fn pass_through(
         Err((status, reason)) => {
             record.status = status;
             record.set_reason(reason.name());
-            record.count_error(HostError::new(Cause::Refusal(reason), Some(status)).with_client(source));
+            record.count_error(
+                HostError::new(Cause::Refusal(reason), Some(status)).with_client(source),
+            );
             return stats.denied.add_one();
         }
     };
-    let tls = route.policy.backend_tls.as_deref().filter(|_| matches!(stream, ClientStream::Tls(_)));
-    let client = Client { stream, sent, address, destination };
+    let tls = route
+        .policy
+        .backend_tls
+        .as_deref()
+        .filter(|_| matches!(stream, ClientStream::Tls(_)));
+    let client = Client {
+        stream,
+        sent,
+        address,
+        destination,
+    };
     let target = RelayTarget {
         cluster: &cluster,
         tls,
@@ -69,17 +85,34 @@ pub fn admit<'a>(
 ) -> Result<(Arc<Cluster>, &'a Route), (StatusCode, Reason)> {
     let (settings, route) = (pipeline.settings(), &*passthrough.route);
     if passthrough.closed_by.is_some() || !settings.settings.unenforced_restrictions.is_empty() {
-        return Err((StatusCode::SERVICE_UNAVAILABLE, Reason::UnsupportedProtection));
+        return Err((
+            StatusCode::SERVICE_UNAVAILABLE,
+            Reason::UnsupportedProtection,
+        ));
     }
-    let of_gateway = route.policy.of_gateway().map(|(name, guards)| (LimitedObject::gateway(name), guards));
-    for (object, policy) in of_gateway.into_iter().chain([(LimitedObject::of(route), &*route.policy)]) {
-        let is_listed = policy.sources.as_ref().is_none_or(|sources| sources.admit(source));
+    let of_gateway = route
+        .policy
+        .of_gateway()
+        .map(|(name, guards)| (LimitedObject::gateway(name), guards));
+    for (object, policy) in of_gateway
+        .into_iter()
+        .chain([(LimitedObject::of(route), &*route.policy)])
+    {
+        let is_listed = policy
+            .sources
+            .as_ref()
+            .is_none_or(|sources| sources.admit(source));
         if settings.blocked.contains(source) || !is_listed {
             return Err((StatusCode::FORBIDDEN, Reason::SourceDenied));
         }
         if let Some(limits) = &policy.limits {
-            let slot = pipeline.limiter.admit(limits, object, source, record.started());
-            Slot::add(&mut record.slot, slot.map_err(|it| (it.status(&settings.settings), it.reason()))?);
+            let slot = pipeline
+                .limiter
+                .admit(limits, object, source, record.started());
+            Slot::add(
+                &mut record.slot,
+                slot.map_err(|it| (it.status(&settings.settings), it.reason()))?,
+            );
         }
     }
     let route = match &route.action {
@@ -87,10 +120,12 @@ pub fn admit<'a>(
         _ => route,
     };
     let cluster = match &route.action {
-        RouteAction::Forward(key) => {
-            pipeline.worker.with_snapshot(|snapshot| clusters.unwrap_or(&snapshot.clusters).get(key).cloned())
-        }
+        RouteAction::Forward(key) => pipeline
+            .worker
+            .with_snapshot(|snapshot| clusters.unwrap_or(&snapshot.clusters).get(key).cloned()),
         _ => None,
     };
-    cluster.zip(Some(route)).ok_or((StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend))
+    cluster
+        .zip(Some(route))
+        .ok_or((StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend))
 }

@@ -23,15 +23,30 @@ pub async fn serve_tcp(
     let source = address.ip().to_canonical();
     let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tcp, source);
     record.set_host(&format!(":{port}"));
-    let (settings, stats) = (pipeline.settings(), &pipeline.worker.journal.stats.tcp_services);
+    let (settings, stats) = (
+        pipeline.settings(),
+        &pipeline.worker.journal.stats.tcp_services,
+    );
     if settings.blocked.contains(source) {
         return refuse(&mut record, StatusCode::FORBIDDEN, "source_denied", stats);
     }
-    let cluster = pipeline.worker.with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
+    let cluster = pipeline
+        .worker
+        .with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
     let Some(cluster) = cluster else {
-        return refuse(&mut record, StatusCode::SERVICE_UNAVAILABLE, "no_backend", stats);
+        return refuse(
+            &mut record,
+            StatusCode::SERVICE_UNAVAILABLE,
+            "no_backend",
+            stats,
+        );
     };
-    let client = Client { stream: ClientStream::Plain(stream), sent: Vec::new(), address, destination };
+    let client = Client {
+        stream: ClientStream::Plain(stream),
+        sent: Vec::new(),
+        address,
+        destination,
+    };
     let target = RelayTarget {
         tls: None,
         cluster: &cluster,

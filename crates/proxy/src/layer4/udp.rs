@@ -67,10 +67,16 @@ pub async fn serve_udp(
         return refuse(&mut record, StatusCode::FORBIDDEN, "source_denied", stats);
     }
     let local = client.socket.io.local_addr().ok();
-    let cluster = match worker.with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned()) {
+    let cluster = match worker
+        .with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned())
+    {
         None => worker.with_snapshot(|snapshot| snapshot.streams.udp.get(&client.port).cloned()),
         Some(UdpListener { route: None, .. }) => None,
-        Some(UdpListener { route: Some(to), clusters, .. }) => {
+        Some(UdpListener {
+            route: Some(to),
+            clusters,
+            ..
+        }) => {
             record.route = Some(to.route.clone());
             match passthrough::admit(pipeline, &to, Some(&clusters), source, &mut record) {
                 Ok((cluster, _)) => Some(cluster),
@@ -84,10 +90,17 @@ pub async fn serve_udp(
     };
     // If the service was removed, the port closes soon.
     let Some(cluster) = cluster else { return };
-    let guard = worker.exchanges.register(Peer { source, client: None, connection: None });
+    let guard = worker.exchanges.register(Peer {
+        source,
+        client: None,
+        connection: None,
+    });
     let admit = |endpoint: &Endpoint| admit(worker, &guard, &cluster, false, endpoint);
     let live;
-    let opened = match pipeline.upstream.live(&cluster, worker.settings().proxy_connect_timeout, &admit).await
+    let opened = match pipeline
+        .upstream
+        .live(&cluster, worker.settings().proxy_connect_timeout, &admit)
+        .await
     {
         Ok(found) => {
             live = found;
@@ -97,9 +110,10 @@ pub async fn serve_udp(
     };
     record.set_authorization(&guard);
     let (backend, choice) = match opened {
-        Ok((backend, choice)) => {
-            (RelaySocket::new(backend, BACKEND_BUFFER, worker.journal.stats.clone()), choice)
-        }
+        Ok((backend, choice)) => (
+            RelaySocket::new(backend, BACKEND_BUFFER, worker.journal.stats.clone()),
+            choice,
+        ),
         Err(error) => {
             tracing::debug!(client = %client.address, %error, "datagrams not relayed");
             return refuse(&mut record, error.status(), error.reason.name(), stats);
@@ -109,8 +123,16 @@ pub async fn serve_udp(
     stats.opened.add_one();
     let _open = stats.open.count();
     let started = Instant::now();
-    let reason =
-        relay(pipeline, &client, datagrams, (&backend, &choice), &guard, connection, &mut record).await;
+    let reason = relay(
+        pipeline,
+        &client,
+        datagrams,
+        (&backend, &choice),
+        &guard,
+        connection,
+        &mut record,
+    )
+    .await;
     match reason {
         REFUSED => choice.failed(FailureReason::ConnectRefused),
         "" => choice.reached(),
@@ -146,11 +168,13 @@ async fn relay(
         received: Cell::new(0),
         sent: Cell::new(0),
     };
-    let ended = poll_fn(|cx| match (guard.poll_denied(cx), connection.is_evicted()) {
-        (Poll::Ready(()), _) => Poll::Ready("policy_changed"),
-        (_, true) => Poll::Ready("crowded_out"),
-        _ => idle_deadline.borrow_mut().poll_passed(cx).map(|()| ""),
-    });
+    let ended = poll_fn(
+        |cx| match (guard.poll_denied(cx), connection.is_evicted()) {
+            (Poll::Ready(()), _) => Poll::Ready("policy_changed"),
+            (_, true) => Poll::Ready("crowded_out"),
+            _ => idle_deadline.borrow_mut().poll_passed(cx).map(|()| ""),
+        },
+    );
     let reason = tokio::select! {
         biased;
         reason = ended => reason,
@@ -197,7 +221,11 @@ impl Session<'_> {
                 return REFUSED;
             }
             // Some protocols have no replies, such as syslog.
-            if self.in_doubt.get().is_some_and(|(_, since)| since.elapsed() >= FIRST_PAUSE) {
+            if self
+                .in_doubt
+                .get()
+                .is_some_and(|(_, since)| since.elapsed() >= FIRST_PAUSE)
+            {
                 self.reached();
             }
         }
@@ -205,7 +233,12 @@ impl Session<'_> {
     }
 
     async fn relay_to_client(&self) -> &'static str {
-        while let Ok(ready) = self.backend.io.ready(Interest::READABLE | Interest::ERROR).await {
+        while let Ok(ready) = self
+            .backend
+            .io
+            .ready(Interest::READABLE | Interest::ERROR)
+            .await
+        {
             consume_budget().await;
             if ready.is_error() && self.is_refused() {
                 return REFUSED;
@@ -213,7 +246,12 @@ impl Session<'_> {
             match with_scratch(|buffer| self.try_relay_to_client(buffer)) {
                 // Further datagrams wait in the receive buffer meanwhile.
                 Ok(Some(datagram)) => {
-                    let result = self.client.socket.io.send_to(datagram.bytes(), self.client.address).await;
+                    let result = self
+                        .client
+                        .socket
+                        .io
+                        .send_to(datagram.bytes(), self.client.address)
+                        .await;
                     datagram.finish();
                     self.count(&result, &self.sent);
                 }
@@ -227,8 +265,14 @@ impl Session<'_> {
     /// Takes the error that an ICMP message has left on the socket.
     fn is_refused(&self) -> bool {
         let socket = &self.backend.io;
-        let take = || socket.take_error()?.ok_or(io::Error::from(ErrorKind::WouldBlock));
-        socket.try_io(Interest::ERROR, take).is_ok_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        let take = || {
+            socket
+                .take_error()?
+                .ok_or(io::Error::from(ErrorKind::WouldBlock))
+        };
+        socket
+            .try_io(Interest::ERROR, take)
+            .is_ok_and(|error| error.kind() == ErrorKind::ConnectionRefused)
     }
 
     fn reached(&self) {
@@ -244,7 +288,12 @@ impl Session<'_> {
         self.reached();
         (self.on_datagram)();
         let datagram = buffer.get(..length).unwrap_or_default();
-        match self.client.socket.io.try_send_to(datagram, self.client.address) {
+        match self
+            .client
+            .socket
+            .io
+            .try_send_to(datagram, self.client.address)
+        {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 return Ok(self.client.share.hold(datagram));
             }

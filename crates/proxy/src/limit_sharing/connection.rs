@@ -44,13 +44,18 @@ impl Connection {
                 _ => Node::find(server, &[&server.url.servers[..], peers].concat()).await?,
             },
         };
-        let mut connection = Self { commands: Box::new(node.clone()), root: ROOT };
+        let mut connection = Self {
+            commands: Box::new(node.clone()),
+            root: ROOT,
+        };
         match connection.add(&Batch::default(), limiter).await {
             Err(ServerError::Sharded) => {
                 connection.root = ROOT_IN_CLUSTER;
                 *peers = node.peers().await;
                 // Some services shard behind one address, and have no nodes to show.
-                if let Ok(cluster) = Node::cluster(server, [&server.url.servers[..], peers].concat()).await {
+                if let Ok(cluster) =
+                    Node::cluster(server, [&server.url.servers[..], peers].concat()).await
+                {
                     connection.commands = Box::new(cluster);
                 }
             }
@@ -62,13 +67,18 @@ impl Connection {
 
     async fn load(&mut self, limiter: &Limiter) -> Result<(), ServerError> {
         let mut list = Pipeline::new();
-        list.cmd("ZREVRANGE").arg(self.root).arg(0).arg(MAX_LOADED_NAMESPACES - 1);
+        list.cmd("ZREVRANGE")
+            .arg(self.root)
+            .arg(0)
+            .arg(MAX_LOADED_NAMESPACES - 1);
         let namespaces = self.call::<Vec<String>>(&list).await?.concat();
-        let [(seconds, microseconds)] = self.call::<(u32, u32)>(Pipeline::new().cmd("TIME")).await?[..]
+        let [(seconds, microseconds)] =
+            self.call::<(u32, u32)>(Pipeline::new().cmd("TIME")).await?[..]
         else {
             return Err(ServerError::Response);
         };
-        let server_time = Duration::from_secs(seconds.into()) + Duration::from_micros(microseconds.into());
+        let server_time =
+            Duration::from_secs(seconds.into()) + Duration::from_micros(microseconds.into());
         let (now, mut read) = (Instant::now(), Pipeline::new());
         for namespace in &namespaces {
             let last = (MAX_LOADED_CLIENTS / namespaces.len()).saturating_sub(1);
@@ -78,9 +88,14 @@ impl Connection {
                 .arg(last)
                 .arg("WITHSCORES");
         }
-        for (namespace, clients) in namespaces.iter().zip(self.call::<Vec<(Vec<u8>, f64)>>(&read).await?) {
+        for (namespace, clients) in namespaces
+            .iter()
+            .zip(self.call::<Vec<(Vec<u8>, f64)>>(&read).await?)
+        {
             for (digest, arrival) in clients {
-                let Ok(digest) = digest.try_into().map(Digest) else { continue };
+                let Ok(digest) = digest.try_into().map(Digest) else {
+                    continue;
+                };
                 limiter.merge(
                     namespace,
                     digest,
@@ -119,11 +134,17 @@ impl Connection {
     }
 
     /// Returns the result of each command, or the first error.
-    async fn call<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<Vec<T>, ServerError> {
+    async fn call<T: FromRedisValue>(
+        &mut self,
+        commands: &Pipeline,
+    ) -> Result<Vec<T>, ServerError> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
-        let values = self.commands.req_packed_commands(commands, 0, commands.len()).await?;
+        let values = self
+            .commands
+            .req_packed_commands(commands, 0, commands.len())
+            .await?;
         let convert = |value: redis::Value| {
             T::from_redis_value(value.extract_error()?).map_err(|_| ServerError::Response)
         };
@@ -133,6 +154,11 @@ impl Connection {
     fn call_script(&self, calls: &mut Pipeline, namespace: &str) {
         let clients = format!("{}:{namespace}", self.root);
         let keys = [&clients, self.root, &format!("{clients}:clock")];
-        calls.cmd("EVAL").arg(ADD).arg(keys.len()).arg(&keys).arg(namespace);
+        calls
+            .cmd("EVAL")
+            .arg(ADD)
+            .arg(keys.len())
+            .arg(&keys)
+            .arg(namespace);
     }
 }

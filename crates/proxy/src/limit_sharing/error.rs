@@ -5,21 +5,34 @@ use std::io;
 use portcullis_tls::client::ClientTlsError;
 use redis::{ErrorKind, RedisError};
 
-const LACKS_RIGHT: &str = "it denies a command or key: give the user the rights in docs/rate-limits.md";
+const LACKS_RIGHT: &str =
+    "it denies a command or key: give the user the rights in docs/rate-limits.md";
 /// Phrases in the errors of a server, and what they mean.
 const KNOWN_ERRORS: [(&str, &str); 10] = [
-    ("DB index", "it has no database with the number in rate-limit-server"),
+    (
+        "DB index",
+        "it has no database with the number in rate-limit-server",
+    ),
     (
         "unknown command",
         "it lacks a command, such as EVAL: use a server with scripts enabled, or redis+sentinel:// for a Sentinel",
     ),
-    ("without any password", "it has no password: set one, or remove it from rate-limit-server-secret"),
-    ("cluster mode", "a cluster has only the database 0: remove the number from rate-limit-server"),
+    (
+        "without any password",
+        "it has no password: set one, or remove it from rate-limit-server-secret",
+    ),
+    (
+        "cluster mode",
+        "a cluster has only the database 0: remove the number from rate-limit-server",
+    ),
     ("CLUSTERDOWN", "the cluster is down"),
     ("NOPERM", LACKS_RIGHT),
     ("ACL failure", LACKS_RIGHT),
     ("executing the script can't", LACKS_RIGHT),
-    ("READONLY", "it is a read-only replica: name the primary in rate-limit-server"),
+    (
+        "READONLY",
+        "it is a read-only replica: name the primary in rate-limit-server",
+    ),
     ("OOM ", "it is out of memory: raise its maxmemory"),
 ];
 
@@ -42,7 +55,9 @@ pub enum ServerError {
     Known(&'static str),
     #[error("it responds with the error {0}")]
     Rejected(String),
-    #[error("the connection was closed; check whether the server requires TLS or a client certificate")]
+    #[error(
+        "the connection was closed; check whether the server requires TLS or a client certificate"
+    )]
     Closed,
     #[error("its response is not that of Valkey or Redis")]
     Response,
@@ -50,19 +65,31 @@ pub enum ServerError {
 
 impl From<RedisError> for ServerError {
     fn from(error: RedisError) -> Self {
-        let text = format!("{} {}", error.code().unwrap_or_default(), error.detail().unwrap_or_default());
-        if let Some((_, meaning)) = KNOWN_ERRORS.iter().find(|(phrase, _)| text.contains(phrase)) {
+        let text = format!(
+            "{} {}",
+            error.code().unwrap_or_default(),
+            error.detail().unwrap_or_default()
+        );
+        if let Some((_, meaning)) = KNOWN_ERRORS
+            .iter()
+            .find(|(phrase, _)| text.contains(phrase))
+        {
             return Self::Known(meaning);
         }
         match error.code() {
             _ if error.kind() == ErrorKind::AuthenticationFailed => Self::Password,
             _ if error.kind() == ErrorKind::MasterNameNotFoundBySentinel => Self::UnknownPrimary,
-            _ if error.is_connection_refusal() => Self::Connect(io::ErrorKind::ConnectionRefused.into()),
+            _ if error.is_connection_refusal() => {
+                Self::Connect(io::ErrorKind::ConnectionRefused.into())
+            }
             Some("NOAUTH" | "WRONGPASS") => Self::Password,
             Some("CROSSSLOT" | "MOVED") => Self::Sharded,
-            Some(code) => {
-                Self::Rejected(code.chars().take_while(char::is_ascii_uppercase).take(20).collect())
-            }
+            Some(code) => Self::Rejected(
+                code.chars()
+                    .take_while(char::is_ascii_uppercase)
+                    .take(20)
+                    .collect(),
+            ),
             None if error.is_io_error() => Self::Closed,
             None => Self::Response,
         }

@@ -45,7 +45,12 @@ impl Node {
             Box::pin(async move {
                 match &server.url.primary {
                     Some(name) => Self::primary(server, address, name).await,
-                    None => Self::open(server, host, *port).await?.logged_in(server).await,
+                    None => {
+                        Self::open(server, host, *port)
+                            .await?
+                            .logged_in(server)
+                            .await
+                    }
                 }
             })
         });
@@ -54,13 +59,27 @@ impl Node {
 
     /// The nodes of its cluster that serve slots.
     pub async fn peers(&mut self) -> Vec<Address> {
-        let slots: Vec<Vec<Value>> =
-            redis::cmd("CLUSTER").arg("SLOTS").query_async(self).await.unwrap_or_default();
-        let nodes = slots.iter().flat_map(|range| range.iter().skip(2)).filter_map(|node| {
-            let [host, port, ..] = node.as_sequence()? else { return None };
-            Some((redis::from_redis_value_ref(host).ok()?, redis::from_redis_value_ref(port).ok()?))
-        });
-        BTreeSet::<Address>::from_iter(nodes).into_iter().take(MAX_PEERS).collect()
+        let slots: Vec<Vec<Value>> = redis::cmd("CLUSTER")
+            .arg("SLOTS")
+            .query_async(self)
+            .await
+            .unwrap_or_default();
+        let nodes = slots
+            .iter()
+            .flat_map(|range| range.iter().skip(2))
+            .filter_map(|node| {
+                let [host, port, ..] = node.as_sequence()? else {
+                    return None;
+                };
+                Some((
+                    redis::from_redis_value_ref(host).ok()?,
+                    redis::from_redis_value_ref(port).ok()?,
+                ))
+            });
+        BTreeSet::<Address>::from_iter(nodes)
+            .into_iter()
+            .take(MAX_PEERS)
+            .collect()
     }
 
     /// A client that follows the slots of the cluster to which `addresses` belong.
@@ -80,41 +99,69 @@ impl Node {
     async fn open(server: &LimitServer, host: &str, port: u16) -> Result<Self, ServerError> {
         let tcp = connect_directly((host, port)).await?;
         tcp.set_nodelay(true)?;
-        let Some(tls) = &server.tls else { return Self::over(tcp).await };
+        let Some(tls) = &server.tls else {
+            return Self::over(tcp).await;
+        };
         // Servers announce their addresses, and share the certificate for the configured name.
-        let mut names = [host].into_iter().chain(server.url.servers.iter().map(|(host, _)| host.as_str()));
-        let (name, peer) =
-            (names.find(|it| it.parse::<IpAddr>().is_err()).unwrap_or(host), tcp.peer_addr()?.ip());
+        let mut names = [host]
+            .into_iter()
+            .chain(server.url.servers.iter().map(|(host, _)| host.as_str()));
+        let (name, peer) = (
+            names
+                .find(|it| it.parse::<IpAddr>().is_err())
+                .unwrap_or(host),
+            tcp.peer_addr()?.ip(),
+        );
         Self::over(tls.connect(tcp, name, peer, Alpn::None).await?).await
     }
 
-    async fn over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Self, ServerError> {
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> Result<Self, ServerError> {
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
-        let (commands, driver) = MultiplexedConnection::new_with_config(&info, stream, config).await?;
-        Ok(Self { commands, _driver: JoinSet::from_iter([driver]).into() })
+        let (commands, driver) =
+            MultiplexedConnection::new_with_config(&info, stream, config).await?;
+        Ok(Self {
+            commands,
+            _driver: JoinSet::from_iter([driver]).into(),
+        })
     }
 
     async fn authenticate(&mut self, account: Option<&Account>) -> Result<(), ServerError> {
-        let Some(account) = account else { return Ok(()) };
+        let Some(account) = account else {
+            return Ok(());
+        };
         let mut command = redis::cmd("AUTH");
-        command.arg(account.username.as_ref().map(|name| name.as_slice())).arg(account.password.as_slice());
+        command
+            .arg(account.username.as_ref().map(|name| name.as_slice()))
+            .arg(account.password.as_slice());
         Ok(command.exec_async(self).await?)
     }
 
     async fn logged_in(mut self, server: &LimitServer) -> Result<Self, ServerError> {
         self.authenticate(server.account.as_deref()).await?;
         if server.url.database != 0 {
-            redis::cmd("SELECT").arg(server.url.database).exec_async(&mut self).await?;
+            redis::cmd("SELECT")
+                .arg(server.url.database)
+                .exec_async(&mut self)
+                .await?;
         }
         Ok(self)
     }
 
     /// The primary that a Sentinel names. Sentinels have no password, or that of the primary; with `requirepass` they
     /// have only the default user.
-    async fn primary(server: &LimitServer, sentinel: &Address, name: &str) -> Result<Self, ServerError> {
+    async fn primary(
+        server: &LimitServer,
+        sentinel: &Address,
+        name: &str,
+    ) -> Result<Self, ServerError> {
         let account = server.account.as_deref();
-        let of_default_user = account.map(|it| Account { username: None, password: it.password.clone() });
+        let of_default_user = account.map(|it| Account {
+            username: None,
+            password: it.password.clone(),
+        });
         let mut address = Err(ServerError::Password);
         for account in [None, account, of_default_user.as_ref()] {
             if matches!(address, Err(ServerError::Password)) {
@@ -125,7 +172,10 @@ impl Node {
             }
         }
         let (host, port) = address?;
-        Self::open(server, &host, port).await?.logged_in(server).await
+        Self::open(server, &host, port)
+            .await?
+            .logged_in(server)
+            .await
     }
 
     /// The crate's client for Sentinel takes no stream, and its own TLS would not verify servers as the gateway does.
@@ -138,8 +188,11 @@ impl Node {
         let mut sentinel = Self::open(server, host, *port).await?;
         sentinel.authenticate(account).await?;
         let mut question = redis::cmd("SENTINEL");
-        let address: Option<_> =
-            question.arg("GET-MASTER-ADDR-BY-NAME").arg(name).query_async(&mut sentinel).await?;
+        let address: Option<_> = question
+            .arg("GET-MASTER-ADDR-BY-NAME")
+            .arg(name)
+            .query_async(&mut sentinel)
+            .await?;
         address.ok_or(ServerError::UnknownPrimary)
     }
 }
@@ -153,14 +206,23 @@ async fn ask_sentinel(
 ) -> Result<Address, ServerError> {
     let login = |account: Option<&Account>| {
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
-        let Some(Account { username, password }) = account else { return info };
+        let Some(Account { username, password }) = account else {
+            return info;
+        };
         let info = info.set_password(String::from_utf8_lossy(password));
-        username.iter().fold(info, |info, name| info.set_username(String::from_utf8_lossy(name)))
+        username.iter().fold(info, |info, name| {
+            info.set_username(String::from_utf8_lossy(name))
+        })
     };
-    let sentinel = sentinel.clone().into_connection_info()?.set_redis_settings(login(account));
-    let primary =
-        SentinelNodeConnectionInfo::default().set_redis_connection_info(login(server.account.as_deref()));
-    let client = Sentinel::build(vec![sentinel])?.async_master_for(name, Some(&primary)).await?;
+    let sentinel = sentinel
+        .clone()
+        .into_connection_info()?
+        .set_redis_settings(login(account));
+    let primary = SentinelNodeConnectionInfo::default()
+        .set_redis_connection_info(login(server.account.as_deref()));
+    let client = Sentinel::build(vec![sentinel])?
+        .async_master_for(name, Some(&primary))
+        .await?;
     match client.get_connection_info().addr() {
         ConnectionAddr::Tcp(host, port) => Ok((host.clone(), *port)),
         _ => Err(ServerError::Response),
@@ -174,12 +236,18 @@ impl Connect for Node {
     {
         let server = CLUSTER.with_borrow(Clone::clone);
         Box::pin(async move {
-            let failure = |error: ServerError| RedisError::from(std::io::Error::other(error.to_string()));
+            let failure =
+                |error: ServerError| RedisError::from(std::io::Error::other(error.to_string()));
             let info = info.into_connection_info()?;
             let (Some(server), ConnectionAddr::Tcp(host, port)) = (server, info.addr()) else {
                 return Err(failure(ServerError::Response));
             };
-            let node = async { Self::open(&server, host, *port).await?.logged_in(&server).await };
+            let node = async {
+                Self::open(&server, host, *port)
+                    .await?
+                    .logged_in(&server)
+                    .await
+            };
             let node = tokio::time::timeout(server.timeout / 4, node).await;
             node.unwrap_or(Err(ServerError::Timeout)).map_err(failure)
         })

@@ -7,8 +7,8 @@ use std::mem::take;
 use std::sync::Arc;
 
 use http::header::{
-    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, EXPIRES, HOST,
-    SET_COOKIE, TRANSFER_ENCODING, UPGRADE,
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT,
+    EXPIRES, HOST, SET_COOKIE, TRANSFER_ENCODING, UPGRADE,
 };
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
@@ -31,10 +31,23 @@ use crate::exchange::record::Record;
 /// For one request of a client, as in nginx.
 const MAX_REDIRECTS: usize = 10;
 /// The fields of the first response that the client gets.
-const CARRIED: [HeaderName; 6] =
-    [ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, EXPIRES, SET_COOKIE];
+const CARRIED: [HeaderName; 6] = [
+    ACCEPT_RANGES,
+    CACHE_CONTROL,
+    CONTENT_DISPOSITION,
+    CONTENT_TYPE,
+    EXPIRES,
+    SET_COOKIE,
+];
 /// Backends send file names without escapes.
-const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'\\').add(b'`');
+const ESCAPED: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'#')
+    .add(b'<')
+    .add(b'>')
+    .add(b'\\')
+    .add(b'`');
 
 /// State of a request that may be redirected, or is the result of a redirect.
 #[derive(Default)]
@@ -70,11 +83,18 @@ pub struct Redirected {
 /// Removes the `X-Accel-*` fields that no rule passes on. Returns the redirect, unless a rule ignores it, with all
 /// fields that the backend sent.
 #[inline]
-pub fn strip<'a, R>(headers: &mut Fields, rules: impl FnOnce() -> R) -> Option<Box<(HeaderValue, Fields)>>
+pub fn strip<'a, R>(
+    headers: &mut Fields,
+    rules: impl FnOnce() -> R,
+) -> Option<Box<(HeaderValue, Fields)>>
 where
     R: Iterator<Item = &'a HeaderRules> + Clone,
 {
-    if headers.names().any(is_accel) { remove_fields(headers, rules()) } else { None }
+    if headers.names().any(is_accel) {
+        remove_fields(headers, rules())
+    } else {
+        None
+    }
 }
 
 #[inline(never)]
@@ -84,9 +104,18 @@ fn remove_fields<'a>(
 ) -> Option<Box<(HeaderValue, Fields)>> {
     let is_ignored = rules.clone().any(|rules| rules.ignores_accel_redirect);
     let received = headers.contains(X_ACCEL_REDIRECT).then(|| headers.clone());
-    let target = if is_ignored { None } else { headers.take(X_ACCEL_REDIRECT) };
-    headers.remove_if(|name| is_accel(name) && !rules.clone().any(|rules| rules.passed_accel.contains(name)));
-    target.filter(|target| !target.is_empty()).zip(received).map(Box::new)
+    let target = if is_ignored {
+        None
+    } else {
+        headers.take(X_ACCEL_REDIRECT)
+    };
+    headers.remove_if(|name| {
+        is_accel(name) && !rules.clone().any(|rules| rules.passed_accel.contains(name))
+    });
+    target
+        .filter(|target| !target.is_empty())
+        .zip(received)
+        .map(Box::new)
 }
 
 fn is_accel(name: &HeaderName) -> bool {
@@ -103,23 +132,45 @@ impl Accel {
         upstream: Upstream,
     ) {
         self.inherited.take_if(|it| it.namespace != *namespace);
-        self.upstreams = self.inherited.as_ref().map(|it| it.upstreams.clone()).unwrap_or_default();
+        self.upstreams = self
+            .inherited
+            .as_ref()
+            .map(|it| it.upstreams.clone())
+            .unwrap_or_default();
         self.upstreams.push(upstream, fields);
-        self.target = Some((target, Redirected { namespace: namespace.clone() }));
+        self.target = Some((
+            target,
+            Redirected {
+                namespace: namespace.clone(),
+            },
+        ));
     }
 
     /// Gives `request` the values of the response that redirected, and the variables of the requests before.
-    pub fn pass_variables(&mut self, request: &mut Request<RequestBody>, assigned: Option<&Assigned>) {
-        let Some(Redirected { namespace }) = request.extensions().get() else { return };
-        let all = assigned.into_iter().chain(self.inherited.as_ref().map(|it| &it.assigned));
+    pub fn pass_variables(
+        &mut self,
+        request: &mut Request<RequestBody>,
+        assigned: Option<&Assigned>,
+    ) {
+        let Some(Redirected { namespace }) = request.extensions().get() else {
+            return;
+        };
+        let all = assigned
+            .into_iter()
+            .chain(self.inherited.as_ref().map(|it| &it.assigned));
         let variables = all.flat_map(|it| it.variables.iter().cloned()).collect();
         let inherited = Arc::new(Inherited {
             namespace: namespace.clone(),
-            assigned: Assigned { variables, ..Assigned::default() },
+            assigned: Assigned {
+                variables,
+                ..Assigned::default()
+            },
             upstreams: take(&mut self.upstreams),
             sent: self.carried.clone(),
         });
-        request.extensions_mut().insert(self.inherited.insert(inherited).clone());
+        request
+            .extensions_mut()
+            .insert(self.inherited.insert(inherited).clone());
     }
 
     /// Turns `sent`, the request to the backend, into the one for `target`.
@@ -131,7 +182,10 @@ impl Accel {
     ) -> Result<Request<RequestBody>, Box<Refusal>> {
         self.count += 1;
         if self.count > MAX_REDIRECTS {
-            return Err(Refusal::new(Reason::AccelRedirect, "the backends redirect in a loop"));
+            return Err(Refusal::new(
+                Reason::AccelRedirect,
+                "the backends redirect in a loop",
+            ));
         }
         let invalid = || {
             Refusal::with_status(
@@ -166,38 +220,60 @@ impl Accel {
     }
 
     /// Keeps what outlasts the response that redirects, and its record.
-    pub fn keep<B>(&mut self, response: &Response<B>, cookies: &[HeaderValue], record: &mut Record) {
-        let fields = response.headers().iter().filter(|(name, _)| CARRIED.contains(name));
+    pub fn keep<B>(
+        &mut self,
+        response: &Response<B>,
+        cookies: &[HeaderValue],
+        record: &mut Record,
+    ) {
+        let fields = response
+            .headers()
+            .iter()
+            .filter(|(name, _)| CARRIED.contains(name));
         if response.headers().contains(CONTENT_TYPE) {
             self.carried.remove(CONTENT_TYPE);
         }
-        for (name, value) in fields.chain(cookies.iter().map(|line| (&SET_COOKIE, line.as_value()))) {
+        for (name, value) in fields.chain(cookies.iter().map(|line| (&SET_COOKIE, line.as_value())))
+        {
             self.carried.append(name, value);
         }
         record.status = response.status();
         record.set_reason(Reason::AccelRedirect.name());
-        let limited = record.route.as_ref().filter(|route| route.policy.limits.is_some());
+        let limited = record
+            .route
+            .as_ref()
+            .filter(|route| route.policy.limits.is_some());
         if let Some(route) = limited {
             self.admission = Some((route.owner.clone(), record.slot.take()));
         }
     }
 
     pub fn is_counted_by(&self, owner: &ObjectName) -> bool {
-        self.admission.as_ref().is_some_and(|(counted_by, _)| counted_by == owner)
+        self.admission
+            .as_ref()
+            .is_some_and(|(counted_by, _)| counted_by == owner)
     }
 
     /// The slot of the request, if the limits of `owner` have already counted it.
     pub fn take_admission(&mut self, owner: &ObjectName) -> Option<Option<Slot>> {
-        self.admission.take_if(|(counted_by, _)| counted_by == owner).map(|(_, slot)| slot)
+        self.admission
+            .take_if(|(counted_by, _)| counted_by == owner)
+            .map(|(_, slot)| slot)
     }
 
     /// Adds the fields of the responses that redirected. A refusal of the gateway gets only their cookies, so that
     /// it is neither cached nor saved like the file.
     pub fn complete(&self, headers: &mut Fields, is_refusal: bool) {
         let is_added = |name: &HeaderName| {
-            (!is_refusal || name == SET_COOKIE) && !(name == CONTENT_TYPE && headers.contains(CONTENT_TYPE))
+            (!is_refusal || name == SET_COOKIE)
+                && !(name == CONTENT_TYPE && headers.contains(CONTENT_TYPE))
         };
-        *headers = self.carried.iter().filter(|(name, _)| is_added(name)).chain(headers.iter()).collect();
+        *headers = self
+            .carried
+            .iter()
+            .filter(|(name, _)| is_added(name))
+            .chain(headers.iter())
+            .collect();
     }
 }
 
@@ -226,8 +302,15 @@ mod tests {
             ("/files/..\\admin", None),
         ] {
             let uri = uri(&HeaderValue::from_bytes(target.as_bytes()).unwrap());
-            assert!(uri.as_ref().is_none_or(|uri| uri.authority().is_none()), "{target}");
-            assert_eq!(uri.map(|uri| uri.to_string()).as_deref(), expected, "{target}");
+            assert!(
+                uri.as_ref().is_none_or(|uri| uri.authority().is_none()),
+                "{target}"
+            );
+            assert_eq!(
+                uri.map(|uri| uri.to_string()).as_deref(),
+                expected,
+                "{target}"
+            );
         }
     }
 }

@@ -62,7 +62,11 @@ pub struct Admitted {
 
 impl Admitted {
     fn of(identity: Identity) -> Self {
-        Self { identity, session: None, claims: None }
+        Self {
+            identity,
+            session: None,
+            claims: None,
+        }
     }
 
     pub fn identity(&self) -> &Identity {
@@ -86,7 +90,9 @@ fn known_fields(
 ) -> Vec<(HeaderName, HeaderValue)> {
     let of_rules = identity.into_iter().flat_map(|it| it.0.iter().cloned());
     let of_rules = of_rules.filter(|(name, _)| session.is_none() || !is_user_field(name));
-    of_rules.chain(session.into_iter().flat_map(OpenSession::fields)).collect()
+    of_rules
+        .chain(session.into_iter().flat_map(OpenSession::fields))
+        .collect()
 }
 
 #[inline]
@@ -118,18 +124,28 @@ async fn identify(
                 if token::is_in_query(request, &tokens.parameters) {
                     context.record.withhold_query();
                 }
-                context.record.withhold_fields(|name| tokens.reads_or_writes(name))
+                context
+                    .record
+                    .withhold_fields(|name| tokens.reads_or_writes(name))
             }
-            AuthRule::Token(_) if token::is_in_query(request, &[]) => context.record.withhold_query(),
+            AuthRule::Token(_) if token::is_in_query(request, &[]) => {
+                context.record.withhold_query()
+            }
             AuthRule::ApiKey(auth) => match api_key::exchange(request, auth, context) {
                 Ok(key) => accepted.api_key = Some(key),
                 Err(challenge) => for_key = challenge,
             },
-            AuthRule::Token(_) | AuthRule::Password(_) | AuthRule::Service(_) | AuthRule::Oidc(_) => {}
+            AuthRule::Token(_)
+            | AuthRule::Password(_)
+            | AuthRule::Service(_)
+            | AuthRule::Oidc(_) => {}
         }
     }
     let is_limited = policy.limits.is_some()
-        && !context.accel.as_ref().is_some_and(|accel| accel.is_counted_by(&matched.route.owner));
+        && !context
+            .accel
+            .as_ref()
+            .is_some_and(|accel| accel.is_counted_by(&matched.route.owner));
     let authenticates = screen(request, matched, context)?;
     let mut admitted = if authenticates {
         authenticate(request, matched, for_key, &mut accepted, context).await?
@@ -148,14 +164,20 @@ async fn identify(
     }
     if authenticates {
         let outer = context.filtering.as_mut().and_then(|it| it.grant.take());
-        if let Some(grant) =
-            grants::new(request, &matched.route, context.scripted.as_deref(), accepted, outer)
-        {
+        if let Some(grant) = grants::new(
+            request,
+            &matched.route,
+            context.scripted.as_deref(),
+            accepted,
+            outer,
+        ) {
             context.filtering.get_or_insert_default().grant = Some(grant);
         }
     }
     if let Some(services) = &policy.auth_filters {
-        let Matched { route, certificate, .. } = matched;
+        let Matched {
+            route, certificate, ..
+        } = matched;
         let certificate = certificate.as_deref();
         admitted.identity.0 = admitted.fields();
         Box::pin(auth_filter::check_rule(
@@ -202,7 +224,11 @@ pub fn screen(
     };
     closed::check_route(route)?;
     if policy.limits.is_some() {
-        let slot = match context.accel.as_mut().and_then(|it| it.take_admission(&route.owner)) {
+        let slot = match context
+            .accel
+            .as_mut()
+            .and_then(|it| it.take_admission(&route.owner))
+        {
             Some(slot) => slot,
             None => limits::admit(request, matched, context)?,
         };
@@ -232,15 +258,23 @@ async fn authenticate(
             AuthRule::ApiKey(_) if accepted.api_key.is_some() => RuleOutcome::allow(),
             AuthRule::ApiKey(_) => RuleOutcome::Challenge(take(&mut for_key)),
             AuthRule::Token(auth) => {
-                token::check(request, auth, context.recipient.grpc.as_ref(), &mut accepted.claims).await
+                token::check(
+                    request,
+                    auth,
+                    context.recipient.grpc.as_ref(),
+                    &mut accepted.claims,
+                )
+                .await
             }
-            AuthRule::Password(auth) => match Box::pin(password::check(request, auth, namespace)).await {
-                Ok(user) => {
-                    accepted.user = Some(user);
-                    RuleOutcome::allow()
+            AuthRule::Password(auth) => {
+                match Box::pin(password::check(request, auth, namespace)).await {
+                    Ok(user) => {
+                        accepted.user = Some(user);
+                        RuleOutcome::allow()
+                    }
+                    Err(outcome) => outcome,
                 }
-                Err(outcome) => outcome,
-            },
+            }
             AuthRule::Service(auth) => {
                 let known = known_fields(tally.identity(), session.as_deref());
                 Box::pin(external::check(request, matched, auth, &known, context)).await
@@ -248,5 +282,11 @@ async fn authenticate(
             AuthRule::Oidc(login) => oidc::check(request, login, context, &mut session).await,
         })?;
     }
-    tally.conclude(context.recipient.grpc.as_ref()).map(|identity| Admitted { identity, session, claims })
+    tally
+        .conclude(context.recipient.grpc.as_ref())
+        .map(|identity| Admitted {
+            identity,
+            session,
+            claims,
+        })
 }

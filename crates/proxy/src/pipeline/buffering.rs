@@ -53,9 +53,17 @@ pub async fn buffer(
     record: &mut Record,
 ) -> Result<(), Box<Refusal>> {
     Refusal::check_work()?;
-    let (pipeline, settings) = (&request.visitor().connection.pipeline, &request.visitor().settings.settings);
+    let (pipeline, settings) = (
+        &request.visitor().connection.pipeline,
+        &request.visitor().settings.settings,
+    );
     let length = request.head().body().size_hint().exact();
-    let files = Files { pipeline: pipeline.clone(), owner: route.owner.clone(), divisor: 1, limit: u64::MAX };
+    let files = Files {
+        pipeline: pipeline.clone(),
+        owner: route.owner.clone(),
+        divisor: 1,
+        limit: u64::MAX,
+    };
     let room = files.room(settings);
     let (source, memory) = match length {
         Some(length) if length > room.most() as u64 => return Ok(()),
@@ -63,7 +71,10 @@ pub async fn buffer(
         None => {
             let (source, counted) = request.take_body().limited(route.policy.max_body);
             record.counted = Some(counted);
-            (source, Some(pipeline.worker.budgets.take_buffer(&route.owner.namespace)))
+            (
+                source,
+                Some(pipeline.worker.budgets.take_buffer(&route.owner.namespace)),
+            )
         }
     };
     let mut body = Box::new(Buffered::new(source, memory, files.into_opener()));
@@ -92,29 +103,46 @@ pub fn buffer_response(
     route: &Route,
     context: &RequestContext<'_>,
 ) {
-    let is_streamed = matches!(response.body(), ResponseBody::Http1(_) | ResponseBody::Http2(_));
+    let is_streamed = matches!(
+        response.body(),
+        ResponseBody::Http1(_) | ResponseBody::Http2(_)
+    );
     if is_streamed
         && (route.policy.buffers_response || route.policy.follows_accel)
         && is_buffered(response, &route.policy, context)
     {
         let (pipeline, owner) = (context.connection.pipeline.clone(), route.owner.clone());
         // Responses leave room for the uploads that need it.
-        let files = Files { pipeline, owner, divisor: 2, limit: route.policy.max_response_file };
+        let files = Files {
+            pipeline,
+            owner,
+            divisor: 2,
+            limit: route.policy.max_response_file,
+        };
         response.body_mut().buffer(files.into_opener());
     }
 }
 
 #[inline(never)]
-fn is_buffered<B>(response: &Response<B>, policy: &RoutePolicy, context: &RequestContext<'_>) -> bool {
+fn is_buffered<B>(
+    response: &Response<B>,
+    policy: &RoutePolicy,
+    context: &RequestContext<'_>,
+) -> bool {
     let mut rules = scripted::header_rules(context.scripted.as_deref(), policy.headers.as_deref());
-    let stated =
-        response.headers().get(X_ACCEL_BUFFERING).filter(|_| !rules.any(|it| it.ignores_accel_buffering));
+    let stated = response
+        .headers()
+        .get(X_ACCEL_BUFFERING)
+        .filter(|_| !rules.any(|it| it.ignores_accel_buffering));
     let is_wanted = match stated.map(|stated| stated.as_bytes()) {
         Some(stated) if stated.eq_ignore_ascii_case(b"no") => false,
         Some(stated) if stated.eq_ignore_ascii_case(b"yes") => true,
         _ => policy.buffers_response,
     };
-    let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.as_bytes().get(..17));
+    let kind = response
+        .headers()
+        .get(CONTENT_TYPE)
+        .and_then(|kind| kind.as_bytes().get(..17));
     is_wanted
         && context.recipient.reads_pages()
         && !kind.is_some_and(|kind| kind.eq_ignore_ascii_case(b"text/event-stream"))
@@ -152,10 +180,15 @@ impl Files {
     /// A file counts like a request to a backend with the name of the Ingress.
     fn into_opener(self) -> Box<OpenFile> {
         Box::new(move || {
-            let key =
-                ClusterKey { service: self.owner.clone(), port: ServicePortRef::First, by_service: false };
+            let key = ClusterKey {
+                service: self.owner.clone(),
+                port: ServicePortRef::First,
+                by_service: false,
+            };
             let (worker, settings) = (&self.pipeline.worker, self.pipeline.worker.settings());
-            let open = worker.budgets.admit(&Arc::new(key), settings.max_connections)?;
+            let open = worker
+                .budgets
+                .admit(&Arc::new(key), settings.max_connections)?;
             Ok((self.pipeline.spool.file(self.room(&settings)), open))
         })
     }
@@ -168,11 +201,17 @@ fn refusal(overflow: Overflow, pipeline: &Pipeline) -> Box<Refusal> {
         }
         Overflow::NoRoom(SpoolError::Io(_)) | Overflow::NoFile => {
             pipeline.worker.budgets.count(Shedding::RequestBuffer);
-            Refusal::new(Reason::RequestBufferUnusable, "the request body cannot be buffered")
+            Refusal::new(
+                Reason::RequestBufferUnusable,
+                "the request body cannot be buffered",
+            )
         }
         Overflow::NoRoom(_) => {
             pipeline.worker.budgets.count(Shedding::RequestBuffer);
-            Refusal::new(Reason::RequestBufferFull, "there is no room to buffer the request body")
+            Refusal::new(
+                Reason::RequestBufferFull,
+                "there is no room to buffer the request body",
+            )
         }
     }
 }

@@ -77,12 +77,17 @@ impl ClientConnection {
     ) -> Self {
         let address = peer.ip().to_canonical();
         let info = ConnectionInfo {
-            peer: HeaderValue::from_str(&address.to_string()).unwrap_or(HeaderValue::from_static("unknown")),
+            peer: HeaderValue::from_str(&address.to_string())
+                .unwrap_or(HeaderValue::from_static("unknown")),
             port,
             https: tls.is_some(),
         };
         let peer = SocketAddr::new(address, peer.port());
-        let site = if tls.is_some() { SiteKey::Https } else { SiteKey::Http };
+        let site = if tls.is_some() {
+            SiteKey::Https
+        } else {
+            SiteKey::Http
+        };
         Self {
             pipeline,
             peer,
@@ -108,7 +113,10 @@ impl ClientConnection {
 
     #[must_use]
     pub fn on(self, counted: &Rc<OpenConnection>) -> Self {
-        Self { counted: Some(counted.clone()), ..self }
+        Self {
+            counted: Some(counted.clone()),
+            ..self
+        }
     }
 
     /// Marks the connection as secure if a load balancer terminated TLS.
@@ -119,7 +127,11 @@ impl ClientConnection {
     /// The current settings for the requests of this connection.
     #[inline]
     pub fn settings(&self) -> Rc<RequestSettings> {
-        if self.tunnel.is_some() { self.pipeline.waypoint_settings() } else { self.pipeline.settings() }
+        if self.tunnel.is_some() {
+            self.pipeline.waypoint_settings()
+        } else {
+            self.pipeline.settings()
+        }
     }
 
     /// A copy that outlives changes to the header. Requests for the same host share it.
@@ -159,14 +171,22 @@ impl ClientConnection {
     /// The port to advertise, if this client should use HTTP/3. Hosts with client certificates serve it but do not
     /// advertise it, because not all browsers present a certificate over QUIC.
     pub fn http3_port(&self, alt_svc: &AltSvc, request: &Fields) -> Option<NonZeroU16> {
-        let tls = self.tls.as_ref().filter(|tls| tls.policy.authorities().is_none())?;
-        let is_served =
-            self.pipeline.serves_http3.get() && tls.port == TlsPort::Https && self.site == SiteKey::Https;
+        let tls = self
+            .tls
+            .as_ref()
+            .filter(|tls| tls.policy.authorities().is_none())?;
+        let is_served = self.pipeline.serves_http3.get()
+            && tls.port == TlsPort::Https
+            && self.site == SiteKey::Https;
         is_served.then(|| alt_svc.port(request.get(HOST).and_then(port)))?
     }
 
     pub fn policy_peer(&self) -> Peer {
-        Peer { source: self.peer.ip(), client: self.mesh_client().cloned(), connection: self.counted.clone() }
+        Peer {
+            source: self.peer.ip(),
+            client: self.mesh_client().cloned(),
+            connection: self.counted.clone(),
+        }
     }
 
     /// Returns the header fields about the client. They are cached for requests with the same port, unless they come

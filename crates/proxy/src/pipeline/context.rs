@@ -86,7 +86,10 @@ impl<'a> RequestContext<'a> {
             (Some(_), _) => Sender::Subrequest,
         };
         let is_extended_connect = ExtendedConnect::marks(request);
-        let compression = settings.compression.as_ref().filter(|_| sender.takes_substitutes());
+        let compression = settings
+            .compression
+            .as_ref()
+            .filter(|_| sender.takes_substitutes());
         let recipient = Recipient {
             sender,
             address,
@@ -95,7 +98,10 @@ impl<'a> RequestContext<'a> {
             grpc: responses::grpc_type(request.headers())
                 .filter(|_| sender.takes_substitutes() && !is_extended_connect),
             coding: compression.and_then(|compression| compression.choose(request)),
-            http3_port: settings.alt_svc.as_ref().and_then(|it| connection.http3_port(it, request.headers())),
+            http3_port: settings
+                .alt_svc
+                .as_ref()
+                .and_then(|it| connection.http3_port(it, request.headers())),
             allows_hsts: None,
         };
         let plan = ResponsePlan::default();
@@ -114,6 +120,8 @@ impl<'a> RequestContext<'a> {
 
     /// Whether a field of the request is from a filter of its listener.
     pub fn is_vouched(&self, name: &HeaderName) -> bool {
-        self.filtering.as_ref().is_some_and(|filtering| filtering.vouched.contains(name))
+        self.filtering
+            .as_ref()
+            .is_some_and(|filtering| filtering.vouched.contains(name))
     }
 }

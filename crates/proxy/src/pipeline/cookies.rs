@@ -10,7 +10,9 @@ use portcullis_snapshot::affinity::{Affinity, Token};
 pub fn session(headers: &Fields, affinity: &Affinity) -> Option<Token> {
     let read = |value| affinity.read(value, clock::seconds);
     match &affinity.header {
-        Some(name) => headers.get_all(name).find_map(|value| read(value.as_bytes())),
+        Some(name) => headers
+            .get_all(name)
+            .find_map(|value| read(value.as_bytes())),
         None => all(headers, &affinity.cookie.name).find_map(read),
     }
 }
@@ -18,19 +20,27 @@ pub fn session(headers: &Fields, affinity: &Affinity) -> Option<Token> {
 /// Returns the values of all cookies with this name, in the order of the request. Browsers send the one with the
 /// longest path first.
 pub fn all<'a>(headers: &'a Fields, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
-    let pairs = headers.get_all(COOKIE).flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
+    let pairs = headers
+        .get_all(COOKIE)
+        .flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
     pairs.filter_map(move |pair| {
-        let value = pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"=")?;
+        let value = pair
+            .trim_ascii()
+            .strip_prefix(name.as_bytes())?
+            .strip_prefix(b"=")?;
         Some(value)
     })
 }
 
 /// The first cookie that has this name in any case.
 pub fn in_any_case<'a>(headers: &'a Fields, name: &str) -> Option<&'a [u8]> {
-    let mut pairs = headers.get_all(COOKIE).flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
+    let mut pairs = headers
+        .get_all(COOKIE)
+        .flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
     pairs.find_map(|pair| {
         let (own, rest) = pair.trim_ascii().split_at_checked(name.len())?;
-        rest.strip_prefix(b"=").filter(|_| own.eq_ignore_ascii_case(name.as_bytes()))
+        rest.strip_prefix(b"=")
+            .filter(|_| own.eq_ignore_ascii_case(name.as_bytes()))
     })
 }
 
@@ -40,8 +50,14 @@ pub fn lookalikes<'a>(headers: &'a Fields, name: &'a str) -> impl Iterator<Item 
     headers.get_all(COOKIE).flat_map(move |field| {
         let bytes = field.as_bytes();
         memchr_iter(b'=', bytes).filter_map(move |at| {
-            let before = bytes.get(..at)?.trim_ascii_end().strip_suffix(name.as_bytes())?;
-            before.last().is_none_or(|byte| b"; \t,".contains(byte)).then_some(())
+            let before = bytes
+                .get(..at)?
+                .trim_ascii_end()
+                .strip_suffix(name.as_bytes())?;
+            before
+                .last()
+                .is_none_or(|byte| b"; \t,".contains(byte))
+                .then_some(())
         })
     })
 }
@@ -58,7 +74,10 @@ mod tests {
         for field in ["a=1; ab=2;a=3", "b; a; =; ;;a=;xa=4", "a=x=y; A=5"] {
             headers.append(COOKIE, HeaderValue::from_static(field));
         }
-        headers.append(COOKIE, HeaderValue::from_bytes(b"\xff=\xff; a=\xff").unwrap());
+        headers.append(
+            COOKIE,
+            HeaderValue::from_bytes(b"\xff=\xff; a=\xff").unwrap(),
+        );
         let found: Vec<_> = all(&headers, "a").collect();
         assert_eq!(found, [&b"1"[..], b"3", b"", b"x=y", b"\xff"]);
         assert_eq!(all(&headers, "none").count(), 0);

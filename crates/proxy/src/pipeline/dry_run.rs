@@ -67,7 +67,11 @@ pub struct LocalResponse {
 impl From<Box<Refusal>> for LocalResponse {
     fn from(refusal: Box<Refusal>) -> Self {
         let (status, reason) = (refusal.status(), refusal.reason);
-        Self { status, reason, location: refusal.into_response(None).headers_mut().take(LOCATION) }
+        Self {
+            status,
+            reason,
+            location: refusal.into_response(None).headers_mut().take(LOCATION),
+        }
     }
 }
 
@@ -77,14 +81,22 @@ impl ClientConnection {
         let settings = self.pipeline.settings();
         let mut context = RequestContext::new(self, &settings, &head, None);
         let (mut authority, mut admissions) = (None, Admissions::default());
-        let outcome =
-            work::bounded(|| Self::rehearse(&mut head, &mut authority, &mut context, &mut admissions))
-                .unwrap_or_else(|| Err(Refusal::matching_limit()));
+        let outcome = work::bounded(|| {
+            Self::rehearse(&mut head, &mut authority, &mut context, &mut admissions)
+        })
+        .unwrap_or_else(|| Err(Refusal::matching_limit()));
         let outcome = outcome.map_err(LocalResponse::from);
         // Otherwise the record would export a span, and count the request in the metrics of its route.
         context.record.trace = None;
-        let listener_filters = context.filtering.take().and_then(|it| it.listener).map(|pass| pass.filters);
-        let Admissions { of_gateway, of_route: admission } = admissions;
+        let listener_filters = context
+            .filtering
+            .take()
+            .and_then(|it| it.listener)
+            .map(|pass| pass.filters);
+        let Admissions {
+            of_gateway,
+            of_route: admission,
+        } = admissions;
         Routing {
             is_relayed: false,
             of_gateway,
@@ -126,10 +138,19 @@ impl ClientConnection {
             context.scripted.as_deref(),
             &mut context.record,
         )?;
-        let rewritten =
-            rewrite::plan(&request, &destination.route, &destination.cluster, &mut context.scripted)?;
-        let target = rewritten.and_then(|rewritten| rewritten.target).or_else(|| Some(request.uri().clone()));
-        Ok(Forwarding { cluster: destination.cluster, target })
+        let rewritten = rewrite::plan(
+            &request,
+            &destination.route,
+            &destination.cluster,
+            &mut context.scripted,
+        )?;
+        let target = rewritten
+            .and_then(|rewritten| rewritten.target)
+            .or_else(|| Some(request.uri().clone()));
+        Ok(Forwarding {
+            cluster: destination.cluster,
+            target,
+        })
     }
 }
 
@@ -140,9 +161,13 @@ fn rehearse_access(
     admission: &mut Option<Admission>,
 ) -> Result<(), Box<Refusal>> {
     let authenticates = access::screen(request, matched, context)?;
-    let admission = admission.insert(Admission { authenticates, ..Admission::default() });
+    let admission = admission.insert(Admission {
+        authenticates,
+        ..Admission::default()
+    });
     if authenticates {
-        let outcome = access::rehearsal::authenticate(request, matched, context, &mut admission.providers);
+        let outcome =
+            access::rehearsal::authenticate(request, matched, context, &mut admission.providers);
         admission.refusal = outcome.err().map(LocalResponse::from);
     }
     Ok(())

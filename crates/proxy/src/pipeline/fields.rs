@@ -31,7 +31,9 @@ pub fn filled(text: &RequestText, values: &RequestValues<'_>) -> Option<HeaderVa
 /// Like [`filled`], for a text without variables.
 pub fn field_value(text: &[u8]) -> Option<HeaderValue> {
     work::spend(KEPT_BYTE_COST * text.len());
-    HeaderValue::from_bytes(text.trim_ascii()).ok().filter(|value| !value.is_empty())
+    HeaderValue::from_bytes(text.trim_ascii())
+        .ok()
+        .filter(|value| !value.is_empty())
 }
 
 /// Work units for one rule. The allowance thus ends long before a header map is full.
@@ -51,7 +53,9 @@ pub fn vouched<'a>(
 ) -> Vec<HeaderName> {
     let set = rules.flat_map(|rules| &rules.request).map(|(name, _)| name);
     let filters = policy.auth_filters.iter().flat_map(|services| &**services);
-    let identity = policy.identity_fields().chain(filters.flat_map(|it| it.filter.response_fields()));
+    let identity = policy
+        .identity_fields()
+        .chain(filters.flat_map(|it| it.filter.response_fields()));
     let keeps_password = policy.authentication.password().is_some() && settings.is_nginx();
     let mut names = Vec::from_iter(keeps_password.then_some(AUTHORIZATION));
     // `collect` would step through all these adapters for each name.
@@ -64,7 +68,9 @@ pub fn vouched<'a>(
 /// Whether a backend could take `name` for one of `names`.
 pub fn is_one_of(name: &HeaderName, names: &[HeaderName]) -> bool {
     let name = name.as_str();
-    names.iter().any(|other| is_spelling_of(name, other.as_str()))
+    names
+        .iter()
+        .any(|other| is_spelling_of(name, other.as_str()))
 }
 
 /// Whether a backend could take `name` for a field about the user of a login.
@@ -76,9 +82,10 @@ pub fn is_user_field(name: &HeaderName) -> bool {
 pub fn is_changed_by(name: &HeaderName, rule: &InputRule) -> bool {
     match rule {
         InputRule::Set(other, _) => is_spelling_of(name.as_str(), other.as_str()),
-        InputRule::RemovePrefix(start) => {
-            name.as_str().get(..start.len()).is_some_and(|it| is_spelling_of(it, start))
-        }
+        InputRule::RemovePrefix(start) => name
+            .as_str()
+            .get(..start.len())
+            .is_some_and(|it| is_spelling_of(it, start)),
     }
 }
 
@@ -91,7 +98,10 @@ pub struct OutgoingFields {
 
 impl OutgoingFields {
     pub fn writer(&mut self) -> FieldWriter<'_> {
-        FieldWriter { headers: &mut self.headers, about_client: &mut self.about_client }
+        FieldWriter {
+            headers: &mut self.headers,
+            about_client: &mut self.about_client,
+        }
     }
 }
 
@@ -107,14 +117,17 @@ impl FieldWriter<'_> {
             *self.about_client = Rc::new(changed);
         } else if value.is_none() || is_configurable(name) {
             self.remove_vouched(std::slice::from_ref(name));
-            self.headers.extend(value.map(|value| (name.clone(), value)));
+            self.headers
+                .extend(value.map(|value| (name.clone(), value)));
         }
     }
 
     /// Replaces each of `fields`. The lines of one name must be adjacent.
     pub fn set_all(&mut self, fields: &[(HeaderName, HeaderValue)]) {
         for lines in fields.chunk_by(|a, b| a.0 == b.0) {
-            let [(name, first), more @ ..] = lines else { continue };
+            let [(name, first), more @ ..] = lines else {
+                continue;
+            };
             self.set(name, Some(first.clone()));
             more.iter().for_each(|(_, line)| self.append(name, line));
         }
@@ -142,17 +155,33 @@ impl FieldWriter<'_> {
 
     /// Sets the fields in which ingress-nginx describes an error of `route` to a default backend.
     pub fn describe_error(&mut self, route: &Route, status: StatusCode) {
-        let backend = if let RouteAction::Forward(backend) = &route.action { Some(backend) } else { None };
-        let text = |text: &str| HeaderValue::from_str(text).ok().filter(|text| !text.is_empty());
+        let backend = if let RouteAction::Forward(backend) = &route.action {
+            Some(backend)
+        } else {
+            None
+        };
+        let text = |text: &str| {
+            HeaderValue::from_str(text)
+                .ok()
+                .filter(|text| !text.is_empty())
+        };
         let described = [
             ("x-code", text(status.as_str())),
             ("x-format", self.headers.get(ACCEPT).map(Value::owned)),
             ("x-namespace", text(&route.owner.namespace)),
             ("x-ingress-name", text(&route.owner.name)),
-            ("x-service-name", backend.and_then(|backend| text(&backend.service.name))),
-            ("x-service-port", backend.and_then(|backend| text(&backend.port.to_string()))),
+            (
+                "x-service-name",
+                backend.and_then(|backend| text(&backend.service.name)),
+            ),
+            (
+                "x-service-port",
+                backend.and_then(|backend| text(&backend.port.to_string())),
+            ),
         ];
-        described.into_iter().for_each(|(name, value)| self.set(&HeaderName::from_static(name), value));
+        described
+            .into_iter()
+            .for_each(|(name, value)| self.set(&HeaderName::from_static(name), value));
     }
 
     /// Removes the values that the client sent for these fields.

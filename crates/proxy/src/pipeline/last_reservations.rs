@@ -21,7 +21,9 @@ impl LastReservations {
     pub fn of(&self, host: Option<&str>, snapshot: &Snapshot) -> Option<Rc<[Reservation]>> {
         let mut last = self.0.borrow_mut();
         let entry = match &mut *last {
-            Some(entry) if entry.revision == snapshot.revision && entry.host.as_deref() == host => entry,
+            Some(entry) if entry.revision == snapshot.revision && entry.host.as_deref() == host => {
+                entry
+            }
             other => other.insert(look_up(host, snapshot)),
         };
         (!entry.all.is_empty()).then(|| entry.all.clone())
@@ -31,5 +33,9 @@ impl LastReservations {
 #[cold]
 fn look_up(host: Option<&str>, snapshot: &Snapshot) -> Box<Entry> {
     let all = snapshot.reservations(host).into_iter().cloned().collect();
-    Box::new(Entry { revision: snapshot.revision, host: host.map(Box::from), all })
+    Box::new(Entry {
+        revision: snapshot.revision,
+        host: host.map(Box::from),
+        all,
+    })
 }

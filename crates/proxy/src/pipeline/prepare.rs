@@ -48,23 +48,50 @@ pub fn prepare<'a>(
     admitted: Admitted,
     context: &mut RequestContext<'_>,
 ) -> Result<BackendRequest<'a>, Box<Refusal>> {
-    let Matched { route, certificate, service } = matched;
-    let selected =
-        destination::choose(&request, route, service, context.scripted.as_deref(), &mut context.record)
-            .and_then(|destination| {
-                let rewritten =
-                    rewrite::plan(&request, &destination.route, &destination.cluster, &mut context.scripted)?;
-                Ok((destination, rewritten))
-            });
-    context.plan_response(&request, selected.as_ref().ok().map(|(destination, _)| &destination.route));
+    let Matched {
+        route,
+        certificate,
+        service,
+    } = matched;
+    let selected = destination::choose(
+        &request,
+        route,
+        service,
+        context.scripted.as_deref(),
+        &mut context.record,
+    )
+    .and_then(|destination| {
+        let rewritten = rewrite::plan(
+            &request,
+            &destination.route,
+            &destination.cluster,
+            &mut context.scripted,
+        )?;
+        Ok((destination, rewritten))
+    });
+    context.plan_response(
+        &request,
+        selected
+            .as_ref()
+            .ok()
+            .map(|(destination, _)| &destination.route),
+    );
     let (destination, rewritten) = selected?;
     let policy = &destination.route.policy;
     let is_configured = policy.headers.is_some() || policy.identifies();
     let configured = (is_configured || context.scripted.is_some())
         .then(|| Configured::new(&request, &destination.route, context));
     let mirrors = policy.mirror.as_ref().map(|mirrors| {
-        let vouched = configured.as_ref().map_or(&[][..], |configured| &configured.vouched);
-        mirror::select(&request, &destination.route, mirrors, vouched, context.scripted.as_deref())
+        let vouched = configured
+            .as_ref()
+            .map_or(&[][..], |configured| &configured.vouched);
+        mirror::select(
+            &request,
+            &destination.route,
+            mirrors,
+            vouched,
+            context.scripted.as_deref(),
+        )
     });
 
     Refusal::check_work()?;
@@ -72,15 +99,17 @@ pub fn prepare<'a>(
     let (head, visitor) = request.into_parts();
     let (record, version) = (&mut context.record, head.version());
     // An empty ID prevents the access log from generating one.
-    let log =
-        |id: Option<Value<'_>>| record.set_request_id(id.unwrap_or(HeaderValue::from_static("").as_value()));
+    let log = |id: Option<Value<'_>>| {
+        record.set_request_id(id.unwrap_or(HeaderValue::from_static("").as_value()))
+    };
     let is_grpc = context.recipient.grpc.is_some() && policy.protocol.is_http2();
     let mut about_client = visitor.introduce(head.headers_mut(), version, is_grpc, log);
     if policy.is_nginx {
         introduce_as_nginx(&visitor, policy, head, &mut about_client);
     }
     if let Some(left) = forwards_left(head) {
-        head.headers_mut().insert(MAX_FORWARDS, HeaderValue::from(left.saturating_sub(1)));
+        head.headers_mut()
+            .insert(MAX_FORWARDS, HeaderValue::from(left.saturating_sub(1)));
     }
     if let Some(trace) = &record.trace {
         trace.propagate(head.headers_mut());
@@ -100,7 +129,10 @@ pub fn prepare<'a>(
         introduce_user(&admitted, head, &mut about_client);
     }
     if destination.is_fallback() && context.settings.settings.is_nginx() {
-        let mut writer = FieldWriter { headers: head.headers_mut(), about_client: &mut about_client };
+        let mut writer = FieldWriter {
+            headers: head.headers_mut(),
+            about_client: &mut about_client,
+        };
         writer.describe_error(&destination.route, StatusCode::SERVICE_UNAVAILABLE);
     }
     if let Some(rewritten) = rewritten {
@@ -109,7 +141,11 @@ pub fn prepare<'a>(
     if let Some(mirrors) = mirrors {
         mirrors.send(visitor.connection, head, &about_client);
     }
-    Ok(BackendRequest { head, about_client, destination })
+    Ok(BackendRequest {
+        head,
+        about_client,
+        destination,
+    })
 }
 
 /// Behind a proxy, `Host` is the one that the client asked for, and `AUTO_HTTP` follows the connection.
@@ -128,10 +164,12 @@ fn introduce_as_nginx(
     }
     let field = &*visitor.settings.settings.forwarded_for_header;
     if !field.eq_ignore_ascii_case("x-forwarded-for") {
-        let claimed =
-            HeaderName::try_from(field).ok().and_then(|name| Some(head.headers().get(name)?.owned()));
+        let claimed = HeaderName::try_from(field)
+            .ok()
+            .and_then(|name| Some(head.headers().get(name)?.owned()));
         head.headers_mut().remove(X_ORIGINAL_FORWARDED_FOR);
-        head.headers_mut().extend(claimed.map(|value| (X_ORIGINAL_FORWARDED_FOR, value)));
+        head.headers_mut()
+            .extend(claimed.map(|value| (X_ORIGINAL_FORWARDED_FOR, value)));
     }
     if policy.protocol == BackendProtocol::ClientScheme {
         *about_client = Rc::new(about_client.on_connection(visitor.connection.tls.is_some()));
@@ -140,7 +178,11 @@ fn introduce_as_nginx(
 
 /// Only the session describes the user of a login, and no header rule does.
 #[inline(never)]
-fn introduce_user(admitted: &Admitted, head: &mut Request<RequestBody>, about_client: &mut Rc<ClientFields>) {
+fn introduce_user(
+    admitted: &Admitted,
+    head: &mut Request<RequestBody>,
+    about_client: &mut Rc<ClientFields>,
+) {
     head.headers_mut().remove_if(fields::is_user_field);
     if let Some(session) = admitted.session() {
         *about_client = session.added_to(about_client);
@@ -176,7 +218,10 @@ impl Configured {
         let (scripted, policy) = (context.scripted.as_deref(), &*route.policy);
         let rules = scripted::header_rules(scripted, policy.headers.as_deref());
         let identity = policy.identity_fields().count();
-        let count = rules.clone().map(|rules| rules.request.len() + rules.added.len()).sum::<usize>();
+        let count = rules
+            .clone()
+            .map(|rules| rules.request.len() + rules.added.len())
+            .sum::<usize>();
         if !fields::afford(count + identity, request.headers().len()) {
             return Box::default();
         }
@@ -189,14 +234,21 @@ impl Configured {
             let values = scripted::values(scripted, request, Some(route));
             let values = scripted::values_in(scripted, rules, values);
             all.set.extend(
-                rules.request.iter().map(|(name, text)| (name.clone(), fields::filled(text, &values))),
+                rules
+                    .request
+                    .iter()
+                    .map(|(name, text)| (name.clone(), fields::filled(text, &values))),
             );
             all.added.extend_from_slice(&rules.added);
             if !request.head().body().is_end_stream() {
                 all.input.extend_from_slice(&rules.input);
             }
         }
-        all.input.extend(scripted.into_iter().flat_map(|scripted| scripted.course.input.iter().cloned()));
+        all.input.extend(
+            scripted
+                .into_iter()
+                .flat_map(|scripted| scripted.course.input.iter().cloned()),
+        );
         all
     }
 
@@ -207,15 +259,31 @@ impl Configured {
         head: &mut Request<RequestBody>,
         about_client: &mut Rc<ClientFields>,
     ) {
-        let Self { vouched, input, set, added, late_edits } = self;
-        let mut writer = FieldWriter { headers: head.headers_mut(), about_client };
+        let Self {
+            vouched,
+            input,
+            set,
+            added,
+            late_edits,
+        } = self;
+        let mut writer = FieldWriter {
+            headers: head.headers_mut(),
+            about_client,
+        };
         writer.remove_vouched(&vouched);
-        set.into_iter().for_each(|(name, value)| writer.set(&name, value));
-        added.iter().for_each(|(name, value)| writer.append(name, value));
+        set.into_iter()
+            .for_each(|(name, value)| writer.set(&name, value));
+        added
+            .iter()
+            .for_each(|(name, value)| writer.append(name, value));
         let identity = &admitted.identity().0;
         writer.set_all(identity);
-        let is_overwritten = |edit: &&FieldEdit| identity.iter().any(|(name, _)| name == edit.name());
-        late_edits.iter().filter(is_overwritten).for_each(|edit| writer.edit(edit));
+        let is_overwritten =
+            |edit: &&FieldEdit| identity.iter().any(|(name, _)| name == edit.name());
+        late_edits
+            .iter()
+            .filter(is_overwritten)
+            .for_each(|edit| writer.edit(edit));
         let has_reserved_names = !vouched.is_empty() || !input.is_empty();
         if has_reserved_names && !head.body().is_end_stream() {
             let is_vouched = move |name: &HeaderName| {

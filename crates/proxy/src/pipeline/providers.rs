@@ -45,13 +45,20 @@ pub async fn verify_for(
 ) -> Result<Verified, VerifyError> {
     let parsed = Token::parse(token)?;
     let published = match provider.keys {
-        KeySource::Discovery if vendors::is_alias(&provider.issuer) => {
-            Some(metadata(pipeline, provider).await.ok_or(VerifyError::Unavailable)?)
-        }
+        KeySource::Discovery if vendors::is_alias(&provider.issuer) => Some(
+            metadata(pipeline, provider)
+                .await
+                .ok_or(VerifyError::Unavailable)?,
+        ),
         _ => None,
     };
-    let issuer = published.as_ref().map_or(&*provider.issuer, |it| &it.issuer);
-    let iss = parsed.spelling_of(issuer).ok_or(TokenError::Issuer)?.to_owned();
+    let issuer = published
+        .as_ref()
+        .map_or(&*provider.issuer, |it| &it.issuer);
+    let iss = parsed
+        .spelling_of(issuer)
+        .ok_or(TokenError::Issuer)?
+        .to_owned();
     verify(pipeline, provider, token, Expected::strict(&iss, audiences)).await
 }
 
@@ -68,22 +75,39 @@ pub async fn verify(
         token.check_purpose(expected)?;
         token.has_key_id()
     };
-    let check = |keys: &KeySet| Token::parse(token)?.verify(keys, expected, clock::now()).cloned();
+    let check = |keys: &KeySet| {
+        Token::parse(token)?
+            .verify(keys, expected, clock::now())
+            .cloned()
+    };
     if let KeySource::Inline(keys) = &provider.keys {
-        return Ok(Verified { claims: check(keys)?, documents: None });
+        return Ok(Verified {
+            claims: check(keys)?,
+            documents: None,
+        });
     }
     let check_with = |documents: Option<Arc<Documents>>| {
-        documents.map(|it| (check(&it.keys), Arc::downgrade(&it))).ok_or(VerifyError::Unavailable)
+        documents
+            .map(|it| (check(&it.keys), Arc::downgrade(&it)))
+            .ok_or(VerifyError::Unavailable)
     };
     let (mut claims, mut used) = check_with(documents(pipeline, provider, None).await)?;
-    if matches!((&claims, has_key_id), (Err(TokenError::UnknownKey), _) | (Err(TokenError::Signature), false))
-    {
+    if matches!(
+        (&claims, has_key_id),
+        (Err(TokenError::UnknownKey), _) | (Err(TokenError::Signature), false)
+    ) {
         let newer = documents(pipeline, provider, Some(&used)).await;
-        if newer.as_ref().is_some_and(|newer| Arc::as_ptr(newer) != used.as_ptr()) {
+        if newer
+            .as_ref()
+            .is_some_and(|newer| Arc::as_ptr(newer) != used.as_ptr())
+        {
             (claims, used) = check_with(newer)?;
         }
     }
-    Ok(Verified { claims: claims?, documents: Some(used) })
+    Ok(Verified {
+        claims: claims?,
+        documents: Some(used),
+    })
 }
 
 /// The discovery document, if it was ever fetched.
@@ -97,7 +121,9 @@ async fn documents(
     provider: &Arc<Provider>,
     insufficient: Option<&Weak<Documents>>,
 ) -> Option<Arc<Documents>> {
-    let (lookup, fetch) = pipeline.providers.look_up(provider, insufficient, clock::seconds());
+    let (lookup, fetch) = pipeline
+        .providers
+        .look_up(provider, insufficient, clock::seconds());
     if let Some(fetch) = fetch {
         // Other requests wait for it too, so it must outlive this one.
         spawn_local(refresh(pipeline.clone(), provider.clone(), fetch));
@@ -117,7 +143,11 @@ async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) 
     let documents = download(&pipeline, &provider, known.as_deref(), &mut failure).await;
     if let Some((document, error)) = &failure {
         let (namespace, issuer) = (&*provider.namespace, &*provider.issuer);
-        match documents.as_ref().or(known.as_deref()).filter(|it| !it.keys.is_empty()) {
+        match documents
+            .as_ref()
+            .or(known.as_deref())
+            .filter(|it| !it.keys.is_empty())
+        {
             Some(_) => {
                 tracing::warn!(namespace, issuer, document, %error, "cannot update the keys of an issuer; the last ones stay in use")
             }
@@ -127,7 +157,12 @@ async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) 
         }
     }
     let error = failure.map(|(document, error)| format!("{error} (document: {document})"));
-    pipeline.providers.finish(&provider, fetch, Fetched { documents, error }, clock::seconds());
+    pipeline.providers.finish(
+        &provider,
+        fetch,
+        Fetched { documents, error },
+        clock::seconds(),
+    );
 }
 
 /// `failure` gets the last error, with the name of its document.
@@ -137,33 +172,55 @@ async fn download(
     known: Option<&Documents>,
     failure: &mut Option<(&'static str, ProviderError)>,
 ) -> Option<Documents> {
-    let slot = pipeline.providers.fetches.acquire(provider.namespace.clone()).await;
-    let _slot = slot.ok_or_else(|| *failure = Some(("any", ProviderError::Busy))).ok()?;
+    let slot = pipeline
+        .providers
+        .fetches
+        .acquire(provider.namespace.clone())
+        .await;
+    let _slot = slot
+        .ok_or_else(|| *failure = Some(("any", ProviderError::Busy)))
+        .ok()?;
     let (url, metadata) = match &provider.keys {
         KeySource::Url(url) => (url.to_string(), None),
         _ => {
             let body = get(pipeline, provider, &discovery::url_of(&provider.issuer)).await;
             let metadata = body.and_then(|body| Ok(Metadata::from_json(&body, &provider.issuer)?));
-            let metadata = metadata.map_err(|error| *failure = Some(("openid-configuration", error))).ok();
+            let metadata = metadata
+                .map_err(|error| *failure = Some(("openid-configuration", error)))
+                .ok();
             // The keys can be on another server, and change during the outage.
             let metadata = metadata.or_else(|| known?.metadata.as_deref().cloned())?;
             (metadata.jwks_uri.clone(), Some(metadata))
         }
     };
-    let keys = get(pipeline, provider, &url).await.and_then(|body| Ok(KeySet::from_json(&body)?));
+    let keys = get(pipeline, provider, &url)
+        .await
+        .and_then(|body| Ok(KeySet::from_json(&body)?));
     let keys = keys.or_else(|error| {
         let is_withdrawal = matches!(error, ProviderError::Keys(KeySetError::NoUsableKey));
         *failure = Some(("jwks", error));
-        if is_withdrawal { Ok(KeySet::default()) } else { Err(()) }
+        if is_withdrawal {
+            Ok(KeySet::default())
+        } else {
+            Err(())
+        }
     });
     Some(Documents::new(keys.ok()?, metadata))
 }
 
 async fn get(pipeline: &Pipeline, provider: &Provider, url: &str) -> Result<Bytes, ProviderError> {
     let request = Request::get(url)
-        .header(ACCEPT, "application/json, application/jwk-set+json, */*;q=0.1")
+        .header(
+            ACCEPT,
+            "application/json, application/jwk-set+json, */*;q=0.1",
+        )
         .body(Bytes::new());
-    let response = send(&pipeline.upstream, provider, request.map_err(|_| FetchError::Url)?).await?;
+    let response = send(
+        &pipeline.upstream,
+        provider,
+        request.map_err(|_| FetchError::Url)?,
+    )
+    .await?;
     match response.status() {
         StatusCode::OK => Ok(response.into_body()),
         status => Err(FetchError::from(ExchangeError::Status(status)).into()),

@@ -31,8 +31,15 @@ pub fn receive<'a, 'c: 'a>(
     if sender.is_peer() {
         head::check(head, &context.settings.settings)?;
     }
-    let authority = target::authority(head)?.map(|sent| &*kept.insert(connection.keep_authority(sent)));
-    let mut visitor = Visitor::new(connection, sender, context.settings, authority, head.headers());
+    let authority =
+        target::authority(head)?.map(|sent| &*kept.insert(connection.keep_authority(sent)));
+    let mut visitor = Visitor::new(
+        connection,
+        sender,
+        context.settings,
+        authority,
+        head.headers(),
+    );
     context.recipient.address = visitor.address.client;
     context.record.set_client(context.recipient.address);
     let host = match &connection.subrequest {
@@ -46,7 +53,8 @@ pub fn receive<'a, 'c: 'a>(
     context.record.set_host(host.as_deref().unwrap_or_default());
     context.recipient.allows_hsts = host.as_deref().map(target::allows_hsts);
     let path = CanonicalPath::normalize(head, || {
-        let takes_any_path = |snapshot: &Snapshot| snapshot.takes_any_path(connection.site, host.as_deref());
+        let takes_any_path =
+            |snapshot: &Snapshot| snapshot.takes_any_path(connection.site, host.as_deref());
         sender.has_chosen_url()
             && connection.tunnel.is_none()
             && connection.pipeline.worker.with_snapshot(takes_any_path)

@@ -35,7 +35,10 @@ impl Refusal {
         reason: Reason,
         message: impl Into<Cow<'static, str>>,
     ) -> Box<Self> {
-        Box::new(Self { answer: Answer::Error(status, message.into()), reason })
+        Box::new(Self {
+            answer: Answer::Error(status, message.into()),
+            reason,
+        })
     }
 
     pub fn bad_request(message: impl Into<Cow<'static, str>>) -> Box<Self> {
@@ -51,32 +54,55 @@ impl Refusal {
     }
 
     pub fn misdirected() -> Box<Self> {
-        Self::new(Reason::Misdirected, "this connection was opened for a different host")
+        Self::new(
+            Reason::Misdirected,
+            "this connection was opened for a different host",
+        )
     }
 
     pub fn matching_limit() -> Box<Self> {
-        Self::new(Reason::MatchingLimit, "matching this request exceeds the work limit of the gateway")
+        Self::new(
+            Reason::MatchingLimit,
+            "matching this request exceeds the work limit of the gateway",
+        )
     }
 
     /// Fails once the [`work`] allowance is exhausted: any match or variable since then may be wrong. Must precede
     /// each step that sends or stores such a result.
     #[inline]
     pub fn check_work() -> Result<(), Box<Self>> {
-        if work::is_exhausted() { Err(Self::matching_limit()) } else { Ok(()) }
+        if work::is_exhausted() {
+            Err(Self::matching_limit())
+        } else {
+            Ok(())
+        }
     }
 
     pub fn ready(response: Response<Bytes>, reason: Reason) -> Box<Self> {
-        Box::new(Self { answer: Answer::Ready(response), reason })
+        Box::new(Self {
+            answer: Answer::Ready(response),
+            reason,
+        })
     }
 
     /// `reason` stands for the outcome in a dry run.
-    pub fn deferred(reason: Reason, outcome: impl Future<Output = Box<Self>> + 'static) -> Box<Self> {
-        Box::new(Self { answer: Answer::Deferred(Box::pin(outcome)), reason })
+    pub fn deferred(
+        reason: Reason,
+        outcome: impl Future<Output = Box<Self>> + 'static,
+    ) -> Box<Self> {
+        Box::new(Self {
+            answer: Answer::Deferred(Box::pin(outcome)),
+            reason,
+        })
     }
 
     /// Waits for the outcome if it is deferred.
     pub async fn settled(mut self: Box<Self>) -> Box<Self> {
-        if let Answer::Deferred(outcome) = &mut self.answer { outcome.await } else { self }
+        if let Answer::Deferred(outcome) = &mut self.answer {
+            outcome.await
+        } else {
+            self
+        }
     }
 
     pub fn status(&self) -> StatusCode {
@@ -101,7 +127,9 @@ impl Refusal {
                 responses::failure(status, &message, grpc)
             }
             Answer::Ready(response) => response,
-            Answer::Deferred(_) => responses::plain(self.reason.status(), self.reason.description()),
+            Answer::Deferred(_) => {
+                responses::plain(self.reason.status(), self.reason.description())
+            }
         }
     }
 }

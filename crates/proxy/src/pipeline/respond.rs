@@ -18,7 +18,8 @@ use std::mem;
 use std::time::Instant;
 
 use http::header::{
-    CACHE_CONTROL, EXPIRES, RETRY_AFTER, SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE,
+    CACHE_CONTROL, EXPIRES, RETRY_AFTER, SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY,
+    WWW_AUTHENTICATE,
 };
 use http::{HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
@@ -58,11 +59,16 @@ pub fn refuse(refusal: Refusal, headers: &Fields, context: &mut RequestContext<'
     if let Some(id) = request_id::sent(headers) {
         context.record.set_request_id(id);
     }
-    refusal.into_response(context.recipient.grpc.as_ref()).map(ResponseBody::from)
+    refusal
+        .into_response(context.recipient.grpc.as_ref())
+        .map(ResponseBody::from)
 }
 
 /// Applies `error_page` of a snippet, and then `custom-http-errors`.
-pub async fn replace_error(mut response: Unfinished, context: &mut RequestContext<'_>) -> Unfinished {
+pub async fn replace_error(
+    mut response: Unfinished,
+    context: &mut RequestContext<'_>,
+) -> Unfinished {
     if !context.plan.is_from_backend {
         apply_error_rule(&mut response, context);
     }
@@ -81,9 +87,14 @@ pub async fn replace_error(mut response: Unfinished, context: &mut RequestContex
 /// Replaces a response of the gateway with that of `error_page`. The log keeps the reason of the error.
 #[cold]
 fn apply_error_rule(response: &mut Unfinished, context: &mut RequestContext<'_>) {
-    let reply =
-        context.plan.error_replies.take().and_then(|replies| error_rules::take(*replies, response.status()));
-    let Some((ErrorReply { reply, rules, .. }, status)) = reply else { return };
+    let reply = context
+        .plan
+        .error_replies
+        .take()
+        .and_then(|replies| error_rules::take(*replies, response.status()));
+    let Some((ErrorReply { reply, rules, .. }, status)) = reply else {
+        return;
+    };
     context.plan.rules = rules.unwrap_or(context.plan.rules.take());
     let mut page = reply.into_response(None).map(ResponseBody::from);
     if let Some(status) = status.filter(|_| !page.status().is_redirection()) {
@@ -115,20 +126,33 @@ pub fn redirect(
     let is_stream = context.recipient.grpc.is_some()
         || context.recipient.is_extended_connect
         || response.status() == StatusCode::SWITCHING_PROTOCOLS;
-    if let Some(target) = accel.target.take().filter(|_| context.plan.is_from_backend && !is_stream) {
+    if let Some(target) = accel
+        .target
+        .take()
+        .filter(|_| context.plan.is_from_backend && !is_stream)
+    {
         let next = match context.recipient.sender.takes_substitutes() {
             true => accel.request(target, sent, authority),
-            false => Err(Refusal::new(Reason::AccelRedirect, "a subrequest cannot be redirected")),
+            false => Err(Refusal::new(
+                Reason::AccelRedirect,
+                "a subrequest cannot be redirected",
+            )),
         };
         mem::replace(response.body_mut(), ResponseBody::Empty)
             .discard(&context.connection.pipeline.worker.deadlines);
         match next {
             Ok(mut request) => {
-                let cookies =
-                    context.plan.auth_service_cookies.as_ref().map_or(&[][..], |cookies| &cookies.lines);
+                let cookies = context
+                    .plan
+                    .auth_service_cookies
+                    .as_ref()
+                    .map_or(&[][..], |cookies| &cookies.lines);
                 accel.keep(response, cookies, &mut context.record);
                 accel.own_cookies = context.own_cookies.take();
-                accel.pass_variables(&mut request, context.scripted.as_ref().map(|it| &it.assigned));
+                accel.pass_variables(
+                    &mut request,
+                    context.scripted.as_ref().map(|it| &it.assigned),
+                );
                 if context.settings.logs_response {
                     logged::record(None, context);
                 }
@@ -156,11 +180,17 @@ pub fn redirect(
 fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'_>) {
     let status = response.status();
     if status.is_success() {
-        let message =
-            format!("the response to the WebSocket handshake was {} instead of 101", status.as_u16());
+        let message = format!(
+            "the response to the WebSocket handshake was {} instead of 101",
+            status.as_u16()
+        );
         context.record.discard_upstream(Some(status));
         context.plan.is_from_backend = false;
-        *response = refuse(*Refusal::new(Reason::WebSocketNotAccepted, message), &Fields::new(), context);
+        *response = refuse(
+            *Refusal::new(Reason::WebSocketNotAccepted, message),
+            &Fields::new(),
+            context,
+        );
     } else if status == StatusCode::MISDIRECTED_REQUEST {
         // The server refuses the stream instead, and an unsent body would be logged as a broken response.
         *response.body_mut() = ResponseBody::Empty;
@@ -172,9 +202,15 @@ fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'
 pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinished {
     tracing::debug!(client = %context.connection.peer, %error, "request failed");
     context.record.set_reason(error.name());
-    context.record.discard_upstream(error.is_of_backend().then(|| error.status()));
-    responses::failure(error.status(), &error.to_client(), context.recipient.grpc.as_ref())
-        .map(ResponseBody::from)
+    context
+        .record
+        .discard_upstream(error.is_of_backend().then(|| error.status()));
+    responses::failure(
+        error.status(),
+        &error.to_client(),
+        context.recipient.grpc.as_ref(),
+    )
+    .map(ResponseBody::from)
 }
 
 pub fn from_backend(
@@ -187,7 +223,10 @@ pub fn from_backend(
     let headers = response.headers_mut();
     strip_response(headers, status);
     if let Some(rules) = &mut context.plan.rules {
-        context.plan.allowance.meter(|| rules.apply_to_backend_response(headers, &context.record));
+        context
+            .plan
+            .allowance
+            .meter(|| rules.apply_to_backend_response(headers, &context.record));
     }
     for name in &context.settings.hidden {
         headers.remove(name);
@@ -216,23 +255,37 @@ async fn replace(
     mut response: Unfinished,
     context: &mut RequestContext<'_>,
 ) -> Unfinished {
-    let (status, connection, is_from_backend) =
-        (response.status(), context.connection, context.plan.is_from_backend);
+    let (status, connection, is_from_backend) = (
+        response.status(),
+        context.connection,
+        context.plan.is_from_backend,
+    );
     // As in nginx, the page takes precedence over a redirect.
-    context.accel.iter_mut().for_each(|accel| accel.target = None);
+    context
+        .accel
+        .iter_mut()
+        .for_each(|accel| accel.target = None);
     if is_from_backend {
-        mem::replace(response.body_mut(), ResponseBody::Empty).discard(&connection.pipeline.worker.deadlines);
+        mem::replace(response.body_mut(), ResponseBody::Empty)
+            .discard(&connection.pipeline.worker.deadlines);
         context.record.discard_upstream(Some(status));
         // The request no longer counts for its backend.
         context.record.guard = None;
     }
     let sent = Instant::now();
-    let page =
-        page.request(status, is_from_backend, connection, context.settings.retries, &mut context.record);
+    let page = page.request(
+        status,
+        is_from_backend,
+        connection,
+        context.settings.retries,
+        &mut context.record,
+    );
     let mut page = match page.await {
         Some(mut page) => {
-            let upstream =
-                Upstream { duration: Some(sent.elapsed()), ..context.record.as_upstream(page.status()) };
+            let upstream = Upstream {
+                duration: Some(sent.elapsed()),
+                ..context.record.as_upstream(page.status())
+            };
             if let Some(rules) = &mut context.plan.rules {
                 rules.keep_page(upstream, page.headers());
             }
@@ -244,7 +297,9 @@ async fn replace(
         }
         // Keep the error text of the gateway.
         None if !is_from_backend => return response,
-        None => responses::plain(status, "the backend responded with an error").map(ResponseBody::from),
+        None => {
+            responses::plain(status, "the backend responded with an error").map(ResponseBody::from)
+        }
     };
     if page.status() == StatusCode::UNAUTHORIZED && response.headers().contains(WWW_AUTHENTICATE) {
         page.headers_mut().remove(WWW_AUTHENTICATE);
@@ -252,7 +307,11 @@ async fn replace(
             page.headers_mut().append(WWW_AUTHENTICATE, line);
         }
     }
-    if let Some(wait) = response.headers().get(RETRY_AFTER).filter(|_| !is_from_backend) {
+    if let Some(wait) = response
+        .headers()
+        .get(RETRY_AFTER)
+        .filter(|_| !is_from_backend)
+    {
         page.headers_mut().insert(RETRY_AFTER, wait);
     }
     page
@@ -265,13 +324,17 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
     }
     let status = response.status();
     add_fields(status, response.headers_mut(), &context);
-    let is_configured =
-        context.plan.rules.is_some() || context.plan.cors.is_some() || !context.plan.is_from_backend;
+    let is_configured = context.plan.rules.is_some()
+        || context.plan.cors.is_some()
+        || !context.plan.is_from_backend;
     let mut compression = context.settings.compression.as_ref();
     // The rest of the head of a backend has passed its parser and `strip_response`.
     if is_configured || status == StatusCode::UPGRADE_REQUIRED {
         if let Some(rules) = &mut context.plan.rules {
-            context.plan.allowance.meter(|| rules.apply(&mut response, &context.record));
+            context
+                .plan
+                .allowance
+                .meter(|| rules.apply(&mut response, &context.record));
             compression = rules.compression.as_ref().or(compression);
         }
         protocol::make_legal(status, response.headers_mut(), context.recipient.version);
@@ -283,26 +346,46 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
     let encoder = match compression {
         Some(compression) if !context.record.is_without_body() => {
             let length = response.body().size_hint().exact();
-            compression.apply(&mut response, context.recipient.coding, length, |size, fallback| {
-                let namespace = context.record.route.as_ref().map(|route| route.owner.namespace.clone());
-                let budgets = &context.connection.pipeline.worker.budgets;
-                budgets.take_encoder(&namespace.unwrap_or_default(), size, fallback)
-            })
+            compression.apply(
+                &mut response,
+                context.recipient.coding,
+                length,
+                |size, fallback| {
+                    let namespace = context
+                        .record
+                        .route
+                        .as_ref()
+                        .map(|route| route.owner.namespace.clone());
+                    let budgets = &context.connection.pipeline.worker.budgets;
+                    budgets.take_encoder(&namespace.unwrap_or_default(), size, fallback)
+                },
+            )
         }
         _ => None,
     };
     if context.settings.logs_response {
-        let length = response.body().size_hint().exact().filter(|_| encoder.is_none());
+        let length = response
+            .body()
+            .size_hint()
+            .exact()
+            .filter(|_| encoder.is_none());
         logged::record(Some((response.headers(), length)), &mut context);
     }
     if let Some(filtering) = &context.filtering {
-        let current = filtering.renewed.iter().filter(|it| clock::seconds() <= it.until);
-        current.flat_map(|it| &it.cookies.0).for_each(|line| response.headers_mut().append(SET_COOKIE, line));
+        let current = filtering
+            .renewed
+            .iter()
+            .filter(|it| clock::seconds() <= it.until);
+        current
+            .flat_map(|it| &it.cookies.0)
+            .for_each(|line| response.headers_mut().append(SET_COOKIE, line));
     }
     if !context.plan.is_from_backend
         && let Some(SetCookies(lines)) = response.extensions_mut().remove()
     {
-        lines.into_iter().for_each(|line| response.headers_mut().append(SET_COOKIE, line));
+        lines
+            .into_iter()
+            .for_each(|line| response.headers_mut().append(SET_COOKIE, line));
     }
     response.map(|body| RecordedBody::new(body, encoder, context.record))
 }
@@ -314,7 +397,8 @@ fn protect_login(headers: &mut Fields, role: LoginRole) {
     if role == LoginRole::Responds {
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         // A CDN prefers its own field.
-        let is_for_caches = |name: &str| name.ends_with("-cache-control") || name == "surrogate-control";
+        let is_for_caches =
+            |name: &str| name.ends_with("-cache-control") || name == "surrogate-control";
         headers.remove_if(|name| name == EXPIRES || is_for_caches(name.as_str()));
     }
 }
@@ -324,21 +408,34 @@ fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext
     if let Some(cookies) = &context.plan.auth_service_cookies
         && (cookies.for_all_statuses || rules::is_usual(status))
     {
-        cookies.lines.iter().for_each(|line| headers.append(SET_COOKIE, line));
+        cookies
+            .lines
+            .iter()
+            .for_each(|line| headers.append(SET_COOKIE, line));
     }
     if let Some(filtering) = &context.filtering {
         let fields = &filtering.for_client;
-        let replacing = fields.iter().filter(|(name, _, appends)| !appends && name != SET_COOKIE);
+        let replacing = fields
+            .iter()
+            .filter(|(name, _, appends)| !appends && name != SET_COOKIE);
         replacing.for_each(|(name, ..)| headers.remove(name));
-        fields.iter().for_each(|(name, value, _)| headers.append(name, value));
+        fields
+            .iter()
+            .for_each(|(name, value, _)| headers.append(name, value));
     }
     if let Some(cors) = &context.plan.cors {
         cors.mark(headers);
     }
     // A certificate of the local CA marks a development name, whatever its domain.
     if let Some(hsts) = &settings.hsts
-        && connection.tls.as_ref().is_some_and(|tls| tls.certificate.pair.local_root.is_none())
-        && context.recipient.allows_hsts.unwrap_or_else(|| connection.sni().is_some_and(allows_hsts))
+        && connection
+            .tls
+            .as_ref()
+            .is_some_and(|tls| tls.certificate.pair.local_root.is_none())
+        && context
+            .recipient
+            .allows_hsts
+            .unwrap_or_else(|| connection.sni().is_some_and(allows_hsts))
     {
         headers.insert(STRICT_TRANSPORT_SECURITY, hsts);
     }

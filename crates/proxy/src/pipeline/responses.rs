@@ -10,7 +10,8 @@ use portcullis_base::message::Response;
 use crate::exchange::own_cookies::SetCookies;
 
 /// Other extension methods are forwarded too, but not CONNECT and TRACE.
-const ALLOWED: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS");
+const ALLOWED: HeaderValue =
+    HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS");
 
 /// Returns a plain-text error. A 405 lists the allowed methods (RFC 9110, section 15.5.6).
 pub fn plain(status: StatusCode, reason: &str) -> Response<Bytes> {
@@ -18,7 +19,10 @@ pub fn plain(status: StatusCode, reason: &str) -> Response<Bytes> {
     let text = format!("{} {title}: {reason}\n", status.as_u16());
     let mut response = Response::new(Bytes::from(text));
     *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response.headers_mut().insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("text/plain; charset=utf-8"),
+    );
     if status == StatusCode::METHOD_NOT_ALLOWED {
         response.headers_mut().insert(ALLOW, ALLOWED);
     }
@@ -52,7 +56,9 @@ pub fn options() -> Response<Bytes> {
 /// Returns an error in the format of the client: for gRPC clients status 200 with the matching `grpc-status`, for
 /// others [`plain`]. `grpc` is the content type of gRPC responses, from [`grpc_type`].
 pub fn failure(status: StatusCode, reason: &str, grpc: Option<&HeaderValue>) -> Response<Bytes> {
-    let Some(content_type) = grpc else { return plain(status, reason) };
+    let Some(content_type) = grpc else {
+        return plain(status, reason);
+    };
     let code = match status {
         StatusCode::REQUEST_TIMEOUT | StatusCode::GATEWAY_TIMEOUT => "4",
         StatusCode::UNAUTHORIZED => "16",
@@ -65,7 +71,10 @@ pub fn failure(status: StatusCode, reason: &str, grpc: Option<&HeaderValue>) -> 
     let mut response = ok();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, content_type.clone());
-    headers.insert(HeaderName::from_static("grpc-status"), HeaderValue::from_static(code));
+    headers.insert(
+        HeaderName::from_static("grpc-status"),
+        HeaderValue::from_static(code),
+    );
     let message = HeaderValue::from_str(reason).unwrap_or(HeaderValue::from_static("failed"));
     headers.insert(HeaderName::from_static("grpc-message"), message);
     response
@@ -81,7 +90,10 @@ pub fn grpc_type(headers: &Fields) -> Option<HeaderValue> {
         return None;
     }
     // A message format (`+proto`) and parameters may follow.
-    let end = rest.iter().position(|byte| b"+; \t".contains(byte)).unwrap_or(rest.len());
+    let end = rest
+        .iter()
+        .position(|byte| b"+; \t".contains(byte))
+        .unwrap_or(rest.len());
     match rest.get(..end)?.to_ascii_lowercase().as_slice() {
         b"" => Some(HeaderValue::from_static("application/grpc")),
         b"-web" | b"-web-text" => Some(sent.owned()),
@@ -100,13 +112,31 @@ mod tests {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(sent));
             grpc_type(&headers).map(|kind| kind.to_str().unwrap().to_owned())
         };
-        for sent in ["application/grpc", "application/grpc+proto", "Application/gRPC; a=b"] {
-            assert_eq!(answered(sent).as_deref(), Some("application/grpc"), "{sent}");
+        for sent in [
+            "application/grpc",
+            "application/grpc+proto",
+            "Application/gRPC; a=b",
+        ] {
+            assert_eq!(
+                answered(sent).as_deref(),
+                Some("application/grpc"),
+                "{sent}"
+            );
         }
-        for sent in ["application/grpc-web", "application/grpc-web+proto", "application/grpc-web-text"] {
+        for sent in [
+            "application/grpc-web",
+            "application/grpc-web+proto",
+            "application/grpc-web-text",
+        ] {
             assert_eq!(answered(sent).as_deref(), Some(sent));
         }
-        for sent in ["application/grpcx", "application/grpc-webby", "application/grp", "text/plain", ""] {
+        for sent in [
+            "application/grpcx",
+            "application/grpc-webby",
+            "application/grp",
+            "text/plain",
+            "",
+        ] {
             assert_eq!(answered(sent), None, "{sent}");
         }
     }

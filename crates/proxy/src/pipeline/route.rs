@@ -50,8 +50,9 @@ pub fn select(
     let worker = &context.connection.pipeline.worker;
     let selection = worker.with_snapshot(|snapshot| {
         let reservations = reserved::of_host(request, snapshot, context.connection);
-        let removal =
-            reservations.as_ref().map_or(Ok(()), |all| reserved::remove(request, snapshot, all, context));
+        let removal = reservations.as_ref().map_or(Ok(()), |all| {
+            reserved::remove(request, snapshot, all, context)
+        });
         if snapshot.has_logins
             && !context.connection.only_redirects
             && let Some(due) = logins::intercept(request, snapshot, context)?
@@ -67,11 +68,16 @@ pub fn select(
         }
         Ok::<_, Box<Refusal>>(selection)
     })?;
-    let Selection::Matched(matched) = &selection else { return Ok(selection) };
+    let Selection::Matched(matched) = &selection else {
+        return Ok(selection);
+    };
     if matched.route.policy.follows_accel && loses_fields(request, matched, context) {
         context.accel.get_or_insert_default().client_fields = Some(request.headers().clone());
     }
-    let (scripted, of_route) = (context.scripted.as_deref(), matched.route.policy.headers.as_deref());
+    let (scripted, of_route) = (
+        context.scripted.as_deref(),
+        matched.route.policy.headers.as_deref(),
+    );
     if scripted.is_some() || of_route.is_some() {
         for rules in scripted::header_rules(scripted, of_route) {
             request.apply_input_rules(
@@ -82,7 +88,12 @@ pub fn select(
             );
         }
         if let Some(scripted) = scripted {
-            request.apply_input_rules(&scripted.course.input, Some(&scripted.assigned), None, &matched.route);
+            request.apply_input_rules(
+                &scripted.course.input,
+                Some(&scripted.assigned),
+                None,
+                &matched.route,
+            );
         }
     }
     Refusal::check_work()?;
@@ -90,7 +101,11 @@ pub fn select(
 }
 
 /// Whether the header of the client cannot be recovered from the request for the backend. Most requests need no copy.
-fn loses_fields(request: &ClientRequest<'_>, matched: &Matched, context: &RequestContext<'_>) -> bool {
+fn loses_fields(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    context: &RequestContext<'_>,
+) -> bool {
     let (route, policy, visitor) = (&matched.route, &matched.route.policy, request.visitor());
     policy.headers.is_some()
         || policy.identifies()
@@ -123,7 +138,11 @@ fn find(
     }
     if let Some(tunnel) = &connection.tunnel {
         let (route, cluster) = waypoint::destination(snapshot, tunnel, request.head())?;
-        return Ok(Selection::Matched(Matched { route, certificate: None, service: Some(cluster) }));
+        return Ok(Selection::Matched(Matched {
+            route,
+            certificate: None,
+            service: Some(cluster),
+        }));
     }
     let (view, route) = matching::find(request, snapshot);
     let view = &view;
@@ -148,7 +167,8 @@ fn find(
     // Variables of snippets read the result.
     let certificate = certificate::check(view);
     let (route, answer) = snippets::at_host(view, route, &mut context.scripted);
-    let route = route.map(|route| weighted::choose_early(route, request.headers(), &snapshot.clusters));
+    let route =
+        route.map(|route| weighted::choose_early(route, request.headers(), &snapshot.clusters));
     let matched = view.rules.zip(route).or_else(|| matching::unmatched(view));
     context.record.route = matched.map(|(_, route)| route.clone());
     if let Some((scripted, (host, route))) = context.scripted.as_deref_mut().zip(matched) {
@@ -159,34 +179,55 @@ fn find(
     }
     // Nothing that the host configures may be sent to a client that fails this check.
     let certificate = certificate.inspect_err(|_| {
-        omit_hsts(context.settings.settings.is_nginx(), &mut context.recipient.allows_hsts);
-        matched.iter().for_each(|(host, route)| guests::bar(host, route, &mut context.scripted))
+        omit_hsts(
+            context.settings.settings.is_nginx(),
+            &mut context.recipient.allows_hsts,
+        );
+        matched
+            .iter()
+            .for_each(|(host, route)| guests::bar(host, route, &mut context.scripted))
     })?;
-    if let Some((host, route)) = matched.filter(|(_, route)| may_answer && route.policy.cors.is_some())
+    if let Some((host, route)) =
+        matched.filter(|(_, route)| may_answer && route.policy.cors.is_some())
         && guests::may_answer(view, host, route, context.scripted.as_deref())
     {
         context.plan.cors = CrossOrigin::check(request, route)?;
     }
     answer.map_or(Ok(()), Err)?;
 
-    let Some((host, route)) = matched else { return Err(Refusal::no_route()) };
-    let route = snippets::at_route(view, host, route, &mut context.scripted, &mut context.record.route)?;
+    let Some((host, route)) = matched else {
+        return Err(Refusal::no_route());
+    };
+    let route = snippets::at_route(
+        view,
+        host,
+        route,
+        &mut context.scripted,
+        &mut context.record.route,
+    )?;
     readings::check(view, host, &route, context.scripted.as_deref())?;
     if may_answer {
         redirects::to_https(view, host, &route)?;
     }
     let unencrypted = certificate::check_unencrypted(view, host, &route);
-    let certificate =
-        certificate.or(unencrypted.inspect_err(|_| guests::bar(host, &route, &mut context.scripted))?);
+    let certificate = certificate
+        .or(unencrypted.inspect_err(|_| guests::bar(host, &route, &mut context.scripted))?);
     closed::check_settings(context.settings, &route)?;
     // A rule with `ExternalAuth` redirects only the clients that the filter allows.
     if route.policy.auth_filters.is_none() {
         let is_alias = || matches!(&route.action, RouteAction::Redirect(it) if !it.is_guard && it.location.scope() == RedirectScope::Scheme);
         redirects::follow(request, &route, context.scripted.as_deref()).inspect_err(|_| {
-            omit_hsts(route.policy.is_nginx && is_alias(), &mut context.recipient.allows_hsts)
+            omit_hsts(
+                route.policy.is_nginx && is_alias(),
+                &mut context.recipient.allows_hsts,
+            )
         })?;
     }
-    Ok(Selection::Matched(Matched { route, certificate, service: None }))
+    Ok(Selection::Matched(Matched {
+        route,
+        certificate,
+        service: None,
+    }))
 }
 
 /// Before the guards of a Gateway: browsers send no credentials in a preflight request, and none should travel in clear.
@@ -198,7 +239,10 @@ fn answer_without_credentials(
     context: &mut RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
     // These responses would also precede a restriction of the listener or the host.
-    if view.listener.is_some_and(|it| it.filters.is_some()) || host.snippet.is_some() || host.binds(route) {
+    if view.listener.is_some_and(|it| it.filters.is_some())
+        || host.snippet.is_some()
+        || host.binds(route)
+    {
         return Ok(());
     }
     context.plan.cors = CrossOrigin::check(view.request, route)?;

@@ -64,11 +64,17 @@ pub struct Checkpoint(Assigned, Vec<ResponseRule>);
 impl Scripted {
     /// The start of a run in which snippets see the canonical `path` in place of that of `request`.
     pub fn for_path(request: &ClientRequest<'_>, path: &str) -> Box<Self> {
-        let mut scripted = Box::new(Self { path: Some(path.to_owned()), ..Self::default() });
+        let mut scripted = Box::new(Self {
+            path: Some(path.to_owned()),
+            ..Self::default()
+        });
         scripted.assigned.target = Some(scripted.with_query(request, path));
         // Its `internal` locations accept the request with this path too.
-        scripted.rewritten_by =
-            request.head().extensions().get::<Redirected>().map(|it| it.namespace.clone());
+        scripted.rewritten_by = request
+            .head()
+            .extensions()
+            .get::<Redirected>()
+            .map(|it| it.namespace.clone());
         scripted
     }
 
@@ -88,29 +94,46 @@ impl Scripted {
 
     /// The `proxy_pass` that replaces that of the route.
     pub fn pass(&self) -> Option<&Arc<ProxyPass>> {
-        self.course.pass.as_ref().or_else(|| self.locations.last()?.pass.as_ref())
+        self.course
+            .pass
+            .as_ref()
+            .or_else(|| self.locations.last()?.pass.as_ref())
     }
 
     /// The location whose `allow` and `deny` replace those around it.
     pub fn innermost_rules(&self) -> Option<&Arc<Snippet>> {
-        self.locations.iter().rfind(|block| !block.access.is_empty())
+        self.locations
+            .iter()
+            .rfind(|block| !block.access.is_empty())
     }
 
     /// The namespace of the snippet of `route`, or without one that of the host's snippet.
     pub fn author<'a>(&'a self, route: Option<&'a Route>) -> Option<&'a Arc<str>> {
-        route.map(|route| &route.owner.namespace).or(self.owner.as_ref())
+        route
+            .map(|route| &route.owner.namespace)
+            .or(self.owner.as_ref())
     }
 
     /// Forgets what holds only for the current route or location.
     pub fn leave_route(&mut self) {
         (self.locations, self.is_final) = Default::default();
-        self.course = Course { written: self.course.written.take(), ..Course::default() };
+        self.course = Course {
+            written: self.course.written.take(),
+            ..Course::default()
+        };
     }
 
     /// Sets the results of the owner aside. The guest starts with the variables of the `common` snippets.
     pub fn enter_guest(&mut self, common: Vec<Arc<Snippet>>) {
-        let of_owner = OwnerVariables { assigned: take(&mut self.assigned), common };
-        let shared = of_owner.assigned.variables.iter().filter(|(name, _)| of_owner.shares(name));
+        let of_owner = OwnerVariables {
+            assigned: take(&mut self.assigned),
+            common,
+        };
+        let shared = of_owner
+            .assigned
+            .variables
+            .iter()
+            .filter(|(name, _)| of_owner.shares(name));
         self.assigned.variables = shared.cloned().collect();
         self.assigned.target.clone_from(&of_owner.assigned.target);
         self.of_owner = Some((of_owner, take(&mut self.fields)));
@@ -126,7 +149,10 @@ impl Scripted {
 
     /// Forgets the results of a namespace, except the target. No other one may read them, or be steered by them.
     pub fn leave_namespace(&mut self, Checkpoint(assigned, fields): Checkpoint) {
-        self.assigned = Assigned { target: self.assigned.target.take(), ..assigned };
+        self.assigned = Assigned {
+            target: self.assigned.target.take(),
+            ..assigned
+        };
         (self.fields, self.of_owner) = (fields, None);
     }
 
@@ -138,7 +164,11 @@ impl Scripted {
 
     /// `is_of_owner` if a rule of the host assigns the variable.
     pub fn assign(&mut self, name: &str, value: Vec<u8>, is_of_owner: bool) {
-        match self.of_owner.as_mut().filter(|(variables, _)| is_of_owner && !variables.shares(name)) {
+        match self
+            .of_owner
+            .as_mut()
+            .filter(|(variables, _)| is_of_owner && !variables.shares(name))
+        {
             Some((variables, _)) => variables.assigned.set(name, value),
             None => self.assigned.set(name, value),
         }
@@ -147,7 +177,9 @@ impl Scripted {
 
 /// The canonical path that has selected the route, with its query.
 pub fn selecting_target(scripted: Option<&Scripted>, request: &ClientRequest<'_>) -> String {
-    scripted.and_then(|scripted| scripted.selected_by.clone()).unwrap_or_else(|| request.canonical_target())
+    scripted
+        .and_then(|scripted| scripted.selected_by.clone())
+        .unwrap_or_else(|| request.canonical_target())
 }
 
 /// The header rules of the host, then those of the route, then those of the locations.
@@ -157,9 +189,15 @@ pub fn header_rules<'a>(
 ) -> impl Iterator<Item = &'a HeaderRules> + Clone {
     let host = scripted.and_then(|scripted| scripted.host.as_ref());
     let implied = scripted.and_then(|scripted| scripted.implied.as_ref());
-    let locations =
-        scripted.map_or(&[][..], |scripted| &scripted.locations).iter().map(|block| &block.headers);
-    host.map(|snippet| &snippet.headers).into_iter().chain(route).chain(implied).chain(locations)
+    let locations = scripted
+        .map_or(&[][..], |scripted| &scripted.locations)
+        .iter()
+        .map(|block| &block.headers);
+    host.map(|snippet| &snippet.headers)
+        .into_iter()
+        .chain(route)
+        .chain(implied)
+        .chain(locations)
 }
 
 /// The variables of `request`, with those of its route and those that snippets assigned.
@@ -169,10 +207,21 @@ pub fn values<'a>(
     route: Option<&'a Route>,
 ) -> RequestValues<'a> {
     let inherited = inherited(scripted, request, route);
-    let (assigned, route) = (scripted.map(|scripted| &scripted.assigned), route.map(|route| route as _));
+    let (assigned, route) = (
+        scripted.map(|scripted| &scripted.assigned),
+        route.map(|route| route as _),
+    );
     let values = request.values();
-    let target = scripted.and_then(|scripted| scripted.handed_over.as_deref()).unwrap_or(values.target);
-    RequestValues { assigned, route, inherited, target, ..values }
+    let target = scripted
+        .and_then(|scripted| scripted.handed_over.as_deref())
+        .unwrap_or(values.target);
+    RequestValues {
+        assigned,
+        route,
+        inherited,
+        target,
+        ..values
+    }
 }
 
 /// `values` as `rules` read them, which are an item of [`header_rules`].
@@ -192,7 +241,10 @@ pub fn values_for_response<'a>(
 ) -> RequestValues<'a> {
     let values = values(scripted, request, route);
     if scripted.is_some_and(|scripted| scripted.is_answered_by_host) {
-        return RequestValues { inherited: inherited(scripted, request, None), ..values };
+        return RequestValues {
+            inherited: inherited(scripted, request, None),
+            ..values
+        };
     }
     values
 }
@@ -203,5 +255,9 @@ pub fn inherited<'a>(
     request: &'a ClientRequest<'_>,
     route: Option<&Route>,
 ) -> Option<&'a Inherited> {
-    request.inherited_by(route.map(|route| &route.owner.namespace).or_else(|| scripted?.owner.as_ref())?)
+    request.inherited_by(
+        route
+            .map(|route| &route.owner.namespace)
+            .or_else(|| scripted?.owner.as_ref())?,
+    )
 }

@@ -63,13 +63,27 @@ impl Service for ClientConnection {
         read_ahead: BytesMut,
         tunnel: Box<UpgradeTunnel>,
     ) -> io::Result<()> {
-        let UpgradeTunnel { backend, guard, slot: _slot, open: _open } = *tunnel;
-        let (client, backend_side) =
-            ((client, read_ahead.into()), (backend.stream, backend.read_ahead.into()));
-        let mut relay =
-            Relay::new(client, backend_side, &self.pipeline.worker.deadlines, backend.idle_timeout);
+        let UpgradeTunnel {
+            backend,
+            guard,
+            slot: _slot,
+            open: _open,
+        } = *tunnel;
+        let (client, backend_side) = (
+            (client, read_ahead.into()),
+            (backend.stream, backend.read_ahead.into()),
+        );
+        let mut relay = Relay::new(
+            client,
+            backend_side,
+            &self.pipeline.worker.deadlines,
+            backend.idle_timeout,
+        );
         poll_fn(|cx| {
-            if guard.as_ref().is_some_and(|guard| guard.poll_denied(cx).is_ready()) {
+            if guard
+                .as_ref()
+                .is_some_and(|guard| guard.poll_denied(cx).is_ready())
+            {
                 return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
             }
             let relayed = relay.poll(cx);

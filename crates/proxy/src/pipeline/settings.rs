@@ -49,9 +49,16 @@ impl RequestSettings {
             via: settings.via.as_deref().and_then(ViaEntry::new),
             blocked: Networks::new(&settings.block_cidrs),
             blocked_fields: BlockedFields::new(settings),
-            forwarded_for: settings.forwarded_for_header.parse().unwrap_or(X_FORWARDED_FOR),
+            forwarded_for: settings
+                .forwarded_for_header
+                .parse()
+                .unwrap_or(X_FORWARDED_FOR),
             compression: Compression::new(settings),
-            hidden: settings.hide_headers.iter().filter_map(|name| name.parse().ok()).collect(),
+            hidden: settings
+                .hide_headers
+                .iter()
+                .filter_map(|name| name.parse().ok())
+                .collect(),
             logs_response: settings.access_log && logged.iter().any(|(_, text)| text.is_late()),
             logged,
             limits: ClientLimits::new(settings),

@@ -80,15 +80,23 @@ impl Pipeline {
     /// The settings for requests in a tunnel to a Service.
     pub fn waypoint_settings(&self) -> Rc<RequestSettings> {
         let of_edge = self.settings();
-        let derive = || Rc::new(RequestSettings::new(&of_edge.settings.for_waypoint().into()));
-        self.waypoint_settings.borrow_mut().get_or_insert_with(derive).clone()
+        let derive = || {
+            Rc::new(RequestSettings::new(
+                &of_edge.settings.for_waypoint().into(),
+            ))
+        };
+        self.waypoint_settings
+            .borrow_mut()
+            .get_or_insert_with(derive)
+            .clone()
     }
 
     /// Switches to the current snapshot, which releases the previous one.
     pub fn refresh(&self) {
         self.worker.with_snapshot(|snapshot| {
             if !Arc::ptr_eq(&snapshot.settings, &self.settings.borrow().settings) {
-                self.upstream.set_limits(PoolLimits::new(&snapshot.settings));
+                self.upstream
+                    .set_limits(PoolLimits::new(&snapshot.settings));
                 self.worker.journal.apply(&snapshot.settings);
                 *self.settings.borrow_mut() = Rc::new(RequestSettings::new(&snapshot.settings));
                 self.waypoint_settings.take();

@@ -53,13 +53,18 @@ pub struct Outgoing {
 }
 
 pub fn target_of(url: &Uri) -> Uri {
-    url.path_and_query().map_or_else(Uri::default, |target| target.clone().into())
+    url.path_and_query()
+        .map_or_else(Uri::default, |target| target.clone().into())
 }
 
 /// ingress-nginx omits the port.
 pub fn host_field(url: &Uri, settings: &Settings) -> Option<HeaderValue> {
     let authority = url.authority()?;
-    let host = if settings.is_nginx() { authority.host() } else { authority.as_str() };
+    let host = if settings.is_nginx() {
+        authority.host()
+    } else {
+        authority.as_str()
+    };
     HeaderValue::from_str(host).ok()
 }
 
@@ -92,12 +97,20 @@ pub enum SubrequestError {
 }
 
 impl Receiver {
-    pub fn service(connection: &ClientConnection, cluster: Arc<Cluster>, policy: Arc<RoutePolicy>) -> Self {
+    pub fn service(
+        connection: &ClientConnection,
+        cluster: Arc<Cluster>,
+        policy: Arc<RoutePolicy>,
+    ) -> Self {
         Self::new(connection, Place::Outside(Outside { cluster, policy }))
     }
 
     fn new(connection: &ClientConnection, place: Place) -> Self {
-        Self { pipeline: connection.pipeline.clone(), peer: connection.policy_peer(), place }
+        Self {
+            pipeline: connection.pipeline.clone(),
+            peer: connection.policy_peer(),
+            place,
+        }
     }
 
     /// The receiver of `outgoing` for `url`, which the route `from` of `request` names.
@@ -113,12 +126,22 @@ impl Receiver {
         let is_https = url.scheme_str() == Some("https");
         let place = connection.pipeline.worker.with_snapshot(|snapshot| {
             // The route provides the timeouts, but not its credentials.
-            let outside = |cluster| Outside { cluster, policy: without_credentials(from, is_https) };
-            let (upstream, ejects) = (&connection.pipeline.upstream, snapshot.settings.eject_endpoints);
-            let backend_of = |endpoint| Arc::new(upstream.backend_of(&from.owner, endpoint, ejects));
+            let outside = |cluster| Outside {
+                cluster,
+                policy: without_credentials(from, is_https),
+            };
+            let (upstream, ejects) = (
+                &connection.pipeline.upstream,
+                snapshot.settings.eject_endpoints,
+            );
+            let backend_of =
+                |endpoint| Arc::new(upstream.backend_of(&from.owner, endpoint, ejects));
             let endpoint = match server {
                 Server::Service(key, endpoint) => {
-                    let known = snapshot.clusters.get(key).filter(|cluster| !cluster.endpoints.is_empty());
+                    let known = snapshot
+                        .clusters
+                        .get(key)
+                        .filter(|cluster| !cluster.endpoints.is_empty());
                     return Ok(Place::Outside(outside(
                         known.cloned().unwrap_or_else(|| backend_of(endpoint)),
                     )));
@@ -126,27 +149,47 @@ impl Receiver {
                 Server::Name(endpoint) => Some(endpoint),
                 Server::Variable => None,
             };
-            let head =
-                Head { method: &outgoing.method, query: url.query(), headers: &outgoing.fields.headers };
+            let head = Head {
+                method: &outgoing.method,
+                query: url.query(),
+                headers: &outgoing.fields.headers,
+            };
             let (site, host) = (connection.site, request.host());
-            let question = Question { from, site, host, purpose, url, is_named: endpoint.is_some(), head };
+            let question = Question {
+                from,
+                site,
+                host,
+                purpose,
+                url,
+                is_named: endpoint.is_some(),
+                head,
+            };
             let named = || endpoint.map(backend_of).map(outside);
             let Some(found) = snapshot.resolve(&question) else {
                 return named().map(Place::Outside).ok_or(Fault::NoRoute);
             };
             let inside = |target| connect(request, url, target, found.reach, outgoing);
             match (found.reach, found.target.clone()) {
-                (Reach::Dns, Ok(Target { passthrough: Some(_), .. })) => {
-                    named().map(Place::Outside).ok_or(Fault::NoRoute)
-                }
-                (Reach::Dns, target) => {
-                    Ok(Place::Either(named().ok_or(Fault::NoRoute)?, target.and_then(inside)))
-                }
-                (_, Ok(Target { passthrough: Some(passthrough), .. })) => {
-                    Outside::passed_through(request, &passthrough, snapshot)
-                        .map(Place::Outside)
-                        .ok_or(Fault::NoRoute)
-                }
+                (
+                    Reach::Dns,
+                    Ok(Target {
+                        passthrough: Some(_),
+                        ..
+                    }),
+                ) => named().map(Place::Outside).ok_or(Fault::NoRoute),
+                (Reach::Dns, target) => Ok(Place::Either(
+                    named().ok_or(Fault::NoRoute)?,
+                    target.and_then(inside),
+                )),
+                (
+                    _,
+                    Ok(Target {
+                        passthrough: Some(passthrough),
+                        ..
+                    }),
+                ) => Outside::passed_through(request, &passthrough, snapshot)
+                    .map(Place::Outside)
+                    .ok_or(Fault::NoRoute),
                 (_, target) => target.and_then(inside).map(Place::Inside),
             }
         });
@@ -171,12 +214,18 @@ impl Receiver {
         outgoing: Outgoing,
         retries: Retries<'_>,
     ) -> Result<(ResponseParts, LocalBoxFuture<'static, ()>), SubrequestError> {
-        let Self { pipeline, peer, place } = self;
+        let Self {
+            pipeline,
+            peer,
+            place,
+        } = self;
         let outside = match place {
             Place::Inside(connection) => return Ok(enter(*connection, outgoing).await),
             Place::Outside(outside) => outside,
             Place::Either(outside, inside) => {
-                let lookup = pipeline.upstream.look_up(&outside.cluster, outside.policy.connect_timeout);
+                let lookup = pipeline
+                    .upstream
+                    .look_up(&outside.cluster, outside.policy.connect_timeout);
                 let addresses = lookup.await?;
                 if pipeline
                     .worker
@@ -187,8 +236,15 @@ impl Receiver {
                 outside
             }
         };
-        let (response, guard) =
-            send_to(&pipeline, peer, &outside.cluster, &outside.policy, outgoing, retries).await?;
+        let (response, guard) = send_to(
+            &pipeline,
+            peer,
+            &outside.cluster,
+            &outside.policy,
+            outgoing,
+            retries,
+        )
+        .await?;
         let (head, body) = response.into_parts();
         Ok((head, discard(body).map(move |()| drop(guard)).boxed_local()))
     }
@@ -204,12 +260,35 @@ pub async fn send_to(
     retries: Retries<'_>,
 ) -> Result<(Response<ResponseBody<RequestBody>>, ExchangeGuard), UpstreamError> {
     let guard = pipeline.worker.exchanges.register(peer);
-    let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, policy.backend_mtls, endpoint);
-    let backend = SelectedBackend { cluster, policy, preference: None, stats: None };
+    let admit = |endpoint: &Endpoint| {
+        admit(
+            &pipeline.worker,
+            &guard,
+            cluster,
+            policy.backend_mtls,
+            endpoint,
+        )
+    };
+    let backend = SelectedBackend {
+        cluster,
+        policy,
+        preference: None,
+        stats: None,
+    };
     let about_client = outgoing.fields.about_client.clone();
     let request = &mut outgoing.into_request();
-    let mut response =
-        pipeline.upstream.forward(backend, &retries, &admit, &about_client, None, request, None).await?;
+    let mut response = pipeline
+        .upstream
+        .forward(
+            backend,
+            &retries,
+            &admit,
+            &about_client,
+            None,
+            request,
+            None,
+        )
+        .await?;
     let status = response.status();
     strip_response(response.headers_mut(), status);
     Ok((response, guard))
@@ -218,7 +297,10 @@ pub async fn send_to(
 /// Runs a future that discards a body: in the background, if the body has not arrived yet.
 pub async fn drain(body: impl Future<Output = ()> + 'static, deadlines: &Deadlines) {
     let mut body = Box::pin(body);
-    if poll_fn(|cx| Poll::Ready(body.as_mut().poll(cx))).await.is_pending() {
+    if poll_fn(|cx| Poll::Ready(body.as_mut().poll(cx)))
+        .await
+        .is_pending()
+    {
         spawn_local(deadlines.timeout(DRAIN_TIME, body));
     }
 }
@@ -230,23 +312,50 @@ impl Outside {
         passthrough: &Passthrough,
         snapshot: &Snapshot,
     ) -> Option<Self> {
-        let Passthrough { route, proxy_header: None, closed_by: None } = passthrough else { return None };
-        let of_gateway = route.policy.of_gateway().and_then(|(_, guards)| guards.sources.as_deref());
-        let mut sources = of_gateway.into_iter().chain(route.policy.sources.as_deref());
-        let is_allowed = sources.all(|it| request.visitor().address.all(|address| it.admit(address)));
+        let Passthrough {
+            route,
+            proxy_header: None,
+            closed_by: None,
+        } = passthrough
+        else {
+            return None;
+        };
+        let of_gateway = route
+            .policy
+            .of_gateway()
+            .and_then(|(_, guards)| guards.sources.as_deref());
+        let mut sources = of_gateway
+            .into_iter()
+            .chain(route.policy.sources.as_deref());
+        let is_allowed =
+            sources.all(|it| request.visitor().address.all(|address| it.admit(address)));
         let route = match &route.action {
             RouteAction::Split(split) => split.choose()?,
             _ => route,
         };
-        let RouteAction::Forward(key) = &route.action else { return None };
+        let RouteAction::Forward(key) = &route.action else {
+            return None;
+        };
         let cluster = snapshot.clusters.get(key).filter(|_| is_allowed)?.clone();
-        Some(Self { cluster, policy: without_credentials(route, true) })
+        Some(Self {
+            cluster,
+            policy: without_credentials(route, true),
+        })
     }
 }
 
 fn without_credentials(route: &Route, is_https: bool) -> Arc<RoutePolicy> {
-    let protocol = if is_https { BackendProtocol::Https } else { BackendProtocol::Http1 };
-    Arc::new(RoutePolicy { protocol, backend_mtls: false, backend_tls: None, ..(*route.policy).clone() })
+    let protocol = if is_https {
+        BackendProtocol::Https
+    } else {
+        BackendProtocol::Http1
+    };
+    Arc::new(RoutePolicy {
+        protocol,
+        backend_mtls: false,
+        backend_tls: None,
+        ..(*route.policy).clone()
+    })
 }
 
 /// The connection on which a subrequest of `request` arrives at `target`.
@@ -258,13 +367,19 @@ fn connect(
     outgoing: &Outgoing,
 ) -> Result<Box<ClientConnection>, Fault> {
     let (visitor, parent) = (request.visitor(), request.visitor().connection);
-    let mut chain = parent.subrequest.as_ref().map_or_else(Vec::new, |parent| parent.chain.clone());
+    let mut chain = parent
+        .subrequest
+        .as_ref()
+        .map_or_else(Vec::new, |parent| parent.chain.clone());
     let is_repeated = parent.subrequest.is_some() && is_same_resource(url, &request.url());
     if chain.len() >= MAX_DEPTH || chain.contains(url) || is_repeated {
         return Err(Fault::Loop);
     }
     chain.push(url.clone());
-    let host = url.host().and_then(|host| HostName::new(host).ok()).ok_or(Fault::NoRoute)?;
+    let host = url
+        .host()
+        .and_then(|host| HostName::new(host).ok())
+        .ok_or(Fault::NoRoute)?;
     let is_https = url.scheme_str() == Some("https") || visitor.is_https();
     let forwarded = ForwardedInfo {
         client: Some(visitor.address.client),
@@ -277,13 +392,29 @@ fn connect(
             .filter(|_| reach == Reach::Trusted)
             .map(Value::owned),
         port: None,
-        chain: visitor.forwarded.as_ref().and_then(|forwarded| forwarded.chain.clone()),
+        chain: visitor
+            .forwarded
+            .as_ref()
+            .and_then(|forwarded| forwarded.chain.clone()),
     };
-    let Target { site, listener, host: Some(rules), route, .. } = target else { return Err(Fault::NoRoute) };
-    let mut connection = ClientConnection::new(parent.pipeline.clone(), parent.peer, None, None).at(site);
+    let Target {
+        site,
+        listener,
+        host: Some(rules),
+        route,
+        ..
+    } = target
+    else {
+        return Err(Fault::NoRoute);
+    };
+    let mut connection =
+        ClientConnection::new(parent.pipeline.clone(), parent.peer, None, None).at(site);
     connection.counted = parent.counted.clone();
     connection.subrequest = Some(Box::new(Subrequest {
-        certificate: parent.client_certificate().filter(|_| request.host() == Some(host.as_str())).cloned(),
+        certificate: parent
+            .client_certificate()
+            .filter(|_| request.host() == Some(host.as_str()))
+            .cloned(),
         mesh_client: parent.mesh_client().cloned(),
         address: visitor.address.clone(),
         forwarded: Some(Box::new(forwarded)),
@@ -302,7 +433,10 @@ fn enter(
     outgoing: Outgoing,
 ) -> LocalBoxFuture<'static, (ResponseParts, LocalBoxFuture<'static, ()>)> {
     Box::pin(async move {
-        let (head, body) = connection.call(outgoing.into_request(), None).await.into_parts();
+        let (head, body) = connection
+            .call(outgoing.into_request(), None)
+            .await
+            .into_parts();
         (head, discard(body).boxed_local())
     })
 }

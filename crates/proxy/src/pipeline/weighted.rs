@@ -12,7 +12,11 @@ use super::cookies;
 
 /// The route of a backend if it has to be selected before access control, otherwise `route`.
 #[inline]
-pub fn choose_early<'a>(route: &'a Arc<Route>, headers: &Fields, clusters: &ClusterMap) -> &'a Arc<Route> {
+pub fn choose_early<'a>(
+    route: &'a Arc<Route>,
+    headers: &Fields,
+    clusters: &ClusterMap,
+) -> &'a Arc<Route> {
     match &route.action {
         RouteAction::Split(split) if split.is_early => choose(route, split, headers, clusters),
         _ => route,
@@ -31,16 +35,25 @@ pub fn choose<'a>(
         let token = cookies::session(headers, affinity)?;
         let named = split.routes().find(|leg| is_named(leg, token, clusters));
         // Rules with other backends can share the cookie and replace its tag, but they keep a balanced key.
-        let by_key = || split.for_key(token.key).filter(|_| affinity.mode == AffinityMode::Balanced);
+        let by_key = || {
+            split
+                .for_key(token.key)
+                .filter(|_| affinity.mode == AffinityMode::Balanced)
+        };
         named.or_else(|| by_key().filter(|leg| usable_cluster(leg, clusters).is_some()))
     });
     of_session.or_else(|| split.choose()).unwrap_or(main)
 }
 
 fn is_named(leg: &Route, token: Token, clusters: &ClusterMap) -> bool {
-    let share = leg.policy.affinity.as_ref().and_then(|affinity| affinity.share);
+    let share = leg
+        .policy
+        .affinity
+        .as_ref()
+        .and_then(|affinity| affinity.share);
     let repetition = share.map_or(0, |share| share.repetition);
-    usable_cluster(leg, clusters).is_some_and(|cluster| cluster.tag().wrapping_add(repetition) == token.tag)
+    usable_cluster(leg, clusters)
+        .is_some_and(|cluster| cluster.tag().wrapping_add(repetition) == token.tag)
 }
 
 fn usable_cluster<'a>(leg: &Route, clusters: &'a ClusterMap) -> Option<&'a Arc<Cluster>> {

@@ -12,5 +12,8 @@ pub fn value(text: &str) -> HeaderValue {
 }
 
 pub fn fields<'a>(lines: impl IntoIterator<Item = (&'a str, &'a str)>) -> Fields {
-    lines.into_iter().map(|(left, right)| (name(left), value(right))).collect()
+    lines
+        .into_iter()
+        .map(|(left, right)| (name(left), value(right)))
+        .collect()
 }

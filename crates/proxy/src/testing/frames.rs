@@ -44,7 +44,14 @@ impl Frame {
 
     /// Status of a response whose header block starts with `:status`.
     pub fn status(&self) -> Option<u16> {
-        let indexed = [(0x88, 200), (0x89, 204), (0x8b, 304), (0x8c, 400), (0x8d, 404), (0x8e, 500)];
+        let indexed = [
+            (0x88, 200),
+            (0x89, 204),
+            (0x8b, 304),
+            (0x8c, 400),
+            (0x8d, 404),
+            (0x8e, 500),
+        ];
         // The block may start with a size update of the dynamic table.
         let block = match self.payload.split_first()? {
             (0x20..=0x3e, rest) => rest,
@@ -67,7 +74,9 @@ fn literal_status(block: &[u8]) -> Option<u16> {
         return std::str::from_utf8(value).ok()?.parse().ok();
     }
     // The digits 0 to 2 have five bits, the others six (RFC 7541, appendix B).
-    let bits = value.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
+    let bits = value
+        .iter()
+        .fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
     let mut left = 8 * value.len();
     let mut status = 0;
     for _ in 0..3 {
@@ -110,7 +119,9 @@ impl Frames {
 
     /// Returns `false` if the gateway has closed the connection.
     pub fn send(&mut self, kind: u8, flags: u8, stream: u32, payload: impl AsRef<[u8]>) -> bool {
-        self.wire.send(frame(kind, flags, stream, payload.as_ref())).is_ok()
+        self.wire
+            .send(frame(kind, flags, stream, payload.as_ref()))
+            .is_ok()
     }
 
     pub fn headers(&mut self, stream: u32, fields: &[(&str, &str)], flags: u8) -> bool {
@@ -129,9 +140,18 @@ impl Frames {
         }
         let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
         let stream = u32::from_be_bytes(head[5..9].try_into().expect("four bytes")) & 0x7fff_ffff;
-        let frame = Frame { kind: head[3], flags: head[4], stream, payload: self.wire.take(length) };
+        let frame = Frame {
+            kind: head[3],
+            flags: head[4],
+            stream,
+            payload: self.wire.take(length),
+        };
         if self.polite && frame.flags & ACK == 0 && matches!(frame.kind, SETTINGS | PING) {
-            let payload = if frame.kind == PING { frame.payload.clone() } else { Vec::new() };
+            let payload = if frame.kind == PING {
+                frame.payload.clone()
+            } else {
+                Vec::new()
+            };
             self.send(frame.kind, ACK, 0, payload);
         }
         Some(frame)
@@ -160,7 +180,9 @@ impl Frames {
             error || frame.stream == stream && matches!(frame.kind, HEADERS | RST_STREAM)
         };
         match self.find(about) {
-            Some(frame) if frame.kind == HEADERS => StreamOutcome::Status(frame.status().expect("a status")),
+            Some(frame) if frame.kind == HEADERS => {
+                StreamOutcome::Status(frame.status().expect("a status"))
+            }
             Some(frame) if frame.kind == RST_STREAM => StreamOutcome::Reset(frame.error_code()),
             Some(frame) => StreamOutcome::GoAway(frame.error_code()),
             None => StreamOutcome::Closed,
@@ -183,11 +205,18 @@ pub enum StreamOutcome {
 }
 
 pub fn get<'a>(authority: &'a str, path: &'a str) -> [(&'a str, &'a str); 4] {
-    [(":method", "GET"), (":scheme", "https"), (":authority", authority), (":path", path)]
+    [
+        (":method", "GET"),
+        (":scheme", "https"),
+        (":authority", authority),
+        (":path", path),
+    ]
 }
 
 pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("a length").to_be_bytes();
+    let length = u32::try_from(payload.len())
+        .expect("a length")
+        .to_be_bytes();
     let mut bytes = vec![length[1], length[2], length[3], kind, flags];
     bytes.extend(stream.to_be_bytes());
     bytes.extend(payload);
@@ -228,11 +257,22 @@ mod tests {
 
     #[test]
     fn decodes_all_status_formats() {
-        let frame = |payload: &[u8]| Frame { kind: HEADERS, flags: 0, stream: 1, payload: payload.to_vec() };
+        let frame = |payload: &[u8]| Frame {
+            kind: HEADERS,
+            flags: 0,
+            stream: 1,
+            payload: payload.to_vec(),
+        };
         assert_eq!(frame(&[0x88]).status(), Some(200));
         assert_eq!(frame(b"\x48\x03421").status(), Some(421));
         // 502 and 431: 5 = 011011, 0 = 00000, 2 = 00010; 4 = 011010, 3 = 011001, 1 = 00001.
-        assert_eq!(frame(&[0x48, 0x82, 0b0110_1100, 0b0000_0010]).status(), Some(502));
-        assert_eq!(frame(&[0x48, 0x83, 0b0110_1001, 0b1001_0000, 0b1111_1111]).status(), Some(431));
+        assert_eq!(
+            frame(&[0x48, 0x82, 0b0110_1100, 0b0000_0010]).status(),
+            Some(502)
+        );
+        assert_eq!(
+            frame(&[0x48, 0x83, 0b0110_1001, 0b1001_0000, 0b1111_1111]).status(),
+            Some(431)
+        );
     }
 }

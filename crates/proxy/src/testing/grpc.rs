@@ -50,10 +50,17 @@ impl Grpc {
         let requests = Log::default();
         let log = requests.clone();
         thread::spawn(move || {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .expect("a runtime");
             runtime.block_on(async {
-                accept(TcpListener::from_std(listener).expect("a listener"), tls, log).await
+                accept(
+                    TcpListener::from_std(listener).expect("a listener"),
+                    tls,
+                    log,
+                )
+                .await
             });
         });
         Self { address, requests }
@@ -78,7 +85,9 @@ async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, log: Log) {
 
 /// `/…/Die` closes the connection immediately.
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, log: Log) {
-    let Ok(mut connection) = h2::server::handshake(stream).await else { return };
+    let Ok(mut connection) = h2::server::handshake(stream).await else {
+        return;
+    };
     while let Some(Ok((request, respond))) = connection.accept().await {
         if request.uri().path().ends_with("/Die") {
             return;
@@ -127,10 +136,17 @@ async fn answer(
         }
         // The request contains the number of messages, after the 5 bytes of the gRPC prefix.
         _ if path.ends_with("/Many") => {
-            let count = std::str::from_utf8(&data[5..]).expect("a number").parse().expect("a number");
+            let count = std::str::from_utf8(&data[5..])
+                .expect("a number")
+                .parse()
+                .expect("a number");
             let mut stream = respond.send_response(head(), false)?;
             for number in 0..count {
-                send(&mut stream, message_of(format!("message {number}").as_bytes())).await?;
+                send(
+                    &mut stream,
+                    message_of(format!("message {number}").as_bytes()),
+                )
+                .await?;
             }
             stream.send_trailers(status("0", ""))?;
         }
@@ -174,7 +190,10 @@ pub fn message_of(bytes: &[u8]) -> Bytes {
 }
 
 fn head() -> Response<()> {
-    Response::builder().header("content-type", "application/grpc").body(()).expect("a response")
+    Response::builder()
+        .header("content-type", "application/grpc")
+        .body(())
+        .expect("a response")
 }
 
 fn status(code: &'static str, message: &'static str) -> HeaderMap {

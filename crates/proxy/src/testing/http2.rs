@@ -44,14 +44,21 @@ impl Http2 {
         let tcp = TcpStream::connect(address).await.expect("a connection");
         tcp.set_nodelay(true).expect("no delay");
         let name = ServerName::try_from(sni.to_owned()).expect("a name");
-        let tls = TlsConnector::from(Arc::new(config)).connect(name, tcp).await;
+        let tls = TlsConnector::from(Arc::new(config))
+            .connect(name, tcp)
+            .await;
         let tls = tls.expect("a handshake");
         assert_eq!(tls.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
         // The client may read many small messages slowly.
-        let builder =
-            h2::client::Builder::new().initial_window_size(window).data_frame_budget(1 << 20).clone();
+        let builder = h2::client::Builder::new()
+            .initial_window_size(window)
+            .data_frame_budget(1 << 20)
+            .clone();
         let (sender, connection) = builder.handshake(tls).await.expect("a preface");
-        Self { sender, driver: tokio::spawn(connection) }
+        Self {
+            sender,
+            driver: tokio::spawn(connection),
+        }
     }
 
     /// Sends the request headers. `end` means that there is no body.
@@ -89,11 +96,15 @@ impl Http2 {
 }
 
 pub fn get(host: &str, path: &str) -> Request<()> {
-    Request::get(format!("https://{host}{path}")).body(()).expect("a request")
+    Request::get(format!("https://{host}{path}"))
+        .body(())
+        .expect("a request")
 }
 
 pub fn post(host: &str, path: &str) -> Request<()> {
-    Request::post(format!("https://{host}{path}")).body(()).expect("a request")
+    Request::post(format!("https://{host}{path}"))
+        .body(())
+        .expect("a request")
 }
 
 pub async fn receive(response: ResponseFuture) -> Result<Response, h2::Error> {
@@ -120,5 +131,10 @@ pub async fn receive_body(body: &mut RecvStream) -> Result<(Vec<u8>, HeaderMap),
 
 pub fn fields(headers: &HeaderMap) -> Fields {
     let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    Fields(headers.iter().map(|(name, value)| (name.as_str().to_owned(), text(value))).collect())
+    Fields(
+        headers
+            .iter()
+            .map(|(name, value)| (name.as_str().to_owned(), text(value)))
+            .collect(),
+    )
 }

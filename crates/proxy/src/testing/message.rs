@@ -36,7 +36,10 @@ pub struct Fields(pub Vec<(String, String)>);
 impl Fields {
     /// Returns the first header with this name.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+        self.0
+            .iter()
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
     }
 
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
@@ -55,11 +58,13 @@ impl Fields {
     }
 
     fn is_chunked(&self) -> bool {
-        self.all("transfer-encoding").any(|value| value.to_ascii_lowercase().contains("chunked"))
+        self.all("transfer-encoding")
+            .any(|value| value.to_ascii_lowercase().contains("chunked"))
     }
 
     fn length(&self) -> Option<usize> {
-        self.all("content-length").find_map(|value| value.parse().ok())
+        self.all("content-length")
+            .find_map(|value| value.parse().ok())
     }
 }
 
@@ -68,7 +73,11 @@ impl Request {
     pub fn read_head(wire: &mut Wire) -> Option<Self> {
         let head = read_head(wire)?;
         let mut lines = head.lines();
-        let mut words = lines.next().unwrap_or_default().splitn(3, ' ').map(str::to_owned);
+        let mut words = lines
+            .next()
+            .unwrap_or_default()
+            .splitn(3, ' ')
+            .map(str::to_owned);
         Some(Self {
             method: words.next().unwrap_or_default(),
             target: words.next().unwrap_or_default(),
@@ -100,9 +109,16 @@ impl Response {
         let head = read_head(wire)?;
         let mut lines = head.lines();
         let status = lines.next().unwrap_or_default();
-        let code = status.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
+        let code = status
+            .strip_prefix("HTTP/1.1 ")
+            .and_then(|rest| rest.get(..3)?.parse().ok());
         let status = code.unwrap_or_else(|| panic!("no status line: {status:?}"));
-        let mut response = Self { status, fields: Fields::parse(lines), complete: true, ..Self::default() };
+        let mut response = Self {
+            status,
+            fields: Fields::parse(lines),
+            complete: true,
+            ..Self::default()
+        };
         if method == "HEAD" || status < 200 || status == 204 || status == 304 {
             return Some(response);
         }
@@ -145,7 +161,11 @@ fn read_line(wire: &mut Wire) -> Option<String> {
     loop {
         if let Some(end) = wire.input.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = wire.input.drain(..=end).collect();
-            return Some(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned());
+            return Some(
+                String::from_utf8_lossy(&line)
+                    .trim_end_matches(['\r', '\n'])
+                    .to_owned(),
+            );
         }
         if wire.fill().expect("more, or the end of the connection") == 0 {
             return None;
@@ -156,9 +176,13 @@ fn read_line(wire: &mut Wire) -> Option<String> {
 fn read_chunked(wire: &mut Wire) -> (Vec<u8>, Fields, bool) {
     let mut body = Vec::new();
     loop {
-        let Some(line) = read_line(wire) else { return (body, Fields::default(), false) };
+        let Some(line) = read_line(wire) else {
+            return (body, Fields::default(), false);
+        };
         let size = line.split(';').next().unwrap_or_default().trim();
-        let Ok(size) = usize::from_str_radix(size, 16) else { return (body, Fields::default(), false) };
+        let Ok(size) = usize::from_str_radix(size, 16) else {
+            return (body, Fields::default(), false);
+        };
         if size == 0 {
             break;
         }
@@ -177,5 +201,9 @@ fn read_chunked(wire: &mut Wire) -> (Vec<u8>, Fields, bool) {
             None => return (body, Fields::default(), false),
         }
     }
-    (body, Fields::parse(trailers.iter().map(String::as_str)), true)
+    (
+        body,
+        Fields::parse(trailers.iter().map(String::as_str)),
+        true,
+    )
 }

@@ -33,7 +33,10 @@ impl Upstream {
         if let Some(current) = resolver.current(cluster) {
             return Ok(LiveCluster::Newer(current));
         }
-        let Some(choice) = cluster.name().and_then(|_| Attempts::relayed().next(cluster, None)) else {
+        let Some(choice) = cluster
+            .name()
+            .and_then(|_| Attempts::relayed().next(cluster, None))
+        else {
             return Ok(LiveCluster::Configured(cluster));
         };
         admit(choice.endpoint)?;
@@ -42,17 +45,28 @@ impl Upstream {
             dial.conclude(resolver.resolve(cluster).await)
         };
         let resolved = self.deadlines.timeout(timeout, lookup).await;
-        resolved.unwrap_or_else(|_| Err(connect_timeout())).map(LiveCluster::Newer)
+        resolved
+            .unwrap_or_else(|_| Err(connect_timeout()))
+            .map(LiveCluster::Newer)
     }
 
     /// The newest form of `configured`, if `endpoint` has left it.
-    pub(super) fn without(&self, configured: &Cluster, endpoint: &Endpoint) -> Option<Arc<Cluster>> {
+    pub(super) fn without(
+        &self,
+        configured: &Cluster,
+        endpoint: &Endpoint,
+    ) -> Option<Arc<Cluster>> {
         let newest = (self.find_cluster)(&configured.key);
         let newest = match newest.as_deref().unwrap_or(configured) {
             named if named.name().is_some() => self.connector.resolver.current(named),
             _ => newest,
         };
-        newest.filter(|newest| !newest.endpoints.iter().any(|other| other.is_same_server(endpoint)))
+        newest.filter(|newest| {
+            !newest
+                .endpoints
+                .iter()
+                .any(|other| other.is_same_server(endpoint))
+        })
     }
 
     /// All addresses of the server of `cluster`, including those to which no connection may be opened.
@@ -61,8 +75,15 @@ impl Upstream {
         cluster: &Cluster,
         timeout: Duration,
     ) -> Result<Vec<SocketAddr>, UpstreamError> {
-        let Some(endpoint) = cluster.endpoints.first() else { return Ok(Vec::new()) };
-        self.addresses_of(&cluster.key.service, &Endpoint::clone(endpoint).of_operator(), timeout).await
+        let Some(endpoint) = cluster.endpoints.first() else {
+            return Ok(Vec::new());
+        };
+        self.addresses_of(
+            &cluster.key.service,
+            &Endpoint::clone(endpoint).of_operator(),
+            timeout,
+        )
+        .await
     }
 
     /// The addresses of a tenant's `host` that the gateway may connect to for itself. `None` outside a cluster, where
@@ -76,12 +97,24 @@ impl Upstream {
         let resolver = &self.connector.resolver;
         resolver.api_server.as_ref()?;
         let owner = ObjectName::new(namespace.clone(), host);
-        let found =
-            self.addresses_of(&owner, &Endpoint::Name { host: host.into(), port }, Duration::MAX).await;
+        let found = self
+            .addresses_of(
+                &owner,
+                &Endpoint::Name {
+                    host: host.into(),
+                    port,
+                },
+                Duration::MAX,
+            )
+            .await;
         Some(found.and_then(|mut addresses| {
             addresses.retain(|address| !(resolver.is_protected)(address.ip()));
             let denial = FailureReason::Denied(policies::Reason::Undecidable);
-            if addresses.is_empty() { Err(denial.into()) } else { Ok(addresses) }
+            if addresses.is_empty() {
+                Err(denial.into())
+            } else {
+                Ok(addresses)
+            }
         }))
     }
 
@@ -92,7 +125,13 @@ impl Upstream {
         timeout: Duration,
     ) -> Result<Vec<SocketAddr>, UpstreamError> {
         let cluster = self.backend_of(owner, endpoint, true);
-        let live = self.live(&cluster, timeout, &|_| Ok(Transport::default())).await?;
-        Ok(live.endpoints.iter().flat_map(|endpoint| endpoint.addresses()).collect())
+        let live = self
+            .live(&cluster, timeout, &|_| Ok(Transport::default()))
+            .await?;
+        Ok(live
+            .endpoints
+            .iter()
+            .flat_map(|endpoint| endpoint.addresses())
+            .collect())
     }
 }

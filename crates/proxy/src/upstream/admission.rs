@@ -26,7 +26,9 @@ pub fn admit(
         FailureReason::Denied(denial.reason)
     };
     worker.with_snapshot(|snapshot| {
-        guard.check_waypoint(snapshot, &cluster.key.service).map_err(denied)?;
+        guard
+            .check_waypoint(snapshot, &cluster.key.service)
+            .map_err(denied)?;
         let decision = guard.authorize(snapshot, address, &cluster.key.service.namespace);
         match endpoint {
             Endpoint::Address(_) => {}
@@ -35,10 +37,19 @@ pub fn admit(
         }
         decision.map_err(denied)?;
         guard
-            .hold(|| worker.budgets.admit(&cluster.key, snapshot.settings.max_connections))
+            .hold(|| {
+                worker
+                    .budgets
+                    .admit(&cluster.key, snapshot.settings.max_connections)
+            })
             .map_err(FailureReason::Exhausted)?;
-        let workload = mtls.then(|| snapshot.workloads.only_at(address.ip())).flatten();
-        Ok(Transport { tunnel: tunnel(snapshot, address), identity: workload.cloned() })
+        let workload = mtls
+            .then(|| snapshot.workloads.only_at(address.ip()))
+            .flatten();
+        Ok(Transport {
+            tunnel: tunnel(snapshot, address),
+            identity: workload.cloned(),
+        })
     })
 }
 
@@ -46,5 +57,8 @@ pub fn admit(
 pub fn tunnel(snapshot: &Snapshot, address: SocketAddr) -> Option<Via> {
     let client = snapshot.hbone_client.as_ref()?;
     let peer = snapshot.workloads.tunnel_to(address.ip())?;
-    Some(Via { client: client.clone(), peer: peer.clone() })
+    Some(Via {
+        client: client.clone(),
+        peer: peer.clone(),
+    })
 }

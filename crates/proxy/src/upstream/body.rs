@@ -53,7 +53,10 @@ impl<B: UploadBody> ResponseBody<B> {
             Self::Buffered(buffered) => {
                 // Without room, the backend waits for the client.
                 let _ = buffered.poll_fill(cx);
-                buffered.source.iter_mut().for_each(|source| source.drive_upload(cx));
+                buffered
+                    .source
+                    .iter_mut()
+                    .for_each(|source| source.drive_upload(cx));
             }
             Self::Throttled(throttled) => throttled.0.drive_upload(cx),
             Self::Substituted(substituted) => substituted.0.drive_upload(cx),
@@ -62,7 +65,11 @@ impl<B: UploadBody> ResponseBody<B> {
     }
 
     pub fn buffer(&mut self, open: Box<OpenFile>) {
-        *self = Self::Buffered(Box::new(Buffered::new(mem::replace(self, Self::Empty), None, open)));
+        *self = Self::Buffered(Box::new(Buffered::new(
+            mem::replace(self, Self::Empty),
+            None,
+            open,
+        )));
     }
 
     /// Limits the rate. Tunnels are not limited.
@@ -95,7 +102,11 @@ impl<B: UploadBody> ResponseBody<B> {
             Self::Http1(body) => body.release_request(),
             Self::Http2(body) => body.release_request(),
             Self::Buffered(buffered) => {
-                return buffered.source.take().unwrap_or(Self::Empty).discard(deadlines);
+                return buffered
+                    .source
+                    .take()
+                    .unwrap_or(Self::Empty)
+                    .discard(deadlines);
             }
             Self::Throttled(throttled) => {
                 return mem::replace(&mut throttled.0, Self::Empty).discard(deadlines);
@@ -122,7 +133,11 @@ impl<B: UploadBody> ResponseBody<B> {
 
 impl<B> From<Bytes> for ResponseBody<B> {
     fn from(data: Bytes) -> Self {
-        if data.is_empty() { Self::Empty } else { Self::Full(data) }
+        if data.is_empty() {
+            Self::Empty
+        } else {
+            Self::Full(data)
+        }
     }
 }
 
@@ -143,8 +158,9 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             }
             Self::Http1(body) => body.poll_frame(cx),
             Self::Http2(body) => body.poll_frame(cx),
-            Self::Buffered(buffered) => buffered
-                .poll_frame(cx, |error| UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)),
+            Self::Buffered(buffered) => buffered.poll_frame(cx, |error| {
+                UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)
+            }),
             Self::Substituted(substituted) => substituted.1.poll_frame(cx, &mut substituted.0),
             Self::Throttled(throttled) => {
                 let (body, throttle) = &mut **throttled;
@@ -173,7 +189,9 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             Self::Http2(body) => body.is_end_stream(),
             Self::Buffered(buffered) => buffered.is_end_stream(),
             Self::Substituted(substituted) => substituted.1.is_end_stream(),
-            Self::Throttled(throttled) => throttled.1.rest.is_empty() && throttled.0.is_end_stream(),
+            Self::Throttled(throttled) => {
+                throttled.1.rest.is_empty() && throttled.0.is_end_stream()
+            }
         }
     }
 

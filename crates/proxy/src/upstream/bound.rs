@@ -72,9 +72,19 @@ impl<'a> Binding<'a> {
             return None;
         }
         let owner = owner.map(|owner| &**owner.0.get_or_init(Box::default));
-        let backend = SelectedEndpoints { key: &cluster.key, of_login: None, otherwise: preference };
+        let backend = SelectedEndpoints {
+            key: &cluster.key,
+            of_login: None,
+            otherwise: preference,
+        };
         let proxied = proxied_client(&head.parts.headers, head.client_fields);
-        Self { owner, backend, proxied, has_credentials }.with_endpoint()
+        Self {
+            owner,
+            backend,
+            proxied,
+            has_credentials,
+        }
+        .with_endpoint()
     }
 
     #[cold]
@@ -94,14 +104,23 @@ impl<'a> Binding<'a> {
     }
 
     pub fn preference(&self) -> Option<&dyn Preference> {
-        if self.backend.of_login.is_some() { Some(&self.backend) } else { self.backend.otherwise }
+        if self.backend.of_login.is_some() {
+            Some(&self.backend)
+        } else {
+            self.backend.otherwise
+        }
     }
 
     /// The pools for an attempt. `None` only without credentials, if the attempt does not lead to the login.
     pub fn pools(&self, key: &PoolKey, create: impl FnOnce() -> Rc<Pools>) -> Option<Rc<Pools>> {
-        let Some(owner) = self.owner else { return Some(create()) };
+        let Some(owner) = self.owner else {
+            return Some(create());
+        };
         let mut logins = owner.borrow_mut();
-        if let Some(login) = logins.iter().find(|login| self.is_for(login) && login.key == *key) {
+        if let Some(login) = logins
+            .iter()
+            .find(|login| self.is_for(login) && login.key == *key)
+        {
             return Some(login.pools.clone());
         }
         if !self.has_credentials {
@@ -112,13 +131,21 @@ impl<'a> Binding<'a> {
             logins.remove(0);
         }
         let (backend, pools) = (self.backend.key.clone(), create());
-        logins.push(Login { backend, proxied: self.proxied.clone(), key: key.clone(), pools: pools.clone() });
+        logins.push(Login {
+            backend,
+            proxied: self.proxied.clone(),
+            key: key.clone(),
+            pools: pools.clone(),
+        });
         Some(pools)
     }
 
     /// Behind a proxy, ends the login unless the response asks for its next step.
     pub fn answered<B>(&self, response: &Response<B>) {
-        if let Some(owner) = self.owner.filter(|_| self.proxied.is_some() && !continues_login(response)) {
+        if let Some(owner) = self
+            .owner
+            .filter(|_| self.proxied.is_some() && !continues_login(response))
+        {
             owner.borrow_mut().retain(|login| !self.is_for(login));
         }
     }
@@ -126,31 +153,42 @@ impl<'a> Binding<'a> {
 
 impl Preference for SelectedEndpoints<'_> {
     fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize> {
-        let of_login = cluster.endpoints.iter().position(|it| Some(&**it) == self.of_login.as_ref());
-        of_login.filter(|at| !tried(*at)).or_else(|| match self.otherwise {
-            Some(preference) => preference.choose(cluster, tried),
-            None => {
-                let turn = cluster.pick()?;
-                (turn..cluster.endpoints.len())
-                    .chain(0..turn)
-                    .find(|at| !tried(*at))
-                    .or(of_login)
-                    .or(Some(turn))
-            }
-        })
+        let of_login = cluster
+            .endpoints
+            .iter()
+            .position(|it| Some(&**it) == self.of_login.as_ref());
+        of_login
+            .filter(|at| !tried(*at))
+            .or_else(|| match self.otherwise {
+                Some(preference) => preference.choose(cluster, tried),
+                None => {
+                    let turn = cluster.pick()?;
+                    (turn..cluster.endpoints.len())
+                        .chain(0..turn)
+                        .find(|at| !tried(*at))
+                        .or(of_login)
+                        .or(Some(turn))
+                }
+            })
     }
 }
 
 fn has_credentials(headers: &Fields) -> bool {
-    let has = |name| headers.get_all(name).any(|value| has_bound_scheme(value.as_bytes()));
+    let has = |name| {
+        headers
+            .get_all(name)
+            .any(|value| has_bound_scheme(value.as_bytes()))
+    };
     has(AUTHORIZATION) || has(PROXY_AUTHORIZATION)
 }
 
 /// Compares only the start, because backends differ in what may follow the name of the scheme.
 fn has_bound_scheme(text: &[u8]) -> bool {
     let text = text.trim_ascii_start();
-    let starts_with =
-        |name: &str| text.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    let starts_with = |name: &str| {
+        text.get(..name.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+    };
     SCHEMES.into_iter().any(starts_with)
 }
 
@@ -163,5 +201,6 @@ fn continues_login<B>(response: &Response<B>) -> bool {
     };
     let lines = response.headers().get_all(name);
     let mut challenges = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
-    challenges.any(|challenge| has_bound_scheme(challenge) && challenge.trim_ascii().contains(&b' '))
+    challenges
+        .any(|challenge| has_bound_scheme(challenge) && challenge.trim_ascii().contains(&b' '))
 }

@@ -124,14 +124,19 @@ impl<'a> Choice<'a> {
     }
 
     fn connected(&self) {
-        if self.cluster.health(self.at).is_some_and(|health| health.connected()) {
+        if self
+            .cluster
+            .health(self.at)
+            .is_some_and(|health| health.connected())
+        {
             tracing::info!(backend = %self.cluster.key, endpoint = %self.endpoint, "endpoint is reachable again");
         }
     }
 
     pub fn failed(&self, reason: FailureReason) {
-        let failed =
-            |health: &Arc<EndpointHealth>| health.connect_failed(self.trial, Moment::now(), clock::now());
+        let failed = |health: &Arc<EndpointHealth>| {
+            health.connect_failed(self.trial, Moment::now(), clock::now())
+        };
         if self.cluster.health(self.at).is_some_and(failed) {
             self.cluster.failures.add_one();
             let (backend, endpoint, reason) = (&self.cluster.key, self.endpoint, reason.name());
@@ -168,7 +173,10 @@ impl Drop for Dial<'_> {
 impl Attempts {
     /// For a connection that is relayed as bytes. It has no outcome, so it is never a sample or a probe.
     pub fn relayed() -> Self {
-        Self { is_relayed: true, ..Self::default() }
+        Self {
+            is_relayed: true,
+            ..Self::default()
+        }
     }
 
     /// For a newer form of the cluster, whose endpoints have other positions.
@@ -183,7 +191,11 @@ impl Attempts {
     /// Whether an endpoint that was not tried is healthy or due for a retry.
     pub fn has_usable_untried(&self, cluster: &Cluster) -> bool {
         let now = Moment::now();
-        self.untried(cluster).any(|at| cluster.health(at).is_some_and(|health| health.is_usable(now)))
+        self.untried(cluster).any(|at| {
+            cluster
+                .health(at)
+                .is_some_and(|health| health.is_usable(now))
+        })
     }
 
     fn untried(&self, cluster: &Cluster) -> impl Iterator<Item = usize> {

@@ -26,7 +26,10 @@ pub struct Connector {
 
 impl Connector {
     pub fn new(deadlines: Deadlines) -> Self {
-        Self { resolver: Resolver::default(), tunnels: Tunnels::new(deadlines) }
+        Self {
+            resolver: Resolver::default(),
+            tunnels: Tunnels::new(deadlines),
+        }
     }
 
     /// Fails if policies can apply to an address of a name. They may have changed since it was resolved.
@@ -53,18 +56,25 @@ impl Connector {
             // Boxed, to keep the future of TCP connections small.
             return Box::pin(open_unix(path)).await;
         }
-        let (tcp, address) = connect_tcp(&key.endpoint).await.map_err(|error| error.retry(Retry::Safe))?;
+        let (tcp, address) = connect_tcp(&key.endpoint)
+            .await
+            .map_err(|error| error.retry(Retry::Safe))?;
         if key.protocol == PoolProtocol::Http2 {
             // A new frame cannot overtake data in the kernel.
             limit_unsent(&tcp);
         }
-        let Some(identity) = &key.tls else { return Ok(BackendStream::Tcp(tcp)) };
+        let Some(identity) = &key.tls else {
+            return Ok(BackendStream::Tcp(tcp));
+        };
         let alpn = match key.protocol {
             PoolProtocol::Http1 => Alpn::Http1,
             PoolProtocol::Http2 => Alpn::Http2,
             PoolProtocol::Opaque => Alpn::None,
         };
-        let tls = identity.tls.connect(tcp, &identity.server_name, address.ip(), alpn).await;
+        let tls = identity
+            .tls
+            .connect(tcp, &identity.server_name, address.ip(), alpn)
+            .await;
         tls.map(|tls| BackendStream::Tls(Box::new(SecuredStream::new(tls))))
             .map_err(|error| UpstreamError::from(error).retry(Retry::Safe))
     }
@@ -82,14 +92,19 @@ async fn connect_tcp(endpoint: &Endpoint) -> Result<(TcpStream, SocketAddr), Ups
 }
 
 async fn open_unix(path: &str) -> Result<BackendStream, UpstreamError> {
-    connect_unix(path).await.map(BackendStream::Unix).map_err(|error| {
-        let reason = match error.kind() {
-            // A server that has exited either removed its socket or left it behind.
-            ErrorKind::NotFound | ErrorKind::ConnectionRefused => FailureReason::ConnectRefused,
-            _ => FailureReason::ConnectFailed,
-        };
-        UpstreamError::new(reason).caused_by(error).retry(Retry::Safe)
-    })
+    connect_unix(path)
+        .await
+        .map(BackendStream::Unix)
+        .map_err(|error| {
+            let reason = match error.kind() {
+                // A server that has exited either removed its socket or left it behind.
+                ErrorKind::NotFound | ErrorKind::ConnectionRefused => FailureReason::ConnectRefused,
+                _ => FailureReason::ConnectFailed,
+            };
+            UpstreamError::new(reason)
+                .caused_by(error)
+                .retry(Retry::Safe)
+        })
 }
 
 pub fn needs_address(protocol: &str) -> UpstreamError {

@@ -57,9 +57,17 @@ pub async fn look_up(host: &str, port: u16) -> Result<Found, LookupError> {
         return Ok(found);
     }
     // The system can have other sources than DNS, such as mDNS.
-    match lookup::addresses(host, port).await.map_err(LookupError::Absent)? {
-        addresses if addresses.is_empty() => Err(LookupError::Absent(io::ErrorKind::NotFound.into())),
-        addresses => Ok(Found { addresses, ttl: SYSTEM_TTL }),
+    match lookup::addresses(host, port)
+        .await
+        .map_err(LookupError::Absent)?
+    {
+        addresses if addresses.is_empty() => {
+            Err(LookupError::Absent(io::ErrorKind::NotFound.into()))
+        }
+        addresses => Ok(Found {
+            addresses,
+            ttl: SYSTEM_TTL,
+        }),
     }
 }
 
@@ -68,8 +76,15 @@ fn servers_for(host: &str) -> Option<(Name, Servers)> {
     if host.parse::<IpAddr>().is_ok() || is_within(host.trim_end_matches('.'), "localhost") {
         return None;
     }
-    let (name, hosts) = (Name::from_ascii(host).ok()?, Hosts::from_system().unwrap_or_default());
-    let is_listed = |kind| hosts.lookup_static_host(&Query::query(name.clone(), kind)).is_some();
+    let (name, hosts) = (
+        Name::from_ascii(host).ok()?,
+        Hosts::from_system().unwrap_or_default(),
+    );
+    let is_listed = |kind| {
+        hosts
+            .lookup_static_host(&Query::query(name.clone(), kind))
+            .is_some()
+    };
     let is_local = is_listed(RecordType::A) || is_listed(RecordType::AAAA);
     let (config, options) = system_conf::read_system_conf().ok().filter(|_| !is_local)?;
     Some((name, Servers(config, options)))
@@ -86,7 +101,10 @@ impl Servers {
         let servers = config.name_servers().iter().map(|server| {
             let alone = ResolverConfig::from_parts(None, Vec::new(), vec![server.clone()]);
             let builder = Resolver::builder_with_config(alone, TokioRuntimeProvider::default());
-            builder.with_options(options.clone()).build().map_err(|it| LookupError::Failed(it.to_string()))
+            builder
+                .with_options(options.clone())
+                .build()
+                .map_err(|it| LookupError::Failed(it.to_string()))
         });
         let (mut servers, mut failure) = (servers.collect::<Result<Vec<_>, _>>()?, None);
         for name in candidates {
@@ -101,12 +119,21 @@ impl Servers {
                 }
             };
             let addresses = records.iter().filter_map(|record| record.data.ip_addr());
-            let mut addresses: Vec<_> = addresses.map(|address| SocketAddr::new(address, port)).collect();
+            let mut addresses: Vec<_> = addresses
+                .map(|address| SocketAddr::new(address, port))
+                .collect();
             addresses.sort_by_cached_key(|address| (!has_route(*address), address.is_ipv6()));
             // A CNAME can expire before the addresses.
-            if let Some(ttl) = records.iter().map(|record| record.ttl).min().filter(|_| !addresses.is_empty())
+            if let Some(ttl) = records
+                .iter()
+                .map(|record| record.ttl)
+                .min()
+                .filter(|_| !addresses.is_empty())
             {
-                return Ok(Some(Found { addresses, ttl: Duration::from_secs(ttl.into()) }));
+                return Ok(Some(Found {
+                    addresses,
+                    ttl: Duration::from_secs(ttl.into()),
+                }));
             }
         }
         failure.map_or(Ok(None), Err)
@@ -116,8 +143,14 @@ impl Servers {
     fn candidates(&self, name: &Name) -> Vec<Name> {
         let Self(config, options) = self;
         let own_domain = config.domain().filter(|_| config.search().is_empty());
-        let domains = config.search().iter().chain(own_domain).filter(|_| !name.is_fqdn());
-        let mut all: Vec<_> = domains.filter_map(|domain| name.clone().append_domain(domain).ok()).collect();
+        let domains = config
+            .search()
+            .iter()
+            .chain(own_domain)
+            .filter(|_| !name.is_fqdn());
+        let mut all: Vec<_> = domains
+            .filter_map(|domain| name.clone().append_domain(domain).ok())
+            .collect();
         let is_first = usize::from(name.num_labels()) > options.ndots;
         all.insert(if is_first { 0 } else { all.len() }, name.clone());
         all.iter_mut().for_each(|name| name.set_fqdn(true));
@@ -126,10 +159,18 @@ impl Servers {
 }
 
 /// Returns the first answer, with the position of its server.
-async fn ask_in_turn(servers: &[TokioResolver], name: &Name) -> Result<(usize, Vec<Record>), LookupError> {
-    let mut attempts =
-        servers.iter().enumerate().map(async |(at, server)| Ok((at, ask(server, name).await?)));
-    let (mut pending, mut failure) = (FuturesUnordered::new(), LookupError::Failed("there is none".into()));
+async fn ask_in_turn(
+    servers: &[TokioResolver],
+    name: &Name,
+) -> Result<(usize, Vec<Record>), LookupError> {
+    let mut attempts = servers
+        .iter()
+        .enumerate()
+        .map(async |(at, server)| Ok((at, ask(server, name).await?)));
+    let (mut pending, mut failure) = (
+        FuturesUnordered::new(),
+        LookupError::Failed("there is none".into()),
+    );
     loop {
         pending.extend(attempts.next());
         match timeout(NEXT_SERVER, pending.next()).await {
@@ -144,7 +185,8 @@ async fn ask_in_turn(servers: &[TokioResolver], name: &Name) -> Result<(usize, V
 /// Empty if the name has no address.
 async fn ask(server: &TokioResolver, name: &Name) -> Result<Vec<Record>, LookupError> {
     let queries = [RecordType::A, RecordType::AAAA].map(|kind| server.lookup(name.clone(), kind));
-    let (mut queries, mut records, mut failure) = (FuturesUnordered::from_iter(queries), Vec::new(), None);
+    let (mut queries, mut records, mut failure) =
+        (FuturesUnordered::from_iter(queries), Vec::new(), None);
     let mut patience = Duration::MAX;
     while let Ok(Some(outcome)) = timeout(patience, queries.next()).await {
         match outcome {
@@ -157,14 +199,21 @@ async fn ask(server: &TokioResolver, name: &Name) -> Result<Vec<Record>, LookupE
             Err(error) => failure = Some(LookupError::Failed(error.to_string())),
         }
     }
-    failure.filter(|_| records.is_empty()).map_or(Ok(records), Err)
+    failure
+        .filter(|_| records.is_empty())
+        .map_or(Ok(records), Err)
 }
 
 /// Connecting a UDP socket sends nothing.
 fn has_route(address: SocketAddr) -> bool {
-    let any: IpAddr =
-        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    UdpSocket::bind((any, 0)).and_then(|socket| socket.connect(address)).is_ok()
+    let any: IpAddr = if address.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
+    UdpSocket::bind((any, 0))
+        .and_then(|socket| socket.connect(address))
+        .is_ok()
 }
 
 #[cfg(test)]
@@ -173,7 +222,8 @@ mod tests {
 
     fn candidates(configuration: &str, name: &str) -> String {
         let (config, options) =
-            system_conf::parse_resolv_conf(format!("nameserver 127.0.0.1\n{configuration}")).unwrap();
+            system_conf::parse_resolv_conf(format!("nameserver 127.0.0.1\n{configuration}"))
+                .unwrap();
         let all = Servers(config, options).candidates(&Name::from_ascii(name).unwrap());
         Vec::from_iter(all.iter().map(Name::to_string)).join(" ")
     }
@@ -181,8 +231,14 @@ mod tests {
     #[test]
     fn the_search_list_precedes_names_with_few_dots() {
         let pod = "search shop.svc svc\noptions ndots:2";
-        assert_eq!(candidates(pod, "db.shop"), "db.shop.shop.svc. db.shop.svc. db.shop.");
-        assert_eq!(candidates(pod, "a.b.c"), "a.b.c. a.b.c.shop.svc. a.b.c.svc.");
+        assert_eq!(
+            candidates(pod, "db.shop"),
+            "db.shop.shop.svc. db.shop.svc. db.shop."
+        );
+        assert_eq!(
+            candidates(pod, "a.b.c"),
+            "a.b.c. a.b.c.shop.svc. a.b.c.svc."
+        );
         assert_eq!(candidates(pod, "db.shop."), "db.shop.");
         assert_eq!(candidates("domain corp", "db"), "db.corp. db.");
     }

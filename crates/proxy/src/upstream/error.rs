@@ -31,12 +31,20 @@ pub struct UpstreamError {
 impl UpstreamError {
     /// An error after which the request must not be sent again.
     pub fn new(reason: FailureReason) -> Self {
-        Self { reason, retry: Retry::Never, is_stale: false, source: None }
+        Self {
+            reason,
+            retry: Retry::Never,
+            is_stale: false,
+            source: None,
+        }
     }
 
     pub fn caused_by(mut self, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         let source = source.into();
-        if matches!(self.reason, FailureReason::Closed | FailureReason::SendFailed | FailureReason::Http2) {
+        if matches!(
+            self.reason,
+            FailureReason::Closed | FailureReason::SendFailed | FailureReason::Http2
+        ) {
             self.reason = fault_in(&*source).map_or(self.reason, FailureReason::TlsFailed);
         }
         self.source = Some(source);
@@ -85,12 +93,16 @@ impl UpstreamError {
 
     /// Whether a backend failed, as opposed to the client or the gateway.
     pub fn is_of_backend(&self) -> bool {
-        matches!(self.status(), StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)
+        matches!(
+            self.status(),
+            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT
+        )
     }
 
     /// Finds the error of the request body in the chain of sources.
     fn body_error(&self) -> Option<&RequestBodyError> {
-        let mut source: Option<&(dyn Error + 'static)> = self.source.as_deref().map(|source| source as _);
+        let mut source: Option<&(dyn Error + 'static)> =
+            self.source.as_deref().map(|source| source as _);
         while let Some(error) = source {
             if let Some(error) = error.downcast_ref() {
                 return Some(error);
@@ -104,11 +116,23 @@ impl UpstreamError {
     pub fn is_unreachable(&self) -> bool {
         use FailureReason::{ConnectFailed, ConnectRefused, ConnectTimeout, NameNotFound};
         // Local errors, such as too many open files, are not the fault of the endpoint.
-        const LOCAL: [Errno; 5] =
-            [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::ADDRNOTAVAIL];
-        let cause = self.source.as_deref().and_then(|source| source.downcast_ref::<io::Error>());
-        matches!(self.reason, ConnectFailed | ConnectRefused | ConnectTimeout | NameNotFound)
-            && !cause.and_then(Errno::from_io_error).is_some_and(|errno| LOCAL.contains(&errno))
+        const LOCAL: [Errno; 5] = [
+            Errno::MFILE,
+            Errno::NFILE,
+            Errno::NOBUFS,
+            Errno::NOMEM,
+            Errno::ADDRNOTAVAIL,
+        ];
+        let cause = self
+            .source
+            .as_deref()
+            .and_then(|source| source.downcast_ref::<io::Error>());
+        matches!(
+            self.reason,
+            ConnectFailed | ConnectRefused | ConnectTimeout | NameNotFound
+        ) && !cause
+            .and_then(Errno::from_io_error)
+            .is_some_and(|errno| LOCAL.contains(&errno))
     }
 
     pub fn retry(mut self, retry: Retry) -> Self {
@@ -118,21 +142,34 @@ impl UpstreamError {
 
     /// Whether a backend has ended a used connection in order, before it accepted this request.
     pub fn is_handover(&self) -> bool {
-        let is_graceful =
-            matches!(self.http2_cause(), Some(Http2Error::GoAway { code: ErrorCode::NO_ERROR, .. }));
+        let is_graceful = matches!(
+            self.http2_cause(),
+            Some(Http2Error::GoAway {
+                code: ErrorCode::NO_ERROR,
+                ..
+            })
+        );
         self.is_stale && self.retry == Retry::Safe && is_graceful
     }
 
     /// Whether the backend has accepted earlier requests of the connection that it ends.
     pub fn came_too_late(&self) -> bool {
-        matches!(self.http2_cause(), Some(Http2Error::GoAway { covers_others: true, .. }))
+        matches!(
+            self.http2_cause(),
+            Some(Http2Error::GoAway {
+                covers_others: true,
+                ..
+            })
+        )
     }
 
     /// Marks the end of a connection as stale, if the connection was reused.
     pub fn on_connection(mut self, is_reused: bool) -> Self {
         let cause = self.http2_cause();
-        let has_ended = matches!(self.reason, FailureReason::Closed | FailureReason::SendFailed)
-            || cause.is_some_and(Http2Error::is_of_connection);
+        let has_ended = matches!(
+            self.reason,
+            FailureReason::Closed | FailureReason::SendFailed
+        ) || cause.is_some_and(Http2Error::is_of_connection);
         self.is_stale = is_reused && has_ended && self.retry != Retry::Never;
         self
     }
@@ -283,7 +320,9 @@ impl FailureReason {
             Self::ReadTimeout => ("upstream_timeout", Phase::Response),
             Self::InvalidResponse(_) => ("upstream_invalid_response", Phase::Response),
             Self::ResponseHeadTooLarge => ("upstream_response_head_too_large", Phase::Response),
-            Self::BodyTruncated | Self::UncertainEnd => ("upstream_body_truncated", Phase::Response),
+            Self::BodyTruncated | Self::UncertainEnd => {
+                ("upstream_body_truncated", Phase::Response)
+            }
             Self::Http2 => ("upstream_http2", Phase::Response),
         }
     }
@@ -292,7 +331,9 @@ impl FailureReason {
     pub fn status(self) -> StatusCode {
         match self {
             Self::NoEndpoint(_) | Self::Exhausted(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::ConnectTimeout | Self::SendTimeout | Self::ReadTimeout => StatusCode::GATEWAY_TIMEOUT,
+            Self::ConnectTimeout | Self::SendTimeout | Self::ReadTimeout => {
+                StatusCode::GATEWAY_TIMEOUT
+            }
             Self::ClientBody | Self::ClientHost => StatusCode::BAD_REQUEST,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
             Self::Denied(_) | Self::PolicyChanged => StatusCode::FORBIDDEN,
@@ -304,12 +345,22 @@ impl FailureReason {
 impl fmt::Display for FailureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoEndpoint(why) | Self::InvalidResponse(why) => write!(f, "{}: {why}", self.name()),
+            Self::NoEndpoint(why) | Self::InvalidResponse(why) => {
+                write!(f, "{}: {why}", self.name())
+            }
             Self::AddressRefused(why) => write!(f, "{}: {}", self.name(), why.describe()),
             Self::Denied(why) => write!(f, "{}: {}", self.name(), why.to_client()),
-            Self::Exhausted(Exhausted::Backend) => write!(f, "{}: too many requests in flight", self.name()),
-            Self::Exhausted(Exhausted::Memory) => write!(f, "{}: the gateway is overloaded", self.name()),
-            Self::UncertainEnd => write!(f, "{}: no close_notify (tolerant-http accepts that)", self.name()),
+            Self::Exhausted(Exhausted::Backend) => {
+                write!(f, "{}: too many requests in flight", self.name())
+            }
+            Self::Exhausted(Exhausted::Memory) => {
+                write!(f, "{}: the gateway is overloaded", self.name())
+            }
+            Self::UncertainEnd => write!(
+                f,
+                "{}: no close_notify (tolerant-http accepts that)",
+                self.name()
+            ),
             _ => f.write_str(self.name()),
         }
     }

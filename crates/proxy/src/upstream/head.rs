@@ -25,6 +25,9 @@ impl OutgoingHead<'_> {
     /// Whether the client sent `Content-Length: 0`, which its signature may cover.
     #[inline]
     pub fn states_no_body(&self) -> bool {
-        self.parts.headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0")
+        self.parts
+            .headers
+            .get(CONTENT_LENGTH)
+            .is_some_and(|length| length == "0")
     }
 }

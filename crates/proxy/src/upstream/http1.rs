@@ -59,7 +59,11 @@ pub async fn send<B: UploadBody>(
     if request.keeps_case {
         respell(&mut connection.output.head, request.parts.extensions.get());
     }
-    let expectation = if expect { patience.expectation(deadlines) } else { None };
+    let expectation = if expect {
+        patience.expectation(deadlines)
+    } else {
+        None
+    };
     let mut exchange = Http1Exchange {
         upload: Http1Upload::new(body, framing, expectation.is_some(), connection.is_reused()),
         connection,
@@ -69,11 +73,14 @@ pub async fn send<B: UploadBody>(
     };
     let mut pending = PendingHead::new(request.interim, expectation, patience);
     let mut reader = HeadReader::new(request.keeps_case, request.is_tolerant);
-    let mut head =
-        match poll_fn(|cx| exchange.poll_head(&mut pending, &mut reader, &request.parts.method, cx)).await {
-            Ok(head) => head,
-            Err(error) => return Err(error.on_connection(exchange.connection.is_reused())),
-        };
+    let mut head = match poll_fn(|cx| {
+        exchange.poll_head(&mut pending, &mut reader, &request.parts.method, cx)
+    })
+    .await
+    {
+        Ok(head) => head,
+        Err(error) => return Err(error.on_connection(exchange.connection.is_reused())),
+    };
     let mut response = if head.status == StatusCode::SWITCHING_PROTOCOLS {
         upgrade(exchange, head, request.parts, patience.timeouts.read)?
     } else {
@@ -96,7 +103,12 @@ fn respond<B: UploadBody>(
     head: ResponseHead,
     is_tolerant: bool,
 ) -> Response<ResponseBody<B>> {
-    let ResponseHead { status, headers, framing, keep_alive } = head;
+    let ResponseHead {
+        status,
+        headers,
+        framing,
+        keep_alive,
+    } = head;
     let input = &mut exchange.connection.input;
     let body = match framing {
         ResponseFraming::Empty => {
@@ -111,16 +123,23 @@ fn respond<B: UploadBody>(
             }
             _ => {
                 exchange.connection.expect(length);
-                ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Length(length), keep_alive))
+                ResponseBody::Http1(Http1ResponseBody::new(
+                    exchange,
+                    BodyDecoder::Length(length),
+                    keep_alive,
+                ))
             }
         },
         ResponseFraming::Chunked(hop_by_hop) => {
-            let decoder = BodyDecoder::Chunked(ChunkDecoder::of_response(is_tolerant).without(hop_by_hop));
+            let decoder =
+                BodyDecoder::Chunked(ChunkDecoder::of_response(is_tolerant).without(hop_by_hop));
             ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, keep_alive))
         }
-        ResponseFraming::Close => {
-            ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Close { is_tolerant }, None))
-        }
+        ResponseFraming::Close => ResponseBody::Http1(Http1ResponseBody::new(
+            exchange,
+            BodyDecoder::Close { is_tolerant },
+            None,
+        )),
     };
     let mut response = Response::new(body);
     *response.status_mut() = status;
@@ -138,17 +157,27 @@ fn upgrade<B: UploadBody>(
         return Err(FailureReason::InvalidResponse("unexpected 101").into());
     }
     if !upgrade::is_agreed(&request.headers, &head.headers) {
-        return Err(FailureReason::InvalidResponse("101 for a protocol that was not offered").into());
+        return Err(
+            FailureReason::InvalidResponse("101 for a protocol that was not offered").into(),
+        );
     }
     // An HTTP/1.1 client has chosen the key, and verifies the response itself.
-    if request.version >= Version::HTTP_2 && !websocket::is_accepted(&request.headers, &head.headers) {
-        return Err(FailureReason::InvalidResponse("101 without the correct Sec-WebSocket-Accept").into());
+    if request.version >= Version::HTTP_2
+        && !websocket::is_accepted(&request.headers, &head.headers)
+    {
+        return Err(
+            FailureReason::InvalidResponse("101 without the correct Sec-WebSocket-Accept").into(),
+        );
     }
     if exchange.upload.state() != UploadState::Done {
         return Err(FailureReason::InvalidResponse("101 before the end of the request").into());
     }
     let UpstreamConnection { stream, input, .. } = *exchange.connection;
-    let upgraded = Upgraded { stream, read_ahead: input.freeze(), idle_timeout };
+    let upgraded = Upgraded {
+        stream,
+        read_ahead: input.freeze(),
+        idle_timeout,
+    };
     let mut response = Response::new(ResponseBody::Upgraded(Box::new(upgraded)));
     *response.status_mut() = head.status;
     *response.headers_mut() = head.headers;

@@ -23,8 +23,18 @@ pub struct PendingHead<'a> {
 
 impl<'a> PendingHead<'a> {
     #[inline]
-    pub fn new(sink: Option<&'a Interim>, expectation: Option<Deadline>, patience: &'a Patience<'a>) -> Self {
-        Self { interim: 0, has_started: false, sink, expectation, patience }
+    pub fn new(
+        sink: Option<&'a Interim>,
+        expectation: Option<Deadline>,
+        patience: &'a Patience<'a>,
+    ) -> Self {
+        Self {
+            interim: 0,
+            has_started: false,
+            sink,
+            expectation,
+            patience,
+        }
     }
 
     /// Counts an interim response, and passes it to the client unless it is `100 Continue`.

@@ -55,7 +55,12 @@ struct Host {
 impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
     pub fn new(idle_timeout: Duration, deadlines: Deadlines) -> Self {
         let (idle_timeout, lifetime) = (Cell::new(idle_timeout), Cell::new(Lifetime::UNLIMITED));
-        Self { hosts: RefCell::default(), deadlines, idle_timeout, lifetime }
+        Self {
+            hosts: RefCell::default(),
+            deadlines,
+            idle_timeout,
+            lifetime,
+        }
     }
 
     pub fn set_limits(&self, idle_timeout: Duration, lifetime: Lifetime) {
@@ -79,7 +84,9 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
             let mut connections = host.connections.borrow_mut();
             // One that has outlived its time closes with its last stream.
             connections.retain(|it| it.is_open() && !it.has_outlived(self.lifetime.get()));
-            let free = connections.iter().find(|it| it.has_room(upload) && may_use(it))?;
+            let free = connections
+                .iter()
+                .find(|it| it.has_room(upload) && may_use(it))?;
             Some(Lease::take(free.clone(), upload))
         };
         if let Some(lease) = find() {
@@ -122,7 +129,10 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         self.hosts.borrow_mut().retain(|_, host| {
             let mut connections = host.connections.borrow_mut();
             connections.retain(|connection| {
-                connection.is_open() && connection.idle(now).is_none_or(|idle| idle < self.idle_timeout.get())
+                connection.is_open()
+                    && connection
+                        .idle(now)
+                        .is_none_or(|idle| idle < self.idle_timeout.get())
             });
             !connections.is_empty() || Rc::strong_count(host) > 1
         });
@@ -133,7 +143,8 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         let now = self.deadlines.now();
         for host in self.hosts.borrow().values() {
             host.connections.borrow_mut().retain(|connection| {
-                connection.idle(now).is_none() || std::mem::replace(left, left.saturating_sub(1)) > 0
+                connection.idle(now).is_none()
+                    || std::mem::replace(left, left.saturating_sub(1)) > 0
             });
         }
     }

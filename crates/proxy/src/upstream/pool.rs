@@ -78,7 +78,11 @@ impl PoolLimits {
 
 impl Default for PoolLimits {
     fn default() -> Self {
-        Self { idle_timeout: Duration::from_secs(60), max_idle: 320, lifetime: Lifetime::UNLIMITED }
+        Self {
+            idle_timeout: Duration::from_secs(60),
+            max_idle: 320,
+            lifetime: Lifetime::UNLIMITED,
+        }
     }
 }
 
@@ -119,7 +123,11 @@ impl Pool {
 
     pub fn bound(idle_timeout: Duration, deadlines: Deadlines) -> Self {
         Self::with(
-            PoolLimits { idle_timeout, max_idle: MAX_BOUND_SPARE, lifetime: Lifetime::UNLIMITED },
+            PoolLimits {
+                idle_timeout,
+                max_idle: MAX_BOUND_SPARE,
+                lifetime: Lifetime::UNLIMITED,
+            },
             deadlines,
             true,
         )
@@ -134,7 +142,10 @@ impl Pool {
             overflowed: Cell::new(false),
             is_bound,
         };
-        Self { stacks: RefCell::default(), shared: Rc::new(shared) }
+        Self {
+            stacks: RefCell::default(),
+            shared: Rc::new(shared),
+        }
     }
 
     pub fn limits(&self) -> PoolLimits {
@@ -150,7 +161,10 @@ impl Pool {
         if let Some(stack) = self.stacks.borrow().get(key) {
             return stack.clone();
         }
-        let stack = Rc::new(Stack { idle: RefCell::default(), shared: self.shared.clone() });
+        let stack = Rc::new(Stack {
+            idle: RefCell::default(),
+            shared: self.shared.clone(),
+        });
         self.stacks.borrow_mut().insert(key.clone(), stack.clone());
         stack
     }
@@ -168,9 +182,15 @@ impl Pool {
     /// Closes idle connections beyond `left`, spare ones first, and subtracts the others from it.
     pub fn keep_idle(&self, left: &mut usize) {
         for kept in [1, 0] {
-            for stack in self.stacks.borrow().values().take_while(|_| self.idle() > *left) {
+            for stack in self
+                .stacks
+                .borrow()
+                .values()
+                .take_while(|_| self.idle() > *left)
+            {
                 let excess = self.idle() - *left;
-                stack.change(|idle| drop(idle.drain(..excess.min(idle.len().saturating_sub(kept)))));
+                stack
+                    .change(|idle| drop(idle.drain(..excess.min(idle.len().saturating_sub(kept)))));
             }
         }
         *left -= self.idle();
@@ -190,8 +210,13 @@ impl Stack {
             if check == IdleCheck::Thorough && !self.shared.is_bound && self.may_be_closing() {
                 return None;
             }
-            let Idle { mut connection, since, keep_alive } = self.change(Vec::pop)?;
-            let fresh = self.shared.age(since) < keep_alive.min(self.shared.limits.get().idle_timeout);
+            let Idle {
+                mut connection,
+                since,
+                keep_alive,
+            } = self.change(Vec::pop)?;
+            let fresh =
+                self.shared.age(since) < keep_alive.min(self.shared.limits.get().idle_timeout);
             if fresh && !self.shared.is_spent(&connection) && connection.is_quiet(check) {
                 return Some(connection);
             }
@@ -214,7 +239,11 @@ impl Stack {
             } else {
                 shared.spare() >= max_idle
             };
-            idle.push(Idle { connection, since: shared.deadlines.now(), keep_alive });
+            idle.push(Idle {
+                connection,
+                since: shared.deadlines.now(),
+                keep_alive,
+            });
             if is_full {
                 shared.overflowed.set(true);
                 idle.remove(0);
@@ -229,16 +258,24 @@ impl Stack {
             let mut excess = shared.spare().saturating_sub(limits.max_idle);
             if shared.overflowed.get() {
                 // Connections of a past burst make room for endpoints that are busy now.
-                excess = excess.max(idle.partition_point(|entry| shared.age(entry.since) > SHRINK_AFTER));
+                excess = excess
+                    .max(idle.partition_point(|entry| shared.age(entry.since) > SHRINK_AFTER));
             }
             // The oldest connections are first.
-            idle.drain(..if limits.max_idle == 0 { idle.len() } else { excess.min(spare) });
+            idle.drain(
+                ..if limits.max_idle == 0 {
+                    idle.len()
+                } else {
+                    excess.min(spare)
+                },
+            );
             idle.retain_mut(|entry| {
                 let age = shared.age(entry.since);
                 if age > SHRINK_AFTER {
                     entry.connection.shrink();
                 }
-                age < limits.idle_timeout.min(entry.keep_alive) && entry.connection.is_quiet(IdleCheck::Cheap)
+                age < limits.idle_timeout.min(entry.keep_alive)
+                    && entry.connection.is_quiet(IdleCheck::Cheap)
             });
         });
     }
@@ -249,7 +286,9 @@ impl Stack {
         let before = idle.len();
         let result = change(&mut idle);
         self.shared.idle.update(|all| all + idle.len() - before);
-        self.shared.endpoints.update(|all| all + idle.len().min(1) - before.min(1));
+        self.shared
+            .endpoints
+            .update(|all| all + idle.len().min(1) - before.min(1));
         result
     }
 }
@@ -262,7 +301,11 @@ impl Shared {
     #[inline]
     fn is_spent(&self, connection: &UpstreamConnection) -> bool {
         connection.queues.are_outgrown() && !self.is_bound
-            || self.limits.get().lifetime.is_over(connection.requests, || self.age(connection.opened))
+            || self
+                .limits
+                .get()
+                .lifetime
+                .is_over(connection.requests, || self.age(connection.opened))
     }
 
     fn age(&self, since: Tick) -> Duration {

@@ -18,12 +18,17 @@ impl Pools {
 
     /// For the login of one client. It does not compete with other clients for `limits.max_idle`.
     pub fn bound(limits: PoolLimits, deadlines: &Deadlines) -> Self {
-        Self::with(Pool::bound(limits.idle_timeout, deadlines.clone()), deadlines)
+        Self::with(
+            Pool::bound(limits.idle_timeout, deadlines.clone()),
+            deadlines,
+        )
     }
 
     fn with(http1: Pool, deadlines: &Deadlines) -> Self {
-        let pools =
-            Self { http2: MultiplexedPool::new(http1.limits().idle_timeout, deadlines.clone()), http1 };
+        let pools = Self {
+            http2: MultiplexedPool::new(http1.limits().idle_timeout, deadlines.clone()),
+            http1,
+        };
         pools.set_limits(pools.http1.limits());
         pools
     }

@@ -26,10 +26,16 @@ impl Upstream {
         retries: Retries<'_>,
         admit: &Admit<'_>,
     ) -> Result<BackendStream, UpstreamError> {
-        let (cluster, mut tried) = (&*self.live(cluster, timeout, admit).await?, Attempts::relayed());
+        let (cluster, mut tried) = (
+            &*self.live(cluster, timeout, admit).await?,
+            Attempts::relayed(),
+        );
         loop {
             let Some(choice) = tried.next(cluster, None) else {
-                return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
+                return Err(FailureReason::NoEndpoint(
+                    cluster.unavailable.unwrap_or("no endpoint"),
+                )
+                .into());
             };
             let via = admit(choice.endpoint)?.tunnel.filter(|_| tls.is_none());
             self.connector.check(choice.endpoint)?;
@@ -37,15 +43,20 @@ impl Upstream {
                 tls: it.tls.clone(),
                 server_name: it.name.clone().unwrap_or_default(),
             });
-            let key =
-                PoolKey { endpoint: (**choice.endpoint).clone(), tls, protocol: PoolProtocol::Opaque, via };
+            let key = PoolKey {
+                endpoint: (**choice.endpoint).clone(),
+                tls,
+                protocol: PoolProtocol::Opaque,
+                via,
+            };
             let error = match self.open(&key, &choice, timeout).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => error,
             };
             // A node proxy that refuses a stream or closes its connection can accept the tunnel on another one.
             let may_repeat = error.reason == FailureReason::Http2;
-            if tried.tries >= retries.limit(cluster) || !(may_repeat || tried.has_untried(cluster)) {
+            if tried.tries >= retries.limit(cluster) || !(may_repeat || tried.has_untried(cluster))
+            {
                 return Err(error);
             }
             tracing::debug!(endpoint = %choice.endpoint, %error, "trying another endpoint");
@@ -59,8 +70,12 @@ impl Upstream {
         via: Option<Via>,
         timeout: Duration,
     ) -> Result<BackendStream, UpstreamError> {
-        let key =
-            PoolKey { endpoint: Endpoint::Address(address), tls: None, protocol: PoolProtocol::Opaque, via };
+        let key = PoolKey {
+            endpoint: Endpoint::Address(address),
+            tls: None,
+            protocol: PoolProtocol::Opaque,
+            via,
+        };
         let connected = self.deadlines.timeout(timeout, self.dial(&key)).await;
         connected.map_err(|_| FailureReason::ConnectTimeout)?
     }
@@ -73,12 +88,18 @@ impl Upstream {
         admit: &Admit<'_>,
     ) -> Result<(UdpSocket, Choice<'a>), UpstreamError> {
         let Some(choice) = Attempts::relayed().next(cluster, None) else {
-            return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
+            return Err(
+                FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into(),
+            );
         };
         // Datagrams cannot use a tunnel.
         admit(choice.endpoint)?;
         self.connector.check(choice.endpoint)?;
-        let address = choice.endpoint.addresses().next().ok_or_else(|| needs_address("UDP"))?;
+        let address = choice
+            .endpoint
+            .addresses()
+            .next()
+            .ok_or_else(|| needs_address("UDP"))?;
         let any = match address {
             SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
             SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),

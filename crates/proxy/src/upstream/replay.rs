@@ -56,20 +56,34 @@ impl<B: UploadBody> Replay<B> {
         if body.is_end_stream() {
             return Self(None);
         }
-        let kept = body.duplicate().map_or_else(|| Kept::Copy(Frames::default()), Kept::Whole);
-        let source = Source { body, has_ended: false, kept, counts_sent: false, unread: Frames::default() };
+        let kept = body
+            .duplicate()
+            .map_or_else(|| Kept::Copy(Frames::default()), Kept::Whole);
+        let source = Source {
+            body,
+            has_ended: false,
+            kept,
+            counts_sent: false,
+            unread: Frames::default(),
+        };
         Self(Some(Rc::new(RefCell::new(source))))
     }
 
     /// Whether another attempt would get the whole body.
     pub fn is_possible(&self) -> bool {
-        self.0.as_ref().is_none_or(|source| !matches!(source.borrow().kept, Kept::Lost))
+        self.0
+            .as_ref()
+            .is_none_or(|source| !matches!(source.borrow().kept, Kept::Lost))
     }
 
     /// Requires [`Self::is_possible`], and that the body of the previous attempt is no longer read.
     #[inline]
     pub fn start(&self) -> AttemptBody<B> {
-        AttemptBody(self.0.clone().inspect(|source| source.borrow_mut().rewind()))
+        AttemptBody(
+            self.0
+                .clone()
+                .inspect(|source| source.borrow_mut().rewind()),
+        )
     }
 }
 
@@ -93,7 +107,10 @@ impl<B: UploadBody> Source<B> {
         }
     }
 
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+    fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         if let Some(frame) = self.unread.pop() {
             return Poll::Ready(Some(Ok(frame)));
         }
@@ -134,9 +151,13 @@ impl<B: UploadBody> Source<B> {
     }
 
     fn keep(&mut self, frame: &Frame<Bytes>) {
-        let Kept::Copy(kept) = &mut self.kept else { return };
+        let Kept::Copy(kept) = &mut self.kept else {
+            return;
+        };
         match frame.data_ref() {
-            Some(data) if kept.data.len() + if self.counts_sent { 0 } else { data.len() } > MAX_KEPT => {
+            Some(data)
+                if kept.data.len() + if self.counts_sent { 0 } else { data.len() } > MAX_KEPT =>
+            {
                 self.kept = Kept::Lost
             }
             _ => kept.push(frame),
@@ -167,7 +188,10 @@ impl Frames {
     }
 
     fn pop(&mut self) -> Option<Frame<Bytes>> {
-        self.data.pop().map(Frame::data).or_else(|| self.trailers.take().map(|it| Frame::trailers(*it)))
+        self.data
+            .pop()
+            .map(Frame::data)
+            .or_else(|| self.trailers.take().map(|it| Frame::trailers(*it)))
     }
 }
 
@@ -175,12 +199,16 @@ impl<B: UploadBody> AttemptBody<B> {
     /// Also keeps the piece that waits for flow control. An HTTP/2 server with the default window can then refuse a
     /// request of any size.
     pub fn keep_unsent(&self) {
-        self.0.iter().for_each(|source| source.borrow_mut().counts_sent = true);
+        self.0
+            .iter()
+            .for_each(|source| source.borrow_mut().counts_sent = true);
     }
 
     /// Takes the start of the body as far as it has arrived, without waiting. Returns the length if that is all of it.
     pub fn read_ahead(&self, cx: &mut Context<'_>) -> Result<Option<u64>, RequestBodyError> {
-        self.0.as_ref().map_or(Ok(Some(0)), |source| source.borrow_mut().read_ahead(cx))
+        self.0
+            .as_ref()
+            .map_or(Ok(Some(0)), |source| source.borrow_mut().read_ahead(cx))
     }
 }
 
@@ -198,17 +226,23 @@ impl<B: UploadBody> Body for AttemptBody<B> {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
-        self.0.as_ref().map_or(Poll::Ready(None), |source| source.borrow_mut().poll_frame(cx))
+        self.0.as_ref().map_or(Poll::Ready(None), |source| {
+            source.borrow_mut().poll_frame(cx)
+        })
     }
 
     #[inline]
     fn is_end_stream(&self) -> bool {
-        self.0.as_ref().is_none_or(|source| source.borrow().is_end_stream())
+        self.0
+            .as_ref()
+            .is_none_or(|source| source.borrow().is_end_stream())
     }
 
     #[inline]
     fn size_hint(&self) -> SizeHint {
-        self.0.as_ref().map_or(SizeHint::with_exact(0), |source| source.borrow().size_hint())
+        self.0.as_ref().map_or(SizeHint::with_exact(0), |source| {
+            source.borrow().size_hint()
+        })
     }
 }
 
@@ -266,7 +300,10 @@ mod tests {
     fn a_large_or_broken_body_is_not_replayed() {
         let largest = Bytes::from(vec![0; MAX_KEPT]);
         let broken = Scripted([Err(RequestBodyError::Chunk)].into());
-        let (fits, exceeds) = (of(std::slice::from_ref(&largest)), of(&[largest, "x".into()]));
+        let (fits, exceeds) = (
+            of(std::slice::from_ref(&largest)),
+            of(&[largest, "x".into()]),
+        );
         for (body, expected) in [(fits, true), (exceeds, false), (broken, false)] {
             let replay = Replay::new(body);
             drop(replay.start().collect().now_or_never());

@@ -93,15 +93,23 @@ impl Default for Resolver {
 impl Resolver {
     /// The backend for a URL of `owner`. Those of one namespace share their addresses.
     pub fn backend_of(&self, owner: &ObjectName, endpoint: &Endpoint, ejects: bool) -> Cluster {
-        let key =
-            Arc::new(ClusterKey { service: owner.clone(), port: ServicePortRef::First, by_service: false });
+        let key = Arc::new(ClusterKey {
+            service: owner.clone(),
+            port: ServicePortRef::First,
+            by_service: false,
+        });
         let new = || Cluster::new(key.clone(), [Arc::new(endpoint.clone())], None);
         let mut named = self.named.borrow_mut();
         if named.len() >= MAX_NAMES {
             named.clear();
         }
-        let shared = named.entry((owner.namespace.clone(), endpoint.clone())).or_insert_with(new);
-        new().resolved_like(shared).with_balancing(Balancing { ejects, ..Balancing::default() })
+        let shared = named
+            .entry((owner.namespace.clone(), endpoint.clone()))
+            .or_insert_with(new);
+        new().resolved_like(shared).with_balancing(Balancing {
+            ejects,
+            ..Balancing::default()
+        })
     }
 
     /// The addresses of the name of `cluster`, unless a request must [wait](Self::resolve) for them. Starts a lookup if
@@ -109,7 +117,9 @@ impl Resolver {
     pub fn current(&self, cluster: &Cluster) -> Option<Arc<Cluster>> {
         let (.., resolution) = cluster.name()?;
         let (answer, now) = (resolution.answer.load(), Moment::now());
-        let (answer, addresses) = answer.as_ref().and_then(|it| Some((it, it.addresses.as_ref().ok()?)))?;
+        let (answer, addresses) = answer
+            .as_ref()
+            .and_then(|it| Some((it, it.addresses.as_ref().ok()?)))?;
         if is_due(answer, now)
             && let Ok(lock) = resolution.lookup.clone().try_lock_owned()
         {
@@ -122,24 +132,43 @@ impl Resolver {
     pub async fn resolve(&self, cluster: &Cluster) -> Result<Arc<Cluster>, UpstreamError> {
         let (.., resolution) = cluster.name().ok_or(FailureReason::NameNotFound)?;
         let lock = resolution.lookup.clone().lock_owned().await;
-        if resolution.answer.load().as_ref().is_none_or(|answer| is_due(answer, Moment::now())) {
+        if resolution
+            .answer
+            .load()
+            .as_ref()
+            .is_none_or(|answer| is_due(answer, Moment::now()))
+        {
             self.renew(cluster, lock);
             drop(resolution.lookup.lock().await);
         }
-        match resolution.answer.load().as_ref().map(|answer| &answer.addresses) {
+        match resolution
+            .answer
+            .load()
+            .as_ref()
+            .map(|answer| &answer.addresses)
+        {
             Some(Ok(addresses)) => Ok(addresses.clone()),
             Some(Err(Unresolved::NotFound(cause))) => {
                 Err(UpstreamError::new(FailureReason::NameNotFound).caused_by(&**cause))
             }
-            Some(Err(Unresolved::Refused(reserved))) => Err(FailureReason::AddressRefused(*reserved).into()),
+            Some(Err(Unresolved::Refused(reserved))) => {
+                Err(FailureReason::AddressRefused(*reserved).into())
+            }
             None => Err(FailureReason::Exhausted(Exhausted::Backend).into()),
         }
     }
 
     /// Starts a lookup, unless the namespace has too many. It continues without requests.
     fn renew(&self, cluster: &Cluster, lock: OwnedMutexGuard<()>) {
-        let Some((host, port, _)) = cluster.name() else { return };
-        let Some(share) = self.shares.take(&cluster.key.service.namespace, 1, MAX_LOOKUPS) else { return };
+        let Some((host, port, _)) = cluster.name() else {
+            return;
+        };
+        let Some(share) = self
+            .shares
+            .take(&cluster.key.service.namespace, 1, MAX_LOOKUPS)
+        else {
+            return;
+        };
         let api_server = self.api_server.clone().filter(|_| host.is_of_tenant());
         let (found, is_protected) = ((self.source)(host.clone(), port), self.is_protected.clone());
         let lookup = async move {
@@ -170,11 +199,15 @@ impl Resolver {
 /// If no address accepts connections, the name has probably moved before the end of its TTL.
 fn is_due(answer: &Answer, now: Moment) -> bool {
     let is_unreachable = |cluster: &Arc<Cluster>| {
-        cluster.failing().filter(|(_, failure)| failure.kind != FailureKind::Ejected).count()
+        cluster
+            .failing()
+            .filter(|(_, failure)| failure.kind != FailureKind::Ejected)
+            .count()
             == cluster.endpoints.len()
     };
     now >= answer.expires
-        || now >= answer.received.after(MIN_TTL) && answer.addresses.as_ref().is_ok_and(is_unreachable)
+        || now >= answer.received.after(MIN_TTL)
+            && answer.addresses.as_ref().is_ok_and(is_unreachable)
 }
 
 type Judged = Result<Vec<SocketAddr>, Reserved>;
@@ -186,14 +219,22 @@ async fn publish(
     last: Arc<LastAddresses>,
     lock: OwnedMutexGuard<()>,
 ) {
-    let Some((host, port, resolution)) = cluster.name() else { return };
+    let Some((host, port, resolution)) = cluster.name() else {
+        return;
+    };
     let store = |addresses, ttl| {
         let now = Moment::now();
-        resolution.answer.store(Some(Arc::new(Answer { addresses, received: now, expires: now.after(ttl) })));
+        resolution.answer.store(Some(Arc::new(Answer {
+            addresses,
+            received: now,
+            expires: now.after(ttl),
+        })));
     };
     let known = || match cluster.live() {
         LiveCluster::Newer(known) => Some(known),
-        LiveCluster::Configured(_) => Some(Arc::new(cluster.resolved_to(host, &last.get(host, port)?))),
+        LiveCluster::Configured(_) => {
+            Some(Arc::new(cluster.resolved_to(host, &last.get(host, port)?)))
+        }
     };
     let report = |error: &LookupError| {
         let (backend, name) = (&cluster.key, &**host);
@@ -227,8 +268,12 @@ async fn publish(
     match (outcome, known()) {
         (Ok((addresses, ttl)), _) => {
             last.set(host, port, addresses.as_deref().unwrap_or_default());
-            let addresses = addresses.map(|addresses| Arc::new(cluster.resolved_to(host, &addresses)));
-            store(addresses.map_err(Unresolved::Refused), ttl.clamp(MIN_TTL, MAX_TTL));
+            let addresses =
+                addresses.map(|addresses| Arc::new(cluster.resolved_to(host, &addresses)));
+            store(
+                addresses.map_err(Unresolved::Refused),
+                ttl.clamp(MIN_TTL, MAX_TTL),
+            );
         }
         (Err(error @ LookupError::Failed(_)), Some(known)) => {
             report(&error);
@@ -245,11 +290,20 @@ async fn publish(
 fn permitted(mut found: Vec<SocketAddr>, api_server: &ApiServerAddresses) -> io::Result<Judged> {
     let ApiServerAddresses { configured, listed } = api_server;
     // Other ports cannot match, so their names need no lookup.
-    let configured = configured.iter().filter(|(_, port)| found.iter().any(|it| it.port() == *port));
+    let configured = configured
+        .iter()
+        .filter(|(_, port)| found.iter().any(|it| it.port() == *port));
     let mut api_server = Vec::clone(&listed.load());
-    api_server
-        .extend(configured.filter_map(|(server, port)| addresses_blocking(server, *port).ok()).flatten());
+    api_server.extend(
+        configured
+            .filter_map(|(server, port)| addresses_blocking(server, *port).ok())
+            .flatten(),
+    );
     let (own, mut refusal) = (interfaces::addresses()?, None);
-    found.retain(|address| judge(*address, &own, &api_server).inspect_err(|it| refusal = Some(*it)).is_ok());
+    found.retain(|address| {
+        judge(*address, &own, &api_server)
+            .inspect_err(|it| refusal = Some(*it))
+            .is_ok()
+    });
     Ok(refusal.filter(|_| found.is_empty()).map_or(Ok(found), Err))
 }

@@ -78,25 +78,45 @@ impl<'a> Retries<'a> {
     #[must_use]
     pub fn with(self, rules: &'a RetryRules) -> Self {
         let (tries, rule) = (rules.tries.unwrap_or(self.tries), rules.attempts.as_deref());
-        let retries = Self { tries, timeout: rules.timeout.unwrap_or(self.timeout), rule, ..self };
+        let retries = Self {
+            tries,
+            timeout: rules.timeout.unwrap_or(self.timeout),
+            rule,
+            ..self
+        };
         if rule.is_some_and(|rule| rule.retries > 0) {
             // The rule retries the other cases, and both limits together would multiply.
             return retries.for_unprocessed();
         }
-        rules.causes.as_ref().map_or(retries, |causes| retries.after(causes))
+        rules
+            .causes
+            .as_ref()
+            .map_or(retries, |causes| retries.after(causes))
     }
 
     /// Limits `tries` to requests that no backend has processed.
     #[must_use]
     pub fn for_unprocessed(self) -> Self {
-        Self { only_unprocessed: true, statuses: 0, ..self }
+        Self {
+            only_unprocessed: true,
+            statuses: 0,
+            ..self
+        }
     }
 
     fn after(self, causes: &[NextUpstream]) -> Self {
         let has = |cause| causes.contains(&cause);
-        let bits = STATUSES.iter().enumerate().filter(|(_, (cause, _))| has(*cause)).map(|(at, _)| 1 << at);
+        let bits = STATUSES
+            .iter()
+            .enumerate()
+            .filter(|(_, (cause, _))| has(*cause))
+            .map(|(at, _)| 1 << at);
         Self {
-            tries: if has(NextUpstream::Off) { 1 } else { self.tries },
+            tries: if has(NextUpstream::Off) {
+                1
+            } else {
+                self.tries
+            },
             non_idempotent: self.non_idempotent || has(NextUpstream::NonIdempotent),
             ends_with_errors: !has(NextUpstream::Error) && !has(NextUpstream::Timeout),
             statuses: bits.sum(),
@@ -107,7 +127,11 @@ impl<'a> Retries<'a> {
     /// Whether a response with this status is a failure.
     #[inline]
     pub fn lists(&self, status: StatusCode) -> bool {
-        let at = || STATUSES.iter().position(|(_, known)| *known == status.as_u16());
+        let at = || {
+            STATUSES
+                .iter()
+                .position(|(_, known)| *known == status.as_u16())
+        };
         match self.rule {
             Some(rule) if rule.retries > 0 => rule.statuses.contains(&status),
             _ => self.statuses != 0 && at().is_some_and(|at| self.statuses & 1 << at != 0),
@@ -148,15 +172,24 @@ impl<'a> Retries<'a> {
             Failure::Error(_) => next != NextEndpoint::Other || tried.has_untried(cluster),
         };
         let is_in_time = self.timeout.is_zero() || elapsed < self.timeout;
-        if self.covers(failure, method) && tried.tries < self.limit(cluster) && has_endpoint && is_in_time {
+        if self.covers(failure, method)
+            && tried.tries < self.limit(cluster)
+            && has_endpoint
+            && is_in_time
+        {
             tried.next = next;
             return Some(Duration::ZERO);
         }
-        let rule =
-            self.rule.filter(|rule| tried.rule_retries < rule.retries && rule_covers(failure, method))?;
+        let rule = self
+            .rule
+            .filter(|rule| tried.rule_retries < rule.retries && rule_covers(failure, method))?;
         (tried.tries, tried.rule_retries) = (0, tried.rule_retries + 1);
         // After the backoff, the same endpoint may succeed.
-        tried.next = if next == NextEndpoint::Other { NextEndpoint::Any } else { next };
+        tried.next = if next == NextEndpoint::Other {
+            NextEndpoint::Any
+        } else {
+            next
+        };
         // Jitter, so that requests that failed together are not retried together.
         Some(rule.backoff.mul_f32(1.0 + fastrand::f32() / 2.0))
     }
@@ -189,7 +222,8 @@ fn rule_covers(failure: Failure<'_>, method: &Method) -> bool {
     match failure {
         Failure::Status(_) => true,
         Failure::Error(error) => {
-            error.status().is_server_error() && (error.retry == Retry::Safe || method.is_idempotent())
+            error.status().is_server_error()
+                && (error.retry == Retry::Safe || method.is_idempotent())
         }
     }
 }

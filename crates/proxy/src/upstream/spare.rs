@@ -17,7 +17,11 @@ thread_local! {
 pub fn take(size: usize) -> BytesMut {
     let mut buffer = SPARE.with(|spare| spare[usize::from(size > SMALL)].take());
     // Fails while slices of the buffer are in use.
-    if buffer.try_reclaim(size) { buffer } else { BytesMut::with_capacity(size) }
+    if buffer.try_reclaim(size) {
+        buffer
+    } else {
+        BytesMut::with_capacity(size)
+    }
 }
 
 /// `size` is the most that `buffer` had room for. Its content is discarded.

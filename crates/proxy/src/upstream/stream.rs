@@ -45,7 +45,9 @@ impl BackendStream {
         let mut byte = [0];
         let mut buffer = ReadBuf::new(&mut byte);
         // With TLS this can process session tickets, which return no data.
-        Pin::new(self).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_pending()
+        Pin::new(self)
+            .poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer)
+            .is_pending()
     }
 
     /// Like [`is_quiet`](Self::is_quiet), but asks the kernel. Detects a close that the runtime has not noticed yet.
@@ -70,14 +72,18 @@ impl Awaited for BackendStream {
     fn time_left(&self, timeout: Duration) -> Duration {
         match self {
             Self::Tunnel(tunnel) => tunnel.lease.time_left(timeout),
-            _ => self.socket().map_or(Duration::ZERO, |socket| send_queue::time_left(socket, timeout)),
+            _ => self.socket().map_or(Duration::ZERO, |socket| {
+                send_queue::time_left(socket, timeout)
+            }),
         }
     }
 
     fn is_silent(&self) -> bool {
         match self {
             Self::Tunnel(tunnel) => tunnel.lease.is_silent(),
-            _ => self.socket().is_some_and(|socket| Probe::of(socket).is_silent()),
+            _ => self
+                .socket()
+                .is_some_and(|socket| Probe::of(socket).is_silent()),
         }
     }
 }
@@ -94,7 +100,11 @@ impl Drop for BackendStream {
 
 impl RelayStream for BackendStream {
     fn plain(&self) -> Option<&TcpStream> {
-        if let Self::Tcp(tcp) = self { Some(tcp) } else { None }
+        if let Self::Tcp(tcp) = self {
+            Some(tcp)
+        } else {
+            None
+        }
     }
 
     fn socket(&self) -> Option<&TcpStream> {
@@ -122,7 +132,11 @@ impl AsyncRead for BackendStream {
 }
 
 impl AsyncWrite for BackendStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_write(cx, data),
             Self::Tls(secured) => Pin::new(&mut secured.tls).poll_write(cx, data),

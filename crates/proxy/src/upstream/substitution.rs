@@ -45,9 +45,14 @@ impl Substitution {
     /// Texts ignore the case of ASCII letters. Empty ones are skipped.
     pub fn new(mut pairs: Vec<(Vec<u8>, Vec<u8>)>, is_once: bool) -> Self {
         pairs.retain(|(text, _)| !text.is_empty());
-        pairs.iter_mut().for_each(|(text, _)| text.make_ascii_lowercase());
-        let is_start =
-            |byte: u8| pairs.iter().any(|(text, _)| text.first() == Some(&byte.to_ascii_lowercase()));
+        pairs
+            .iter_mut()
+            .for_each(|(text, _)| text.make_ascii_lowercase());
+        let is_start = |byte: u8| {
+            pairs
+                .iter()
+                .any(|(text, _)| text.first() == Some(&byte.to_ascii_lowercase()))
+        };
         let starts = std::array::from_fn(|byte| u8::try_from(byte).is_ok_and(is_start));
         let (input, needs_input, is_ended, trailers, work) = (Bytes::new(), true, false, None, 0);
         Self {
@@ -86,7 +91,10 @@ impl Substitution {
             }
             if self.needs_input && !self.is_ended {
                 let frame = ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()?;
-                self.consumed += frame.as_ref().and_then(Frame::data_ref).map_or(0, Bytes::len) as u64;
+                self.consumed += frame
+                    .as_ref()
+                    .and_then(Frame::data_ref)
+                    .map_or(0, Bytes::len) as u64;
                 match frame.map(Frame::into_data) {
                     Some(Ok(data)) if self.input.is_empty() => self.input = data,
                     Some(Ok(data)) => self.input = [take(&mut self.input), data].concat().into(),
@@ -116,11 +124,18 @@ impl Substitution {
             return take(&mut self.input);
         }
         let mut output = Vec::new();
-        while !self.input.is_empty() && output.len() < PIECE && self.work < TURN && self.comparisons_left > 0
+        while !self.input.is_empty()
+            && output.len() < PIECE
+            && self.work < TURN
+            && self.comparisons_left > 0
         {
             let is_plain = |byte: &&u8| self.starts.get(usize::from(**byte)) != Some(&true);
             let plain = self.input.iter().take(PIECE).take_while(is_plain).count();
-            let length = match if plain > 0 { Found::Nothing } else { self.find() } {
+            let length = match if plain > 0 {
+                Found::Nothing
+            } else {
+                self.find()
+            } {
                 Found::Start => {
                     // A part would keep the whole buffer of the connection.
                     self.input = Bytes::copy_from_slice(&self.input);
@@ -135,7 +150,9 @@ impl Substitution {
             self.input.advance(length);
             self.work += 8 + length;
             if self.comparisons_left > 0 {
-                self.comparisons_left = self.comparisons_left.saturating_add(COMPARISONS_PER_BYTE * length);
+                self.comparisons_left = self
+                    .comparisons_left
+                    .saturating_add(COMPARISONS_PER_BYTE * length);
             }
         }
         self.work += output.len();
@@ -147,7 +164,9 @@ impl Substitution {
     fn find(&mut self) -> Found {
         for (at, (text, _)) in self.pairs.iter().enumerate() {
             let bytes = text.iter().zip(self.input.iter());
-            let common = bytes.take_while(|(own, byte)| **own == byte.to_ascii_lowercase()).count();
+            let common = bytes
+                .take_while(|(own, byte)| **own == byte.to_ascii_lowercase())
+                .count();
             self.work += 4 + common;
             self.comparisons_left = self.comparisons_left.saturating_sub(common);
             if common == text.len() {
@@ -162,7 +181,9 @@ impl Substitution {
 
     /// Returns the length of the replaced text.
     fn write_pair(&mut self, at: usize, output: &mut Vec<u8>) -> usize {
-        let Some((text, replacement)) = self.pairs.get(at) else { return 1 };
+        let Some((text, replacement)) = self.pairs.get(at) else {
+            return 1;
+        };
         let length = text.len();
         output.extend_from_slice(replacement);
         if self.is_once {
@@ -199,9 +220,13 @@ mod tests {
 
     /// The frames of the result, and how often it yielded. The body ends with trailers.
     fn frames(pairs: &[(&str, &str)], is_once: bool, parts: &[&str]) -> (Vec<String>, usize) {
-        let pairs = pairs.iter().map(|(text, to)| (text.as_bytes().to_vec(), to.as_bytes().to_vec()));
+        let pairs = pairs
+            .iter()
+            .map(|(text, to)| (text.as_bytes().to_vec(), to.as_bytes().to_vec()));
         let mut substitution = Substitution::new(pairs.collect(), is_once);
-        let data = parts.iter().map(|part| Frame::data(Bytes::copy_from_slice(part.as_bytes())));
+        let data = parts
+            .iter()
+            .map(|part| Frame::data(Bytes::copy_from_slice(part.as_bytes())));
         let mut body = Frames(data.chain([Frame::trailers(HeaderMap::new())]).collect());
         let (mut frames, mut yields) = (Vec::new(), 0);
         loop {
@@ -219,15 +244,25 @@ mod tests {
 
     #[test]
     fn only_the_start_of_a_text_waits() {
-        let (frames, _) = frames(&[("</head>", "<x></head>")], false, &["a</HE", "ad>b</", "p></he"]);
+        let (frames, _) = frames(
+            &[("</head>", "<x></head>")],
+            false,
+            &["a</HE", "ad>b</", "p></he"],
+        );
         assert_eq!(frames, ["a", "<x></head>b", "</p>", "</he"]);
     }
 
     #[test]
     fn each_text_is_replaced_once_or_always() {
         let pairs = [("ab", "b"), ("a", "aa"), ("", "x"), ("c", "")];
-        assert_eq!(frames(&pairs, true, &["ab a c ab a c"]).0.concat(), "b aa  ab a c");
-        assert_eq!(frames(&pairs, false, &["ab a c ab a c"]).0.concat(), "b aa  b aa ");
+        assert_eq!(
+            frames(&pairs, true, &["ab a c ab a c"]).0.concat(),
+            "b aa  ab a c"
+        );
+        assert_eq!(
+            frames(&pairs, false, &["ab a c ab a c"]).0.concat(),
+            "b aa  b aa "
+        );
     }
 
     #[test]
@@ -244,7 +279,10 @@ mod tests {
         let text = "a".repeat(4000) + "b";
         let body = "a".repeat(20_000) + "b";
         assert_eq!(replaced(&text, &body), body);
-        assert_eq!(replaced("http://a.test/", &"http://a.test/".repeat(100_000)), "x".repeat(100_000));
+        assert_eq!(
+            replaced("http://a.test/", &"http://a.test/".repeat(100_000)),
+            "x".repeat(100_000)
+        );
     }
 
     proptest! {

@@ -8,7 +8,9 @@ use tokio::net::TcpStream;
 
 use super::error::{FailureReason, UpstreamError};
 
-pub async fn connect_address(address: SocketAddr) -> Result<(TcpStream, SocketAddr), UpstreamError> {
+pub async fn connect_address(
+    address: SocketAddr,
+) -> Result<(TcpStream, SocketAddr), UpstreamError> {
     match connect(address).await {
         Ok(tcp) => Ok((tcp, address)),
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => {

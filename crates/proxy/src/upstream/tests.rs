@@ -129,7 +129,11 @@ pub async fn settle() {
 }
 
 pub fn upstream() -> Upstream {
-    Upstream::new(PoolLimits::default(), ClientTls::unverified(), Deadlines::new())
+    Upstream::new(
+        PoolLimits::default(),
+        ClientTls::unverified(),
+        Deadlines::new(),
+    )
 }
 
 impl Upstream {
@@ -141,7 +145,11 @@ impl Upstream {
         request: Request<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
         self.forward_within(
-            Retries { tries: 3, non_idempotent: false, ..Retries::default() },
+            Retries {
+                tries: 3,
+                non_idempotent: false,
+                ..Retries::default()
+            },
             cluster,
             policy,
             request,
@@ -156,7 +164,12 @@ impl Upstream {
         policy: &RoutePolicy,
         mut request: Request<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let backend = SelectedBackend { cluster, policy, preference: None, stats: None };
+        let backend = SelectedBackend {
+            cluster,
+            policy,
+            preference: None,
+            stats: None,
+        };
         self.forward(
             backend,
             &retries,
@@ -172,25 +185,51 @@ impl Upstream {
 
 pub fn cluster(addresses: &[SocketAddr]) -> Cluster {
     let service = ObjectName::new("shop", "web");
-    let key = Arc::new(ClusterKey { service, port: ServicePortRef::Number(80), by_service: false });
-    let endpoints: Vec<_> = addresses.iter().map(|&address| Arc::new(Endpoint::Address(address))).collect();
+    let key = Arc::new(ClusterKey {
+        service,
+        port: ServicePortRef::Number(80),
+        by_service: false,
+    });
+    let endpoints: Vec<_> = addresses
+        .iter()
+        .map(|&address| Arc::new(Endpoint::Address(address)))
+        .collect();
     Cluster::new(key, endpoints, None)
 }
 
 pub fn policy(protocol: BackendProtocol) -> RoutePolicy {
-    RoutePolicy { protocol, max_body: None, ..RoutePolicy::new(&Settings::default()) }
+    RoutePolicy {
+        protocol,
+        max_body: None,
+        ..RoutePolicy::new(&Settings::default())
+    }
 }
 
 pub fn request(method: Method, body: impl Into<Bytes>) -> Request<Upload> {
-    let request = http::Request::builder().method(method).uri("/a?b=c").header("host", "shop.example");
-    request.body(Upload { data: body.into(), ..Upload::default() }).unwrap().into()
+    let request = http::Request::builder()
+        .method(method)
+        .uri("/a?b=c")
+        .header("host", "shop.example");
+    request
+        .body(Upload {
+            data: body.into(),
+            ..Upload::default()
+        })
+        .unwrap()
+        .into()
 }
 
 pub async fn get(
     upstream: &Upstream,
     cluster: &Cluster,
 ) -> Result<Response<ResponseBody<Upload>>, UpstreamError> {
-    upstream.forward_plainly(cluster, &policy(BackendProtocol::Http1), request(Method::GET, "")).await
+    upstream
+        .forward_plainly(
+            cluster,
+            &policy(BackendProtocol::Http1),
+            request(Method::GET, ""),
+        )
+        .await
 }
 
 pub async fn collect(
@@ -202,14 +241,32 @@ pub async fn collect(
 }
 
 /// Starts a server that forwards everything to `address`, so that request bodies come from a real client.
-pub async fn gateway(address: SocketAddr, protocol: BackendProtocol, deadlines: Deadlines) -> SocketAddr {
-    let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
-    let forwarder = Rc::new(Forwarder { upstream, cluster: cluster(&[address]), policy: policy(protocol) });
+pub async fn gateway(
+    address: SocketAddr,
+    protocol: BackendProtocol,
+    deadlines: Deadlines,
+) -> SocketAddr {
+    let upstream = Upstream::new(
+        PoolLimits::default(),
+        ClientTls::unverified(),
+        deadlines.clone(),
+    );
+    let forwarder = Rc::new(Forwarder {
+        upstream,
+        cluster: cluster(&[address]),
+        policy: policy(protocol),
+    });
     backend(move |_, stream| {
         let (forwarder, deadlines) = (forwarder.clone(), deadlines.clone());
         async move {
             let drain = Drain::default();
-            serve(ClientStream::Plain(stream), &*forwarder, &deadlines, drain.watch()).await;
+            serve(
+                ClientStream::Plain(stream),
+                &*forwarder,
+                &deadlines,
+                drain.watch(),
+            )
+            .await;
         }
     })
     .await
@@ -236,8 +293,16 @@ impl DownloadBody for ResponseBody<RequestBody> {
 impl Service for Forwarder {
     type Body = ResponseBody<RequestBody>;
 
-    async fn call(&self, request: Request<RequestBody>, _: Option<&Interim>) -> Response<Self::Body> {
-        match self.upstream.forward_plainly(&self.cluster, &self.policy, request).await {
+    async fn call(
+        &self,
+        request: Request<RequestBody>,
+        _: Option<&Interim>,
+    ) -> Response<Self::Body> {
+        match self
+            .upstream
+            .forward_plainly(&self.cluster, &self.policy, request)
+            .await
+        {
             Ok(response) => response,
             Err(error) => {
                 let mut response = Response::new(Bytes::from(error.to_string()).into());
@@ -257,8 +322,19 @@ impl Service for Forwarder {
 
     fn limits(&self) -> ClientLimits {
         let hour = Duration::from_secs(3600);
-        let head = HeadLimits { bytes: 64 * 1024, fields: 100, keeps_case: false, is_tolerant: false };
-        ClientLimits { head, header_timeout: hour, keep_alive: hour, requests: u32::MAX, body_timeout: hour }
+        let head = HeadLimits {
+            bytes: 64 * 1024,
+            fields: 100,
+            keeps_case: false,
+            is_tolerant: false,
+        };
+        ClientLimits {
+            head,
+            header_timeout: hour,
+            keep_alive: hour,
+            requests: u32::MAX,
+            body_timeout: hour,
+        }
     }
 
     fn panicked(&self) {}

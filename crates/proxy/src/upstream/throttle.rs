@@ -20,13 +20,23 @@ pub struct Throttle {
 impl Throttle {
     pub fn new(rate: DownloadRate, deadlines: &Deadlines) -> Self {
         let pause = deadlines.deadline(Duration::ZERO);
-        Self { rate, started: Instant::now(), sent: 0, rest: Bytes::new(), pause, is_paused: false }
+        Self {
+            rate,
+            started: Instant::now(),
+            sent: 0,
+            rest: Bytes::new(),
+            pause,
+            is_paused: false,
+        }
     }
 
     /// Returns the part of `rest` that may be sent now.
     pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Bytes> {
         loop {
-            let allowed = self.rate.allowed_within(self.started.elapsed()).saturating_sub(self.sent);
+            let allowed = self
+                .rate
+                .allowed_within(self.started.elapsed())
+                .saturating_sub(self.sent);
             if allowed > 0 {
                 let all = self.rest.len();
                 let length = usize::try_from(allowed).map_or(all, |allowed| allowed.min(all));

@@ -35,12 +35,16 @@ pub struct Patience<'a> {
 impl Patience<'_> {
     /// The end of the wait for `100 Continue`. `None` if the endpoint sent none the last time.
     pub fn expectation(&self, deadlines: &Deadlines) -> Option<Deadline> {
-        let is_ignored = self.health.is_some_and(|health| health.ignores_expect.load(Ordering::Relaxed));
+        let is_ignored = self
+            .health
+            .is_some_and(|health| health.ignores_expect.load(Ordering::Relaxed));
         (!is_ignored).then(|| deadlines.deadline(CONTINUE_TIMEOUT))
     }
 
     pub fn set_ignores_expect(&self, ignores: bool) {
-        self.health.into_iter().for_each(|health| health.ignores_expect.store(ignores, Ordering::Relaxed));
+        self.health
+            .into_iter()
+            .for_each(|health| health.ignores_expect.store(ignores, Ordering::Relaxed));
     }
 }
 
@@ -141,7 +145,11 @@ impl ExchangeTimer {
     #[inline]
     fn start(&mut self, time: Duration, is_checked: bool) {
         self.checked = (is_checked && time > CHECK_INTERVAL).then(|| (self.deadline.now(), time));
-        self.deadline.reset(if self.checked.is_some() { CHECK_INTERVAL } else { time });
+        self.deadline.reset(if self.checked.is_some() {
+            CHECK_INTERVAL
+        } else {
+            time
+        });
     }
 }
 
@@ -151,7 +159,10 @@ mod tests {
 
     use super::*;
 
-    const TIMEOUTS: Timeouts = Timeouts { send: Duration::MAX, read: Duration::from_secs(61) };
+    const TIMEOUTS: Timeouts = Timeouts {
+        send: Duration::MAX,
+        read: Duration::from_secs(61),
+    };
 
     struct Host {
         is_silent: bool,
@@ -175,9 +186,15 @@ mod tests {
             (false, true, (61, Retry::Never)),
         ] {
             let (deadlines, may_move) = (Deadlines::new(), &|| may_move);
-            let patience = Patience { timeouts: TIMEOUTS, health: None, may_move };
-            let (mut timer, cx) =
-                (ExchangeTimer::new(&deadlines, TIMEOUTS), &mut Context::from_waker(Waker::noop()));
+            let patience = Patience {
+                timeouts: TIMEOUTS,
+                health: None,
+                may_move,
+            };
+            let (mut timer, cx) = (
+                ExchangeTimer::new(&deadlines, TIMEOUTS),
+                &mut Context::from_waker(Waker::noop()),
+            );
             let ended = (0..1000).find_map(|tick| {
                 match timer.poll(Wait::Read, &Host { is_silent }, Some(&patience), cx) {
                     Poll::Ready(error) => Some((tick / 10, error.retry)),
@@ -191,7 +208,11 @@ mod tests {
     #[test]
     fn no_request_waits_for_an_endpoint_that_ignores_the_expectation() {
         let (deadlines, health) = (Deadlines::new(), EndpointHealth::default());
-        let patience = Patience { timeouts: TIMEOUTS, health: Some(&health), may_move: &|| false };
+        let patience = Patience {
+            timeouts: TIMEOUTS,
+            health: Some(&health),
+            may_move: &|| false,
+        };
         for ignores in [false, true, false] {
             patience.set_ignores_expect(ignores);
             assert_eq!(patience.expectation(&deadlines).is_none(), ignores);

@@ -44,11 +44,17 @@ pub fn strip_trailers(trailers: &mut HeaderMap) {
 
 /// The trailers of a gRPC response are metadata of the application, whatever their names.
 pub fn strip_grpc_trailers(trailers: &mut HeaderMap) {
-    keep(trailers, |name| name != header::CONTENT_LENGTH && !stays_here(name.as_str()));
+    keep(trailers, |name| {
+        name != header::CONTENT_LENGTH && !stays_here(name.as_str())
+    });
 }
 
 fn keep(trailers: &mut HeaderMap, is_kept: impl Fn(&HeaderName) -> bool) {
-    let forbidden: Vec<HeaderName> = trailers.keys().filter(|name| !is_kept(name)).cloned().collect();
+    let forbidden: Vec<HeaderName> = trailers
+        .keys()
+        .filter(|name| !is_kept(name))
+        .cloned()
+        .collect();
     for name in forbidden {
         trailers.remove(name);
     }

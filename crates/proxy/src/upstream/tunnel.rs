@@ -56,21 +56,35 @@ pub struct BackendTunnel {
 
 impl Tunnels {
     pub fn new(deadlines: Deadlines) -> Self {
-        Self { connections: MultiplexedPool::new(IDLE, deadlines.clone()), deadlines }
+        Self {
+            connections: MultiplexedPool::new(IDLE, deadlines.clone()),
+            deadlines,
+        }
     }
 
     /// Opens a tunnel to `target`, an address and port of the pod. The caller applies the connect timeout.
-    pub async fn open(&self, target: SocketAddr, via: &Via) -> Result<BackendTunnel, UpstreamError> {
-        let key = Key { proxy: SocketAddr::new(target.ip(), HBONE_PORT), via: via.clone() };
+    pub async fn open(
+        &self,
+        target: SocketAddr,
+        via: &Via,
+    ) -> Result<BackendTunnel, UpstreamError> {
+        let key = Key {
+            proxy: SocketAddr::new(target.ip(), HBONE_PORT),
+            via: via.clone(),
+        };
         let connect = async || {
             let (tcp, address) = connect_address(key.proxy).await?;
             limit_unsent(&tcp);
             let probe = Some(Probe::of(&tcp));
             let tls = via.connect(tcp, address.ip()).await?;
-            SharedConnection::establish(tls, probe, STREAM_WINDOW, &self.deadlines).await.map_err(failed)
+            SharedConnection::establish(tls, probe, STREAM_WINDOW, &self.deadlines)
+                .await
+                .map_err(failed)
         };
-        let lease =
-            self.connections.lease(&key, UploadSize::Unknown, Duration::MAX, |_| true, connect).await?;
+        let lease = self
+            .connections
+            .lease(&key, UploadSize::Unknown, Duration::MAX, |_| true, connect)
+            .await?;
         BackendTunnel::open(lease, target).await
     }
 
@@ -98,7 +112,12 @@ impl BackendTunnel {
         let response = poll_fn(|cx| lease.poll_head(cx)).await.map_err(failed)?;
         lease.connection.set_received();
         match response.status {
-            StatusCode::OK => Ok(Self { data: Bytes::new(), finished: false, written: 0, lease }),
+            StatusCode::OK => Ok(Self {
+                data: Bytes::new(),
+                finished: false,
+                written: 0,
+                lease,
+            }),
             StatusCode::SERVICE_UNAVAILABLE => Err(FailureReason::ConnectFailed.into()),
             _ => Err(FailureReason::TunnelRefused.into()),
         }
@@ -140,12 +159,18 @@ impl AsyncRead for BackendTunnel {
 }
 
 impl AsyncWrite for BackendTunnel {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
         if data.is_empty() {
             return Poll::Ready(Ok(0));
         }
         self.lease.offer(self.written + data.len() as u64);
-        let length = ready!(self.lease.poll_room(cx)).map_err(broken)?.min(data.len());
+        let length = ready!(self.lease.poll_room(cx))
+            .map_err(broken)?
+            .min(data.len());
         let part = Bytes::copy_from_slice(data.get(..length).unwrap_or_default());
         self.lease.send(part, false).map_err(broken)?;
         self.written += length as u64;
@@ -199,7 +224,12 @@ mod tests {
     impl NodeProxy {
         fn new(window: u32) -> Self {
             let pool = MultiplexedPool::new(IDLE, Deadlines::new());
-            Self { pool, window, connections: Cell::new(0), downloads: Rc::default() }
+            Self {
+                pool,
+                window,
+                connections: Cell::new(0),
+                downloads: Rc::default(),
+            }
         }
 
         async fn open(&self, port: u16) -> BackendTunnel {
@@ -207,10 +237,18 @@ mod tests {
                 let (own, peer) = tokio::io::duplex(1 << 20);
                 self.connections.set(self.connections.get() + 1);
                 spawn_local(serve(peer, self.window, self.downloads.clone()));
-                SharedConnection::establish(own, None, STREAM_WINDOW, &Deadlines::new()).await.map_err(failed)
+                SharedConnection::establish(own, None, STREAM_WINDOW, &Deadlines::new())
+                    .await
+                    .map_err(failed)
             };
-            let lease = self.pool.lease(&(), UploadSize::Unknown, IDLE, |_| true, connect).await.unwrap();
-            BackendTunnel::open(lease, ([127, 0, 0, 1], port).into()).await.unwrap()
+            let lease = self
+                .pool
+                .lease(&(), UploadSize::Unknown, IDLE, |_| true, connect)
+                .await
+                .unwrap();
+            BackendTunnel::open(lease, ([127, 0, 0, 1], port).into())
+                .await
+                .unwrap()
         }
 
         async fn assert_echo(&self) {
@@ -241,7 +279,9 @@ mod tests {
                     return send.send_data(data, true).unwrap();
                 }
                 if port == DOWNLOAD {
-                    grpc::send(&mut send, vec![0; STREAM_WINDOW as usize].into()).await.unwrap();
+                    grpc::send(&mut send, vec![0; STREAM_WINDOW as usize].into())
+                        .await
+                        .unwrap();
                     downloads.set(downloads.get() + 1);
                 }
                 std::future::pending::<()>().await;
@@ -255,7 +295,10 @@ mod tests {
         for _ in 1..MAX_STREAMS {
             unread.push(proxy.open(DOWNLOAD).await);
         }
-        eventually_async("every window is full", async || proxy.downloads.get() == unread.len()).await;
+        eventually_async("every window is full", async || {
+            proxy.downloads.get() == unread.len()
+        })
+        .await;
         proxy.assert_echo().await;
         assert_eq!(proxy.connections.get(), 1);
     }

@@ -34,11 +34,20 @@ pub struct AcceptLoop {
 }
 
 impl AcceptLoop {
-    pub fn start(worker: &Rc<Worker>, socket: std::net::TcpListener, kind: ListenerKind) -> io::Result<Self> {
+    pub fn start(
+        worker: &Rc<Worker>,
+        socket: std::net::TcpListener,
+        kind: ListenerKind,
+    ) -> io::Result<Self> {
         let address = socket.local_addr()?;
         let listener = Rc::new(TcpListener::from_std(socket)?);
         let task = spawn_local(accept_all(worker.clone(), listener.clone(), kind));
-        Ok(Self { address, task, listener, kind })
+        Ok(Self {
+            address,
+            task,
+            listener,
+            kind,
+        })
     }
 
     /// Stops accepting connections. If the socket is closed and not passed to another process, queued connections are
@@ -47,14 +56,20 @@ impl AcceptLoop {
         self.task.abort();
         // Waits until the task has released the listener. The result is always `Cancelled`.
         let _ = self.task.await;
-        let Some(listener) = Rc::into_inner(self.listener) else { return };
+        let Some(listener) = Rc::into_inner(self.listener) else {
+            return;
+        };
         // A standard listener sees the whole queue; the runtime's one may have an outdated state.
-        let Ok(listener) = listener.into_std() else { return };
+        let Ok(listener) = listener.into_std() else {
+            return;
+        };
         if !closing.includes(self.address) {
             return;
         }
         while let Ok((stream, peer)) = listener.accept() {
-            let stream = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
+            let stream = stream
+                .set_nonblocking(true)
+                .and_then(|()| TcpStream::from_std(stream));
             if let Ok(stream) = stream {
                 spawn_connection(worker, stream, peer, self.kind);
             }
@@ -103,5 +118,8 @@ fn spawn_connection(worker: &Rc<Worker>, stream: TcpStream, peer: SocketAddr, ki
 /// Errors of a single connection, whose client disconnected before it was accepted.
 fn is_of_one_connection(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
-    matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
+    matches!(
+        error.kind(),
+        ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted
+    )
 }

@@ -25,8 +25,8 @@ use portcullis_snapshot::streams::TcpService;
 use portcullis_telemetry::handshake_failures::FailedHost;
 use portcullis_telemetry::host_events::CertificateId;
 use portcullis_tls::accept::{
-    AcceptOutcome, Accepted, HandshakeError, Hello, HelloAction, PassthroughConnection, ServedIdentity,
-    TlsPort, accept,
+    AcceptOutcome, Accepted, HandshakeError, Hello, HelloAction, PassthroughConnection,
+    ServedIdentity, TlsPort, accept,
 };
 use portcullis_tls::hello::Incoming;
 use portcullis_tls::mesh::MeshClient;
@@ -77,8 +77,16 @@ impl CountedConnection {
     /// `network` is that of the client address.
     pub fn enter(worker: &Rc<Worker>, network: IpAddr, socket: Option<RawFd>) -> Self {
         worker.stats().connections.enter();
-        let connection = worker.state.budgets.connections.add(network, socket, &worker.state.deadlines);
-        Self { worker: worker.clone(), connection }
+        let connection =
+            worker
+                .state
+                .budgets
+                .connections
+                .add(network, socket, &worker.state.deadlines);
+        Self {
+            worker: worker.clone(),
+            connection,
+        }
     }
 
     /// Serves the connection in a task of its own, which ends at once if the connection is shed.
@@ -89,7 +97,10 @@ impl CountedConnection {
         spawn_local(poll_fn(move |cx| match &mut serving {
             Some(serving) if !connection.is_shed() => serving.as_mut().poll(cx),
             serving => {
-                worker.state.journal.abort(serving.take(), Exhausted::Memory.name());
+                worker
+                    .state
+                    .journal
+                    .abort(serving.take(), Exhausted::Memory.name());
                 Poll::Ready(())
             }
         }));
@@ -115,7 +126,11 @@ impl CountedConnection {
 
 impl Drop for CountedConnection {
     fn drop(&mut self) {
-        self.worker.state.budgets.connections.remove(&self.connection);
+        self.worker
+            .state
+            .budgets
+            .connections
+            .remove(&self.connection);
         self.worker.stats().connections.leave();
         if std::thread::panicking() {
             self.worker.stats().panics.add_one();
@@ -139,7 +154,9 @@ pub async fn serve(
         | ListenerKind::Tls(TlsPort::Https)
         | ListenerKind::Gateway(_) => settings.use_proxy_protocol,
         ListenerKind::Tls(TlsPort::Mesh) | ListenerKind::Hbone => false,
-        ListenerKind::Tcp(port) => worker.tcp_service(port).is_some_and(|service| service.reads_header),
+        ListenerKind::Tcp(port) => worker
+            .tcp_service(port)
+            .is_some_and(|service| service.reads_header),
     };
     let proxied = if has_header {
         let header = worker.read_proxy_header(&mut stream, peer, &settings);
@@ -160,31 +177,57 @@ pub async fn serve(
         ListenerKind::Tls(port) => (SiteKey::Https, Some(port)),
         ListenerKind::Gateway(address) => {
             let site = SiteKey::Own(address);
-            let found = worker.state.with_snapshot(|snapshot| snapshot.gateways.site(site).cloned());
+            let found = worker
+                .state
+                .with_snapshot(|snapshot| snapshot.gateways.site(site).cloned());
             // Without a site the port is about to close.
             let Some(found) = found else { return };
             if let Some(host) = found.tcp_backend() {
                 let Some(host) = host else { return };
-                return open.relay((ClientStream::Plain(stream), Vec::new()), host, peer, destination).await;
+                return open
+                    .relay(
+                        (ClientStream::Plain(stream), Vec::new()),
+                        host,
+                        peer,
+                        destination,
+                    )
+                    .await;
             }
             (site, found.is_tls.then_some(TlsPort::Https))
         }
-        ListenerKind::Hbone => return Box::pin(serve_tunnels(&worker, stream, peer, &settings, drain)).await,
+        ListenerKind::Hbone => {
+            return Box::pin(serve_tunnels(&worker, stream, peer, &settings, drain)).await;
+        }
         ListenerKind::Tcp(port) => {
             // Without a service the port is about to close.
-            let Some(service) = worker.tcp_service(port) else { return };
+            let Some(service) = worker.tcp_service(port) else {
+                return;
+            };
             connection.set_busy();
-            return Box::pin(serve_tcp(&worker.pipeline, stream, peer, destination, (port, service))).await;
+            return Box::pin(serve_tcp(
+                &worker.pipeline,
+                stream,
+                peer,
+                destination,
+                (port, service),
+            ))
+            .await;
         }
     };
     let port = destination.map(|destination| destination.port());
     let Some(tls) = tls else {
-        let mut client =
-            ClientConnection::new(worker.pipeline.clone(), peer, port, None).at(site).on(connection);
+        let mut client = ClientConnection::new(worker.pipeline.clone(), peer, port, None)
+            .at(site)
+            .on(connection);
         // If the client connected to port 443 of the load balancer, TLS was terminated there.
         client.set_secure(port == Some(443));
         client.only_redirects = kind == ListenerKind::Redirect;
-        let serving = http1::serve(ClientStream::Plain(stream), &client, &worker.state.deadlines, drain);
+        let serving = http1::serve(
+            ClientStream::Plain(stream),
+            &client,
+            &worker.state.deadlines,
+            drain,
+        );
         if let Some((stream, read)) = serving.await.filter(|_| settings.use_http2) {
             let drain = worker.drain.watch_for(connection.clone());
             let (stream, limits) = (stream.resumed(read), Http2Limits::new(&settings));
@@ -195,7 +238,14 @@ pub async fn serve(
     };
     // The future reserves space for each variable that is in scope, even after a move.
     let (stream, mesh_client, client, is_http2) = match pin_in_place(|| {
-        worker.handshake(stream, (peer.ip(), destination), tls, site, &settings, connection)
+        worker.handshake(
+            stream,
+            (peer.ip(), destination),
+            tls,
+            site,
+            &settings,
+            connection,
+        )
     })
     .await
     {
@@ -203,26 +253,48 @@ pub async fn serve(
             worker.count_handshake(&accepted.identity, accepted.resumed, accepted.stapled);
             if let Some(host) = worker.backend_without_http(site, &accepted) {
                 return open
-                    .relay((ClientStream::Tls(accepted.stream), Vec::new()), host, peer, destination)
+                    .relay(
+                        (ClientStream::Tls(accepted.stream), Vec::new()),
+                        host,
+                        peer,
+                        destination,
+                    )
                     .await;
             }
             let mesh_client = accepted.identity.client.clone();
-            let client = ClientConnection::new(worker.pipeline.clone(), peer, port, Some(accepted.identity));
-            (ClientStream::Tls(accepted.stream), mesh_client, client.at(site).on(connection), accepted.http2)
+            let client =
+                ClientConnection::new(worker.pipeline.clone(), peer, port, Some(accepted.identity));
+            (
+                ClientStream::Tls(accepted.stream),
+                mesh_client,
+                client.at(site).on(connection),
+                accepted.http2,
+            )
         }
         Some(AcceptOutcome::Passthrough(PassthroughConnection { stream, sent, to })) => {
-            return open.relay((ClientStream::Plain(stream), sent), to, peer, destination).await;
+            return open
+                .relay((ClientStream::Plain(stream), sent), to, peer, destination)
+                .await;
         }
         Some(AcceptOutcome::Challenged) | None => return,
     };
     let mesh_client = mesh_client.map(|client| (client, drain.connection.clone()));
     if is_http2 {
-        let mut serving =
-            Box::pin(http2::serve(&worker.state, stream, client, Http2Limits::new(&settings), drain));
-        worker.serve_while_trusted(peer, mesh_client, serving.as_mut()).await;
+        let mut serving = Box::pin(http2::serve(
+            &worker.state,
+            stream,
+            client,
+            Http2Limits::new(&settings),
+            drain,
+        ));
+        worker
+            .serve_while_trusted(peer, mesh_client, serving.as_mut())
+            .await;
     } else {
         let serving = http1::serve(stream, &client, &worker.state.deadlines, drain);
-        worker.serve_while_trusted(peer, mesh_client, pin!(serving.map(drop))).await;
+        worker
+            .serve_while_trusted(peer, mesh_client, pin!(serving.map(drop)))
+            .await;
     }
 }
 
@@ -234,19 +306,34 @@ async fn serve_tunnels(
     settings: &Settings,
     drain: DrainWatch,
 ) {
-    let Ok(local) = stream.local_addr() else { return };
-    let Some(tls) = worker.state.with_snapshot(|snapshot| snapshot.hbone.clone()) else {
+    let Ok(local) = stream.local_addr() else {
+        return;
+    };
+    let Some(tls) = worker
+        .state
+        .with_snapshot(|snapshot| snapshot.hbone.clone())
+    else {
         return worker.count_failure(&HandshakeError::NoTrust, None);
     };
     match worker
-        .limit_handshake(pin!(worker.pace.run(pin!(tls.accept(stream)))), settings, &drain.connection)
+        .limit_handshake(
+            pin!(worker.pace.run(pin!(tls.accept(stream)))),
+            settings,
+            &drain.connection,
+        )
         .await
     {
         Ok((stream, client)) => {
             worker.stats().handshakes_full.add_one();
             let stream = ClientStream::Tls(stream);
-            let tunnels =
-                Hbone::new(worker.clone(), worker.state.clone(), peer, local, client.clone(), &drain);
+            let tunnels = Hbone::new(
+                worker.clone(),
+                worker.state.clone(),
+                peer,
+                local,
+                client.clone(),
+                &drain,
+            );
             let client = client.map(|client| (client, drain.connection.clone()));
             let serving = pin!(Rc::new(tunnels).serve(stream, Http2Limits::new(settings), drain));
             worker.serve_while_trusted(peer, client, serving).await;
@@ -267,7 +354,8 @@ impl Worker {
     }
 
     fn tcp_service(&self, port: u16) -> Option<TcpService> {
-        self.state.with_snapshot(|snapshot| snapshot.streams.tcp.get(&port).cloned())
+        self.state
+            .with_snapshot(|snapshot| snapshot.streams.tcp.get(&port).cloned())
     }
 
     /// Reads the PROXY protocol header. Returns `None` if it has no address or the peer is not trusted. Connections
@@ -278,8 +366,11 @@ impl Worker {
         peer: SocketAddr,
         settings: &Settings,
     ) -> Result<Option<Proxied>, ()> {
-        let header =
-            self.state.deadlines.timeout(settings.proxy_protocol_header_timeout, read_header(stream)).await;
+        let header = self
+            .state
+            .deadlines
+            .timeout(settings.proxy_protocol_header_timeout, read_header(stream))
+            .await;
         let trusted = &settings.proxy_real_ip_cidr;
         let believed = trusted.is_empty() || is_trusted(peer.ip(), trusted);
         match header {
@@ -304,20 +395,38 @@ impl Worker {
     ) -> Option<AcceptOutcome<PassedHost>> {
         let passes = |snapshot: &Snapshot| {
             settings.enable_ssl_passthrough
-                || snapshot.gateways.site(site).is_some_and(|site| site.has_passthrough())
+                || snapshot
+                    .gateways
+                    .site(site)
+                    .is_some_and(|site| site.has_passthrough())
         };
         let may_pass = port == TlsPort::Https && self.state.with_snapshot(passes);
-        let needs_local = self.state.with_snapshot(|snapshot| snapshot.address_certificates.has_several());
-        let local =
-            needs_local.then(|| Some(destination.or_else(|| stream.local_addr().ok())?.ip())).flatten();
+        let needs_local = self
+            .state
+            .with_snapshot(|snapshot| snapshot.address_certificates.has_several());
+        let local = needs_local
+            .then(|| Some(destination.or_else(|| stream.local_addr().ok())?.ip()))
+            .flatten();
         let (host, certificate) = (Cell::new(None), Cell::new(None));
         let decide = |hello: &Hello<'_>| {
             let snapshot = self.state.snapshot();
-            if let Some(challenge) = snapshot.challenges.as_ref().and_then(|acme| acme.on_hello(hello)) {
+            if let Some(challenge) = snapshot
+                .challenges
+                .as_ref()
+                .and_then(|acme| acme.on_hello(hello))
+            {
                 return Ok(HelloAction::Challenge(challenge));
             }
-            host.set(snapshot.host_pattern(site, hello.server_name().as_deref()).cloned());
-            let passed = if may_pass { snapshot.passthrough(site, hello)? } else { None };
+            host.set(
+                snapshot
+                    .host_pattern(site, hello.server_name().as_deref())
+                    .cloned(),
+            );
+            let passed = if may_pass {
+                snapshot.passthrough(site, hello)?
+            } else {
+                None
+            };
             if let Some(passed) = passed {
                 return Ok(HelloAction::Passthrough(passed));
             }
@@ -326,7 +435,9 @@ impl Worker {
                 acme.on_answer(hello, &answer, client);
             }
             let parameters = answer?;
-            certificate.set(Some(CertificateId::of(&parameters.identity.certificate.pair.digest)));
+            certificate.set(Some(CertificateId::of(
+                &parameters.identity.certificate.pair.digest,
+            )));
             Ok(HelloAction::Handshake(parameters))
         };
         let handshake = pin!(async {
@@ -338,14 +449,20 @@ impl Worker {
             let _ = Box::pin(plain_http::reject(*plaintext, &self.state.deadlines)).await;
             Err(HandshakeError::NotTls)
         });
-        let outcome = self.limit_handshake(pin!(self.pace.run(handshake)), settings, connection).await;
+        let outcome = self
+            .limit_handshake(pin!(self.pace.run(handshake)), settings, connection)
+            .await;
         let host = match &outcome {
             Err(HandshakeError::ObsoleteVersion(name)) => self.host_of(site, name.as_ref()),
             _ => host.take(),
         };
-        let failure = outcome.as_ref().err().inspect(|error| self.count_failure(error, host.as_ref()));
+        let failure = outcome
+            .as_ref()
+            .err()
+            .inspect(|error| self.count_failure(error, host.as_ref()));
         if let Some(host) = host {
-            let is_resumed = matches!(&outcome, Ok(AcceptOutcome::Accepted(accepted)) if accepted.resumed);
+            let is_resumed =
+                matches!(&outcome, Ok(AcceptOutcome::Accepted(accepted)) if accepted.resumed);
             let presented = certificate.get().filter(|_| !is_resumed);
             self.state.journal.host_events().add_handshake(
                 host,
@@ -359,7 +476,8 @@ impl Worker {
     /// The configured host that a server name matches.
     pub(super) fn host_of(&self, site: SiteKey, name: Option<&HostName>) -> Option<HostPattern> {
         let name = name?.as_str();
-        self.state.with_snapshot(|snapshot| snapshot.host_pattern(site, Some(name)).cloned())
+        self.state
+            .with_snapshot(|snapshot| snapshot.host_pattern(site, Some(name)).cloned())
     }
 
     pub(super) fn count_failure(&self, error: &HandshakeError, host: Option<&HostPattern>) {
@@ -378,7 +496,10 @@ impl Worker {
         connection: &OpenConnection,
     ) -> Result<T, HandshakeError> {
         let _counted = self.stats().handshakes.count();
-        let handshake = self.state.deadlines.timeout(settings.tls_handshake_timeout, handshake);
+        let handshake = self
+            .state
+            .deadlines
+            .timeout(settings.tls_handshake_timeout, handshake);
         match connection.unless_evicted(handshake).await {
             Ok(Ok(result)) => result.inspect(|_| connection.set_idle()),
             Ok(Err(_)) => Err(HandshakeError::Timeout),
@@ -396,21 +517,35 @@ impl Worker {
     ) {
         /// Time for the client to learn of the drain while its certificate still opens streams, in seconds.
         const NOTICE: u64 = 5;
-        let Some((client, connection)) = client else { return serving.await };
+        let Some((client, connection)) = client else {
+            return serving.await;
+        };
         let left = client.not_after().saturating_sub(clock::seconds() + NOTICE);
         // Boxed, to keep the connections of other clients small.
         let mut notice = Box::pin(tokio::time::sleep(Duration::from_secs(left)));
         let source = peer.ip().to_canonical();
-        let guard = self.state.exchanges.register(Peer { source, client: Some(client), connection: None });
+        let guard = self.state.exchanges.register(Peer {
+            source,
+            client: Some(client),
+            connection: None,
+        });
         // The trusted CAs or CRLs may have changed during the handshake.
-        if self.state.with_snapshot(|snapshot| guard.check(snapshot)).is_err() {
+        if self
+            .state
+            .with_snapshot(|snapshot| guard.check(snapshot))
+            .is_err()
+        {
             return;
         }
         poll_fn(|cx| {
             if notice.as_mut().poll(cx).is_ready() {
                 connection.retire();
             }
-            if guard.poll_denied(cx).is_ready() { Poll::Ready(()) } else { serving.as_mut().poll(cx) }
+            if guard.poll_denied(cx).is_ready() {
+                Poll::Ready(())
+            } else {
+                serving.as_mut().poll(cx)
+            }
         })
         .await;
     }

@@ -40,16 +40,30 @@ impl Datagrams {
     ) -> io::Result<Self> {
         let address = socket.local_addr()?;
         let stats = worker.state.journal.stats.clone();
-        let socket = Rc::new(RelaySocket::new(UdpSocket::from_std(socket)?, SOCKET_BUFFER, stats));
-        let service =
-            Service { worker: worker.clone(), budget: budget.clone(), socket, port, sessions: Rc::default() };
+        let socket = Rc::new(RelaySocket::new(
+            UdpSocket::from_std(socket)?,
+            SOCKET_BUFFER,
+            stats,
+        ));
+        let service = Service {
+            worker: worker.clone(),
+            budget: budget.clone(),
+            socket,
+            port,
+            sessions: Rc::default(),
+        };
         let task = spawn_local(async move {
             tokio::join!(
                 service.receive(),
-                service.socket.count_kernel_drops(&service.worker.state.deadlines)
+                service
+                    .socket
+                    .count_kernel_drops(&service.worker.state.deadlines)
             )
         });
-        Ok(Self { address, task: task.abort_handle() })
+        Ok(Self {
+            address,
+            task: task.abort_handle(),
+        })
     }
 }
 
@@ -95,7 +109,12 @@ impl Service {
     }
 
     fn dispatch(&self, client: SocketAddr, datagram: &[u8]) {
-        if let Some(session) = self.sessions.borrow().get(&client).filter(|it| !it.sender.is_closed()) {
+        if let Some(session) = self
+            .sessions
+            .borrow()
+            .get(&client)
+            .filter(|it| !it.sender.is_closed())
+        {
             if let Some(datagram) = session.share.hold(datagram) {
                 // The channel is open.
                 let _ = session.sender.send(datagram);
@@ -108,7 +127,9 @@ impl Service {
     /// Opens a session, unless the connection limit is reached and no connection is idle.
     fn open(&self, address: SocketAddr, first: &[u8]) {
         let (worker, share) = (self.worker.clone(), self.budget.share());
-        let Some(first) = share.hold(first) else { return };
+        let Some(first) = share.hold(first) else {
+            return;
+        };
         if worker.is_full() && !worker.make_room() {
             first.finish();
             return worker.stats().udp_dropped.connection_limit.add_one();
@@ -116,18 +137,34 @@ impl Service {
         let (sender, datagrams) = unbounded_channel();
         // The channel is open.
         let _ = sender.send(first);
-        self.sessions.borrow_mut().insert(address, SessionQueue { sender, share: share.clone() });
+        self.sessions.borrow_mut().insert(
+            address,
+            SessionQueue {
+                sender,
+                share: share.clone(),
+            },
+        );
         worker.stats().accepted.add_one();
         worker.state.deadlines.wake();
         let open = CountedConnection::enter(&worker, network_of(address.ip()), None);
-        let client = UdpClient { socket: self.socket.clone(), address, port: self.port, share };
+        let client = UdpClient {
+            socket: self.socket.clone(),
+            address,
+            port: self.port,
+            share,
+        };
         let sessions = Rc::downgrade(&self.sessions);
         spawn_local(async move {
             serve_udp(&worker.pipeline, client, datagrams, open.connection()).await;
-            let Some(sessions) = sessions.upgrade() else { return };
+            let Some(sessions) = sessions.upgrade() else {
+                return;
+            };
             let mut sessions = sessions.borrow_mut();
             // A new session of the same client may have replaced this one.
-            if sessions.get(&address).is_some_and(|session| session.sender.is_closed()) {
+            if sessions
+                .get(&address)
+                .is_some_and(|session| session.sender.is_closed())
+            {
                 sessions.remove(&address);
             }
         });

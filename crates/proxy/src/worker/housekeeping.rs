@@ -23,7 +23,10 @@ pub struct Housekeeping {
 
 impl Housekeeping {
     pub fn new(worker: Rc<Worker>) -> Self {
-        Self { worker, swept: Cell::default() }
+        Self {
+            worker,
+            swept: Cell::default(),
+        }
     }
 
     /// Returns when the next call is due if there are no requests.
@@ -47,12 +50,18 @@ impl Housekeeping {
                 spawn_local(grants::recheck(self.worker.pipeline.clone(), open));
             }
         }
-        self.worker.stats().upstream_idle.set(upstream.idle() as u64);
+        self.worker
+            .stats()
+            .upstream_idle
+            .set(upstream.idle() as u64);
         let is_due = !upstream.is_empty()
             || !state.budgets.is_empty()
             || state.exchanges.has_unchecked_grants(revision);
         let sweep = is_due.then_some(SWEEP);
-        sweep.into_iter().chain(state.exchanges.time_to_next_expiry(wall_clock)).min()
+        sweep
+            .into_iter()
+            .chain(state.exchanges.time_to_next_expiry(wall_clock))
+            .min()
     }
 }
 

@@ -42,7 +42,10 @@ pub enum Command {
 }
 
 /// Executes `commands` until the worker drains. Returns the time limit for that.
-pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command>) -> io::Result<Duration> {
+pub async fn listen(
+    worker: &Rc<Worker>,
+    mut commands: UnboundedReceiver<Command>,
+) -> io::Result<Duration> {
     let mut open: Vec<AcceptLoop> = Vec::new();
     let mut datagrams: Vec<Datagrams> = Vec::new();
     let queues = QueueBudget::new(worker.state.journal.stats.clone());
@@ -53,7 +56,8 @@ pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command
                 open.push(AcceptLoop::start(worker, socket, kind)?);
             }
             Some(Command::Close(address)) => {
-                for accept_loop in open.extract_if(.., |accept_loop| accept_loop.address == address) {
+                for accept_loop in open.extract_if(.., |accept_loop| accept_loop.address == address)
+                {
                     accept_loop.stop(worker, &Closing::All).await;
                 }
             }
@@ -61,11 +65,17 @@ pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command
                 datagrams.push(Datagrams::start(worker, &queues, socket, port)?);
             }
             Some(Command::CloseUdp(address)) => datagrams.retain(|it| it.address != address),
-            Some(Command::ListenQuic(socket, snapshots)) => quic.start(worker, socket, snapshots)?,
+            Some(Command::ListenQuic(socket, snapshots)) => {
+                quic.start(worker, socket, snapshots)?
+            }
             Some(Command::FindBusy(time, reply)) => {
                 let state = &worker.state;
-                let _ = reply
-                    .send(state.budgets.connections.is_any_busy_since(state.deadlines.now().before(time)));
+                let _ = reply.send(
+                    state
+                        .budgets
+                        .connections
+                        .is_any_busy_since(state.deadlines.now().before(time)),
+                );
             }
             Some(Command::Retire) => worker.drain.start(),
             Some(Command::Drain(closing, limit)) => break (closing, limit),

@@ -28,11 +28,18 @@ impl Services for Worker {
     async fn connect_pod(&self, address: SocketAddr) -> Result<BackendStream, TunnelRefusal> {
         let via = self.state.with_snapshot(|snapshot| {
             // With the identity of the pod, the gateway may be its node proxy, and would open tunnels to itself.
-            let own = snapshot.hbone.as_ref().and_then(|own| own.identity.as_ref());
+            let own = snapshot
+                .hbone
+                .as_ref()
+                .and_then(|own| own.identity.as_ref());
             admission::tunnel(snapshot, address).filter(|via| Some(&via.peer) != own)
         });
         let timeout = self.state.settings().proxy_connect_timeout;
-        let opened = self.pipeline.upstream.open_address(address, via, timeout).await;
+        let opened = self
+            .pipeline
+            .upstream
+            .open_address(address, via, timeout)
+            .await;
         opened.map_err(|error| TunnelRefusal::unavailable(error.to_string()))
     }
 
@@ -42,15 +49,25 @@ impl Services for Worker {
         guard: &ExchangeGuard,
     ) -> Result<BackendStream, TunnelRefusal> {
         let cluster = self.state.with_snapshot(|snapshot| {
-            Some(snapshot.mesh_services.port(&tunnel.service, tunnel.address.port())?.cluster.clone())
+            Some(
+                snapshot
+                    .mesh_services
+                    .port(&tunnel.service, tunnel.address.port())?
+                    .cluster
+                    .clone(),
+            )
         });
-        let cluster =
-            cluster.ok_or_else(|| TunnelRefusal::unavailable("the port of the Service no longer exists"))?;
+        let cluster = cluster.ok_or_else(|| {
+            TunnelRefusal::unavailable("the port of the Service no longer exists")
+        })?;
         let admit = |endpoint: &Endpoint| admit(&self.state, guard, &cluster, false, endpoint);
         let settings = self.pipeline.waypoint_settings();
         let timeout = settings.settings.proxy_connect_timeout;
-        let opened =
-            self.pipeline.upstream.open_stream(&cluster, None, timeout, settings.retries, &admit).await;
+        let opened = self
+            .pipeline
+            .upstream
+            .open_stream(&cluster, None, timeout, settings.retries, &admit)
+            .await;
         opened.map_err(|error| match error.reason {
             FailureReason::Denied(reason) => TunnelRefusal::denied(reason),
             FailureReason::Exhausted(budget) => TunnelRefusal::exhausted(budget),
@@ -59,12 +76,23 @@ impl Services for Worker {
     }
 
     async fn serve_http(&self, tunnel: Rc<ServiceTunnel>, stream: ClientStream, is_http2: bool) {
-        let mut client =
-            ClientConnection::new(self.pipeline.clone(), tunnel.peer, Some(tunnel.address.port()), None);
+        let mut client = ClientConnection::new(
+            self.pipeline.clone(),
+            tunnel.peer,
+            Some(tunnel.address.port()),
+            None,
+        );
         client.tunnel = Some(tunnel);
         let drain = self.drain.watch();
         if is_http2 {
-            http2::serve(&self.state, stream, client, Http2Limits::new(&self.state.settings()), drain).await;
+            http2::serve(
+                &self.state,
+                stream,
+                client,
+                Http2Limits::new(&self.state.settings()),
+                drain,
+            )
+            .await;
         } else {
             http1::serve(stream, &client, &self.state.deadlines, drain).await;
         }

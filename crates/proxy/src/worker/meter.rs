@@ -57,9 +57,14 @@ struct Meter {
 ///
 /// # Errors
 /// The thread could not be started.
-pub fn start(shared: Shared, workers: Vec<Arc<WorkerStats>>) -> io::Result<watch::Receiver<Reading>> {
+pub fn start(
+    shared: Shared,
+    workers: Vec<Arc<WorkerStats>>,
+) -> io::Result<watch::Receiver<Reading>> {
     let (stats, now) = (Arc::<MemoryStats>::default(), Instant::now());
-    workers.iter().for_each(|worker| _ = worker.overload.memory.set(stats.clone()));
+    workers
+        .iter()
+        .for_each(|worker| _ = worker.overload.memory.set(stats.clone()));
     let mut meter = Meter {
         probe: MemoryProbe::open(),
         shared,
@@ -75,7 +80,9 @@ pub fn start(shared: Shared, workers: Vec<Arc<WorkerStats>>) -> io::Result<watch
         logged: (Pressure::None, now),
     };
     let (sender, receiver) = watch::channel(meter.measure());
-    thread::Builder::new().name("memory".into()).spawn(move || meter.run(&sender))?;
+    thread::Builder::new()
+        .name("memory".into())
+        .spawn(move || meter.run(&sender))?;
     Ok(receiver)
 }
 
@@ -106,7 +113,13 @@ impl Meter {
             self.others.find();
             // Reading fails while no descriptor is free.
             let known = || Some(self.stats.limit.get()).filter(|limit| *limit > 0);
-            let limit = self.shared.load().settings.memory_limit.or_else(memory::limit).or_else(known);
+            let limit = self
+                .shared
+                .load()
+                .settings
+                .memory_limit
+                .or_else(memory::limit)
+                .or_else(known);
             let most = Reading::unlimited().limit;
             self.stats.limit.set(limit.unwrap_or(most).min(most));
         }
@@ -115,7 +128,9 @@ impl Meter {
         self.stats.other_processes.set(self.others.memory());
         let at_most = self.stats.used() + machine.saturating_sub(self.machine_sockets);
         let has_changed = machine.abs_diff(self.machine_sockets) > SOCKETS_CHANGED;
-        if started >= self.sockets_due || has_changed && Pressure::of(at_most, limit) > Pressure::None {
+        if started >= self.sockets_due
+            || has_changed && Pressure::of(at_most, limit) > Pressure::None
+        {
             self.stats.sockets.set(self.probe.sockets());
             self.machine_sockets = machine;
             self.others.publish(self.stats.sockets.get());
@@ -146,7 +161,8 @@ impl Meter {
             self.trend = ([recent, used], Instant::now());
         }
         let growth = used.saturating_sub(earlier);
-        let expected = used + (growth / 2 + 4 * growth.saturating_sub(limit / BURST)).min(limit / MAX_TREND);
+        let expected =
+            used + (growth / 2 + 4 * growth.saturating_sub(limit / BURST)).min(limit / MAX_TREND);
         match Pressure::of(used, limit) {
             Pressure::None => used,
             // An expectation alone closes no connection that makes progress.
@@ -169,17 +185,26 @@ impl Meter {
     }
 
     fn open(&self) -> u64 {
-        self.workers.iter().map(|worker| worker.connections.get() + worker.requests_in_flight.get()).sum()
+        self.workers
+            .iter()
+            .map(|worker| worker.connections.get() + worker.requests_in_flight.get())
+            .sum()
     }
 
     fn pause(&self, reading: &Reading, worked: Duration) -> Duration {
         let left = reading.limit.saturating_sub(reading.used) as f64;
         let seconds = left / 2.0 / (FILL_RATE * (reading.workers + 1) as f64);
         // Clients must connect first.
-        let shortest = if self.open() == 0 { 20 * MIN_PAUSE } else { MIN_PAUSE };
+        let shortest = if self.open() == 0 {
+            20 * MIN_PAUSE
+        } else {
+            MIN_PAUSE
+        };
         // Leaves CPU time for the workers.
         let shortest = shortest.max((worked * 2).min(10 * MIN_PAUSE));
-        Duration::from_secs_f64(seconds).max(shortest).min(MAX_PAUSE)
+        Duration::from_secs_f64(seconds)
+            .max(shortest)
+            .min(MAX_PAUSE)
     }
 
     fn log(&mut self, reading: &Reading) {

@@ -20,7 +20,10 @@ const LINGER: Duration = Duration::from_secs(1);
 const MAX_DISCARDED: u64 = 256 * 1024;
 
 pub async fn reject(
-    Plaintext { mut stream, mut received }: Plaintext,
+    Plaintext {
+        mut stream,
+        mut received,
+    }: Plaintext,
     deadlines: &Deadlines,
 ) -> io::Result<()> {
     let response = loop {
@@ -31,13 +34,20 @@ pub async fn reject(
         }
         let room = MAX_HEAD.saturating_sub(received.len());
         received.reserve(room);
-        if (&mut stream).take(room as u64).read_buf(&mut received).await? == 0 {
+        if (&mut stream)
+            .take(room as u64)
+            .read_buf(&mut received)
+            .await?
+            == 0
+        {
             return Ok(());
         }
     };
     stream.write_all(response.as_bytes()).await?;
     stream.shutdown().await?;
-    let _ = deadlines.timeout(LINGER, copy(&mut stream.take(MAX_DISCARDED), &mut sink())).await;
+    let _ = deadlines
+        .timeout(LINGER, copy(&mut stream.take(MAX_DISCARDED), &mut sink()))
+        .await;
     Ok(())
 }
 
@@ -62,16 +72,27 @@ fn reply(received: &[u8]) -> Reply {
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain; charset=utf-8\r\nx-content-type-options: nosniff\r\n\
          cache-control: no-store\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{}",
         body.len(),
-        if request.method == Some("HEAD") { "" } else { &body }
+        if request.method == Some("HEAD") {
+            ""
+        } else {
+            &body
+        }
     ))
 }
 
 /// `None` without a valid `Host`. A target that needs escaping is left out.
 fn url(request: &Request<'_, '_>) -> Option<String> {
-    let field = request.headers.iter().find(|field| field.name.eq_ignore_ascii_case("host"))?;
-    let authority = str::from_utf8(field.value).ok().filter(|text| canonical_host(text).is_ok())?;
+    let field = request
+        .headers
+        .iter()
+        .find(|field| field.name.eq_ignore_ascii_case("host"))?;
+    let authority = str::from_utf8(field.value)
+        .ok()
+        .filter(|text| canonical_host(text).is_ok())?;
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"<>\"".contains(&byte);
-    let target = request.path.filter(|target| target.starts_with('/') && target.bytes().all(is_plain));
+    let target = request
+        .path
+        .filter(|target| target.starts_with('/') && target.bytes().all(is_plain));
     Some(format!("https://{authority}{}", target.unwrap_or("/")))
 }
 
@@ -85,7 +106,12 @@ mod tests {
         let Reply::Response(response) = reply(request.as_bytes()) else {
             panic!("no response to {request:?}")
         };
-        response.split_once("port: use ").unwrap().1.trim_end().to_owned()
+        response
+            .split_once("port: use ")
+            .unwrap()
+            .1
+            .trim_end()
+            .to_owned()
     }
 
     #[test]
@@ -101,7 +127,10 @@ mod tests {
             ("/", "a\u{9b}", GENERAL),
             ("/", "a\x1b", GENERAL),
         ] {
-            assert_eq!(advice(&format!("GET {target} HTTP/1.1\r\nHost: {host}\r\n\r\n")), expected);
+            assert_eq!(
+                advice(&format!("GET {target} HTTP/1.1\r\nHost: {host}\r\n\r\n")),
+                expected
+            );
         }
         assert_eq!(advice("GET / HTTP/1.0\r\n\r\n"), GENERAL);
     }
@@ -116,13 +145,18 @@ mod tests {
 
     #[test]
     fn other_protocols_get_no_response_and_head_no_body() {
-        for start in
-            ["SSH-2.0-OpenSSH\r\n", "PRI * HTTP/2.0\r\n\r\n", "PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"]
-        {
+        for start in [
+            "SSH-2.0-OpenSSH\r\n",
+            "PRI * HTTP/2.0\r\n\r\n",
+            "PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n",
+        ] {
             assert_eq!(reply(start.as_bytes()), Reply::NotHttp, "{start}");
         }
         let response = reply(b"HEAD / HTTP/1.1\r\n\r\n");
-        assert!(matches!(&response, Reply::Response(text) if text.ends_with("\r\n\r\n")), "{response:?}");
+        assert!(
+            matches!(&response, Reply::Response(text) if text.ends_with("\r\n\r\n")),
+            "{response:?}"
+        );
     }
 
     proptest! {

@@ -36,12 +36,21 @@ pub struct QuicEndpoints {
 }
 
 impl QuicEndpoints {
-    pub fn start(&self, worker: &Rc<Worker>, socket: EndpointSocket, snapshots: Shared) -> io::Result<()> {
+    pub fn start(
+        &self,
+        worker: &Rc<Worker>,
+        socket: EndpointSocket,
+        snapshots: Shared,
+    ) -> io::Result<()> {
         let tls = QuicTls::new(Box::new(move |hello| decide(&snapshots.load(), hello)))?;
         let endpoint = QuicEndpoint::new(socket, Arc::new(tls))?;
         self.is_accepting.set(true);
         worker.pipeline.serves_http3.set(true);
-        spawn_local(receive_all(worker.clone(), endpoint, self.is_accepting.clone()));
+        spawn_local(receive_all(
+            worker.clone(),
+            endpoint,
+            self.is_accepting.clone(),
+        ));
         Ok(())
     }
 
@@ -62,7 +71,13 @@ fn decide(snapshot: &Snapshot, hello: &Hello<'_>) -> Result<HandshakeParameters,
     {
         return Err(HandshakeError::NoRoute);
     }
-    snapshot.answer(TlsPort::Https, SiteKey::Https, hello, None, clock::seconds())
+    snapshot.answer(
+        TlsPort::Https,
+        SiteKey::Https,
+        hello,
+        None,
+        clock::seconds(),
+    )
 }
 
 async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_accepting: Rc<Cell<bool>>) {
@@ -122,11 +137,14 @@ async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
         let mut handshake = QuicHandshake::default();
         let steps = async {
             worker.pace.take_turn().await;
-            let quic = handshake.start(attempt, &http3::transport_limits(&worker.state.settings()))?;
+            let quic =
+                handshake.start(attempt, &http3::transport_limits(&worker.state.settings()))?;
             counted.set_server(quic.buffers());
             handshake.finish().await
         };
-        let outcome = worker.limit_handshake(pin!(steps), &worker.state.settings(), counted).await;
+        let outcome = worker
+            .limit_handshake(pin!(steps), &worker.state.settings(), counted)
+            .await;
         let (quic, tls) = match outcome {
             Ok(established) => established,
             Err(error) => {
@@ -136,9 +154,14 @@ async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
         };
         worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
         worker.stats().quic.established.add_one();
-        let client =
-            ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity)).on(counted);
-        Server::new(&worker.state, quic, client, worker.drain.watch_for(counted.clone()))
+        let client = ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity))
+            .on(counted);
+        Server::new(
+            &worker.state,
+            quic,
+            client,
+            worker.drain.watch_for(counted.clone()),
+        )
     };
     server.serve().await;
 }

@@ -23,7 +23,10 @@ impl Worker {
     }
 
     pub fn is_full(&self) -> bool {
-        self.state.budgets.is_full(self.state.with_snapshot(|snapshot| snapshot.settings.max_connections))
+        self.state.budgets.is_full(
+            self.state
+                .with_snapshot(|snapshot| snapshot.settings.max_connections),
+        )
     }
 
     /// Whether new handshakes should wait, because memory is scarce and `max-handshakes` are in progress.

@@ -82,10 +82,14 @@ impl Shedder<'_> {
     }
 
     fn close_idle(&self, kept: usize) {
-        let (budgets, since) =
-            (&self.worker.state.budgets, self.worker.state.deadlines.now().before(MIN_IDLE));
+        let (budgets, since) = (
+            &self.worker.state.budgets,
+            self.worker.state.deadlines.now().before(MIN_IDLE),
+        );
         let connections = &budgets.connections;
-        while connections.count().saturating_sub(connections.busy()) > kept && connections.evict(since) {
+        while connections.count().saturating_sub(connections.busy()) > kept
+            && connections.evict(since)
+        {
             budgets.count(Shedding::IdleConnection);
         }
     }
@@ -93,14 +97,24 @@ impl Shedder<'_> {
     fn survey(&mut self, reading: &Reading) {
         let (started, (ended, took)) = (Instant::now(), self.surveyed);
         // The last survey cannot close the connections that arrived since.
-        let rest =
-            if reading.is_critical() { took.min(MIN_REST) } else { (took * REST).clamp(MIN_REST, MAX_REST) };
+        let rest = if reading.is_critical() {
+            took.min(MIN_REST)
+        } else {
+            (took * REST).clamp(MIN_REST, MAX_REST)
+        };
         if started < ended + rest {
             return;
         }
         self.candidates = self.worker.state.budgets.connections.footprints();
-        self.worker.state.exchanges.divide_memory(&self.worker.state.budgets);
-        self.held = self.candidates.iter().map(|(footprint, _)| footprint.bytes).sum();
+        self.worker
+            .state
+            .exchanges
+            .divide_memory(&self.worker.state.budgets);
+        self.held = self
+            .candidates
+            .iter()
+            .map(|(footprint, _)| footprint.bytes)
+            .sum();
         self.surveyed = (Instant::now(), started.elapsed());
     }
 
@@ -108,24 +122,37 @@ impl Shedder<'_> {
     fn close_largest(&mut self, reading: &Reading, kept: usize) {
         let now = Instant::now();
         self.closing.retain_mut(|closing| {
-            closing.connection.strong_count() > 0 || *closing.gone.get_or_insert(now) > reading.released
+            closing.connection.strong_count() > 0
+                || *closing.gone.get_or_insert(now) > reading.released
         });
         let own = (self.held - kept) as u64;
-        let of_others = reading.closable.saturating_sub(self.last_reported().saturating_sub(kept as u64));
-        let excess = reading.used.saturating_sub(Pressure::FewRequests.starts_at(reading.limit));
+        let of_others = reading
+            .closable
+            .saturating_sub(self.last_reported().saturating_sub(kept as u64));
+        let excess = reading
+            .used
+            .saturating_sub(Pressure::FewRequests.starts_at(reading.limit));
         let wanted = (excess as f64 * own as f64 / (own + of_others) as f64) as usize;
         let mut freed: usize = self.closing.iter().map(|closing| closing.bytes).sum();
         let budgets = &self.worker.state.budgets;
-        while let Some((Footprint { bytes, .. }, connection)) =
-            self.candidates.pop_if(|(next, _)| freed < wanted && reading.allows_closing(next, self.held))
+        while let Some((Footprint { bytes, .. }, connection)) = self
+            .candidates
+            .pop_if(|(next, _)| freed < wanted && reading.allows_closing(next, self.held))
         {
             self.held -= bytes;
-            let Some(open) = connection.upgrade().filter(|open| budgets.connections.shed(open)) else {
+            let Some(open) = connection
+                .upgrade()
+                .filter(|open| budgets.connections.shed(open))
+            else {
                 continue;
             };
             budgets.count(Shedding::Connection);
             freed += bytes;
-            self.closing.push(Closing { bytes, connection: Rc::downgrade(&open), gone: None });
+            self.closing.push(Closing {
+                bytes,
+                connection: Rc::downgrade(&open),
+                gone: None,
+            });
         }
     }
 }

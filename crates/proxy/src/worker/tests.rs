@@ -15,12 +15,20 @@ fn listen_on_new_port(commands: &UnboundedSender<Command>) -> SocketAddr {
     let socket = TcpListener::bind("127.0.0.1:0").unwrap();
     socket.set_nonblocking(true).unwrap();
     let address = socket.local_addr().unwrap();
-    commands.send(Command::Listen(WorkerListener { socket, kind: ListenerKind::Http })).ok().unwrap();
+    commands
+        .send(Command::Listen(WorkerListener {
+            socket,
+            kind: ListenerKind::Http,
+        }))
+        .ok()
+        .unwrap();
     address
 }
 
 fn is_served(client: &mut TcpStream) -> bool {
-    client.write_all(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+    client
+        .write_all(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n")
+        .unwrap();
     let (mut head, mut byte) = (Vec::new(), [0]);
     while !head.ends_with(b"\r\n\r\n") {
         client.read_exact(&mut byte).unwrap();
@@ -60,12 +68,20 @@ fn opens_and_closes_listeners_at_runtime() {
     assert!(is_served(&mut TcpStream::connect(second).unwrap()));
 
     commands.send(Command::Close(first)).ok().unwrap();
-    eventually("the first port is closed", || TcpStream::connect(first).is_err());
+    eventually("the first port is closed", || {
+        TcpStream::connect(first).is_err()
+    });
     assert!(is_served(&mut early), "open connections stay");
     assert!(is_served(&mut TcpStream::connect(second).unwrap()));
 
     drop(early);
-    commands.send(Command::Drain(Closing::All, std::time::Duration::from_secs(240))).ok().unwrap();
+    commands
+        .send(Command::Drain(
+            Closing::All,
+            std::time::Duration::from_secs(240),
+        ))
+        .ok()
+        .unwrap();
     worker.join().unwrap().unwrap();
     assert!(TcpStream::connect(second).is_err());
 }

@@ -42,8 +42,17 @@ fn converts_flags_to_settings() {
     ])
     .unwrap();
     assert_eq!(args.settings, Some("/etc/p.yaml".into()));
-    let settings = Inputs { flags: args.flags, ..Inputs::default() }.load().unwrap().settings;
-    assert_eq!(settings.manifests, [PathBuf::from("/a"), PathBuf::from("/b")]);
+    let settings = Inputs {
+        flags: args.flags,
+        ..Inputs::default()
+    }
+    .load()
+    .unwrap()
+    .settings;
+    assert_eq!(
+        settings.manifests,
+        [PathBuf::from("/a"), PathBuf::from("/b")]
+    );
     assert_eq!(settings.bind_address.len(), 2);
     assert_eq!(settings.log_format.as_str(), "json");
 }
@@ -54,7 +63,10 @@ fn a_switch_without_a_value_is_true() {
     let is = |value: &str| vec![("watch-ingress-without-class", Raw::Text(value.into()))];
     assert_eq!(flags(&["--watch-ingress-without-class"]), is("true"));
     assert_eq!(flags(&["--watch-ingress-without-class=false"]), is("false"));
-    assert!(parse(&["--watch-ingress-without-class", "false"]).is_err(), "not the value of the flag");
+    assert!(
+        parse(&["--watch-ingress-without-class", "false"]).is_err(),
+        "not the value of the flag"
+    );
 }
 
 #[test]
@@ -63,7 +75,10 @@ fn reports_invalid_values() {
     assert_eq!(error.exit_code(), 2);
     let error = error.to_string();
     assert!(error.contains("'http' for '--http-port <PORT>'"), "{error}");
-    assert!(error.contains("expected a whole number from 0 to 65535"), "{error}");
+    assert!(
+        error.contains("expected a whole number from 0 to 65535"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -77,17 +92,33 @@ fn reports_unknown_flags() {
 #[test]
 fn reads_the_settings_file_from_the_environment() {
     let file = |args: &[&str], value: &str| {
-        parse(args).unwrap().inputs([("PORTCULLIS_SETTINGS".into(), value.into())]).file
+        parse(args)
+            .unwrap()
+            .inputs([("PORTCULLIS_SETTINGS".into(), value.into())])
+            .file
     };
     assert_eq!(file(&[], "/a.yaml"), Some("/a.yaml".into()));
-    assert_eq!(file(&["--settings", "/b.yaml"], "/a.yaml"), Some("/b.yaml".into()));
+    assert_eq!(
+        file(&["--settings", "/b.yaml"], "/a.yaml"),
+        Some("/b.yaml".into())
+    );
     assert_eq!(file(&[], ""), None);
 }
 
 #[test]
 fn accepts_flags_of_ingress_nginx() {
-    let args = parse(&["--healthz-port=9000", "--enable-metrics", "--disable-leader-election=false", "-v=5"]);
-    let loaded = Inputs { flags: args.unwrap().flags, ..Inputs::default() }.load().unwrap();
+    let args = parse(&[
+        "--healthz-port=9000",
+        "--enable-metrics",
+        "--disable-leader-election=false",
+        "-v=5",
+    ]);
+    let loaded = Inputs {
+        flags: args.unwrap().flags,
+        ..Inputs::default()
+    }
+    .load()
+    .unwrap();
     assert_eq!(loaded.settings.admin_port, 9000);
     assert_eq!(loaded.settings.log_level.as_str(), "debug");
     let notices: Vec<_> = loaded.notices.iter().map(ToString::to_string).collect();
@@ -99,17 +130,39 @@ fn accepts_flags_of_ingress_nginx() {
 
 #[test]
 fn the_last_flag_applies() {
-    let flags = parse(&["--http-port=80", "--ca", "--http-port", "81", "--ca=false"]).unwrap().flags;
-    assert_eq!(flags, [("http-port", Raw::Text("81".into())), ("ca", Raw::Text("false".into()))]);
+    let flags = parse(&["--http-port=80", "--ca", "--http-port", "81", "--ca=false"])
+        .unwrap()
+        .flags;
+    assert_eq!(
+        flags,
+        [
+            ("http-port", Raw::Text("81".into())),
+            ("ca", Raw::Text("false".into()))
+        ]
+    );
 }
 
 #[test]
 fn flags_override_the_defaults_of_ingress_nginx() {
-    let args = parse(&["--ingress-nginx-defaults", "--https-port=8443", "--healthz-host=127.0.0.1"]).unwrap();
-    let settings = Inputs { flags: args.flags, ..Inputs::default() }.load().unwrap().settings;
+    let args = parse(&[
+        "--ingress-nginx-defaults",
+        "--https-port=8443",
+        "--healthz-host=127.0.0.1",
+    ])
+    .unwrap();
+    let settings = Inputs {
+        flags: args.flags,
+        ..Inputs::default()
+    }
+    .load()
+    .unwrap()
+    .settings;
     assert_eq!((settings.http_port, settings.https_port), (80, 8443));
     assert_eq!(
-        (&*settings.ingress_class, settings.admin_bind_address.to_string()),
+        (
+            &*settings.ingress_class,
+            settings.admin_bind_address.to_string()
+        ),
         ("nginx", "127.0.0.1".into())
     );
 }

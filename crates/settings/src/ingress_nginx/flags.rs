@@ -31,7 +31,10 @@ pub fn all() -> impl Iterator<Item = (&'static str, Takes)> {
 }
 
 pub(super) fn rule(flag: &str) -> Option<Rule> {
-    FLAGS.iter().find(|(name, ..)| *name == flag).map(|(.., rule)| *rule)
+    FLAGS
+        .iter()
+        .find(|(name, ..)| *name == flag)
+        .map(|(.., rule)| *rule)
 }
 
 /// Converts flags that are a different name for a setting.
@@ -41,10 +44,17 @@ pub(super) fn alias(flag: &str, value: &Raw) -> Option<Treatment> {
         "healthz-port" => ("admin-port", text.clone()),
         "healthz-host" if text.is_empty() => ("admin-bind-address", "::".to_owned()),
         "healthz-host" => ("admin-bind-address", text.clone()),
-        "disable-svc-external-name" => ("allow-external-name", (!bool::read(text, Unit::None)?).to_string()),
+        "disable-svc-external-name" => (
+            "allow-external-name",
+            (!bool::read(text, Unit::None)?).to_string(),
+        ),
         // From level 5 on, ingress-nginx logs decisions.
         "v" => {
-            let level = if text.parse::<u8>().ok()? >= 5 { "debug" } else { "info" };
+            let level = if text.parse::<u8>().ok()? >= 5 {
+                "debug"
+            } else {
+                "info"
+            };
             ("log-level", level.to_owned())
         }
         _ => return None,
@@ -61,9 +71,17 @@ const KUBECONFIG: &str = "set the API server and its CA in a kubeconfig file (`-
 /// Sorted by name.
 const FLAGS: &[(&str, Takes, Rule)] = &[
     ("apiserver-host", Value, Unsupported("", KUBECONFIG)),
-    ("bucket-factor", Value, Unsupported("0", "there are no native histograms; use `--time-buckets`")),
+    (
+        "bucket-factor",
+        Value,
+        Unsupported("0", "there are no native histograms; use `--time-buckets`"),
+    ),
     ("certificate-authority", Value, Unsupported("", KUBECONFIG)),
-    ("deep-inspect", Switch, NotNeeded("annotations cannot inject configuration")),
+    (
+        "deep-inspect",
+        Switch,
+        NotNeeded("annotations cannot inject configuration"),
+    ),
     ("default-server-port", Value, NotNeeded(NGINX)),
     (
         "disable-full-test",
@@ -78,39 +96,93 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
             "the replicas always elect a leader; to write no status, use `--update-status=false`",
         ),
     ),
-    ("disable-svc-external-name", Switch, NotNeeded("use the setting `allow-external-name`")),
-    ("disable-sync-events", Switch, NotNeeded("there are no Events about reloads")),
+    (
+        "disable-svc-external-name",
+        Switch,
+        NotNeeded("use the setting `allow-external-name`"),
+    ),
+    (
+        "disable-sync-events",
+        Switch,
+        NotNeeded("there are no Events about reloads"),
+    ),
     ("dynamic-configuration-retries", Value, NotNeeded(NGINX)),
     (
         "election-ttl",
         Value,
-        Unsupported("30s", "a replica that stops renewing the Lease loses it after 15 s"),
+        Unsupported(
+            "30s",
+            "a replica that stops renewing the Lease loses it after 15 s",
+        ),
     ),
-    ("enable-annotation-validation", Switch, NotNeeded("annotations are always validated")),
-    ("enable-metrics", Switch, NotNeeded("the admin port always serves metrics")),
+    (
+        "enable-annotation-validation",
+        Switch,
+        NotNeeded("annotations are always validated"),
+    ),
+    (
+        "enable-metrics",
+        Switch,
+        NotNeeded("the admin port always serves metrics"),
+    ),
     (
         "health-check-path",
         Value,
-        Unsupported("/healthz", "the health checks are /healthz and /readyz on the admin port"),
+        Unsupported(
+            "/healthz",
+            "the health checks are /healthz and /readyz on the admin port",
+        ),
     ),
-    ("health-check-timeout", Value, NotNeeded("set the timeout in the probe of the pod")),
-    ("healthz-host", Value, NotNeeded("use the setting `admin-bind-address`")),
-    ("healthz-port", Value, NotNeeded("use the setting `admin-port`")),
+    (
+        "health-check-timeout",
+        Value,
+        NotNeeded("set the timeout in the probe of the pod"),
+    ),
+    (
+        "healthz-host",
+        Value,
+        NotNeeded("use the setting `admin-bind-address`"),
+    ),
+    (
+        "healthz-port",
+        Value,
+        NotNeeded("use the setting `admin-port`"),
+    ),
     ("internal-logger-address", Value, NotNeeded(NGINX)),
-    ("max-buckets", Value, NotNeeded("it requires `--bucket-factor`")),
+    (
+        "max-buckets",
+        Value,
+        NotNeeded("it requires `--bucket-factor`"),
+    ),
     ("maxmind-license-key", Value, Unsupported("", GEOIP)),
     ("maxmind-mirror", Value, Unsupported("", GEOIP)),
     ("maxmind-retries-count", Value, NotNeeded(GEOIP)),
     ("maxmind-retries-timeout", Value, NotNeeded(GEOIP)),
     ("monitor-max-batch-size", Value, NotNeeded(METRICS)),
-    ("post-shutdown-grace-period", Value, NotNeeded("the process exits when its last connection has closed")),
-    ("profiler-address", Value, NotNeeded("there is no Go profiler")),
+    (
+        "post-shutdown-grace-period",
+        Value,
+        NotNeeded("the process exits when its last connection has closed"),
+    ),
+    (
+        "profiler-address",
+        Value,
+        NotNeeded("there is no Go profiler"),
+    ),
     ("profiler-port", Value, NotNeeded("there is no Go profiler")),
     ("profiling", Switch, NotNeeded("there is no Go profiler")),
-    ("shutdown-grace-period", Value, Unsupported("0", "use a `preStop` hook with `sleep`")),
+    (
+        "shutdown-grace-period",
+        Value,
+        Unsupported("0", "use a `preStop` hook with `sleep`"),
+    ),
     ("ssl-passthrough-proxy-port", Value, NotNeeded(PASSTHROUGH)),
     ("status-port", Value, NotNeeded(NGINX)),
-    ("status-update-interval", Value, NotNeeded("the status is written when addresses change")),
+    (
+        "status-update-interval",
+        Value,
+        NotNeeded("the status is written when addresses change"),
+    ),
     ("stream-port", Value, NotNeeded(NGINX)),
     ("sync-period", Value, NotNeeded("all changes are watched")),
     ("sync-rate-limit", Value, NotNeeded("there are no reloads")),

@@ -53,56 +53,125 @@ const NOT_YET: &str = "not implemented";
 /// Sorted by name. Keys of [`alias`] are listed for the case of invalid values.
 pub(super) const KEYS: &[(&str, Rule)] = &[
     ("access-log-params", NotNeeded(STDOUT)),
-    ("access-log-path", Differs(&["/dev/stdout", "/var/log/nginx/access.log"], STDOUT)),
+    (
+        "access-log-path",
+        Differs(&["/dev/stdout", "/var/log/nginx/access.log"], STDOUT),
+    ),
     ("app-root", Unsupported("", ANNOTATION)),
-    ("bind-address-ipv*", Unsupported("", "use the setting `bind-address`")),
+    (
+        "bind-address-ipv*",
+        Unsupported("", "use the setting `bind-address`"),
+    ),
     ("client-body-buffer-size", NotNeeded(NGINX)),
     ("client-header-buffer-size", NotNeeded(NGINX)),
-    ("debug-connections", NotNeeded("use the setting `log-level`, which applies to all connections")),
+    (
+        "debug-connections",
+        NotNeeded("use the setting `log-level`, which applies to all connections"),
+    ),
     ("disable-access-log", Expects("true or false")),
     ("disable-http-access-log", Expects("true or false")),
-    ("disable-ipv6", Unsupported("", "use the setting `bind-address`")),
-    ("disable-ipv6-dns", Unsupported("", "the IPv4 and IPv6 addresses of a name are used")),
-    ("disable-stream-access-log", Unsupported("", "`access-log` covers TCP and UDP services too")),
+    (
+        "disable-ipv6",
+        Unsupported("", "use the setting `bind-address`"),
+    ),
+    (
+        "disable-ipv6-dns",
+        Unsupported("", "the IPv4 and IPv6 addresses of a name are used"),
+    ),
+    (
+        "disable-stream-access-log",
+        Unsupported("", "`access-log` covers TCP and UDP services too"),
+    ),
     (
         "enable-access-log-for-default-backend",
         Differs(&["true"], "requests without a route are always logged"),
     ),
     ("enable-aio-write", NotNeeded(NGINX)),
-    ("enable-auth-access-log", Differs(&["false"], "only the request of the client is logged")),
+    (
+        "enable-auth-access-log",
+        Differs(&["false"], "only the request of the client is logged"),
+    ),
     // Only detects by default. Rules that deny requests are enabled by `modsecurity-snippet`.
     ("enable-modsecurity", Unsupported("", FIREWALL)),
     ("enable-multi-accept", NotNeeded(NGINX)),
     ("enable-owasp-modsecurity-crs", Unsupported("", FIREWALL)),
     ("enable-serial-reloads", NotNeeded("there are no reloads")),
     ("enable-syslog", Unsupported("", STDOUT)),
-    ("error-log-level", Expects("emerg, alert, crit, error, warn, notice, info or debug")),
-    ("error-log-path", Differs(&["/dev/stderr", "/var/log/nginx/error.log"], "logs are written to stderr")),
+    (
+        "error-log-level",
+        Expects("emerg, alert, crit, error, warn, notice, info or debug"),
+    ),
+    (
+        "error-log-path",
+        Differs(
+            &["/dev/stderr", "/var/log/nginx/error.log"],
+            "logs are written to stderr",
+        ),
+    ),
     (
         "forwarded-for-proxy-protocol-header",
-        Differs(&[], "backends get the client address in X-Real-IP and X-Forwarded-For"),
+        Differs(
+            &[],
+            "backends get the client address in X-Real-IP and X-Forwarded-For",
+        ),
     ),
-    ("forwarded-host-header", Unsupported("X-Forwarded-Host", NOT_YET)),
-    ("geoip2-autoreload-in-minutes", NotNeeded("a database is always read again when its file changes")),
+    (
+        "forwarded-host-header",
+        Unsupported("X-Forwarded-Host", NOT_YET),
+    ),
+    (
+        "geoip2-autoreload-in-minutes",
+        NotNeeded("a database is always read again when its file changes"),
+    ),
     (
         "global-rate-limit-memcached-*",
         Unsupported("", "name a Valkey or Redis server in `rate-limit-server`"),
     ),
     ("grpc-buffer-size-kb", NotNeeded(NGINX)),
     ("http-access-log-path", Differs(&["/dev/stdout"], STDOUT)),
-    ("http2-max-field-size", NotNeeded("use the setting `client-max-header-bytes`")),
-    ("http2-max-header-size", NotNeeded("use the setting `client-max-header-bytes`")),
-    ("http2-max-requests", NotNeeded("use the setting `keep-alive-requests`")),
-    ("ignore-invalid-headers", Differs(&["true"], "requests with invalid headers are rejected")),
+    (
+        "http2-max-field-size",
+        NotNeeded("use the setting `client-max-header-bytes`"),
+    ),
+    (
+        "http2-max-header-size",
+        NotNeeded("use the setting `client-max-header-bytes`"),
+    ),
+    (
+        "http2-max-requests",
+        NotNeeded("use the setting `keep-alive-requests`"),
+    ),
+    (
+        "ignore-invalid-headers",
+        Differs(&["true"], "requests with invalid headers are rejected"),
+    ),
     ("jaeger-*", NotNeeded("it was removed from ingress-nginx")),
-    ("large-client-header-buffers", Expects("a number and a size, such as 4 16k")),
-    ("limit-conn-zone-variable", Unsupported("$binary_remote_addr", "limits apply per client address")),
-    ("log-format-stream", Differs(&[], "TCP and UDP services are logged in the format of requests")),
+    (
+        "large-client-header-buffers",
+        Expects("a number and a size, such as 4 16k"),
+    ),
+    (
+        "limit-conn-zone-variable",
+        Unsupported("$binary_remote_addr", "limits apply per client address"),
+    ),
+    (
+        "log-format-stream",
+        Differs(
+            &[],
+            "TCP and UDP services are logged in the format of requests",
+        ),
+    ),
     ("lua-shared-dicts", NotNeeded(NGINX)),
     ("main-snippet", UnrelatedSnippet),
     ("map-hash-bucket-size", NotNeeded(NGINX)),
-    ("max-worker-connections", NotNeeded("use the setting `max-connections`")),
-    ("max-worker-open-files", NotNeeded("only the limit of the system applies")),
+    (
+        "max-worker-connections",
+        NotNeeded("use the setting `max-connections`"),
+    ),
+    (
+        "max-worker-open-files",
+        NotNeeded("only the limit of the system applies"),
+    ),
     (
         "modsecurity-snippet",
         Firewall(
@@ -112,35 +181,74 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ),
     (
         "nginx-status-ipv*",
-        Differs(&["127.0.0.1", "::1"], "there is no /nginx_status; the admin port serves metrics"),
+        Differs(
+            &["127.0.0.1", "::1"],
+            "there is no /nginx_status; the admin port serves metrics",
+        ),
     ),
     ("opentelemetry-config", NotNeeded(NGINX)),
-    ("plugins", Unsupported("", "no Lua code is run; use `auth-url` for a service that blocks clients")),
+    (
+        "plugins",
+        Unsupported(
+            "",
+            "no Lua code is run; use `auth-url` for a service that blocks clients",
+        ),
+    ),
     ("preserve-trailing-slash", Unsupported("", ANNOTATION)),
     ("proxy-buffer-size", NotNeeded(NGINX)),
     ("proxy-buffers-number", NotNeeded(NGINX)),
     ("proxy-busy-buffers-size", NotNeeded(NGINX)),
     ("proxy-headers-hash-*", NotNeeded(NGINX)),
-    ("proxy-ssl-location-only", NotNeeded("`proxy-ssl-*` always apply only to the paths of their Ingress")),
+    (
+        "proxy-ssl-location-only",
+        NotNeeded("`proxy-ssl-*` always apply only to the paths of their Ingress"),
+    ),
     (
         "proxy-stream-next-upstream*",
-        Differs(&["true", "600s", "3"], "use the setting `proxy-next-upstream-tries`"),
+        Differs(
+            &["true", "600s", "3"],
+            "use the setting `proxy-next-upstream-tries`",
+        ),
     ),
-    ("proxy-stream-responses", Differs(&["1"], "a UDP session ends only when it is idle")),
+    (
+        "proxy-stream-responses",
+        Differs(&["1"], "a UDP session ends only when it is idle"),
+    ),
     ("relative-redirects", Unsupported("", ANNOTATION)),
-    ("reuse-port", NotNeeded("workers always have separate sockets")),
+    (
+        "reuse-port",
+        NotNeeded("workers always have separate sockets"),
+    ),
     ("server-name-hash-*", NotNeeded(NGINX)),
     (
         "ssl-dh-param",
-        Unsupported("", "clients need ECDHE, because finite-field Diffie-Hellman is not supported"),
+        Unsupported(
+            "",
+            "clients need ECDHE, because finite-field Diffie-Hellman is not supported",
+        ),
     ),
-    ("ssl-early-data", Unsupported("", "early data is never accepted, because it can be replayed")),
-    ("ssl-prefer-server-ciphers", Differs(&["true", "on"], "the order of the server always applies")),
+    (
+        "ssl-early-data",
+        Unsupported(
+            "",
+            "early data is never accepted, because it can be replayed",
+        ),
+    ),
+    (
+        "ssl-prefer-server-ciphers",
+        Differs(&["true", "on"], "the order of the server always applies"),
+    ),
     ("ssl-session-cache*", NotNeeded(TICKETS)),
-    ("ssl-session-ticket-key", Unsupported("", "use the setting `ssl-session-ticket-secret`")),
+    (
+        "ssl-session-ticket-key",
+        Unsupported("", "use the setting `ssl-session-ticket-secret`"),
+    ),
     ("stream-access-log-path", Differs(&["/dev/stdout"], STDOUT)),
     ("stream-snippet", UnrelatedSnippet),
-    ("strict-validate-path-type", NotNeeded("paths are always validated")),
+    (
+        "strict-validate-path-type",
+        NotNeeded("paths are always validated"),
+    ),
     ("syslog-*", NotNeeded(SYSLOG)),
     ("upstream-hash-by*", Unsupported("", ANNOTATION)),
     ("use-geoip", NotNeeded("its databases no longer exist")),

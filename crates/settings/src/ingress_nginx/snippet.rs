@@ -57,11 +57,17 @@ const NEVER_EXECUTED: &str = "nginx configuration is never executed";
 const MAX_NAMED: usize = 100;
 
 fn treatment(snippet: &str) -> Treatment {
-    let (restricting, others) = (unsafe_to_ignore(snippet), directives(snippet, |is_safe| is_safe));
+    let (restricting, others) = (
+        unsafe_to_ignore(snippet),
+        directives(snippet, |is_safe| is_safe),
+    );
     if restricting.is_empty() {
         return Treatment::Unsupported(never_executed(snippet).into());
     }
-    let mut why = format!("{NEVER_EXECUTED}, and `{}` may restrict access", restricting.join("`, `"));
+    let mut why = format!(
+        "{NEVER_EXECUTED}, and `{}` may restrict access",
+        restricting.join("`, `")
+    );
     if !others.is_empty() {
         why += &format!("; also ignored: `{}`", others.join("`, `"));
     }
@@ -91,7 +97,9 @@ impl<'a> HttpParts<'a> {
                 continue;
             }
             let end = snippet.len() - words.0.len();
-            let text = snippet.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
+            let text = snippet
+                .get(std::mem::replace(&mut start, end)..end)
+                .unwrap_or_default();
             match block[..] {
                 ["map" | "geo" | "geoip2", .., "}"]
                 | ["limit_req_zone" | "limit_req_status", .., ";"]
@@ -99,8 +107,10 @@ impl<'a> HttpParts<'a> {
                 ["limit_req" | "error_page", .., ";"] => parts.inherited += text,
                 _ => match redirect(&block).filter(|_| parts.treatments.is_empty()) {
                     Some((port, code)) => {
-                        let set = |key, value: u16| Treatment::SameAs(key, Raw::Text(value.to_string()));
-                        parts.treatments = vec![set("redirect-port", port), set("redirect-port-code", code)];
+                        let set =
+                            |key, value: u16| Treatment::SameAs(key, Raw::Text(value.to_string()));
+                        parts.treatments =
+                            vec![set("redirect-port", port), set("redirect-port-code", code)];
                     }
                     None => rest += text,
                 },
@@ -108,7 +118,9 @@ impl<'a> HttpParts<'a> {
             block.clear();
         }
         rest += snippet.get(start..).unwrap_or_default();
-        parts.treatments.extend(Words(&rest).next().map(|_| treatment(&rest)));
+        parts
+            .treatments
+            .extend(Words(&rest).next().map(|_| treatment(&rest)));
         parts
     }
 }
@@ -116,17 +128,28 @@ impl<'a> HttpParts<'a> {
 /// The port and the status code, if `block` is such a server.
 fn redirect(block: &[&str]) -> Option<(u16, u16)> {
     let (mut port, mut code) = (None, None);
-    for directive in block.strip_prefix(&["server", "{"])?.split(|word| matches!(*word, "{" | "}" | ";")) {
+    for directive in block
+        .strip_prefix(&["server", "{"])?
+        .split(|word| matches!(*word, "{" | "}" | ";"))
+    {
         match directive {
             ["listen", address, options @ ..] if !options.contains(&"ssl") => {
                 let number = address.rsplit(':').next()?.parse().ok()?;
                 (*port.get_or_insert(number) == number).then_some(())?;
             }
-            ["return", status, "https://$host$request_uri" | "https://$http_host$request_uri"] => {
-                code = status.parse().ok().filter(|status| matches!(status, 301 | 302 | 303 | 307 | 308));
+            [
+                "return",
+                status,
+                "https://$host$request_uri" | "https://$http_host$request_uri",
+            ] => {
+                code = status
+                    .parse()
+                    .ok()
+                    .filter(|status| matches!(status, 301 | 302 | 303 | 307 | 308));
             }
             // The load balancer sends only plain HTTP to this port.
-            ["if", condition @ ..] if condition.concat().starts_with("($http_x_forwarded_proto") => {}
+            ["if", condition @ ..]
+                if condition.concat().starts_with("($http_x_forwarded_proto") => {}
             [] | ["server_name", ..] | ["location", "/"] => {}
             [name, ..] if is_harmless(name) => {}
             _ => return None,
@@ -160,7 +183,8 @@ fn directives(snippet: &str, is_wanted: fn(bool) -> bool) -> Vec<&str> {
     let mut found = Vec::new();
     let mut add = |name, is_safe| {
         found.extend(
-            (is_wanted(is_safe) && found.len() < MAX_NAMED && !found.contains(&name)).then_some(name),
+            (is_wanted(is_safe) && found.len() < MAX_NAMED && !found.contains(&name))
+                .then_some(name),
         );
     };
     let mut depth = 0_usize;
@@ -187,7 +211,9 @@ fn directives(snippet: &str, is_wanted: fn(bool) -> bool) -> Vec<&str> {
 
 /// Whether a directive restricts no access.
 pub fn is_harmless(directive: &str) -> bool {
-    HARMLESS.iter().any(|known| name_pattern::matches(known, directive))
+    HARMLESS
+        .iter()
+        .any(|known| name_pattern::matches(known, directive))
 }
 
 /// Splits a configuration into words. Skips comments.
@@ -219,8 +245,9 @@ impl<'a> Iterator for Words<'a> {
 /// `${name}` is a variable, not a block.
 fn word_end(text: &str) -> usize {
     let starts_block = |at| !text.split_at(at).0.ends_with('$');
-    let end =
-        text.char_indices().find(|(at, c)| c.is_whitespace() || *c == ';' || *c == '{' && starts_block(*at));
+    let end = text
+        .char_indices()
+        .find(|(at, c)| c.is_whitespace() || *c == ';' || *c == '{' && starts_block(*at));
     end.map_or(text.len(), |(at, _)| at)
 }
 
@@ -246,20 +273,39 @@ mod tests {
     fn finds_directives_that_may_restrict_access() {
         for (snippet, directive) in [
             ("deny all;", Some("deny")),
-            ("add_header X-A b; # deny all;\nallow 10.0.0.0/8;", Some("allow")),
+            (
+                "add_header X-A b; # deny all;\nallow 10.0.0.0/8;",
+                Some("allow"),
+            ),
             ("if ($http_user_agent ~ bot) { return 403; }", Some("if")),
             ("location /admin { deny all; }", Some("location")),
-            ("map $a $b { default 1; }\nlimit_req zone=a;", Some("limit_req")),
+            (
+                "map $a $b { default 1; }\nlimit_req zone=a;",
+                Some("limit_req"),
+            ),
             ("SecRuleEngine On", Some("SecRuleEngine")),
-            ("auth_basic \"a;\\\" b\"; add_header a b;", Some("auth_basic")),
-            ("more_clear_input_headers X-User;", Some("more_clear_input_headers")),
+            (
+                "auth_basic \"a;\\\" b\"; add_header a b;",
+                Some("auth_basic"),
+            ),
+            (
+                "more_clear_input_headers X-User;",
+                Some("more_clear_input_headers"),
+            ),
             ("add_header a \"deny all;\";", None),
             ("more_set_headers 'X-Frame-Options: DENY';", None),
-            ("map $http_x $y { default 1; ~*a{2} 0; }\nupstream z { server 192.0.2.1; }", None),
+            (
+                "map $http_x $y { default 1; ~*a{2} 0; }\nupstream z { server 192.0.2.1; }",
+                None,
+            ),
             ("proxy_cache_path /tmp/a keys_zone=a:1m;\n", None),
             (" # nothing\n", None),
         ] {
-            assert_eq!(unsafe_to_ignore(snippet), Vec::from_iter(directive), "{snippet}");
+            assert_eq!(
+                unsafe_to_ignore(snippet),
+                Vec::from_iter(directive),
+                "{snippet}"
+            );
         }
         assert_eq!(
             unsafe_to_ignore("deny a; if ($a) { return 403; } deny b; root /;"),
@@ -270,7 +316,10 @@ mod tests {
     #[test]
     fn a_server_that_only_redirects_becomes_a_port() {
         let set = |key, value: &str| Treatment::SameAs(key, Raw::Text(value.into()));
-        let port = [set("redirect-port", "2443"), set("redirect-port-code", "301")];
+        let port = [
+            set("redirect-port", "2443"),
+            set("redirect-port-code", "301"),
+        ];
         let answer = "return 301 https://$host$request_uri;";
         for inside in [
             format!("listen 2443; {answer}"),
@@ -282,12 +331,23 @@ mod tests {
             let server = format!("# TLS ends earlier\nserver {{ {inside} }}");
             assert_eq!(HttpParts::of(&server).treatments, port, "{inside}");
             let beside = [&port[..], &[treatment("deny all; gzip on;")]].concat();
-            assert_eq!(HttpParts::of(&format!("deny all;\n{server} gzip on;")).treatments, beside);
+            assert_eq!(
+                HttpParts::of(&format!("deny all;\n{server} gzip on;")).treatments,
+                beside
+            );
         }
-        for inside in ["listen 2443 ssl;", "listen 1; listen 2;", "listen 2443; deny all;", "server_name a;"]
-        {
+        for inside in [
+            "listen 2443 ssl;",
+            "listen 1; listen 2;",
+            "listen 2443; deny all;",
+            "server_name a;",
+        ] {
             let server = format!("server {{ {inside} {answer} }}");
-            assert_eq!(HttpParts::of(&server).treatments, [treatment(&server)], "{inside}");
+            assert_eq!(
+                HttpParts::of(&server).treatments,
+                [treatment(&server)],
+                "{inside}"
+            );
         }
     }
 

@@ -26,7 +26,9 @@ pub(super) struct Document {
 /// An empty file is valid.
 pub(super) fn parse(file: &Path, text: &str) -> Result<Document, LoadError> {
     // `kind` is not a setting. Invalid documents are reported below.
-    let kind = read::<Header>(file, text).ok().and_then(|header| header.kind);
+    let kind = read::<Header>(file, text)
+        .ok()
+        .and_then(|header| header.kind);
     let is_manifest = kind.is_some();
     let entries = match kind {
         None => read::<Option<Entries>>(file, text)?,
@@ -40,19 +42,31 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Document, LoadError> {
             });
         }
     };
-    Ok(Document { entries: entries.map(|entries| entries.0).unwrap_or_default(), is_manifest })
+    Ok(Document {
+        entries: entries.map(|entries| entries.0).unwrap_or_default(),
+        is_manifest,
+    })
 }
 
 fn read<T: DeserializeOwned>(file: &Path, text: &str) -> Result<T, LoadError> {
     let mut options = crate::yaml::options();
     (options.strict_booleans, options.with_snippet) = (true, false);
-    (options.leading_zero_numbers_as_strings, options.underscored_numbers_as_strings) = (true, true);
+    (
+        options.leading_zero_numbers_as_strings,
+        options.underscored_numbers_as_strings,
+    ) = (true, true);
     serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         let line = error.location().map_or(0, |location| location.line());
         let message = error.render_with_formatter(&UserMessageFormatter);
         // `LoadError` already contains the position.
-        let message = message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message);
-        LoadError::Syntax { file: file.to_owned(), line, message: message.to_owned() }
+        let message = message
+            .rsplit_once(" at line ")
+            .map_or(&*message, |(message, _)| message);
+        LoadError::Syntax {
+            file: file.to_owned(),
+            line,
+            message: message.to_owned(),
+        }
     })
 }
 
@@ -89,7 +103,11 @@ impl<'de> Visitor<'de> for EntriesVisitor {
         let mut entries = Vec::new();
         while let Some(key) = map.next_key::<Spanned<String>>()? {
             let value = map.next_value()?;
-            entries.push(SettingEntry { line: key.referenced.line(), key: key.value, value });
+            entries.push(SettingEntry {
+                line: key.referenced.line(),
+                key: key.value,
+                value,
+            });
         }
         Ok(Entries(entries))
     }
@@ -101,8 +119,15 @@ mod tests {
 
     #[test]
     fn comments_and_aliases_can_be_many() {
-        let aliases: String = (0..200).map(|number| format!("key{number}: *same\n")).collect();
+        let aliases: String = (0..200)
+            .map(|number| format!("key{number}: *same\n"))
+            .collect();
         let text = format!("list:\n{}- &same a\n{aliases}", "# note\n".repeat(400));
-        assert_eq!(parse(Path::new("settings.yaml"), &text).map(|it| it.entries.len()).ok(), Some(201));
+        assert_eq!(
+            parse(Path::new("settings.yaml"), &text)
+                .map(|it| it.entries.len())
+                .ok(),
+            Some(201)
+        );
     }
 }

@@ -44,7 +44,11 @@ pub enum LoadError {
     Read { file: PathBuf, source: io::Error },
     /// Invalid YAML, or neither a flat map nor a ConfigMap.
     #[error("{}:{line}: {}", printable(file.display()), printable(message))]
-    Syntax { file: PathBuf, line: u64, message: String },
+    Syntax {
+        file: PathBuf,
+        line: u64,
+        message: String,
+    },
     #[error("{}", .0.iter().map(printable).collect::<Vec<_>>().join("\n"))]
     Problems(Vec<SettingProblem>),
 }
@@ -66,7 +70,10 @@ pub enum SettingError {
     Invalid(#[from] Invalid),
     /// Valid for its type, but not for the setting.
     #[error("{value:?} {expected}")]
-    BrokenRule { value: String, expected: &'static str },
+    BrokenRule {
+        value: String,
+        expected: &'static str,
+    },
 }
 
 impl LoadError {
@@ -94,9 +101,15 @@ impl Origin {
         match self {
             Self::Flag => format!("--{key}"),
             Self::Environment => {
-                format!("{}{}", super::ENVIRONMENT_PREFIX, key.to_ascii_uppercase().replace('-', "_"))
+                format!(
+                    "{}{}",
+                    super::ENVIRONMENT_PREFIX,
+                    key.to_ascii_uppercase().replace('-', "_")
+                )
             }
-            Self::Default | Self::File(..) | Self::Manifest(..) | Self::ConfigMap(_) => key.to_owned(),
+            Self::Default | Self::File(..) | Self::Manifest(..) | Self::ConfigMap(_) => {
+                key.to_owned()
+            }
         }
     }
 }
@@ -108,7 +121,9 @@ impl fmt::Display for Origin {
             Self::Flag => f.write_str("flag"),
             Self::Environment => f.write_str("environment"),
             Self::File(file, 0) | Self::Manifest(file, 0) => write!(f, "{}", file.display()),
-            Self::File(file, line) | Self::Manifest(file, line) => write!(f, "{}:{line}", file.display()),
+            Self::File(file, line) | Self::Manifest(file, line) => {
+                write!(f, "{}:{line}", file.display())
+            }
             Self::ConfigMap(name) => write!(f, "ConfigMap {name}"),
         }
     }
@@ -129,12 +144,25 @@ impl Notice {
             line => format!("line {line}: {}", self.message),
         };
         let field = self.origin.format_key(&self.key);
-        Diagnostic { severity: self.severity, file, object, field, reason: self.reason, message }
+        Diagnostic {
+            severity: self.severity,
+            file,
+            object,
+            field,
+            reason: self.reason,
+            message,
+        }
     }
 }
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}: {}", self.origin.prefix(), self.origin.format_key(&self.key), self.message)
+        write!(
+            f,
+            "{}{}: {}",
+            self.origin.prefix(),
+            self.origin.format_key(&self.key),
+            self.message
+        )
     }
 }

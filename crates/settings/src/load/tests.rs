@@ -10,14 +10,23 @@ fn text(value: &str) -> Raw {
 }
 
 fn environment(variables: &[(&str, &str)]) -> Inputs {
-    let environment = variables.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-    Inputs { environment, ..Inputs::default() }
+    let environment = variables
+        .iter()
+        .map(|(name, value)| ((*name).into(), (*value).into()))
+        .collect();
+    Inputs {
+        environment,
+        ..Inputs::default()
+    }
 }
 
 fn config_map(data: &[(&str, &str)]) -> ConfigMapSettings {
     ConfigMapSettings {
         name: ObjectName::new("ingress", "settings"),
-        data: data.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
+        data: data
+            .iter()
+            .map(|(key, value)| ((*key).into(), (*value).into()))
+            .collect(),
     }
 }
 
@@ -26,14 +35,28 @@ fn load_file(name: &str, content: impl AsRef<[u8]>) -> Result<Loaded, String> {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join(name);
     std::fs::write(&file, content).unwrap();
-    let loaded = Inputs { file: Some(file), ..Inputs::default() }.load();
-    loaded.map_err(|error| error.to_string().replace(&format!("{}/", folder.path().display()), ""))
+    let loaded = Inputs {
+        file: Some(file),
+        ..Inputs::default()
+    }
+    .load();
+    loaded.map_err(|error| {
+        error
+            .to_string()
+            .replace(&format!("{}/", folder.path().display()), "")
+    })
 }
 
 #[test]
 fn uses_defaults() {
     let loaded = Inputs::default().load().unwrap();
-    assert_eq!(loaded, Loaded { settings: Settings::default(), notices: Vec::new() });
+    assert_eq!(
+        loaded,
+        Loaded {
+            settings: Settings::default(),
+            notices: Vec::new()
+        }
+    );
     assert_eq!(load_file("settings.yaml", "").unwrap(), loaded);
     assert_eq!(load_file("settings.yaml", "# nothing\n").unwrap(), loaded);
     assert_eq!(load_file("settings.yaml", "{}").unwrap(), loaded);
@@ -44,14 +67,27 @@ fn applies_the_order_of_precedence() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("settings.yaml");
     std::fs::write(&file, "http-port: 2\nhttps-port: 2\nadmin-port: 2").unwrap();
-    let everywhere = [("http-port", "1"), ("https-port", "1"), ("admin-port", "1"), ("workers", "1")];
-    let mut inputs = environment(&[("PORTCULLIS_HTTP_PORT", "3"), ("PORTCULLIS_HTTPS_PORT", "33")]);
+    let everywhere = [
+        ("http-port", "1"),
+        ("https-port", "1"),
+        ("admin-port", "1"),
+        ("workers", "1"),
+    ];
+    let mut inputs = environment(&[
+        ("PORTCULLIS_HTTP_PORT", "3"),
+        ("PORTCULLIS_HTTPS_PORT", "33"),
+    ]);
     inputs.file = Some(file);
     inputs.config_map = Some(config_map(&everywhere));
     inputs.flags = vec![("http-port", text("4"))];
     let settings = inputs.load().unwrap().settings;
     assert_eq!(
-        (settings.http_port, settings.https_port, settings.admin_port, settings.workers),
+        (
+            settings.http_port,
+            settings.https_port,
+            settings.admin_port,
+            settings.workers
+        ),
         (4, 33, 2, 1)
     );
 }
@@ -87,8 +123,14 @@ log-level: debug
     assert_eq!(settings.ssl_protocols.len(), 1);
     assert_eq!(settings.ocsp_allowed_cidrs.len(), 2);
     assert_eq!(settings.proxy_real_ip_cidr.len(), 2);
-    assert_eq!(settings.ocsp_responder_overrides["http://ocsp.example.com"].authority(), "127.0.0.1:9000");
-    assert_eq!(settings.default_ssl_certificate, Some(ObjectName::new("ingress", "default")));
+    assert_eq!(
+        settings.ocsp_responder_overrides["http://ocsp.example.com"].authority(),
+        "127.0.0.1:9000"
+    );
+    assert_eq!(
+        settings.default_ssl_certificate,
+        Some(ObjectName::new("ingress", "default"))
+    );
     assert_eq!(settings.state_dir, None);
     assert_eq!(settings.log_level, LogLevel::Debug);
 }
@@ -97,7 +139,14 @@ log-level: debug
 fn reads_json() {
     let json = "{\n\t\"http-port\": 80,\n\t\"enable-ocsp\": false,\n\t\"bind-address\": [\"127.0.0.1\"]\n}";
     let settings = load_file("settings.json", json).unwrap().settings;
-    assert_eq!((settings.http_port, settings.enable_ocsp, settings.bind_address.len()), (80, false, 1));
+    assert_eq!(
+        (
+            settings.http_port,
+            settings.enable_ocsp,
+            settings.bind_address.len()
+        ),
+        (80, false, 1)
+    );
 }
 
 #[test]
@@ -116,11 +165,24 @@ metadata:
   managedFields: [{ manager: kubectl }]
 ";
     let settings = load_file("settings.yaml", yaml).unwrap().settings;
-    assert_eq!((settings.http_port, settings.ssl_protocols.len(), settings.use_http2), (80, 2, false));
+    assert_eq!(
+        (
+            settings.http_port,
+            settings.ssl_protocols.len(),
+            settings.use_http2
+        ),
+        (80, 2, false)
+    );
     assert_eq!(settings.watch_namespace.as_deref(), Some("shop"));
     let json = r#"{"kind": "ConfigMap", "apiVersion": "v1", "data": {"http-port": "80"}}"#;
-    assert_eq!(load_file("settings.json", json).unwrap().settings.http_port, 80);
-    let empty = load_file("settings.yaml", "kind: ConfigMap\nmetadata: { name: settings }\n");
+    assert_eq!(
+        load_file("settings.json", json).unwrap().settings.http_port,
+        80
+    );
+    let empty = load_file(
+        "settings.yaml",
+        "kind: ConfigMap\nmetadata: { name: settings }\n",
+    );
     assert_eq!(empty.unwrap().settings, Settings::default());
 }
 
@@ -140,20 +202,35 @@ fn reports_invalid_manifests() {
 #[test]
 fn supports_byte_order_marks() {
     let text = "\u{feff}http-port: 80\r\nhsts: false\r\n";
-    let utf16 = |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<_>>();
-    for content in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+    let utf16 =
+        |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<_>>();
+    for content in [
+        text.as_bytes().to_vec(),
+        utf16(u16::to_le_bytes),
+        utf16(u16::to_be_bytes),
+    ] {
         let settings = load_file("settings.yaml", content).unwrap().settings;
         assert_eq!((settings.http_port, settings.hsts), (80, false));
     }
     let error = load_file("settings.yaml", b"http-port: 80 # gr\xf6\xdfer").unwrap_err();
-    assert!(error.starts_with("cannot read settings file settings.yaml: expected text in UTF-8"), "{error}");
+    assert!(
+        error.starts_with("cannot read settings file settings.yaml: expected text in UTF-8"),
+        "{error}"
+    );
 }
 
 #[test]
 fn loads_serialized_settings() {
-    let settings = Settings { http_port: 80, proxy_body_size: None, ..Settings::default() };
+    let settings = Settings {
+        http_port: 80,
+        proxy_body_size: None,
+        ..Settings::default()
+    };
     let json = serde_json::to_string_pretty(&settings).unwrap();
-    assert_eq!(load_file("settings.json", &json).unwrap().settings, settings);
+    assert_eq!(
+        load_file("settings.json", &json).unwrap().settings,
+        settings
+    );
 }
 
 #[test]
@@ -204,9 +281,19 @@ fn reports_syntax_errors() {
 /// YAML would interpret some names as numbers.
 #[test]
 fn reads_numbers_as_names() {
-    let settings =
-        load_file("settings.yaml", "watch-namespace: 007\ningress-class: \"1.10\"").unwrap().settings;
-    assert_eq!((settings.watch_namespace.as_deref(), &*settings.ingress_class), (Some("007"), "1.10"));
+    let settings = load_file(
+        "settings.yaml",
+        "watch-namespace: 007\ningress-class: \"1.10\"",
+    )
+    .unwrap()
+    .settings;
+    assert_eq!(
+        (
+            settings.watch_namespace.as_deref(),
+            &*settings.ingress_class
+        ),
+        (Some("007"), "1.10")
+    );
     let error = load_file("settings.yaml", "\ningress-class: 1.10").unwrap_err();
     assert!(error.starts_with("settings.yaml:2: "), "{error}");
     assert!(error.contains("put it in quotes"), "{error}");
@@ -214,9 +301,18 @@ fn reads_numbers_as_names() {
 
 #[test]
 fn reports_missing_files() {
-    let error =
-        Inputs { file: Some("/nowhere/settings.yaml".into()), ..Inputs::default() }.load().unwrap_err();
-    assert!(error.to_string().starts_with("cannot read settings file /nowhere/settings.yaml: "), "{error}");
+    let error = Inputs {
+        file: Some("/nowhere/settings.yaml".into()),
+        ..Inputs::default()
+    }
+    .load()
+    .unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .starts_with("cannot read settings file /nowhere/settings.yaml: "),
+        "{error}"
+    );
 }
 
 #[test]
@@ -224,13 +320,22 @@ fn reports_the_name_of_flags_and_variables() {
     let mut inputs = environment(&[("PORTCULLIS_LOG_LEVEL", "loud")]);
     inputs.flags = vec![("workers", text("many"))];
     let error = inputs.load().unwrap_err().to_string();
-    assert!(error.contains("PORTCULLIS_LOG_LEVEL: \"loud\" is not one of error, warn"), "{error}");
-    assert!(error.contains("--workers: \"many\" is not a whole number"), "{error}");
+    assert!(
+        error.contains("PORTCULLIS_LOG_LEVEL: \"loud\" is not one of error, warn"),
+        "{error}"
+    );
+    assert!(
+        error.contains("--workers: \"many\" is not a whole number"),
+        "{error}"
+    );
 }
 
 #[test]
 fn reports_the_source_of_conflicting_values() {
-    let inputs = environment(&[("PORTCULLIS_HTTP_REDIRECT_CODE", "200"), ("PORTCULLIS_HTTP_PORT", "8443")]);
+    let inputs = environment(&[
+        ("PORTCULLIS_HTTP_REDIRECT_CODE", "200"),
+        ("PORTCULLIS_HTTP_PORT", "8443"),
+    ]);
     insta::assert_snapshot!(inputs.load().unwrap_err(), @r#"
     PORTCULLIS_HTTP_REDIRECT_CODE: "200" must be 301, 302, 303, 307 or 308
     https-port: "8443" must differ from the ports in other settings
@@ -254,19 +359,35 @@ fn ignores_service_variables_of_kubernetes() {
 
 #[test]
 fn reports_unknown_variables() {
-    let loaded = environment(&[("PORTCULLIS_HTTP_PROT", "80")]).load().unwrap();
+    let loaded = environment(&[("PORTCULLIS_HTTP_PROT", "80")])
+        .load()
+        .unwrap();
     let notices: Vec<_> = loaded.notices.iter().map(Notice::to_string).collect();
-    assert_eq!(notices, ["PORTCULLIS_HTTP_PROT: unknown setting, did you mean http-port?"]);
+    assert_eq!(
+        notices,
+        ["PORTCULLIS_HTTP_PROT: unknown setting, did you mean http-port?"]
+    );
 }
 
 fn load_config_map(data: &[(&str, &str)]) -> Loaded {
-    Inputs { config_map: Some(config_map(data)), ..Inputs::default() }.load().unwrap()
+    Inputs {
+        config_map: Some(config_map(data)),
+        ..Inputs::default()
+    }
+    .load()
+    .unwrap()
 }
 
 /// Formats the notices without the name of the ConfigMap.
 fn notices(loaded: &Loaded) -> String {
-    let line = |notice: &Notice| format!("{:?} {}: {}", notice.severity, notice.key, notice.message);
-    loaded.notices.iter().map(line).collect::<Vec<_>>().join("\n")
+    let line =
+        |notice: &Notice| format!("{:?} {}: {}", notice.severity, notice.key, notice.message);
+    loaded
+        .notices
+        .iter()
+        .map(line)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 #[test]
@@ -285,7 +406,10 @@ fn reads_config_maps_of_ingress_nginx() {
     ]);
     let settings = &loaded.settings;
     assert!(!settings.use_http2 && !settings.access_log);
-    assert_eq!((settings.proxy_body_size, settings.keep_alive.as_secs()), (None, 30));
+    assert_eq!(
+        (settings.proxy_body_size, settings.keep_alive.as_secs()),
+        (None, 30)
+    );
     insta::assert_snapshot!(notices(&loaded), @r"
     Warning ssl-early-data: is not supported: early data is never accepted, because it can be replayed
     Info ssl-protocols: TLSv1 not supported and ignored; supported are TLSv1.2, TLSv1.3
@@ -305,8 +429,17 @@ fn invalid_keys_of_a_config_map_do_not_affect_others() {
     ]);
     let settings = &loaded.settings;
     assert!(settings.use_proxy_protocol && settings.hsts);
-    assert_eq!((settings.proxy_read_timeout.as_secs(), settings.http_redirect_code), (90, 308));
-    assert_eq!((settings.http_port, &settings.unenforced_restrictions), (8080, &Vec::new()));
+    assert_eq!(
+        (
+            settings.proxy_read_timeout.as_secs(),
+            settings.http_redirect_code
+        ),
+        (90, 308)
+    );
+    assert_eq!(
+        (settings.http_port, &settings.unenforced_restrictions),
+        (8080, &Vec::new())
+    );
     insta::assert_snapshot!(notices(&loaded), @r#"
     Warning client-max-body-size: unknown setting
     Warning hsts: "maybe" is not true or false. The default is used.
@@ -325,7 +458,10 @@ fn unenforced_restrictions_close_all_routes() {
         ("server-snippet", "auth_basic x;"),
     ]);
     assert_eq!(loaded.settings.hsts_max_age, 77);
-    assert_eq!(loaded.settings.unenforced_restrictions, ["block-cidrs", "http-snippet", "server-snippet"]);
+    assert_eq!(
+        loaded.settings.unenforced_restrictions,
+        ["block-cidrs", "http-snippet", "server-snippet"]
+    );
     insta::assert_snapshot!(notices(&loaded), @r#"
     Error block-cidrs: "everywhere" is not a network such as 10.0.0.0/8 or 2001:db8::/32. All requests get 503 until this is corrected.
     Error http-snippet: restricts access and is not supported: nginx configuration is never executed, and `deny` may restrict access. All requests get 503 until this is corrected.
@@ -338,19 +474,35 @@ fn a_valid_value_with_higher_precedence_opens_the_routes() {
     let mut inputs = environment(&[("PORTCULLIS_BLOCK_CIDRS", "192.0.2.0/24")]);
     inputs.config_map = Some(config_map(&[("block-cidrs", "everywhere")]));
     let settings = inputs.load().unwrap().settings;
-    assert_eq!((settings.block_cidrs.len(), settings.unenforced_restrictions), (1, Vec::new()));
+    assert_eq!(
+        (settings.block_cidrs.len(), settings.unenforced_restrictions),
+        (1, Vec::new())
+    );
 }
 
 #[test]
 fn keeps_the_current_value_if_the_new_one_is_invalid() {
-    let in_force =
-        load_config_map(&[("use-proxy-protocol", "true"), ("block-cidrs", "192.0.2.0/24")]).settings;
-    let edit =
-        config_map(&[("use-proxy-protocol", "ture"), ("block-cidrs", "192.0.2.0/33"), ("hsts", "false")]);
-    let inputs = Inputs { config_map: Some(edit), in_force: Some(in_force.into()), ..Inputs::default() };
+    let in_force = load_config_map(&[
+        ("use-proxy-protocol", "true"),
+        ("block-cidrs", "192.0.2.0/24"),
+    ])
+    .settings;
+    let edit = config_map(&[
+        ("use-proxy-protocol", "ture"),
+        ("block-cidrs", "192.0.2.0/33"),
+        ("hsts", "false"),
+    ]);
+    let inputs = Inputs {
+        config_map: Some(edit),
+        in_force: Some(in_force.into()),
+        ..Inputs::default()
+    };
     let settings = inputs.load().unwrap().settings;
     assert!(settings.use_proxy_protocol && !settings.hsts);
-    assert_eq!((settings.block_cidrs.len(), settings.unenforced_restrictions), (1, Vec::new()));
+    assert_eq!(
+        (settings.block_cidrs.len(), settings.unenforced_restrictions),
+        (1, Vec::new())
+    );
 }
 
 #[test]
@@ -359,8 +511,14 @@ fn manifests_are_handled_like_config_maps() {
     let loaded = load_file("settings.yaml", yaml).unwrap();
     assert_eq!(loaded.settings.http_port, 80);
     let diagnostic = loaded.notices[0].diagnostic();
-    assert_eq!((&*diagnostic.field, diagnostic.reason.as_str()), ("http-prot", "UnknownSetting"));
-    assert_eq!(diagnostic.message, "line 4: unknown setting, did you mean http-port?");
+    assert_eq!(
+        (&*diagnostic.field, diagnostic.reason.as_str()),
+        ("http-prot", "UnknownSetting")
+    );
+    assert_eq!(
+        diagnostic.message,
+        "line 4: unknown setting, did you mean http-port?"
+    );
 }
 
 #[test]
@@ -374,7 +532,10 @@ fn rejects_passwords_in_urls_without_repeating_them() {
         "ocsp-responder-overrides: { \"http://user:hunter2@a/\": \"http://b/\" }",
     ] {
         let error = load_file("settings.yaml", setting).unwrap_err();
-        assert!(error.starts_with("settings.yaml:1: ocsp-") && error.contains('…'), "{error}");
+        assert!(
+            error.starts_with("settings.yaml:1: ocsp-") && error.contains('…'),
+            "{error}"
+        );
         assert!(!error.contains("hunter2"), "{error}");
     }
 }
@@ -382,8 +543,14 @@ fn rejects_passwords_in_urls_without_repeating_them() {
 #[test]
 fn reports_unsupported_urls() {
     for (setting, expected) in [
-        ("ocsp-proxy: proxy:3128", "ocsp-proxy: \"proxy:3128\" is not an HTTP or HTTPS URL such as http://"),
-        ("ocsp-proxy: https://proxy/", "ocsp-proxy: \"https://proxy/\" must start with http://"),
+        (
+            "ocsp-proxy: proxy:3128",
+            "ocsp-proxy: \"proxy:3128\" is not an HTTP or HTTPS URL such as http://",
+        ),
+        (
+            "ocsp-proxy: https://proxy/",
+            "ocsp-proxy: \"https://proxy/\" must start with http://",
+        ),
         (
             "ocsp-proxy: http://proxy:0",
             "ocsp-proxy: \"http://proxy:0\" is not an HTTP or HTTPS URL such as http://",
@@ -398,7 +565,10 @@ fn reports_unsupported_urls() {
         ),
     ] {
         let error = load_file("settings.yaml", setting).unwrap_err();
-        assert!(error.starts_with(&format!("settings.yaml:1: {expected}")), "{error}");
+        assert!(
+            error.starts_with(&format!("settings.yaml:1: {expected}")),
+            "{error}"
+        );
     }
 }
 

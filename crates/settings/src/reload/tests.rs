@@ -12,7 +12,10 @@ use crate::schema::FIELDS;
 const GIVE_UP: Duration = Duration::from_secs(20);
 
 fn reloader(file: &Path) -> Reloader {
-    let inputs = Inputs { file: Some(file.to_owned()), ..Inputs::default() };
+    let inputs = Inputs {
+        file: Some(file.to_owned()),
+        ..Inputs::default()
+    };
     let started = inputs.load().unwrap();
     Reloader::new(inputs, started)
 }
@@ -56,11 +59,17 @@ fn applies_dynamic_settings_immediately() {
 
     fs::write(&file, "http-port: 80\nhsts: true").unwrap();
     let edit = applied(reloader.reload());
-    assert_eq!((keys(&edit.changes), keys(&edit.pending)), (vec!["hsts"], vec!["http-port"]));
+    assert_eq!(
+        (keys(&edit.changes), keys(&edit.pending)),
+        (vec!["hsts"], vec!["http-port"])
+    );
 
     fs::write(&file, "").unwrap();
     let edit = applied(reloader.reload());
-    assert_eq!((keys(&edit.changes), keys(&edit.pending)), (vec!["http-port"], vec![]));
+    assert_eq!(
+        (keys(&edit.changes), keys(&edit.pending)),
+        (vec!["http-port"], vec![])
+    );
     assert_eq!(*edit.settings, Settings::default());
 }
 
@@ -91,12 +100,22 @@ fn reports_invalid_settings_once() {
     let (_folder, file) = file_with("hsts: false");
     let mut reloader = reloader(&file);
     fs::write(&file, "hsts: maybe\nhttp-port: 80").unwrap();
-    let Some(Reload::Rejected(error)) = reloader.reload() else { panic!("the edit is bad") };
-    assert!(error.to_string().ends_with("hsts: \"maybe\" is not true or false"), "{error}");
+    let Some(Reload::Rejected(error)) = reloader.reload() else {
+        panic!("the edit is bad")
+    };
+    assert!(
+        error
+            .to_string()
+            .ends_with("hsts: \"maybe\" is not true or false"),
+        "{error}"
+    );
     assert!(reloader.reload().is_none());
 
     fs::remove_file(&file).unwrap();
-    assert!(matches!(reloader.reload(), Some(Reload::Rejected(LoadError::Read { .. }))));
+    assert!(matches!(
+        reloader.reload(),
+        Some(Reload::Rejected(LoadError::Read { .. }))
+    ));
 
     fs::write(&file, "hsts: false\nhttp-port: 80").unwrap();
     let edit = applied(reloader.reload());
@@ -116,7 +135,12 @@ fn reports_corrected_settings() {
 }
 
 /// Runs a reloader for `file` and returns a sender for the ConfigMap.
-fn run(file: &Path) -> (mpsc::Receiver<Reload>, watch::Sender<Option<ConfigMapSettings>>) {
+fn run(
+    file: &Path,
+) -> (
+    mpsc::Receiver<Reload>,
+    watch::Sender<Option<ConfigMapSettings>>,
+) {
     let (reloads, receiver) = mpsc::channel(16);
     let (config_map, config_maps) = watch::channel(None);
     tokio::spawn(reloader(file).run(config_maps, reloads));
@@ -124,7 +148,10 @@ fn run(file: &Path) -> (mpsc::Receiver<Reload>, watch::Sender<Option<ConfigMapSe
 }
 
 async fn next(reloads: &mut mpsc::Receiver<Reload>) -> Reload {
-    timeout(GIVE_UP, reloads.recv()).await.expect("a reload").expect("the reloader runs")
+    timeout(GIVE_UP, reloads.recv())
+        .await
+        .expect("a reload")
+        .expect("the reloader runs")
 }
 
 #[tokio::test]
@@ -168,7 +195,13 @@ async fn detects_updates_of_mounted_config_maps() {
     for seconds in 2..5 {
         swap(&format!("..{seconds}"), &format!("keep-alive: {seconds}"));
         fs::remove_dir_all(path.join(format!("..{}", seconds - 1))).unwrap();
-        assert_eq!(applied(Some(next(&mut reloads).await)).settings.keep_alive.as_secs(), seconds);
+        assert_eq!(
+            applied(Some(next(&mut reloads).await))
+                .settings
+                .keep_alive
+                .as_secs(),
+            seconds
+        );
     }
 }
 
@@ -177,9 +210,14 @@ async fn the_file_overrides_the_config_map() {
     let (_folder, file) = file_with("hsts: true");
     let (mut reloads, config_map) = run(&file);
     let data = [("hsts", "false"), ("keep-alive", "1")];
-    let (name, data) =
-        (ObjectName::new("ingress", "settings"), data.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    config_map.send_replace(Some(ConfigMapSettings { name, data: data.into() }));
+    let (name, data) = (
+        ObjectName::new("ingress", "settings"),
+        data.map(|(key, value)| (key.to_owned(), value.to_owned())),
+    );
+    config_map.send_replace(Some(ConfigMapSettings {
+        name,
+        data: data.into(),
+    }));
     let edit = applied(Some(next(&mut reloads).await));
     assert_eq!(keys(&edit.changes), ["keep-alive"]);
     assert!(edit.settings.hsts);

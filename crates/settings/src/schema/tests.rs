@@ -21,7 +21,10 @@ fn detects_changes_of_all_settings() {
         assert_eq!(changes.len(), 1, "{}: {changes:?}", field.key);
         let change = &changes[0];
         assert_eq!((change.key, change.class), (field.key, field.class));
-        assert_eq!((&change.old, &change.new), (&(field.get)(&before), &(field.get)(&after)));
+        assert_eq!(
+            (&change.old, &change.new),
+            (&(field.get)(&before), &(field.get)(&after))
+        );
         assert_ne!(change.old, change.new, "{}", field.key);
     }
 }
@@ -41,8 +44,11 @@ fn applies_only_dynamic_changes() {
 
 #[test]
 fn lists_settings_that_require_a_restart() {
-    let keys: BTreeSet<_> =
-        FIELDS.iter().filter(|field| field.class != Class::Dynamic).map(|field| field.key).collect();
+    let keys: BTreeSet<_> = FIELDS
+        .iter()
+        .filter(|field| field.class != Class::Dynamic)
+        .map(|field| field.key)
+        .collect();
     let expected = [
         "acme-accounts",
         "acme-addresses",
@@ -140,9 +146,13 @@ fn parses_formatted_values() {
             let from_json: Raw = serde_json::from_value(json.clone()).unwrap();
             for raw in [from_json, Raw::Text(display(&json))] {
                 // Starts with a different value, to detect a `set` without effect.
-                let mut read =
-                    if settings == Settings::default() { mutated(field) } else { Settings::default() };
-                (field.set)(&mut read, &raw).unwrap_or_else(|invalid| panic!("{}: {invalid}", field.key));
+                let mut read = if settings == Settings::default() {
+                    mutated(field)
+                } else {
+                    Settings::default()
+                };
+                (field.set)(&mut read, &raw)
+                    .unwrap_or_else(|invalid| panic!("{}: {invalid}", field.key));
                 assert_eq!(read, settings, "{} from {raw:?}", field.key);
             }
         }
@@ -156,14 +166,22 @@ fn serializes_settings_by_key() {
     assert_eq!(json["hsts"], true);
     assert_eq!(json["proxy-body-size"], "1m");
     assert_eq!(json["secret-grace-period"], "1m");
-    assert_eq!(json["ssl-protocols"], serde_json::json!(["TLSv1.2", "TLSv1.3"]));
+    assert_eq!(
+        json["ssl-protocols"],
+        serde_json::json!(["TLSv1.2", "TLSv1.3"])
+    );
     assert_eq!(json.as_object().unwrap().len(), FIELDS.len());
 }
 
 #[test]
 fn documentation_is_complete() {
     for field in FIELDS {
-        assert!(field.doc.ends_with('.') && !field.doc.starts_with(' '), "{}: {:?}", field.key, field.doc);
+        assert!(
+            field.doc.ends_with('.') && !field.doc.starts_with(' '),
+            "{}: {:?}",
+            field.key,
+            field.doc
+        );
         assert!(!field.doc.contains("  "), "{}", field.key);
         assert!(!field.key.contains('_'), "{}", field.key);
     }
@@ -173,7 +191,11 @@ fn documentation_is_complete() {
 
 #[test]
 fn serializes_changes() {
-    let new = Settings { http_port: 80, log_level: LogLevel::Debug, ..Settings::default() };
+    let new = Settings {
+        http_port: 80,
+        log_level: LogLevel::Debug,
+        ..Settings::default()
+    };
     let changes = serde_json::to_value(Settings::default().diff(&new)).unwrap();
     assert_eq!(
         changes,

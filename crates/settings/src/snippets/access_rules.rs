@@ -37,15 +37,23 @@ pub struct MethodRule {
 
 impl MethodRule {
     pub fn admit(&self, method: &Method, client: IpAddr) -> bool {
-        work::spend(20 * self.exempt.len()) && (self.exempt.contains(method) || self.access.admit(client))
+        work::spend(20 * self.exempt.len())
+            && (self.exempt.contains(method) || self.access.admit(client))
     }
 }
 
 impl AccessRules {
     /// Adds a rule; `None` if `who` is neither `all` nor a network.
     pub fn add(&mut self, allows: bool, who: &str) -> Option<()> {
-        let network = || who.parse::<IpNet>().or_else(|_| who.parse::<IpAddr>().map(IpNet::from));
-        let network = if who == "all" { None } else { Some(network().ok()?) };
+        let network = || {
+            who.parse::<IpNet>()
+                .or_else(|_| who.parse::<IpAddr>().map(IpNet::from))
+        };
+        let network = if who == "all" {
+            None
+        } else {
+            Some(network().ok()?)
+        };
         self.rules.push(Rule { allows, network });
         Some(())
     }

@@ -24,7 +24,10 @@ impl BodyRules {
     pub fn extend(&mut self, other: &Self) {
         self.substitutions.extend_from_slice(&other.substitutions);
         self.substitutes_once = other.substitutes_once.or(self.substitutes_once);
-        self.substituted_types = other.substituted_types.clone().or(self.substituted_types.take());
+        self.substituted_types = other
+            .substituted_types
+            .clone()
+            .or(self.substituted_types.take());
         self.keeps_last_modified = other.keeps_last_modified.or(self.keeps_last_modified);
         self.gzip = other.gzip.or(self.gzip);
         self.gzip_types = other.gzip_types.clone().or(self.gzip_types.take());

@@ -41,7 +41,10 @@ impl CookieFlags {
                 _ => return None,
             }
         }
-        Some(Self { cookies, attributes: [secure, http_only, same_site] })
+        Some(Self {
+            cookies,
+            attributes: [secure, http_only, same_site],
+        })
     }
 
     fn covers(&self, name: &str) -> bool {
@@ -56,8 +59,11 @@ impl CookieFlags {
         let mut parts: Vec<_> = cookie.split(';').map(str::trim).collect();
         for (name, new) in ATTRIBUTES.into_iter().zip(self.attributes) {
             let Some(new) = new else { continue };
-            let is_it =
-                |part: &str| part.split('=').next().is_some_and(|it| it.trim().eq_ignore_ascii_case(name));
+            let is_it = |part: &str| {
+                part.split('=')
+                    .next()
+                    .is_some_and(|it| it.trim().eq_ignore_ascii_case(name))
+            };
             let mut is_present = false;
             for part in parts.iter_mut().skip(1).filter(|part| is_it(part)) {
                 is_present = true;

@@ -14,7 +14,9 @@ use super::directives::declarations::named_groups;
 use super::geoip::{DatabaseFile, NoData, RecordField};
 use super::locations::matches_path;
 use super::rate_rules::{self, Zone};
-use super::request_text::{RequestText, RequestValues, replace_variables, unknown_variables, variable_names};
+use super::request_text::{
+    RequestText, RequestValues, replace_variables, unknown_variables, variable_names,
+};
 use super::syntax::Directive;
 use super::variables::{Defined, is_reserved};
 
@@ -81,35 +83,71 @@ impl Definitions {
         directives: Vec<Directive>,
         mut assigned: Vec<Box<str>>,
     ) -> (Self, Vec<(String, &'static str)>) {
-        let mut waiting: Vec<_> = directives.into_iter().flat_map(one_for_each_variable).collect();
+        let mut waiting: Vec<_> = directives
+            .into_iter()
+            .flat_map(one_for_each_variable)
+            .collect();
         // Through one of these, a definition could read itself, or one that is refused.
         assigned.retain(|name| {
-            waiting.iter().all(|it| !variable(it).trim_start_matches('$').eq_ignore_ascii_case(name))
+            waiting.iter().all(|it| {
+                !variable(it)
+                    .trim_start_matches('$')
+                    .eq_ignore_ascii_case(name)
+            })
         });
-        let (mut all, mut refused) = (Self { assigned, ..Self::default() }, Vec::new());
+        let (mut all, mut refused) = (
+            Self {
+                assigned,
+                ..Self::default()
+            },
+            Vec::new(),
+        );
         let excess = waiting.split_off(waiting.len().min(MAX_DEFINITIONS));
-        refused.extend(excess.iter().map(|it| (variable(it).into(), "there are more than 128 definitions")));
-        let rates: Vec<_> = waiting.extract_if(.., |it| it.name.starts_with("limit_req")).collect();
+        refused.extend(
+            excess
+                .iter()
+                .map(|it| (variable(it).into(), "there are more than 128 definitions")),
+        );
+        let rates: Vec<_> = waiting
+            .extract_if(.., |it| it.name.starts_with("limit_req"))
+            .collect();
         let mut defined = HashSet::new();
         waiting.reverse();
-        let replaced = waiting.extract_if(.., |it| !defined.insert(variable(it).to_ascii_lowercase()));
-        refused.extend(
-            replaced.map(|it| (variable(&it).into(), "it is defined twice, and the last one applies")),
-        );
+        let replaced =
+            waiting.extract_if(.., |it| !defined.insert(variable(it).to_ascii_lowercase()));
+        refused.extend(replaced.map(|it| {
+            (
+                variable(&it).into(),
+                "it is defined twice, and the last one applies",
+            )
+        }));
         waiting.reverse();
         for _ in 0..MAX_DEPTH {
-            let names: Vec<_> =
-                waiting.iter().map(|it| variable(it).trim_start_matches('$').to_owned()).collect();
+            let names: Vec<_> = waiting
+                .iter()
+                .map(|it| variable(it).trim_start_matches('$').to_owned())
+                .collect();
             let is_waiting = |read: &str| names.iter().any(|name| name.eq_ignore_ascii_case(read));
             for ready in waiting.extract_if(.., |it| !inputs(it).any(is_waiting)) {
-                refused.extend(all.add(&ready).err().map(|why| (variable(&ready).into(), why)));
+                refused.extend(
+                    all.add(&ready)
+                        .err()
+                        .map(|why| (variable(&ready).into(), why)),
+                );
             }
         }
-        refused.extend(
-            waiting.iter().map(|it| (variable(it).into(), "it is in a cycle, or in a chain of more than 8")),
-        );
+        refused.extend(waiting.iter().map(|it| {
+            (
+                variable(it).into(),
+                "it is in a cycle, or in a chain of more than 8",
+            )
+        }));
         for directive in rates {
-            refused.extend(all.add_rate(&directive).err().map(|why| (directive.name, why)));
+            refused.extend(
+                all.add_rate(&directive)
+                    .err()
+                    .map(|why| (directive.name, why)),
+            );
         }
         (all, refused)
     }
@@ -120,11 +158,16 @@ impl Definitions {
 
     /// The definitions that are not in `names`, each with the variables that it needs.
     pub fn dependent(&self) -> impl Iterator<Item = (&str, &[Box<str>])> {
-        self.all.iter().filter(|it| !it.needs.is_empty()).map(|it| (&*it.name, &*it.needs))
+        self.all
+            .iter()
+            .filter(|it| !it.needs.is_empty())
+            .map(|it| (&*it.name, &*it.needs))
     }
 
     fn find(&self, name: &str) -> Option<&Definition> {
-        self.all.iter().find(|it| it.name.eq_ignore_ascii_case(name))
+        self.all
+            .iter()
+            .find(|it| it.name.eq_ignore_ascii_case(name))
     }
 
     fn needs_of(&self, directive: &Directive) -> BTreeSet<Box<str>> {
@@ -132,11 +175,17 @@ impl Definitions {
         for name in inputs(directive) {
             match self.find(name) {
                 Some(definition) => needs.extend(definition.needs.iter().cloned()),
-                None if unknown_variables(&format!("${{{name}}}"), &self.assigned).next().is_none() => {}
+                None if unknown_variables(&format!("${{{name}}}"), &self.assigned)
+                    .next()
+                    .is_none() => {}
                 None => _ = needs.insert(name.to_ascii_lowercase().into()),
             }
         }
-        let keys = directive.block.iter().flatten().filter_map(|entry| entry.name.strip_prefix('~'));
+        let keys = directive
+            .block
+            .iter()
+            .flatten()
+            .filter_map(|entry| entry.name.strip_prefix('~'));
         for (group, _) in keys.flat_map(|key| named_groups(key.strip_prefix('*').unwrap_or(key))) {
             needs.remove(&*group.to_ascii_lowercase());
         }
@@ -144,14 +193,17 @@ impl Definitions {
     }
 
     fn add_rate(&mut self, directive: &Directive) -> Result<(), &'static str> {
-        let Directive { name, arguments, .. } = directive;
+        let Directive {
+            name, arguments, ..
+        } = directive;
         let first = arguments.first().map_or("", String::as_str);
         if name == "limit_req_dry_run" {
             self.is_dry_run = first.eq_ignore_ascii_case("on");
             return Ok(());
         }
         if name == "limit_req_status" {
-            self.rate_status = Some(rate_rules::status(first).ok_or("it needs a status from 400 to 599")?);
+            self.rate_status =
+                Some(rate_rules::status(first).ok_or("it needs a status from 400 to 599")?);
             return Ok(());
         }
         let option = |name| arguments.iter().find_map(|it| it.strip_prefix(name));
@@ -165,13 +217,22 @@ impl Definitions {
         if !self.needs_of(directive).is_empty() {
             return Err("its key can read only variables of the request and of the settings");
         }
-        self.zones.push(Zone { name: name.into(), key: self.text(first)?, interval });
+        self.zones.push(Zone {
+            name: name.into(),
+            key: self.text(first)?,
+            interval,
+        });
         Ok(())
     }
 
     fn add(&mut self, directive: &Directive) -> Result<(), &'static str> {
-        let name = variable(directive).strip_prefix('$').filter(|name| !is_reserved(name));
-        let name: Box<str> = name.ok_or("the name is reserved")?.to_ascii_lowercase().into();
+        let name = variable(directive)
+            .strip_prefix('$')
+            .filter(|name| !is_reserved(name));
+        let name: Box<str> = name
+            .ok_or("the name is reserved")?
+            .to_ascii_lowercase()
+            .into();
         let needs = self.needs_of(directive);
         if needs.len() > MAX_NEEDS {
             return Err("it reads more than 8 variables that the settings do not assign");
@@ -185,17 +246,29 @@ impl Definitions {
             _ => Err("it needs a source and a name"),
         }?;
         self.names.extend(needs.is_empty().then(|| name.clone()));
-        self.all.push(Definition { name, needs: needs.into_iter().collect(), table });
+        self.all.push(Definition {
+            name,
+            needs: needs.into_iter().collect(),
+            table,
+        });
         Ok(())
     }
 
     /// Accepts every variable that a snippet could assign; [`Self::needs_of`] finds those that none does.
     fn text(&self, text: &str) -> Result<RequestText, &'static str> {
-        let mut own: Vec<_> = unknown_variables(text, &[]).take(MAX_DEFINITIONS).map(Box::from).collect();
+        let mut own: Vec<_> = unknown_variables(text, &[])
+            .take(MAX_DEFINITIONS)
+            .map(Box::from)
+            .collect();
         // Snippets and definitions can also replace some variables of the gateway.
-        let replacing = self.assigned.iter().chain(self.all.iter().map(|it| &it.name));
+        let replacing = self
+            .assigned
+            .iter()
+            .chain(self.all.iter().map(|it| &it.name));
         own.extend(replacing.take_while(|_| text.contains('$')).cloned());
-        let text = RequestText::parse_in_snippet(text, &own).ok().filter(|text| !text.is_late());
+        let text = RequestText::parse_in_snippet(text, &own)
+            .ok()
+            .filter(|text| !text.is_late());
         text.ok_or("it can read only variables of the request, of definitions and of snippets")
     }
 
@@ -203,60 +276,117 @@ impl Definitions {
         let option = |name| words.iter().find_map(|it| it.strip_prefix(name));
         let source = self.text(option("source=").unwrap_or("$remote_addr"))?;
         let default = RequestText::literal(option("default=").unwrap_or_default());
-        let is_option = |word: &&String| word.starts_with("source=") || word.starts_with("default=");
-        let steps: Vec<_> = words.iter().filter(|word| !is_option(word)).cloned().collect();
-        if steps.iter().any(|step| step.contains('=')) || steps.first().is_some_and(|it| it == "metadata") {
-            return Err("its only options are `source=` and `default=`, and `metadata` is not supported");
+        let is_option =
+            |word: &&String| word.starts_with("source=") || word.starts_with("default=");
+        let steps: Vec<_> = words
+            .iter()
+            .filter(|word| !is_option(word))
+            .cloned()
+            .collect();
+        if steps.iter().any(|step| step.contains('='))
+            || steps.first().is_some_and(|it| it == "metadata")
+        {
+            return Err(
+                "its only options are `source=` and `default=`, and `metadata` is not supported",
+            );
         }
         if steps.is_empty() || steps.iter().any(|step| step.starts_with('$')) {
-            return Err("it needs the path of a value, such as `country iso_code`, and a semicolon");
+            return Err(
+                "it needs the path of a value, such as `country iso_code`, and a semicolon",
+            );
         }
-        let known = self.databases.iter().find(|it| it.path == Path::new(file)).cloned();
+        let known = self
+            .databases
+            .iter()
+            .find(|it| it.path == Path::new(file))
+            .cloned();
         let file = known.unwrap_or_else(|| {
-            let file = Arc::new(DatabaseFile { path: file.into(), contents: None.into() });
+            let file = Arc::new(DatabaseFile {
+                path: file.into(),
+                contents: None.into(),
+            });
             self.databases.push(file.clone());
             file
         });
-        Ok(Table { source, default, entries: Entries::Database(RecordField { file, steps }) })
+        Ok(Table {
+            source,
+            default,
+            entries: Entries::Database(RecordField { file, steps }),
+        })
     }
 
     fn map(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
         let (mut map, mut default) = (Map::default(), RequestText::literal(""));
-        for Directive { name: key, arguments, block } in entries {
+        for Directive {
+            name: key,
+            arguments,
+            block,
+        } in entries
+        {
             match (&**key, &**arguments, block) {
                 ("hostnames", [], None) => map.has_hostnames = true,
                 ("volatile", [], None) => {}
                 ("default", [value], None) => default = self.text(value)?,
                 (key, [value], None) if key.starts_with('~') => {
-                    let options = Options { ignores_case: key.starts_with("~*"), ..Options::default() };
-                    let text = key.strip_prefix("~*").or(key.strip_prefix('~')).unwrap_or(key);
+                    let options = Options {
+                        ignores_case: key.starts_with("~*"),
+                        ..Options::default()
+                    };
+                    let text = key
+                        .strip_prefix("~*")
+                        .or(key.strip_prefix('~'))
+                        .unwrap_or(key);
                     let pattern = BoundedRegex::with(text, options, Bounds::USUAL).map_err(
                         |_| "a regular expression is invalid or too large, or has look-around or references",
                     )?;
                     let groups = named_groups(text);
-                    let number =
-                        |name: &str| groups.iter().find(|it| it.0 == name).map(|it| format!("${{{}}}", it.1));
-                    map.patterns.push((pattern, self.text(&replace_variables(value, number))?));
+                    let number = |name: &str| {
+                        groups
+                            .iter()
+                            .find(|it| it.0 == name)
+                            .map(|it| format!("${{{}}}", it.1))
+                    };
+                    map.patterns
+                        .push((pattern, self.text(&replace_variables(value, number))?));
                 }
                 (key, [value], None) if key != "include" => {
-                    let (key, value) =
-                        (key.strip_prefix('\\').unwrap_or(key).to_ascii_lowercase(), self.text(value)?);
+                    let (key, value) = (
+                        key.strip_prefix('\\').unwrap_or(key).to_ascii_lowercase(),
+                        self.text(value)?,
+                    );
                     if let Some(domain) = key.strip_prefix('.').filter(|_| map.has_hostnames) {
-                        map.texts.extend([(domain.into(), value.clone()), (format!("*{key}"), value)]);
+                        map.texts
+                            .extend([(domain.into(), value.clone()), (format!("*{key}"), value)]);
                     } else {
                         map.texts.insert(key, value);
                     }
                 }
-                _ => return Err("each entry needs a key and a value, and `include` is not supported"),
+                _ => {
+                    return Err(
+                        "each entry needs a key and a value, and `include` is not supported",
+                    );
+                }
             }
         }
-        Ok(Table { source: self.text(source)?, default, entries: Entries::Map(map) })
+        Ok(Table {
+            source: self.text(source)?,
+            default,
+            entries: Entries::Map(map),
+        })
     }
 
     fn geo(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
         let (mut networks, mut default) = (HashMap::new(), RequestText::literal(""));
-        for Directive { name: key, arguments, .. } in entries {
-            let network = key.parse::<IpNet>().ok().or_else(|| key.parse::<IpAddr>().ok().map(IpNet::from));
+        for Directive {
+            name: key,
+            arguments,
+            ..
+        } in entries
+        {
+            let network = key
+                .parse::<IpNet>()
+                .ok()
+                .or_else(|| key.parse::<IpAddr>().ok().map(IpNet::from));
             match (network, &**arguments) {
                 (Some(network), [value]) => {
                     drop(networks.insert(network.trunc(), RequestText::literal(value)))
@@ -266,7 +396,11 @@ impl Definitions {
             }
         }
         let lengths = networks.keys().map(IpNet::prefix_len).collect();
-        Ok(Table { source: self.text(source)?, default, entries: Entries::Geo(networks, lengths) })
+        Ok(Table {
+            source: self.text(source)?,
+            default,
+            entries: Entries::Geo(networks, lengths),
+        })
     }
 }
 
@@ -277,7 +411,9 @@ impl Defined for Definitions {
         let source = table.source.fill(request);
         let found = match &table.entries {
             Entries::Map(map) => map.find(&source, table.source.is_path()),
-            Entries::Geo(networks, lengths) => longest(networks, lengths, &source).map(|it| (it, Vec::new())),
+            Entries::Geo(networks, lengths) => {
+                longest(networks, lengths, &source).map(|it| (it, Vec::new()))
+            }
             Entries::Database(field) => match field.find(&source) {
                 Ok(Some(value)) => return Some(value.into_bytes()),
                 Ok(None) => None,
@@ -288,21 +424,40 @@ impl Defined for Definitions {
             },
         };
         let (value, groups) = found.unwrap_or((&table.default, Vec::new()));
-        Some(value.with_variables(request).fill_groups(&groups).into_bytes())
+        Some(
+            value
+                .with_variables(request)
+                .fill_groups(&groups)
+                .into_bytes(),
+        )
     }
 }
 
 /// Turns each entry of a `geoip2` block into a directive with the file, its arguments and its variable.
 fn one_for_each_variable(directive: Directive) -> Vec<Directive> {
-    let ("geoip2", [file], Some(entries)) = (&*directive.name, &*directive.arguments, &directive.block)
+    let ("geoip2", [file], Some(entries)) =
+        (&*directive.name, &*directive.arguments, &directive.block)
     else {
         return vec![directive];
     };
     let split = |entry: &Directive| {
-        let arguments = [file].into_iter().chain(&entry.arguments).chain([&entry.name]).cloned().collect();
-        Directive { name: directive.name.clone(), arguments, block: None }
+        let arguments = [file]
+            .into_iter()
+            .chain(&entry.arguments)
+            .chain([&entry.name])
+            .cloned()
+            .collect();
+        Directive {
+            name: directive.name.clone(),
+            arguments,
+            block: None,
+        }
     };
-    entries.iter().filter(|entry| entry.name != "auto_reload").map(split).collect()
+    entries
+        .iter()
+        .filter(|entry| entry.name != "auto_reload")
+        .map(split)
+        .collect()
 }
 
 /// With its `$`.
@@ -313,7 +468,11 @@ fn variable(directive: &Directive) -> &str {
 /// The variables that a definition reads.
 fn inputs(directive: &Directive) -> impl Iterator<Item = &str> {
     let sources = directive.arguments.iter().rev().skip(1);
-    let entries = directive.block.iter().flatten().filter(|_| directive.name == "map");
+    let entries = directive
+        .block
+        .iter()
+        .flatten()
+        .filter(|_| directive.name == "map");
     let values = entries.flat_map(|entry| &entry.arguments);
     sources.chain(values).flat_map(|text| variable_names(text))
 }
@@ -323,9 +482,15 @@ fn longest<'a>(
     lengths: &BTreeSet<u8>,
     address: &str,
 ) -> Option<&'a RequestText> {
-    let address = address.parse().unwrap_or(IpAddr::from([255; 4])).to_canonical();
+    let address = address
+        .parse()
+        .unwrap_or(IpAddr::from([255; 4]))
+        .to_canonical();
     work::spend(LOOKUP_COST * lengths.len());
-    lengths.iter().rev().find_map(|length| networks.get(&IpNet::new(address, *length).ok()?.trunc()))
+    lengths
+        .iter()
+        .rev()
+        .find_map(|length| networks.get(&IpNet::new(address, *length).ok()?.trunc()))
 }
 
 impl Map {
@@ -335,16 +500,26 @@ impl Map {
             return Some((value, Vec::new()));
         }
         // nginx does not try regular expressions on an empty value.
-        let mut patterns = self.patterns.iter().take_while(|_| !source.is_empty() && !work::is_exhausted());
-        let (pattern, value) =
-            patterns.find(
-                |(it, _)| if is_path { matches_path(it, source) } else { it.is_match(source.as_bytes()) },
-            )?;
+        let mut patterns = self
+            .patterns
+            .iter()
+            .take_while(|_| !source.is_empty() && !work::is_exhausted());
+        let (pattern, value) = patterns.find(|(it, _)| {
+            if is_path {
+                matches_path(it, source)
+            } else {
+                it.is_match(source.as_bytes())
+            }
+        })?;
         Some((value, pattern.groups(source).unwrap_or_default()))
     }
 
     fn by_text(&self, source: &str) -> Option<&RequestText> {
-        let get = |key: &str| work::spend(LOOKUP_COST + key.len()).then(|| self.texts.get(key)).flatten();
+        let get = |key: &str| {
+            work::spend(LOOKUP_COST + key.len())
+                .then(|| self.texts.get(key))
+                .flatten()
+        };
         if !self.has_hostnames {
             return get(source);
         }

@@ -88,28 +88,57 @@ pub(super) fn read(
 ) -> Result<Snippet, SnippetError> {
     let mut declared = Declarations::of(directives)?;
     let (namespace, others, dispensable): (_, _, fn(&str) -> bool) = match origin {
-        Origin::Setting { dispensable, variables } => (None, variables, dispensable),
-        Origin::Annotation { namespace, variables } => (Some(namespace), variables, |_| false),
+        Origin::Setting {
+            dispensable,
+            variables,
+        } => (None, variables, dispensable),
+        Origin::Annotation {
+            namespace,
+            variables,
+        } => (Some(namespace), variables, |_| false),
     };
     // A variable whose `set` is left out is unknown, so that no guard takes it for empty.
     let (snippet, findings) = loop {
         let variables = &[others, &declared.names].concat();
-        let scope = Scope { root: context, variables, declared: &declared, namespace, dispensable };
+        let scope = Scope {
+            root: context,
+            variables,
+            declared: &declared,
+            namespace,
+            dispensable,
+        };
         let mut findings = Findings::default();
         let snippet = Reader::new(context, context, &scope, &mut findings).read(directives);
         if !declared.remove(&findings.unassigned) {
             break (snippet, findings);
         }
     };
-    let Findings { mut causes, gaps, left_out, services, zones, .. } = findings;
-    let is_own = |name: &str| directives.iter().any(|it| it.name == "location" && it.arguments == [name]);
+    let Findings {
+        mut causes,
+        gaps,
+        left_out,
+        services,
+        zones,
+        ..
+    } = findings;
+    let is_own = |name: &str| {
+        directives
+            .iter()
+            .any(|it| it.name == "location" && it.arguments == [name])
+    };
     if namespace.is_some() && snippet.missing_pages().any(is_own) {
-        causes.add(Cause::Directive { name: "error_page".into(), instead: hints::instead_of("error_page") });
+        causes.add(Cause::Directive {
+            name: "error_page".into(),
+            instead: hints::instead_of("error_page"),
+        });
     }
     if !causes.listed.is_empty() {
         return Err(SnippetError::Unsupported(causes));
     }
-    let (left_out, services) = (left_out.into_iter().collect(), services.into_iter().collect());
+    let (left_out, services) = (
+        left_out.into_iter().collect(),
+        services.into_iter().collect(),
+    );
     Ok(Snippet {
         variables: declared.names,
         left_out,
@@ -131,7 +160,12 @@ fn swallowed_guard<'a>(arguments: &[&'a str]) -> Option<&'a str> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(context: Context, outer: Context, scope: &'a Scope<'a>, findings: &'a mut Findings) -> Self {
+    fn new(
+        context: Context,
+        outer: Context,
+        scope: &'a Scope<'a>,
+        findings: &'a mut Findings,
+    ) -> Self {
         let snippet = Snippet::default();
         Self {
             snippet,
@@ -148,13 +182,24 @@ impl<'a> Reader<'a> {
 
     fn read(mut self, directives: &[Directive]) -> Snippet {
         let dry_run = directives.iter().find(|it| it.name == "limit_req_dry_run");
-        self.is_dry_run = dry_run.and_then(|it| units::switch(it.arguments.first()?)).or(self.is_dry_run);
-        for Directive { name, arguments, block } in directives {
+        self.is_dry_run = dry_run
+            .and_then(|it| units::switch(it.arguments.first()?))
+            .or(self.is_dry_run);
+        for Directive {
+            name,
+            arguments,
+            block,
+        } in directives
+        {
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             (self.lacks_variable, self.excess) = (false, None);
             if let Some(swallowed) = swallowed_guard(&arguments) {
-                let instead = "it is an argument of the directive before it: end that one with a semicolon";
-                self.findings.causes.add(Cause::Directive { name: swallowed.into(), instead });
+                let instead =
+                    "it is an argument of the directive before it: end that one with a semicolon";
+                self.findings.causes.add(Cause::Directive {
+                    name: swallowed.into(),
+                    instead,
+                });
                 continue;
             }
             let outcome = match block {
@@ -167,15 +212,21 @@ impl<'a> Reader<'a> {
                 values.for_each(|value| place.add_gaps(value, self.scope.variables, gaps));
                 continue;
             }
-            if block.is_none() && (ignored::is_left_out(name, self.context) || (self.scope.dispensable)(name))
+            if block.is_none()
+                && (ignored::is_left_out(name, self.context) || (self.scope.dispensable)(name))
             {
                 self.remove_fields_of(name, &arguments);
-                self.findings
-                    .unassigned
-                    .extend(arguments.first().filter(|_| name == "set").map(|it| (*it).to_owned()));
+                self.findings.unassigned.extend(
+                    arguments
+                        .first()
+                        .filter(|_| name == "set")
+                        .map(|it| (*it).to_owned()),
+                );
                 self.findings.left_out.insert(name.as_str().into());
                 let values = arguments.iter().filter(|_| self.lacks_variable);
-                for unknown in values.flat_map(|value| unknown_variables(value, self.scope.variables)) {
+                for unknown in
+                    values.flat_map(|value| unknown_variables(value, self.scope.variables))
+                {
                     self.findings.gaps.add_variable(unknown, places::UNKNOWN);
                 }
             } else {
@@ -187,40 +238,76 @@ impl<'a> Reader<'a> {
 
     /// Records why the current directive is not supported.
     fn refuse(&mut self, name: &str, arguments: &[&str]) {
-        let assigned = arguments.first().filter(|_| matches!(name, "set" | "auth_request_set"));
-        let reserved = assigned.and_then(|it| it.strip_prefix('$')).filter(|it| is_reserved(it));
+        let assigned = arguments
+            .first()
+            .filter(|_| matches!(name, "set" | "auth_request_set"));
+        let reserved = assigned
+            .and_then(|it| it.strip_prefix('$'))
+            .filter(|it| is_reserved(it));
         let cause = match reserved {
             _ if self.lacks_variable => None,
-            Some(it) => {
-                Some(Cause::Variable { name: format!("${it}").into(), instead: hints::for_assignment(it) })
-            }
-            None => Some(Cause::Directive { name: name.into(), instead: hints::instead_of(name) }),
+            Some(it) => Some(Cause::Variable {
+                name: format!("${it}").into(),
+                instead: hints::for_assignment(it),
+            }),
+            None => Some(Cause::Directive {
+                name: name.into(),
+                instead: hints::instead_of(name),
+            }),
         };
-        let groups =
-            arguments.first().filter(|_| name == "rewrite").map(|it| named_groups(it)).unwrap_or_default();
+        let groups = arguments
+            .first()
+            .filter(|_| name == "rewrite")
+            .map(|it| named_groups(it))
+            .unwrap_or_default();
         // Code has its own syntax.
-        let values = arguments.iter().skip(assigned.iter().len()).filter(|_| !name.contains("_by_lua"));
+        let values = arguments
+            .iter()
+            .skip(assigned.iter().len())
+            .filter(|_| !name.contains("_by_lua"));
         let unknown = values.flat_map(|value| unknown_variables(value, self.scope.variables));
         let unknown = unknown.filter(|it| groups.iter().all(|(group, _)| group != it));
-        let unknown =
-            unknown.map(|it| Cause::Variable { name: format!("${it}").into(), instead: places::UNKNOWN });
-        let causes: Vec<_> = self.excess.take().or(cause).into_iter().chain(unknown).collect();
+        let unknown = unknown.map(|it| Cause::Variable {
+            name: format!("${it}").into(),
+            instead: places::UNKNOWN,
+        });
+        let causes: Vec<_> = self
+            .excess
+            .take()
+            .or(cause)
+            .into_iter()
+            .chain(unknown)
+            .collect();
         // A `$` without a name.
-        let fallback =
-            causes.is_empty().then(|| Cause::Variable { name: "$".into(), instead: hints::DOLLAR });
-        causes.into_iter().chain(fallback).for_each(|cause| self.findings.causes.add(cause));
+        let fallback = causes.is_empty().then(|| Cause::Variable {
+            name: "$".into(),
+            instead: hints::DOLLAR,
+        });
+        causes
+            .into_iter()
+            .chain(fallback)
+            .for_each(|cause| self.findings.causes.add(cause));
     }
 
     /// The context of the block, or for an `if` that of the block around it.
     fn level(&self) -> Context {
-        if self.context == Context::If { self.outer } else { self.context }
+        if self.context == Context::If {
+            self.outer
+        } else {
+            self.context
+        }
     }
 
     fn simple(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let groups: &[Group<'a>] = match (self.context, self.level()) {
             (Context::If, Context::Login) => &[Self::statement],
             (Context::If, Context::Server) => &[Self::statement, Self::response_field, Self::pass],
-            (Context::If, _) => &[Self::statement, Self::response_field, Self::input_field, Self::pass],
+            (Context::If, _) => &[
+                Self::statement,
+                Self::response_field,
+                Self::input_field,
+                Self::pass,
+            ],
             (Context::Login, _) if name.ends_with("_input_headers") => &[],
             (Context::Login, _) => &[Self::statement, Self::request_field, Self::tls],
             (Context::Server | Context::Route | Context::Location, _) => &[
@@ -238,14 +325,14 @@ impl<'a> Reader<'a> {
             ],
         };
         match (name, arguments) {
-            ("proxy_http_version", ["1.1"]) | ("modsecurity" | "proxy_intercept_errors", ["off"]) => Some(()),
+            ("proxy_http_version", ["1.1"])
+            | ("modsecurity" | "proxy_intercept_errors", ["off"]) => Some(()),
             // The client does not get the response of the service.
             ("proxy_pass_request_body", ["off"])
-            | ("proxy_redirect" | "proxy_cookie_domain" | "proxy_cookie_path" | "default_type", _)
-                if self.context == Context::Login =>
-            {
-                Some(())
-            }
+            | (
+                "proxy_redirect" | "proxy_cookie_domain" | "proxy_cookie_path" | "default_type",
+                _,
+            ) if self.context == Context::Login => Some(()),
             ("modsecurity_rules", [rules]) if modsecurity::only_detects(rules) => {
                 self.findings.left_out.insert(name.into());
                 Some(())
@@ -258,12 +345,15 @@ impl<'a> Reader<'a> {
     fn with_block(&mut self, name: &str, arguments: &[&str], block: &[Directive]) -> Option<()> {
         match (name, self.context) {
             ("if", _) => self.branch(arguments, block),
-            ("location", Context::Server) if matches!(arguments, [name] if name.starts_with('@')) => {
+            ("location", Context::Server) if matches!(arguments, [name] if name.starts_with('@')) =>
+            {
                 self.named_location(&arguments.concat(), block);
                 Some(())
             }
             ("location", _) => self.location(arguments, block),
-            ("limit_except", Context::Route | Context::Location) => self.limit_except(arguments, block),
+            ("limit_except", Context::Route | Context::Location) => {
+                self.limit_except(arguments, block)
+            }
             _ => None,
         }
     }
@@ -276,42 +366,79 @@ impl<'a> Reader<'a> {
 
     /// `None` if it is invalid, beyond a limit, or has look-around or references.
     fn pattern(&mut self, text: &str, ignores_case: bool) -> Option<BoundedRegex> {
-        match BoundedRegex::with(text, Options { ignores_case, ..Options::default() }, Bounds::USUAL) {
+        match BoundedRegex::with(
+            text,
+            Options {
+                ignores_case,
+                ..Options::default()
+            },
+            Bounds::USUAL,
+        ) {
             Ok(pattern) => return Some(pattern),
             Err(RegexError::Syntax(_)) => {}
-            Err(error) => self.excess = Some(Cause::Pattern { text: text.into(), error }),
+            Err(error) => {
+                self.excess = Some(Cause::Pattern {
+                    text: text.into(),
+                    error,
+                })
+            }
         }
         None
     }
 
     /// Reads a nested block.
-    fn block(&mut self, directives: &[Directive], context: Context, prefix: Option<&str>) -> Snippet {
+    fn block(
+        &mut self,
+        directives: &[Directive],
+        context: Context,
+        prefix: Option<&str>,
+    ) -> Snippet {
         let (outer, is_dry_run) = (self.level(), self.is_dry_run);
-        Reader { prefix, is_dry_run, ..Reader::new(context, outer, self.scope, self.findings) }
-            .read(directives)
+        Reader {
+            prefix,
+            is_dry_run,
+            ..Reader::new(context, outer, self.scope, self.findings)
+        }
+        .read(directives)
     }
 
     fn branch(&mut self, arguments: &[&str], block: &[Directive]) -> Option<()> {
         let block = self.block(block, Context::If, None);
         let condition = condition(arguments, self).filter(|_| self.context != Context::If)?;
         let mut statements = match &condition {
-            Condition::Matches { pattern, is_negated: false, .. } => assign_groups(pattern.as_str()),
+            Condition::Matches {
+                pattern,
+                is_negated: false,
+                ..
+            } => assign_groups(pattern.as_str()),
             _ => Vec::new(),
         };
         statements.extend(block.statements);
         let (fields, input) = (block.headers.response.into(), block.headers.input.into());
-        let branch = Branch { statements: statements.into(), fields, input, pass: block.pass };
-        self.snippet.statements.push(Statement::If(condition, branch));
+        let branch = Branch {
+            statements: statements.into(),
+            fields,
+            input,
+            pass: block.pass,
+        };
+        self.snippet
+            .statements
+            .push(Statement::If(condition, branch));
         Some(())
     }
 
     fn location(&mut self, arguments: &[&str], block: &[Directive]) -> Option<()> {
         // nginx does not require a space after the modifier.
         let written = arguments.concat();
-        let modifier = ["=", "^~", "~*", "~", ""].into_iter().find(|it| written.starts_with(it))?;
+        let modifier = ["=", "^~", "~*", "~", ""]
+            .into_iter()
+            .find(|it| written.starts_with(it))?;
         let (text, is_pattern) = (written.strip_prefix(modifier)?, modifier.starts_with('~'));
         let mut snippet = self.block(block, Context::Location, (!is_pattern).then_some(text));
-        let is_allowed = matches!(self.context, Context::Server | Context::Route | Context::Location);
+        let is_allowed = matches!(
+            self.context,
+            Context::Server | Context::Route | Context::Location
+        );
         let path = match modifier {
             _ if !is_allowed || !matches!((arguments.len(), modifier.len()), (1, _) | (2, 1..)) => {
                 return None;
@@ -319,27 +446,40 @@ impl<'a> Reader<'a> {
             _ if is_pattern => LocationPath::Pattern(self.pattern(text, modifier == "~*")?),
             _ if !text.starts_with('/') => return None,
             "=" => LocationPath::Exact(text.into()),
-            _ => LocationPath::Prefix { path: text.into(), is_final: modifier == "^~" },
+            _ => LocationPath::Prefix {
+                path: text.into(),
+                is_final: modifier == "^~",
+            },
         };
         if is_pattern {
             snippet.statements.splice(..0, assign_groups(text));
         }
-        let uses_balancer = snippet.pass.as_ref().is_some_and(|pass| pass.server.is_none());
-        let has_backend = snippet.statements.iter().any(|it| matches!(it, Statement::SetBackend(_)));
+        let uses_balancer = snippet
+            .pass
+            .as_ref()
+            .is_some_and(|pass| pass.server.is_none());
+        let has_backend = snippet
+            .statements
+            .iter()
+            .any(|it| matches!(it, Statement::SetBackend(_)));
         if uses_balancer && !has_backend && self.scope.root == Context::Server {
-            self.findings
-                .causes
-                .add(Cause::Directive { name: "proxy_pass".into(), instead: hints::BALANCER });
+            self.findings.causes.add(Cause::Directive {
+                name: "proxy_pass".into(),
+                instead: hints::BALANCER,
+            });
         }
-        self.snippet.locations.push(LocationBlock { path, snippet: snippet.into() });
+        self.snippet.locations.push(LocationBlock {
+            path,
+            snippet: snippet.into(),
+        });
         Some(())
     }
 
     fn rate(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         match (name, arguments) {
             ("limit_req", _) => {
-                let rule =
-                    RateRule::parse(arguments).filter(|_| self.snippet.rates.rules.len() < MAX_RATE_RULES)?;
+                let rule = RateRule::parse(arguments)
+                    .filter(|_| self.snippet.rates.rules.len() < MAX_RATE_RULES)?;
                 self.findings.zones.insert(rule.zone.clone());
                 self.snippet.rates.rules.push(RateRule {
                     is_dry_run: self.is_dry_run,
@@ -347,7 +487,9 @@ impl<'a> Reader<'a> {
                     ..rule
                 });
             }
-            ("limit_req_status", [status]) => self.snippet.rates.status = Some(rate_rules::status(status)?),
+            ("limit_req_status", [status]) => {
+                self.snippet.rates.status = Some(rate_rules::status(status)?)
+            }
             ("limit_req_dry_run", [on]) => self.snippet.rates.is_dry_run = Some(units::switch(on)?),
             ("limit_req_log_level", [_]) => {}
             _ => return None,
@@ -357,20 +499,29 @@ impl<'a> Reader<'a> {
 
     fn limit_except(&mut self, methods: &[&str], block: &[Directive]) -> Option<()> {
         let mut rule = MethodRule::default();
-        for Directive { name, arguments, .. } in block {
+        for Directive {
+            name, arguments, ..
+        } in block
+        {
             let added = match (&**name, &**arguments) {
                 ("allow" | "deny", [who]) => rule.access.add(name == "allow", who),
                 _ => None,
             };
             if added.is_none() {
-                self.findings
-                    .causes
-                    .add(Cause::Directive { name: name.as_str().into(), instead: hints::LIMIT_EXCEPT });
+                self.findings.causes.add(Cause::Directive {
+                    name: name.as_str().into(),
+                    instead: hints::LIMIT_EXCEPT,
+                });
             }
         }
         for method in methods {
             let method: Method = method.to_ascii_uppercase().parse().ok()?;
-            rule.exempt.extend((method == Method::GET).then_some(Method::HEAD).into_iter().chain([method]));
+            rule.exempt.extend(
+                (method == Method::GET)
+                    .then_some(Method::HEAD)
+                    .into_iter()
+                    .chain([method]),
+            );
         }
         (!methods.is_empty()).then(|| self.snippet.method_rules.push(rule))
     }

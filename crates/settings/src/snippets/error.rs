@@ -22,9 +22,15 @@ pub enum SnippetError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
     #[error("the directive {} is not supported: {instead}", quoted(.name))]
-    Directive { name: Box<str>, instead: &'static str },
+    Directive {
+        name: Box<str>,
+        instead: &'static str,
+    },
     #[error("the variable {} is not supported: {instead}", quoted(.name))]
-    Variable { name: Box<str>, instead: &'static str },
+    Variable {
+        name: Box<str>,
+        instead: &'static str,
+    },
     #[error("the regular expression {} is not supported: {error}", quoted(.text))]
     Pattern { text: Box<str>, error: RegexError },
 }
@@ -47,7 +53,10 @@ impl Causes {
 
     /// `name` is without `$`.
     pub(super) fn add_variable(&mut self, name: &str, instead: &'static str) {
-        self.add(Cause::Variable { name: format!("${name}").into(), instead });
+        self.add(Cause::Variable {
+            name: format!("${name}").into(),
+            instead,
+        });
     }
 
     pub(super) fn add(&mut self, cause: Cause) {
@@ -62,6 +71,11 @@ impl Causes {
 impl fmt::Display for Causes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let causes: Vec<_> = self.listed.iter().map(Cause::to_string).collect();
-        write!(f, "{}{}", causes.join("; "), if self.has_more { "; and more" } else { "" })
+        write!(
+            f,
+            "{}{}",
+            causes.join("; "),
+            if self.has_more { "; and more" } else { "" }
+        )
     }
 }

@@ -105,7 +105,9 @@ impl RouteFact {
     }
 
     pub(super) fn of(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|fact| fact.name().eq_ignore_ascii_case(name))
+        Self::ALL
+            .into_iter()
+            .find(|fact| fact.name().eq_ignore_ascii_case(name))
     }
 }
 
@@ -158,7 +160,11 @@ impl Upstreams {
 
     pub fn values(&self) -> ResponseValues<'_> {
         let upstream_fields = Some(&self.last_fields);
-        ResponseValues { upstreams: &self.all, upstream_fields, ..ResponseValues::default() }
+        ResponseValues {
+            upstreams: &self.all,
+            upstream_fields,
+            ..ResponseValues::default()
+        }
     }
 }
 
@@ -174,23 +180,43 @@ impl ResponseFact {
             "upstream_response_time" | "upstream_header_time" => Some(Self::UpstreamDuration),
             _ => (field("sent_http_").map(Self::SentField))
                 .or_else(|| field("upstream_http_").map(Self::UpstreamField))
-                .or_else(|| Some(Self::UpstreamCookie(name.strip_prefix("upstream_cookie_")?.into()))),
+                .or_else(|| {
+                    Some(Self::UpstreamCookie(
+                        name.strip_prefix("upstream_cookie_")?.into(),
+                    ))
+                }),
         }
     }
 
     pub fn write(&self, out: &mut Vec<u8>, response: &ResponseValues<'_>) {
         let seconds = |duration: Duration| format!("{:.3}", duration.as_secs_f64());
         let mut list = |value: &dyn Fn(&Upstream) -> Option<String>| {
-            out.extend(response.upstreams.iter().filter_map(value).collect::<Vec<_>>().join(" : ").bytes());
+            out.extend(
+                response
+                    .upstreams
+                    .iter()
+                    .filter_map(value)
+                    .collect::<Vec<_>>()
+                    .join(" : ")
+                    .bytes(),
+            );
         };
         match self {
-            Self::Status => _ = write!(out, "{:03}", response.status.map_or(0, |status| status.as_u16())),
+            Self::Status => {
+                _ = write!(
+                    out,
+                    "{:03}",
+                    response.status.map_or(0, |status| status.as_u16())
+                )
+            }
             Self::Duration => out.extend(seconds(response.duration).bytes()),
             Self::UpstreamAddress => list(&|it| it.address.map(|address| address.to_string())),
             Self::UpstreamStatus => list(&|it| Some(it.status.as_str().to_owned())),
             Self::UpstreamDuration => list(&|it| it.duration.map(seconds)),
             Self::SentField(name) => out.extend(lines(response.sent, name).join(&b", "[..])),
-            Self::UpstreamField(name) => out.extend(lines(response.upstream_fields, name).join(&b", "[..])),
+            Self::UpstreamField(name) => {
+                out.extend(lines(response.upstream_fields, name).join(&b", "[..]))
+            }
             Self::UpstreamCookie(name) => {
                 let cookies = lines(response.upstream_fields, &SET_COOKIE).into_iter();
                 let pairs = cookies.filter_map(|cookie| cookie.split(|byte| *byte == b';').next());
@@ -201,14 +227,24 @@ impl ResponseFact {
 }
 
 fn lines<'a>(fields: Option<&'a Fields>, name: &HeaderName) -> Vec<&'a [u8]> {
-    let fields = fields.filter(|fields| work::spend(10 * fields.len())).into_iter().flat_map(Fields::iter);
-    let lines = fields.filter(|(other, _)| is_read_as(other, name)).map(|(_, line)| line.as_bytes());
-    lines.take_while(|line| work::spend(30 + line.len())).collect()
+    let fields = fields
+        .filter(|fields| work::spend(10 * fields.len()))
+        .into_iter()
+        .flat_map(Fields::iter);
+    let lines = fields
+        .filter(|(other, _)| is_read_as(other, name))
+        .map(|(_, line)| line.as_bytes());
+    lines
+        .take_while(|line| work::spend(30 + line.len()))
+        .collect()
 }
 
 /// Whether the variable for `name` reads `field`: `_` in a variable stands for `-` and for itself.
 pub(super) fn is_read_as(field: &HeaderName, name: &HeaderName) -> bool {
-    let letters = field.as_str().bytes().map(|letter| if letter == b'_' { b'-' } else { letter });
+    let letters = field
+        .as_str()
+        .bytes()
+        .map(|letter| if letter == b'_' { b'-' } else { letter });
     field.as_str().len() == name.as_str().len() && letters.eq(name.as_str().bytes())
 }
 
@@ -216,7 +252,9 @@ pub(super) fn is_read_as(field: &HeaderName, name: &HeaderName) -> bool {
 pub(super) fn first_value<'a>(mut pairs: impl Iterator<Item = &'a [u8]>, name: &str) -> &'a [u8] {
     let value = |pair: &'a [u8]| {
         let (known, value) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
-        value.get(1..).filter(|_| known.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+        value
+            .get(1..)
+            .filter(|_| known.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
     };
     pairs.find_map(value).unwrap_or_default()
 }

@@ -51,10 +51,13 @@ impl Database {
     pub fn parse(bytes: Vec<u8>, path: &Path) -> Result<Self, &'static str> {
         const DAMAGED: &str = "it is no complete MaxMind database";
         let reader = Reader::from_source(bytes).or(Err(DAMAGED))?;
-        let mut networks =
-            reader.networks(WithinOptions::default().include_networks_without_data()).or(Err(DAMAGED))?;
+        let mut networks = reader
+            .networks(WithinOptions::default().include_networks_without_data())
+            .or(Err(DAMAGED))?;
         // A tree has one leaf more than it has nodes. Some writers share equal branches.
-        let most = (reader.metadata().node_count as usize).saturating_mul(16).saturating_add(1);
+        let most = (reader.metadata().node_count as usize)
+            .saturating_mul(16)
+            .saturating_add(1);
         if !networks.by_ref().take(most).all(|it| it.is_ok()) || networks.next().is_some() {
             return Err(DAMAGED);
         }
@@ -62,9 +65,13 @@ impl Database {
             let known = EDITIONS.iter().find(|(end, _)| name.ends_with(end));
             known.map(|(end, _)| matches!(*end, "-Country" | "-City"))
         };
-        let expected = path.file_stem().and_then(|name| is_of_places(name.to_str()?));
+        let expected = path
+            .file_stem()
+            .and_then(|name| is_of_places(name.to_str()?));
         match expected.zip(is_of_places(&reader.metadata().database_type)) {
-            Some((expected, actual)) if expected != actual => Err("it is another edition than its name says"),
+            Some((expected, actual)) if expected != actual => {
+                Err("it is another edition than its name says")
+            }
             _ => Ok(Self(reader)),
         }
     }
@@ -151,8 +158,21 @@ const EDITIONS: &[(&str, &[&str])] = &[
             "subregion_geoname_id subdivisions 1 geoname_id",
         ],
     ),
-    ("-ASN", &["asn autonomous_system_number", "org autonomous_system_organization"]),
-    ("-ISP", &["isp isp", "isp_org organization", "asn default=0 autonomous_system_number"]),
+    (
+        "-ASN",
+        &[
+            "asn autonomous_system_number",
+            "org autonomous_system_organization",
+        ],
+    ),
+    (
+        "-ISP",
+        &[
+            "isp isp",
+            "isp_org organization",
+            "asn default=0 autonomous_system_number",
+        ],
+    ),
     ("-Connection-Type", &["connection_type connection_type"]),
     (
         "-Anonymous-IP",
@@ -169,7 +189,9 @@ const EDITIONS: &[(&str, &[&str])] = &[
 
 /// The block that `use-geoip2` stands for. `None` if the edition has no variables.
 pub(crate) fn block_for(edition: &str, folder: &Path) -> Option<Directive> {
-    let (_, rows) = EDITIONS.iter().find(|(end, _)| edition.ends_with(end) && !edition.contains('/'))?;
+    let (_, rows) = EDITIONS
+        .iter()
+        .find(|(end, _)| edition.ends_with(end) && !edition.contains('/'))?;
     let entry = |row: &&str| {
         let mut words = row.split(' ').map(str::to_owned);
         Some(Directive {
@@ -178,7 +200,14 @@ pub(crate) fn block_for(edition: &str, folder: &Path) -> Option<Directive> {
             block: None,
         })
     };
-    let file = folder.join(format!("{edition}.mmdb")).to_string_lossy().into_owned();
+    let file = folder
+        .join(format!("{edition}.mmdb"))
+        .to_string_lossy()
+        .into_owned();
     let block = Some(rows.iter().filter_map(entry).collect());
-    Some(Directive { name: "geoip2".into(), arguments: vec![file], block })
+    Some(Directive {
+        name: "geoip2".into(),
+        arguments: vec![file],
+        block,
+    })
 }

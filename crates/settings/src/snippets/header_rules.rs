@@ -83,7 +83,8 @@ impl HeaderRules {
     /// Adds rules that apply after these.
     pub fn extend(&mut self, other: &Self) {
         self.input.extend_from_slice(&other.input);
-        self.login_variables.extend_from_slice(&other.login_variables);
+        self.login_variables
+            .extend_from_slice(&other.login_variables);
         self.request.extend_from_slice(&other.request);
         self.added.extend_from_slice(&other.added);
         self.response.extend_from_slice(&other.response);
@@ -95,7 +96,10 @@ impl HeaderRules {
         self.body.extend(&other.body);
         self.ignores_accel_redirect |= other.ignores_accel_redirect;
         self.ignores_accel_buffering |= other.ignores_accel_buffering;
-        other.passed_accel.iter().for_each(|name| self.pass_accel(name));
+        other
+            .passed_accel
+            .iter()
+            .for_each(|name| self.pass_accel(name));
     }
 
     pub(super) fn pass_accel(&mut self, name: &HeaderName) {

@@ -48,7 +48,14 @@ const GAPS: &[Gap] = &[
     // The log has the canary in the field before, and each format that extends the default has this variable.
     Gap {
         variables: "proxy_alternative_upstream_name",
-        places: &[Request, LoginResult, ResponseField, Replacement, Body, SpanName],
+        places: &[
+            Request,
+            LoginResult,
+            ResponseField,
+            Replacement,
+            Body,
+            SpanName,
+        ],
         instead: "it is empty; `$proxy_upstream_name` names the canary",
     },
     Gap {
@@ -115,9 +122,10 @@ impl Place {
             | "upstream-hash-by"
             | "upstream-vhost"
             | "x-forwarded-prefix" => Request,
-            "proxy-cookie-domain" | "proxy-cookie-path" | "proxy-redirect-from" | "proxy-redirect-to" => {
-                Replacement
-            }
+            "proxy-cookie-domain"
+            | "proxy-cookie-path"
+            | "proxy-redirect-from"
+            | "proxy-redirect-to" => Replacement,
             "opentelemetry-operation-name" => SpanName,
             _ => return None,
         })
@@ -134,8 +142,9 @@ impl Place {
         for name in variable_names(text) {
             let lower = name.to_ascii_lowercase();
             let is_it = |known: &str| name_pattern::matches(known, &lower);
-            let gap =
-                GAPS.iter().find(|gap| gap.places.contains(&self) && gap.variables.split(' ').any(is_it));
+            let gap = GAPS
+                .iter()
+                .find(|gap| gap.places.contains(&self) && gap.variables.split(' ').any(is_it));
             if let Some(gap) = gap.filter(|_| !is_among(name, own)) {
                 causes.add_variable(name, gap.instead);
             }
@@ -150,7 +159,12 @@ pub fn unknown(text: &str, own: &[Box<str>]) -> Causes {
 
 /// The variables for which the value of an annotation in `place` was rejected. `is_for_variable` if the parser said
 /// that one is the cause.
-pub fn rejected(place: Option<Place>, text: &str, own: &[Box<str>], is_for_variable: bool) -> Causes {
+pub fn rejected(
+    place: Option<Place>,
+    text: &str,
+    own: &[Box<str>],
+    is_for_variable: bool,
+) -> Causes {
     const IN_ORIGIN: [&str; 8] = [
         "best_http_host",
         "host",
@@ -168,16 +182,24 @@ pub fn rejected(place: Option<Place>, text: &str, own: &[Box<str>], is_for_varia
     if !unknown.listed.is_empty() || !is_for_variable {
         return unknown;
     }
-    let authority = text.split_once("://").and_then(|(_, rest)| rest.split(['/', '?']).next());
+    let authority = text
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split(['/', '?']).next());
     let in_host = variable_names(authority.unwrap_or_default())
         .take_while(|name| !matches!(*name, "request_uri" | "uri"))
         .filter(|name| !IN_ORIGIN.iter().any(|it| it.eq_ignore_ascii_case(name)));
-    let in_host = named(in_host, "it cannot choose the host of a URL; use it in the path or the query");
+    let in_host = named(
+        in_host,
+        "it cannot choose the host of a URL; use it in the path or the query",
+    );
     if !in_host.listed.is_empty() {
         return in_host;
     }
     let assigned = variable_names(text).filter(|name| is_among(name, own));
-    named(assigned, "this annotation is read without the variables of snippets")
+    named(
+        assigned,
+        "this annotation is read without the variables of snippets",
+    )
 }
 
 fn is_among(name: &str, own: &[Box<str>]) -> bool {
@@ -196,20 +218,33 @@ mod tests {
     use crate::snippets::error::Cause;
 
     fn names(causes: Causes) -> String {
-        let name = |cause| if let Cause::Variable { name, .. } = cause { name } else { panic!("{cause}") };
-        causes.listed.into_iter().map(name).collect::<Vec<_>>().join(" ")
+        let name = |cause| {
+            if let Cause::Variable { name, .. } = cause {
+                name
+            } else {
+                panic!("{cause}")
+            }
+        };
+        causes
+            .listed
+            .into_iter()
+            .map(name)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     #[test]
     fn a_place_names_the_variables_that_it_lacks() {
-        let text =
-            "$host $status ${Upstream_Addr} $upstream_http_a $bytes_sent $sent_http_connection $status";
+        let text = "$host $status ${Upstream_Addr} $upstream_http_a $bytes_sent $sent_http_connection $status";
         for (place, expected) in [
             (Request, ""),
             (LoginResult, "$Upstream_Addr $sent_http_connection"),
             (ResponseField, "$sent_http_connection"),
             (Body, "$bytes_sent $sent_http_connection"),
-            (SpanName, "$status $Upstream_Addr $upstream_http_a $bytes_sent $sent_http_connection"),
+            (
+                SpanName,
+                "$status $Upstream_Addr $upstream_http_a $bytes_sent $sent_http_connection",
+            ),
             (Log, "$sent_http_connection"),
         ] {
             assert_eq!(names(place.gaps(text, &[])), expected, "{place:?}");
@@ -217,10 +252,17 @@ mod tests {
         let text = "$sent_http_a $upstream_http_a $upstream_http_connection";
         for (directive, expected) in [
             ("proxy_redirect", "$sent_http_a $upstream_http_connection"),
-            ("proxy_cookie_path", "$sent_http_a $upstream_http_connection"),
+            (
+                "proxy_cookie_path",
+                "$sent_http_a $upstream_http_connection",
+            ),
             ("add_header", "$upstream_http_connection"),
         ] {
-            assert_eq!(names(Place::of_directive(directive).gaps(text, &[])), expected, "{directive}");
+            assert_eq!(
+                names(Place::of_directive(directive).gaps(text, &[])),
+                expected,
+                "{directive}"
+            );
         }
         assert_eq!(names(Body.gaps("$bytes_sent", &["bytes_sent".into()])), "");
     }
@@ -228,7 +270,10 @@ mod tests {
     #[test]
     fn the_table_has_only_known_variables() {
         for name in GAPS.iter().flat_map(|gap| gap.variables.split(' ')) {
-            assert_eq!(names(unknown(&format!("${{{}}}", name.replace('*', "a")), &[])), "");
+            assert_eq!(
+                names(unknown(&format!("${{{}}}", name.replace('*', "a")), &[])),
+                ""
+            );
         }
     }
 
@@ -236,11 +281,19 @@ mod tests {
     fn a_rejected_value_names_its_variables() {
         for (place, text, expected) in [
             (Some(Request), "https://$arg_a/$one$mine$two", "$one $two"),
-            (Some(Request), "$scheme://$arg_a.$host$request_uri$arg_b", "$arg_a"),
+            (
+                Some(Request),
+                "$scheme://$arg_a.$host$request_uri$arg_b",
+                "$arg_a",
+            ),
             (Some(SpanName), "$uri $mine", "$mine"),
             (None, "$host", "$host"),
         ] {
-            assert_eq!(names(rejected(place, text, &["mine".into()], true)), expected, "{text}");
+            assert_eq!(
+                names(rejected(place, text, &["mine".into()], true)),
+                expected,
+                "{text}"
+            );
         }
     }
 }

@@ -31,14 +31,26 @@ impl ServicePort {
             [name, own] if own == namespace => ObjectName::new(own, name),
             _ => return None,
         };
-        labels.iter().all(|label| is_label(label)).then_some(Self { service, port })
+        labels
+            .iter()
+            .all(|label| is_label(label))
+            .then_some(Self { service, port })
     }
 
     /// Parses `NAMESPACE-SERVICE-PORT`. All parts can have hyphens, so the namespace must be known and the port a number.
     pub(super) fn of_upstream_name(name: &str, namespace: &str) -> Option<Self> {
-        let (name, port) = name.strip_prefix(namespace)?.strip_prefix('-')?.rsplit_once('-')?;
-        let port = port.parse().ok().filter(|port| *port > 0 && is_label(name))?;
-        Some(Self { service: ObjectName::new(namespace, name), port })
+        let (name, port) = name
+            .strip_prefix(namespace)?
+            .strip_prefix('-')?
+            .rsplit_once('-')?;
+        let port = port
+            .parse()
+            .ok()
+            .filter(|port| *port > 0 && is_label(name))?;
+        Some(Self {
+            service: ObjectName::new(namespace, name),
+            port,
+        })
     }
 }
 

@@ -38,8 +38,13 @@ pub struct RateRule {
 
 impl RateRule {
     pub(super) fn parse(arguments: &[&str]) -> Option<Self> {
-        let mut rule =
-            Self { zone: "".into(), burst: 0, undelayed: 0, is_dry_run: None, is_of_settings: false };
+        let mut rule = Self {
+            zone: "".into(),
+            burst: 0,
+            undelayed: 0,
+            is_dry_run: None,
+            is_of_settings: false,
+        };
         for argument in arguments {
             match argument.split_once('=') {
                 Some(("zone", name)) => rule.zone = name.into(),
@@ -63,12 +68,15 @@ impl RateRules {
 }
 
 pub(super) fn status(text: &str) -> Option<StatusCode> {
-    text.parse().ok().filter(|status: &StatusCode| status.is_client_error() || status.is_server_error())
+    text.parse()
+        .ok()
+        .filter(|status: &StatusCode| status.is_client_error() || status.is_server_error())
 }
 
 /// The nanoseconds between two requests at a rate such as `10r/s` or `30r/m`.
 pub(super) fn interval(rate: &str) -> Option<u64> {
-    let (number, seconds) =
-        rate.strip_suffix("r/m").map_or((rate.trim_end_matches("r/s"), 1_u64), |number| (number, 60));
+    let (number, seconds) = rate
+        .strip_suffix("r/m")
+        .map_or((rate.trim_end_matches("r/s"), 1_u64), |number| (number, 60));
     (seconds * 1_000_000_000).checked_div(number.parse().ok()?)
 }

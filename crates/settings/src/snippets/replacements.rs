@@ -45,8 +45,13 @@ impl Search {
             return RequestText::parse_with_own(text, own).ok().map(Self::Text);
         };
         let ignores_case = pattern.starts_with('*') || part == ResponsePart::CookieDomain;
-        let options = Options { ignores_case, ..Options::default() };
-        BoundedRegex::with(pattern.trim_start_matches('*'), options, Bounds::USUAL).ok().map(Self::Pattern)
+        let options = Options {
+            ignores_case,
+            ..Options::default()
+        };
+        BoundedRegex::with(pattern.trim_start_matches('*'), options, Bounds::USUAL)
+            .ok()
+            .map(Self::Pattern)
     }
 }
 
@@ -68,12 +73,18 @@ impl Replacement {
 
     /// Parses `FROM TO`, each optionally in quotes.
     pub fn parse(part: ResponsePart, text: &str, own: &[Box<str>]) -> Option<Self> {
-        let [from, to] = &syntax::words(text)?[..] else { return None };
+        let [from, to] = &syntax::words(text)?[..] else {
+            return None;
+        };
         Self::new(part, from, to, own)
     }
 
     pub fn pattern(&self) -> Option<&BoundedRegex> {
-        if let Search::Pattern(pattern) = &self.from { Some(pattern) } else { None }
+        if let Search::Pattern(pattern) = &self.from {
+            Some(pattern)
+        } else {
+            None
+        }
     }
 
     /// Resolves the variables, because the request is no longer available when the response arrives.
@@ -83,7 +94,11 @@ impl Replacement {
             Search::Text(text) => Search::Text(text.with_request(request)),
             Search::Pattern(_) => self.from.clone(),
         };
-        Self { part: self.part, from, to: self.to.with_request(request) }
+        Self {
+            part: self.part,
+            from,
+            to: self.to.with_request(request),
+        }
     }
 
     /// Whether it has a variable of the response.
@@ -105,12 +120,20 @@ impl Replacement {
             Search::Text(from) => from.fill_groups(&[]),
         };
         if self.part != ResponsePart::CookieDomain {
-            return value.strip_prefix(&from).map(|rest| self.to.fill_groups(&[]) + rest);
+            return value
+                .strip_prefix(&from)
+                .map(|rest| self.to.fill_groups(&[]) + rest);
         }
         // A leading dot has no meaning (RFC 6265, section 5.2.3), except to old clients.
-        let is_same = value.trim_start_matches('.').eq_ignore_ascii_case(from.trim_start_matches('.'));
+        let is_same = value
+            .trim_start_matches('.')
+            .eq_ignore_ascii_case(from.trim_start_matches('.'));
         let to = is_same.then(|| self.to.fill_groups(&[]))?;
-        Some(if value.starts_with('.') && !to.starts_with('.') { format!(".{to}") } else { to })
+        Some(if value.starts_with('.') && !to.starts_with('.') {
+            format!(".{to}")
+        } else {
+            to
+        })
     }
 }
 
@@ -128,10 +151,16 @@ pub(super) fn nest(outer: &mut Vec<Replacement>, inner: &[Replacement]) {
 /// Returns whether one matched `Location`.
 pub fn apply(replacements: &[Replacement], headers: &mut Fields) -> bool {
     let replace = |part, value: &str| {
-        let affordable = replacements.iter().take_while(|_| work::spend(20 + value.len() / 8));
-        affordable.filter(|it| it.part == part).find_map(|it| it.replace(value))
+        let affordable = replacements
+            .iter()
+            .take_while(|_| work::spend(20 + value.len() / 8));
+        affordable
+            .filter(|it| it.part == part)
+            .find_map(|it| it.replace(value))
     };
-    let has_new_location = edit(headers, LOCATION, |url| replace(ResponsePart::Redirect, url));
+    let has_new_location = edit(headers, LOCATION, |url| {
+        replace(ResponsePart::Redirect, url)
+    });
     edit(headers, REFRESH, |refresh| {
         let (delay, url) =
             refresh.split_at_checked(refresh.to_ascii_lowercase().find("url=")? + "url=".len())?;
@@ -148,19 +177,29 @@ pub fn apply(replacements: &[Replacement], headers: &mut Fields) -> bool {
     };
     edit(headers, SET_COOKIE, |cookie| {
         let (pair, attributes) = cookie.split_once(';')?;
-        Some(attributes.split(';').fold(pair.to_owned(), |cookie, attribute| {
-            cookie + ";" + replace_attribute(attribute).as_deref().unwrap_or(attribute)
-        }))
+        Some(
+            attributes
+                .split(';')
+                .fold(pair.to_owned(), |cookie, attribute| {
+                    cookie + ";" + replace_attribute(attribute).as_deref().unwrap_or(attribute)
+                }),
+        )
     });
     has_new_location
 }
 
 /// Returns whether a line was replaced.
-pub fn edit(headers: &mut Fields, name: HeaderName, change: impl Fn(&str) -> Option<String>) -> bool {
+pub fn edit(
+    headers: &mut Fields,
+    name: HeaderName,
+    change: impl Fn(&str) -> Option<String>,
+) -> bool {
     let mut is_changed = false;
     headers.edit(|other, value| {
         let text = (*other == name).then(|| str::from_utf8(value.as_bytes()).ok())??;
-        HeaderValue::try_from(change(text)?).ok().inspect(|_| is_changed = true)
+        HeaderValue::try_from(change(text)?)
+            .ok()
+            .inspect(|_| is_changed = true)
     });
     is_changed
 }
@@ -181,14 +220,62 @@ mod tests {
     #[test]
     fn replaces_like_nginx() {
         for (part, rule, name, value, expected) in [
-            (Redirect, "http:// https://", LOCATION, "http://a/http://", "https://a/http://"),
-            (Redirect, "http:// https://", LOCATION, "/?to=http://a", "/?to=http://a"),
-            (Redirect, "/ /app/", REFRESH, "5; URL=/next", "5; URL=/app/next"),
-            (Redirect, r"~*^HTTP://(\w+):80(/.*) https://$1$2", LOCATION, "http://a:80/b", "https://a/b"),
-            (CookieDomain, "app.local a.test", SET_COOKIE, "a=b; domain=.APP.local", "a=b; domain=.a.test"),
-            (CookieDomain, "app a.test", SET_COOKIE, "a=b; Domain=app.local", "a=b; Domain=app.local"),
-            (CookiePath, "/ /app/", SET_COOKIE, "path=/; Path=/x; Secure", "path=/; Path=/app/x; Secure"),
-            (CookiePath, "/ \"/; HttpOnly\"", SET_COOKIE, "a=b; Path=/", "a=b; Path=/; HttpOnly"),
+            (
+                Redirect,
+                "http:// https://",
+                LOCATION,
+                "http://a/http://",
+                "https://a/http://",
+            ),
+            (
+                Redirect,
+                "http:// https://",
+                LOCATION,
+                "/?to=http://a",
+                "/?to=http://a",
+            ),
+            (
+                Redirect,
+                "/ /app/",
+                REFRESH,
+                "5; URL=/next",
+                "5; URL=/app/next",
+            ),
+            (
+                Redirect,
+                r"~*^HTTP://(\w+):80(/.*) https://$1$2",
+                LOCATION,
+                "http://a:80/b",
+                "https://a/b",
+            ),
+            (
+                CookieDomain,
+                "app.local a.test",
+                SET_COOKIE,
+                "a=b; domain=.APP.local",
+                "a=b; domain=.a.test",
+            ),
+            (
+                CookieDomain,
+                "app a.test",
+                SET_COOKIE,
+                "a=b; Domain=app.local",
+                "a=b; Domain=app.local",
+            ),
+            (
+                CookiePath,
+                "/ /app/",
+                SET_COOKIE,
+                "path=/; Path=/x; Secure",
+                "path=/; Path=/app/x; Secure",
+            ),
+            (
+                CookiePath,
+                "/ \"/; HttpOnly\"",
+                SET_COOKIE,
+                "a=b; Path=/",
+                "a=b; Path=/; HttpOnly",
+            ),
             (CookiePath, "/ /app/", LOCATION, "/x", "/x"),
         ] {
             assert_eq!(

@@ -57,9 +57,16 @@ impl RequestText {
         Self::parse_with(text, |name| in_snippet(name, own))
     }
 
-    fn parse_with(text: &str, find: impl Fn(&str) -> Option<Variable>) -> Result<Self, UnknownVariable> {
+    fn parse_with(
+        text: &str,
+        find: impl Fn(&str) -> Option<Variable>,
+    ) -> Result<Self, UnknownVariable> {
         let mut parts = text.split('$');
-        let mut pieces: Vec<_> = parts.next().into_iter().map(|text| Piece::Text(text.into())).collect();
+        let mut pieces: Vec<_> = parts
+            .next()
+            .into_iter()
+            .map(|text| Piece::Text(text.into()))
+            .collect();
         for (name, rest) in parts.map(split_name) {
             pieces.push(Piece::Variable(find(name).ok_or(UnknownVariable)?));
             pieces.push(Piece::Text(rest.into()));
@@ -111,8 +118,17 @@ impl RequestText {
 
     /// Empty if it has variables and all of them are.
     pub fn fill_unless_empty(&self, request: &RequestValues<'_>) -> Vec<u8> {
-        let length = |piece: &Piece| if let Piece::Text(text) = piece { text.len() } else { 0 };
-        let has_variable = self.0.iter().any(|piece| matches!(piece, Piece::Variable(_)));
+        let length = |piece: &Piece| {
+            if let Piece::Text(text) = piece {
+                text.len()
+            } else {
+                0
+            }
+        };
+        let has_variable = self
+            .0
+            .iter()
+            .any(|piece| matches!(piece, Piece::Variable(_)));
         let filled = self.fill_bytes(request);
         if has_variable && filled.len() == self.0.iter().map(length).sum::<usize>() {
             Vec::new()
@@ -123,15 +139,23 @@ impl RequestText {
 
     /// Escapes what would end the path or the query of a URL.
     pub fn fill_for_url(&self, request: &RequestValues<'_>, is_query: bool) -> String {
-        percent_encode(&self.fill_bytes(request), if is_query { NOT_IN_QUERY } else { NOT_IN_PATH })
-            .to_string()
+        percent_encode(
+            &self.fill_bytes(request),
+            if is_query { NOT_IN_QUERY } else { NOT_IN_PATH },
+        )
+        .to_string()
     }
 
     /// The value of each variable, with whether it can carry credentials.
-    pub fn values<'a>(&'a self, request: &'a RequestValues<'_>) -> impl Iterator<Item = (Vec<u8>, bool)> {
+    pub fn values<'a>(
+        &'a self,
+        request: &'a RequestValues<'_>,
+    ) -> impl Iterator<Item = (Vec<u8>, bool)> {
         self.0.iter().filter_map(|piece| match piece {
             Piece::Text(_) => None,
-            Piece::Variable(variable) => Some((variable.value(request), variable.identifies_client())),
+            Piece::Variable(variable) => {
+                Some((variable.value(request), variable.identifies_client()))
+            }
         })
     }
 
@@ -144,7 +168,9 @@ impl RequestText {
     /// Replaces all variables except `$1` to `$9` and those of the response.
     #[must_use]
     pub(super) fn with_request(&self, request: &RequestValues<'_>) -> Self {
-        self.resolve(request, |variable| matches!(variable, Variable::Group(_) | Variable::Response(_)))
+        self.resolve(request, |variable| {
+            matches!(variable, Variable::Group(_) | Variable::Response(_))
+        })
     }
 
     /// Replaces the variables of the response.
@@ -154,14 +180,22 @@ impl RequestText {
                 let mut value = Vec::new();
                 fact.write(&mut value, response);
                 let is_affordable = work::spend(PIECE_COST + KEPT_BYTE_COST * value.len());
-                *piece = Piece::Text(if is_affordable { lossy(value).into() } else { "".into() });
+                *piece = Piece::Text(if is_affordable {
+                    lossy(value).into()
+                } else {
+                    "".into()
+                });
             }
         }
     }
 
     /// Replaces all variables except those of the response. `None` if there are none of these.
     pub fn until_response(&self, request: &RequestValues<'_>) -> Option<Self> {
-        self.is_late().then(|| self.resolve(request, |variable| matches!(variable, Variable::Response(_))))
+        self.is_late().then(|| {
+            self.resolve(request, |variable| {
+                matches!(variable, Variable::Response(_))
+            })
+        })
     }
 
     /// Completes a result of [`Self::until_response`].
@@ -186,29 +220,48 @@ impl RequestText {
         };
         let is_affordable = |piece: &Piece| {
             work::spend(
-                PIECE_COST + if let Piece::Text(text) = piece { KEPT_BYTE_COST * text.len() } else { 0 },
+                PIECE_COST
+                    + if let Piece::Text(text) = piece {
+                        KEPT_BYTE_COST * text.len()
+                    } else {
+                        0
+                    },
             )
         };
-        Self(self.0.iter().map(resolve).take_while(is_affordable).collect())
+        Self(
+            self.0
+                .iter()
+                .map(resolve)
+                .take_while(is_affordable)
+                .collect(),
+        )
     }
 
     /// Completes a result of [`Self::with_variables`]. The first of `groups` is the whole match.
     pub fn fill_groups(&self, groups: &[String]) -> String {
         let texts = self.0.iter().map(|piece| match piece {
             Piece::Text(text) => text,
-            Piece::Variable(Variable::Group(group)) => groups.get(*group).map_or("", String::as_str),
+            Piece::Variable(Variable::Group(group)) => {
+                groups.get(*group).map_or("", String::as_str)
+            }
             Piece::Variable(_) => "",
         });
-        texts.take_while(|text| work::spend(PIECE_COST + KEPT_BYTE_COST * text.len())).collect()
+        texts
+            .take_while(|text| work::spend(PIECE_COST + KEPT_BYTE_COST * text.len()))
+            .collect()
     }
 
     /// Whether it has a variable of the response.
     pub fn is_late(&self) -> bool {
-        self.0.iter().any(|piece| matches!(piece, Piece::Variable(Variable::Response(_))))
+        self.0
+            .iter()
+            .any(|piece| matches!(piece, Piece::Variable(Variable::Response(_))))
     }
 
     pub fn has_groups(&self) -> bool {
-        self.0.iter().any(|piece| matches!(piece, Piece::Variable(Variable::Group(_))))
+        self.0
+            .iter()
+            .any(|piece| matches!(piece, Piece::Variable(Variable::Group(_))))
     }
 
     /// Whether it is `$uri` alone.
@@ -223,7 +276,8 @@ impl RequestText {
 
     /// Whether it is this text, without variables.
     pub fn is(&self, text: &str) -> bool {
-        matches!(&*self.0, [Piece::Text(own)] if **own == *text) || (self.0.is_empty() && text.is_empty())
+        matches!(&*self.0, [Piece::Text(own)] if **own == *text)
+            || (self.0.is_empty() && text.is_empty())
     }
 }
 
@@ -253,7 +307,10 @@ pub fn unknown_variables<'a>(text: &'a str, own: &'a [Box<str>]) -> impl Iterato
 
 /// Without `$`.
 pub(crate) fn variable_names(text: &str) -> impl Iterator<Item = &str> {
-    text.split('$').skip(1).map(|part| split_name(part).0).filter(|name| !name.is_empty())
+    text.split('$')
+        .skip(1)
+        .map(|part| split_name(part).0)
+        .filter(|name| !name.is_empty())
 }
 
 /// Replaces the variables for which `value` has one.
@@ -264,7 +321,11 @@ pub fn replace_variables(text: &str, value: impl Fn(&str) -> Option<String>) -> 
     let start = parts.next().unwrap_or_default().to_owned();
     parts.fold(start, |all, part| {
         let (name, rest) = split_name(part);
-        match (all.len() < MAX_LENGTH).then(|| value(name)).flatten().filter(|it| it.len() < MAX_LENGTH) {
+        match (all.len() < MAX_LENGTH)
+            .then(|| value(name))
+            .flatten()
+            .filter(|it| it.len() < MAX_LENGTH)
+        {
             Some(value) => all + &value + rest,
             None => all + "$" + part,
         }
@@ -272,7 +333,8 @@ pub fn replace_variables(text: &str, value: impl Fn(&str) -> Option<String>) -> 
 }
 
 fn lossy(bytes: Vec<u8>) -> String {
-    String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
+    String::from_utf8(bytes)
+        .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
 }
 
 #[cfg(test)]
@@ -285,7 +347,10 @@ mod tests {
 
     fn filled_for(text: &str, target: &str, fields: &[(&str, &[u8])]) -> Option<Vec<u8>> {
         let field = |(name, value): &(&str, &[u8])| {
-            (name.parse::<HeaderName>().unwrap(), HeaderValue::from_bytes(value).unwrap())
+            (
+                name.parse::<HeaderName>().unwrap(),
+                HeaderValue::from_bytes(value).unwrap(),
+            )
         };
         let values = RequestValues {
             https: true,
@@ -324,10 +389,19 @@ mod tests {
         for (text, expected) in [
             ("", ""),
             ("plain", "plain"),
-            ("$scheme://$host$request_uri", "https://shop.test/a b?c=d&e=f"),
-            ("$http_host|$uri|$args|$request_method", "Shop.test:8443|/a b|c=d&e=f|PUT"),
+            (
+                "$scheme://$host$request_uri",
+                "https://shop.test/a b?c=d&e=f",
+            ),
+            (
+                "$http_host|$uri|$args|$request_method",
+                "Shop.test:8443|/a b|c=d&e=f|PUT",
+            ),
             ("${remote_addr}x$remote_user", "192.0.2.7xann"),
-            ("$http_x_tenant-$cookie_session-$arg_e-$cookie_none-$http_none-$arg_none", "blue-x y-f---"),
+            (
+                "$http_x_tenant-$cookie_session-$arg_e-$cookie_none-$http_none-$arg_none",
+                "blue-x y-f---",
+            ),
             ("$escaped_request_uri", "%2Fa%20b%3Fc%3Dd%26e%3Df"),
             ("$HOST $Http_X_Tenant", "shop.test blue"),
         ] {
@@ -356,9 +430,17 @@ mod tests {
             ("$http_x_both", "/", b"1, 2"),
             ("$arg_id", "/?xid=0&id&ID=%31&id=2", b"%31"),
             ("$uri", "/%2Fa%2Fb%20%C3%A4", "/a/b \u{e4}".as_bytes()),
-            ("$uri", "/%2561%3F%23%0D%0A%5C%FF", b"/%2561%3F%23%0D%0A%5C%FF"),
+            (
+                "$uri",
+                "/%2561%3F%23%0D%0A%5C%FF",
+                b"/%2561%3F%23%0D%0A%5C%FF",
+            ),
         ] {
-            assert_eq!(filled_for(text, target, &fields).unwrap(), expected, "{text} {target}");
+            assert_eq!(
+                filled_for(text, target, &fields).unwrap(),
+                expected,
+                "{text} {target}"
+            );
         }
     }
 

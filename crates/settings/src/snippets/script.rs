@@ -33,10 +33,17 @@ impl Statement {
                 if let Condition::Matches { pattern, .. } = condition {
                     visit(pattern);
                 }
-                branch.statements.iter().for_each(|statement| statement.visit_patterns(visit));
+                branch
+                    .statements
+                    .iter()
+                    .for_each(|statement| statement.visit_patterns(visit));
             }
             Self::Rewrite(rewrite) => visit(&rewrite.pattern),
-            Self::Set(..) | Self::SetQuery(_) | Self::SetBackend(_) | Self::Return(_) | Self::Break => {}
+            Self::Set(..)
+            | Self::SetQuery(_)
+            | Self::SetBackend(_)
+            | Self::Return(_)
+            | Self::Break => {}
         }
     }
 }
@@ -96,9 +103,7 @@ pub enum RewriteFlag {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScriptOutcome {
     /// The request continues. After `break` it stays with its route, even if its path has changed.
-    Continue {
-        stays: bool,
-    },
+    Continue { stays: bool },
     Reply {
         status: StatusCode,
         text: Option<String>,
@@ -138,77 +143,112 @@ pub struct Run<'a> {
 
 impl Run<'_> {
     pub fn run(&mut self, statements: &[Statement]) -> ScriptOutcome {
-        self.steps(statements).unwrap_or(ScriptOutcome::Continue { stays: false })
+        self.steps(statements)
+            .unwrap_or(ScriptOutcome::Continue { stays: false })
     }
 
     /// `None` if execution continues after these statements.
     fn steps(&mut self, statements: &[Statement]) -> Option<ScriptOutcome> {
-        statements.iter().take_while(|_| work::spend(STATEMENT_COST)).find_map(|statement| match statement {
-            Statement::Set(name, value) => {
-                let value =
-                    value.fill_bytes(&RequestValues { assigned: Some(self.assigned), ..self.request });
-                self.assigned.set(name, value);
-                None
-            }
-            Statement::SetQuery(query) => {
-                let query = query
-                    .fill_for_url(&RequestValues { assigned: Some(self.assigned), ..self.request }, true);
-                let path = self.current_path();
-                let target = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
-                work::spend(KEPT_BYTE_COST * target.len());
-                self.assigned.target = Some(target);
-                None
-            }
-            Statement::SetBackend(backend) => {
-                self.course.backend = Some(backend.clone());
-                None
-            }
-            Statement::If(condition, branch) => {
-                if !self.holds(condition) {
-                    return None;
+        statements
+            .iter()
+            .take_while(|_| work::spend(STATEMENT_COST))
+            .find_map(|statement| match statement {
+                Statement::Set(name, value) => {
+                    let value = value.fill_bytes(&RequestValues {
+                        assigned: Some(self.assigned),
+                        ..self.request
+                    });
+                    self.assigned.set(name, value);
+                    None
                 }
-                work::spend(4 * self.fields.len() + 500 * (branch.fields.len() + branch.input.len()));
-                // The fields of a block replace those that `add_header` sets around it.
-                if branch.fields.iter().any(ResponseRule::is_added) {
-                    self.fields.retain(|rule| !rule.is_added());
+                Statement::SetQuery(query) => {
+                    let query = query.fill_for_url(
+                        &RequestValues {
+                            assigned: Some(self.assigned),
+                            ..self.request
+                        },
+                        true,
+                    );
+                    let path = self.current_path();
+                    let target = if query.is_empty() {
+                        path.to_owned()
+                    } else {
+                        format!("{path}?{query}")
+                    };
+                    work::spend(KEPT_BYTE_COST * target.len());
+                    self.assigned.target = Some(target);
+                    None
                 }
-                self.fields.extend(branch.fields.iter().cloned());
-                self.course.input.extend(branch.input.iter().cloned());
-                self.course.pass.clone_from(&branch.pass);
-                self.steps(&branch.statements)
-            }
-            Statement::Return(reply) => {
-                let response =
-                    ResponseValues { status: Some(reply.status), ..self.request.response_so_far() };
-                let values = RequestValues {
-                    assigned: Some(self.assigned),
-                    response: Some(&response),
-                    ..self.request
-                };
-                let text = reply.text.as_ref().map(|text| text.fill(&values));
-                Some(ScriptOutcome::Reply { status: reply.status, text })
-            }
-            Statement::Rewrite(rewrite) => self.rewrite(rewrite),
-            Statement::Break => Some(ScriptOutcome::Continue { stays: true }),
-        })
+                Statement::SetBackend(backend) => {
+                    self.course.backend = Some(backend.clone());
+                    None
+                }
+                Statement::If(condition, branch) => {
+                    if !self.holds(condition) {
+                        return None;
+                    }
+                    work::spend(
+                        4 * self.fields.len() + 500 * (branch.fields.len() + branch.input.len()),
+                    );
+                    // The fields of a block replace those that `add_header` sets around it.
+                    if branch.fields.iter().any(ResponseRule::is_added) {
+                        self.fields.retain(|rule| !rule.is_added());
+                    }
+                    self.fields.extend(branch.fields.iter().cloned());
+                    self.course.input.extend(branch.input.iter().cloned());
+                    self.course.pass.clone_from(&branch.pass);
+                    self.steps(&branch.statements)
+                }
+                Statement::Return(reply) => {
+                    let response = ResponseValues {
+                        status: Some(reply.status),
+                        ..self.request.response_so_far()
+                    };
+                    let values = RequestValues {
+                        assigned: Some(self.assigned),
+                        response: Some(&response),
+                        ..self.request
+                    };
+                    let text = reply.text.as_ref().map(|text| text.fill(&values));
+                    Some(ScriptOutcome::Reply {
+                        status: reply.status,
+                        text,
+                    })
+                }
+                Statement::Rewrite(rewrite) => self.rewrite(rewrite),
+                Statement::Break => Some(ScriptOutcome::Continue { stays: true }),
+            })
     }
 
     fn fill(&self, text: &RequestText) -> String {
-        text.fill(&RequestValues { assigned: Some(self.assigned), ..self.request })
+        text.fill(&RequestValues {
+            assigned: Some(self.assigned),
+            ..self.request
+        })
     }
 
     fn holds(&mut self, condition: &Condition) -> bool {
         match condition {
             Condition::Holds(text) => !matches!(&*self.fill(text), "" | "0"),
-            Condition::Equals { text, value, is_negated } => {
-                (self.fill(text) == self.fill(value)) != *is_negated
-            }
-            Condition::Matches { text, pattern, is_negated } => {
+            Condition::Equals {
+                text,
+                value,
+                is_negated,
+            } => (self.fill(text) == self.fill(value)) != *is_negated,
+            Condition::Matches {
+                text,
+                pattern,
+                is_negated,
+            } => {
                 let value = self.fill(text);
                 // Groups keep the escapes of the path, because they can end up in a field or a target.
                 let groups = pattern.groups(&value);
                 let is_escaped_path = text.is_path() && value.contains('%');
-                let matches = if is_escaped_path { matches_path(pattern, &value) } else { groups.is_some() };
+                let matches = if is_escaped_path {
+                    matches_path(pattern, &value)
+                } else {
+                    groups.is_some()
+                };
                 if matches {
                     self.assigned.groups = groups.unwrap_or_default();
                 }
@@ -220,7 +260,9 @@ impl Run<'_> {
     fn current_path(&self) -> &str {
         let current = self.assigned.target.as_deref();
         work::spend(current.map_or(0, str::len) / 8);
-        current.map_or(self.path, |target| target.split('?').next().unwrap_or_default())
+        current.map_or(self.path, |target| {
+            target.split('?').next().unwrap_or_default()
+        })
     }
 
     fn rewrite(&mut self, rewrite: &RewriteDirective) -> Option<ScriptOutcome> {
@@ -229,7 +271,11 @@ impl Run<'_> {
         self.course.is_undecoded |= rewrite.replacement.is_target();
         self.course.written = Some(rewrite.replacement.without_variables());
         let mut target = self.fill(&rewrite.replacement);
-        let sent = self.assigned.target.as_deref().unwrap_or(self.request.target);
+        let sent = self
+            .assigned
+            .target
+            .as_deref()
+            .unwrap_or(self.request.target);
         let query = sent.split_once('?').map_or("", |(_, query)| query);
         // The replacement may have the query already, by `$request_uri`.
         if rewrite.keeps_query && !query.is_empty() && !target.ends_with(query) {
@@ -239,9 +285,14 @@ impl Run<'_> {
         work::spend(sent.len() / 8 + KEPT_BYTE_COST * target.len());
         match rewrite.then {
             RewriteFlag::Redirect(status) => {
-                return Some(ScriptOutcome::Reply { status, text: Some(target) });
+                return Some(ScriptOutcome::Reply {
+                    status,
+                    text: Some(target),
+                });
             }
-            RewriteFlag::Next | RewriteFlag::Last | RewriteFlag::Break => self.assigned.target = Some(target),
+            RewriteFlag::Next | RewriteFlag::Last | RewriteFlag::Break => {
+                self.assigned.target = Some(target)
+            }
         }
         match rewrite.then {
             RewriteFlag::Last => Some(ScriptOutcome::Continue { stays: false }),

@@ -35,7 +35,11 @@ pub fn directives(text: &str) -> Option<Vec<Directive>> {
         match token {
             Token::Word(word) => words.push(word),
             Token::End => directives.extend(directive(&mut words)),
-            Token::Open if words.first().is_some_and(|name| name.ends_with("_by_lua_block")) => {
+            Token::Open
+                if words
+                    .first()
+                    .is_some_and(|name| name.ends_with("_by_lua_block")) =>
+            {
                 skip_lua(&mut letters);
                 directives.extend(directive(&mut words));
             }
@@ -61,7 +65,9 @@ fn skip_lua(letters: &mut Peekable<Chars<'_>>) {
             '{' => depth += 1,
             '}' if depth == 1 => return,
             '}' => depth -= 1,
-            '-' if letters.next_if_eq(&'-').is_some() => while letters.next_if(|it| *it != '\n').is_some() {},
+            '-' if letters.next_if_eq(&'-').is_some() => {
+                while letters.next_if(|it| *it != '\n').is_some() {}
+            }
             '"' | '\'' => _ = quoted_word(letters, letter),
             _ => {}
         }
@@ -72,7 +78,9 @@ fn skip_lua(letters: &mut Peekable<Chars<'_>>) {
 pub fn words(text: &str) -> Option<Vec<String>> {
     let (mut letters, mut words) = (text.chars().peekable(), Vec::new());
     while let Some(token) = next_token(&mut letters)? {
-        let Token::Word(word) = token else { return None };
+        let Token::Word(word) = token else {
+            return None;
+        };
         words.push(word);
     }
     Some(words)
@@ -82,7 +90,9 @@ pub fn words(text: &str) -> Option<Vec<String>> {
 #[expect(clippy::option_option, reason = "an error without details")]
 fn next_token(letters: &mut Peekable<Chars<'_>>) -> Option<Option<Token>> {
     loop {
-        let Some(letter) = letters.next() else { return Some(None) };
+        let Some(letter) = letters.next() else {
+            return Some(None);
+        };
         return Some(Some(match letter {
             ';' => Token::End,
             '{' => Token::Open,
@@ -108,7 +118,9 @@ fn quoted_word(letters: &mut Peekable<Chars<'_>>, quote: char) -> Option<String>
         }
     }
     // nginx requires a blank, the end of the directive or the bracket of `if` after a quoted word.
-    let is_over = letters.peek().is_none_or(|next| next.is_whitespace() || matches!(next, ';' | '{' | ')'));
+    let is_over = letters
+        .peek()
+        .is_none_or(|next| next.is_whitespace() || matches!(next, ';' | '{' | ')'));
     is_over.then_some(word)
 }
 
@@ -140,5 +152,9 @@ fn unescape(word: &mut String, escaped: char) {
 
 fn directive(words: &mut Vec<String>) -> Option<Directive> {
     let mut words = std::mem::take(words).into_iter();
-    Some(Directive { name: words.next()?, arguments: words.collect(), block: None })
+    Some(Directive {
+        name: words.next()?,
+        arguments: words.collect(),
+        block: None,
+    })
 }

@@ -9,7 +9,10 @@ use super::request_text::{Assigned, RequestText, RequestValues};
 use super::script::{Course, Run, ScriptOutcome};
 use super::*;
 
-const ANNOTATION: Origin<'_> = Origin::Annotation { namespace: "shop", variables: &[] };
+const ANNOTATION: Origin<'_> = Origin::Annotation {
+    namespace: "shop",
+    variables: &[],
+};
 
 fn read(text: &str) -> Result<Snippet, SnippetError> {
     Snippet::parse(text, Context::Route, ANNOTATION)
@@ -26,7 +29,10 @@ fn text(text: &str) -> RequestText {
 /// The outcome and the final target of a request for `/old/a?b=c`.
 fn outcome(snippet: &str) -> (String, Option<String>) {
     let mut headers = Fields::new();
-    headers.insert(http::HeaderName::from_static("x-market"), HeaderValue::from_static("us"));
+    headers.insert(
+        http::HeaderName::from_static("x-market"),
+        HeaderValue::from_static("us"),
+    );
     let request = RequestValues {
         https: true,
         host: "www.shop.test",
@@ -57,7 +63,9 @@ fn outcome(snippet: &str) -> (String, Option<String>) {
     };
     let outcome = match run.run(&read(snippet).unwrap().statements) {
         ScriptOutcome::Continue { stays } => if stays { "stays" } else { "continues" }.to_owned(),
-        ScriptOutcome::Reply { status, text } => format!("{} {}", status.as_u16(), text.unwrap_or_default()),
+        ScriptOutcome::Reply { status, text } => {
+            format!("{} {}", status.as_u16(), text.unwrap_or_default())
+        }
     };
     (outcome, assigned.target)
 }
@@ -83,7 +91,11 @@ fn directives_about_fields_become_rules() {
         response: vec![
             ResponseRule::Set(name("x-frame-options"), text("DENY")),
             ResponseRule::Set(name("x-robots-tag"), text("none")),
-            ResponseRule::Add { name: name("content-security-policy"), value: policy, always: true },
+            ResponseRule::Add {
+                name: name("content-security-policy"),
+                value: policy,
+                always: true,
+            },
             ResponseRule::RemovePrefix("x-debug-".into()),
             ResponseRule::Remove(name("server")),
         ],
@@ -95,31 +107,95 @@ fn directives_about_fields_become_rules() {
 #[test]
 fn scripts_run_as_in_nginx() {
     for (snippet, expected, target) in [
-        ("return 301 https://new.test$request_uri;", "301 https://new.test/old/a?b=c", None),
+        (
+            "return 301 https://new.test$request_uri;",
+            "301 https://new.test/old/a?b=c",
+            None,
+        ),
         ("return https://new.test/;", "302 https://new.test/", None),
-        ("set $before $status; return 201 $before/$status;", "201 000/201", None),
+        (
+            "set $before $status; return 201 $before/$status;",
+            "201 000/201",
+            None,
+        ),
         ("return 200 'ok\\n';", "200 ok\n", None),
-        ("rewrite ^ https://new.test/ permanent;", "301 https://new.test/?b=c", None),
-        ("rewrite ^ https://new.test$request_uri permanent;", "301 https://new.test/old/a?b=c", None),
+        (
+            "rewrite ^ https://new.test/ permanent;",
+            "301 https://new.test/?b=c",
+            None,
+        ),
+        (
+            "rewrite ^ https://new.test$request_uri permanent;",
+            "301 https://new.test/old/a?b=c",
+            None,
+        ),
         ("rewrite ^/old/(.*)$ /new/$1? redirect;", "302 /new/a", None),
-        ("rewrite ^/old/(.*)$ /new/$1 last;", "continues", Some("/new/a?b=c")),
-        ("rewrite ^/old/(.*)$ /new/$1?x=1 break; return 403;", "stays", Some("/new/a?x=1&b=c")),
+        (
+            "rewrite ^/old/(.*)$ /new/$1 last;",
+            "continues",
+            Some("/new/a?b=c"),
+        ),
+        (
+            "rewrite ^/old/(.*)$ /new/$1?x=1 break; return 403;",
+            "stays",
+            Some("/new/a?x=1&b=c"),
+        ),
         ("rewrite ^/other$ /new last; return 403;", "403 ", None),
-        ("rewrite ^/old/(.+)$ /b/$1; rewrite ^/b/a$ /c;", "continues", Some("/c?b=c")),
-        ("if ($host ~ ^www\\.(.+)$) { return 301 $scheme://$1$uri; }", "301 https://shop.test/old/a", None),
-        ("if ($http_x_market != \"us\") { return 403; }", "continues", None),
+        (
+            "rewrite ^/old/(.+)$ /b/$1; rewrite ^/b/a$ /c;",
+            "continues",
+            Some("/c?b=c"),
+        ),
+        (
+            "if ($host ~ ^www\\.(.+)$) { return 301 $scheme://$1$uri; }",
+            "301 https://shop.test/old/a",
+            None,
+        ),
+        (
+            "if ($http_x_market != \"us\") { return 403; }",
+            "continues",
+            None,
+        ),
         ("if ($http_x_market = us) { return 403; }", "403 ", None),
-        ("if ($arg_b !~* ^C$) { return 403; } break; return 404;", "stays", None),
-        ("set $a 0; if ($http_x_market) { set $a \"${a}1\"; } if ($a = '01') { return 204; }", "204 ", None),
+        (
+            "if ($arg_b !~* ^C$) { return 403; } break; return 404;",
+            "stays",
+            None,
+        ),
+        (
+            "set $a 0; if ($http_x_market) { set $a \"${a}1\"; } if ($a = '01') { return 204; }",
+            "204 ",
+            None,
+        ),
         ("if ($http_none) { return 403; }", "continues", None),
-        ("set $args \"$args&d=$http_x_market e\";", "continues", Some("/old/a?b=c&d=us%20e")),
+        (
+            "set $args \"$args&d=$http_x_market e\";",
+            "continues",
+            Some("/old/a?b=c&d=us%20e"),
+        ),
         ("set $args '';", "continues", Some("/old/a")),
-        ("if ($host ~ ^(?<sub>\\w+)\\.(?P<rest>.+)$) { return 200 $sub/$rest; }", "200 www/shop.test", None),
-        ("rewrite ^/old/(?<rest>.*)$ /${rest}1 last;", "continues", Some("/a1?b=c")),
-        ("set $status 1; set $namespace n; return 200 $status$namespace$literal_dollar;", "200 1n$", None),
+        (
+            "if ($host ~ ^(?<sub>\\w+)\\.(?P<rest>.+)$) { return 200 $sub/$rest; }",
+            "200 www/shop.test",
+            None,
+        ),
+        (
+            "rewrite ^/old/(?<rest>.*)$ /${rest}1 last;",
+            "continues",
+            Some("/a1?b=c"),
+        ),
+        (
+            "set $status 1; set $namespace n; return 200 $status$namespace$literal_dollar;",
+            "200 1n$",
+            None,
+        ),
         ("if ($http_none = '') { return 403; }", "403 ", None),
     ] {
-        assert_eq!(outcome(snippet), (expected.into(), target.map(str::to_owned)), "{snippet}");
+        assert_eq!(
+            outcome(snippet),
+            (expected.into(), target.map(str::to_owned)),
+            "{snippet}"
+        );
     }
 }
 
@@ -127,11 +203,15 @@ fn scripts_run_as_in_nginx() {
 fn the_first_access_rule_that_matches_decides() {
     let admits = |snippet: &str| {
         let rules = read(snippet).unwrap().access;
-        ["10.1.2.3", "::ffff:10.1.2.3", "192.0.2.1"].map(|client| rules.admit(client.parse().unwrap()))
+        ["10.1.2.3", "::ffff:10.1.2.3", "192.0.2.1"]
+            .map(|client| rules.admit(client.parse().unwrap()))
     };
     assert_eq!(admits("deny all;"), [false; 3]);
     assert_eq!(admits("allow 10.0.0.0/8; deny all;"), [true, true, false]);
-    assert_eq!(admits("deny 10.1.2.3; allow 10.0.0.0/8;"), [false, false, true]);
+    assert_eq!(
+        admits("deny 10.1.2.3; allow 10.0.0.0/8;"),
+        [false, false, true]
+    );
 }
 
 #[test]
@@ -147,12 +227,25 @@ fn locations_are_chosen_as_in_nginx() {
             _ => None,
         }
     };
-    let route = |path| Some(CompetingRoute { path, ..CompetingRoute::default() });
+    let route = |path| {
+        Some(CompetingRoute {
+            path,
+            ..CompetingRoute::default()
+        })
+    };
     for (path, rival, status) in [
         ("/a", route("/a"), Some(200)),
         ("/a/b", route("/"), Some(201)),
         ("/a/b", route("/a/b"), None),
-        ("/a/b", Some(CompetingRoute { path: "/a", is_pattern: true, ..CompetingRoute::default() }), None),
+        (
+            "/a/b",
+            Some(CompetingRoute {
+                path: "/a",
+                is_pattern: true,
+                ..CompetingRoute::default()
+            }),
+            None,
+        ),
         ("/a/b.php", route("/a/b.php"), Some(202)),
         ("/static/b.php", route("/"), Some(203)),
         ("/b", None, None),
@@ -182,9 +275,9 @@ fn causes(text: &str, context: Context) -> String {
         panic!("{text} is accepted or malformed")
     };
     let name = |cause: &Cause| match cause {
-        Cause::Directive { name, .. } | Cause::Variable { name, .. } | Cause::Pattern { text: name, .. } => {
-            name.clone()
-        }
+        Cause::Directive { name, .. }
+        | Cause::Variable { name, .. }
+        | Cause::Pattern { text: name, .. } => name.clone(),
     };
     causes.listed.iter().map(name).collect::<Vec<_>>().join(" ")
 }
@@ -197,8 +290,11 @@ fn errors_name_every_cause_once() {
     let expected = "root $geoip_a $geoip_b access_by_lua_block limit_req if $request_filename $limit_rate alias \
                     location auth_basic";
     assert_eq!(causes(text, Context::Route), expected);
-    let many =
-        |count| read(&(0..count).map(|it| format!("a{it};")).collect::<String>()).unwrap_err().to_string();
+    let many = |count| {
+        read(&(0..count).map(|it| format!("a{it};")).collect::<String>())
+            .unwrap_err()
+            .to_string()
+    };
     assert!(many(100).contains("\"a99\"") && !many(100).contains("and more"));
     assert!(!many(101).contains("\"a100\"") && many(101).ends_with("and more"));
 }
@@ -219,22 +315,44 @@ fn directives_for_accel_fields_are_applied_or_named() {
     );
     assert!(snippet.headers.ignores_accel_redirect);
     assert_eq!(snippet.headers.passed_accel, ["x-accel-buffering"]);
-    assert_eq!(snippet.left_out, ["proxy_ignore_headers Expires".into(), "proxy_pass_header".into()]);
-    assert!(!server("proxy_ignore_headers X-Accel-Expires;").headers.ignores_accel_redirect);
+    assert_eq!(
+        snippet.left_out,
+        [
+            "proxy_ignore_headers Expires".into(),
+            "proxy_pass_header".into()
+        ]
+    );
+    assert!(
+        !server("proxy_ignore_headers X-Accel-Expires;")
+            .headers
+            .ignores_accel_redirect
+    );
     assert!(read("if ($args) { proxy_ignore_headers X-Accel-Redirect; }").is_err());
 }
 
 #[test]
 fn services_are_named_by_their_dns_name_or_their_upstream() {
     for (text, expected) in [
-        ("proxy_pass http://web.other.svc.cluster.local:81/a;", "other/web:81"),
+        (
+            "proxy_pass http://web.other.svc.cluster.local:81/a;",
+            "other/web:81",
+        ),
         ("proxy_pass http://web.$namespace.svc;", "shop/web:80"),
         ("proxy_pass https://web.shop;", "shop/web:443"),
-        ("set $to web.shop.svc:82; proxy_pass http://$to$request_uri;", "shop/web:82"),
-        ("set $proxy_upstream_name shop-my-web-80; proxy_pass http://upstream_balancer;", "shop/my-web:80"),
+        (
+            "set $to web.shop.svc:82; proxy_pass http://$to$request_uri;",
+            "shop/web:82",
+        ),
+        (
+            "set $proxy_upstream_name shop-my-web-80; proxy_pass http://upstream_balancer;",
+            "shop/my-web:80",
+        ),
     ] {
         let services = server(&format!("location /a {{ {text} }}")).services;
-        assert_eq!(format!("{}:{}", services[0].service, services[0].port), expected);
+        assert_eq!(
+            format!("{}:{}", services[0].service, services[0].port),
+            expected
+        );
     }
     for text in [
         "location / { proxy_pass http://web; }",
@@ -249,24 +367,37 @@ fn services_are_named_by_their_dns_name_or_their_upstream() {
     ] {
         assert_eq!(causes(text, Context::Server), "proxy_pass", "{text}");
     }
-    let origin = Origin::Setting { dispensable: |_| false, variables: &[] };
+    let origin = Origin::Setting {
+        dispensable: |_| false,
+        variables: &[],
+    };
     assert!(
-        Snippet::parse("location / { proxy_pass http://web.shop.svc; }", Context::Server, origin).is_err()
+        Snippet::parse(
+            "location / { proxy_pass http://web.shop.svc; }",
+            Context::Server,
+            origin
+        )
+        .is_err()
     );
 }
 
 #[test]
 fn the_snippet_for_the_login_service_does_not_rewrite() {
-    let text =
-        "rewrite ^ /a; deny all; set $args a; more_set_input_headers 'A: b'; location / {} add_header A b;";
-    assert_eq!(causes(text, Context::Login), "rewrite deny $args more_set_input_headers location add_header");
+    let text = "rewrite ^ /a; deny all; set $args a; more_set_input_headers 'A: b'; location / {} add_header A b;";
+    assert_eq!(
+        causes(text, Context::Login),
+        "rewrite deny $args more_set_input_headers location add_header"
+    );
 }
 
 #[test]
 fn errors_name_the_unsupported_directive() {
     for (snippet, directive) in [
         ("auth_basic staff;", "auth_basic"),
-        ("if ($host = a) { proxy_set_header X y; }", "proxy_set_header"),
+        (
+            "if ($host = a) { proxy_set_header X y; }",
+            "proxy_set_header",
+        ),
         ("if ($host = a) { location /x { deny all; } }", "location"),
         ("return 301;", "return"),
         ("rewrite ^/(?!a) /b permanent;", "rewrite"),
@@ -275,15 +406,28 @@ fn errors_name_the_unsupported_directive() {
         ("add_header X 5$;", "$"),
         ("deny everybody;", "deny"),
         ("proxy_pass http://web.shop.svc;", "proxy_pass"),
-        ("set $proxy_upstream_name other-web-80;", "$proxy_upstream_name"),
+        (
+            "set $proxy_upstream_name other-web-80;",
+            "$proxy_upstream_name",
+        ),
         ("set $proxy_upstream_name $http_x;", "$proxy_upstream_name"),
         ("set $pass_access_scheme https;", "$pass_access_scheme"),
-        ("proxy_ssl_trusted_certificate /etc/own.pem;", "proxy_ssl_trusted_certificate"),
+        (
+            "proxy_ssl_trusted_certificate /etc/own.pem;",
+            "proxy_ssl_trusted_certificate",
+        ),
         ("modsecurity_rules 'SecRuleEngine On';", "modsecurity_rules"),
     ] {
         assert_eq!(causes(snippet, Context::Route), directive, "{snippet}");
     }
-    for malformed in ["add_header X y", "add_header 'X y;", "}", "\"a\"b;", "if ($a) { return 403;", "{}"] {
+    for malformed in [
+        "add_header X y",
+        "add_header 'X y;",
+        "}",
+        "\"a\"b;",
+        "if ($a) { return 403;",
+        "{}",
+    ] {
         assert_eq!(read(malformed), Err(SnippetError::Malformed), "{malformed}");
     }
 }
@@ -301,19 +445,36 @@ proptest! {
 
 #[test]
 fn a_lua_block_is_reported_by_its_directive() {
-    let error = read("access_by_lua_block { ngx.exit(403) }").unwrap_err().to_string();
-    assert!(error.contains("access_by_lua_block") && error.contains("no code is run"), "{error}");
+    let error = read("access_by_lua_block { ngx.exit(403) }")
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("access_by_lua_block") && error.contains("no code is run"),
+        "{error}"
+    );
 }
 
 #[test]
 fn limits_are_named() {
     let parse = |text: &str| read(text).map_err(|it| it.to_string());
-    let variables = |count| (0..count).map(|it| format!("set $a{it} 1; set $a{it} 2;")).collect::<String>();
+    let variables = |count| {
+        (0..count)
+            .map(|it| format!("set $a{it} 1; set $a{it} 2;"))
+            .collect::<String>()
+    };
     let rewrite = |length| format!("rewrite {} /;", "a".repeat(length));
     for (fitting, excess, limit) in [
-        (" ".repeat(256 << 10), " ".repeat((256 << 10) + 1), "262144 bytes"),
+        (
+            " ".repeat(256 << 10),
+            " ".repeat((256 << 10) + 1),
+            "262144 bytes",
+        ),
         (variables(256), variables(257), "256 variables"),
-        ("sub_filter a b;".repeat(255), "sub_filter a b;".repeat(256), "at most 255"),
+        (
+            "sub_filter a b;".repeat(255),
+            "sub_filter a b;".repeat(256),
+            "at most 255",
+        ),
         (rewrite(4096), rewrite(4097), "4096 bytes"),
     ] {
         assert!(parse(&fitting).is_ok(), "{limit}");

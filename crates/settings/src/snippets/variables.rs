@@ -17,7 +17,8 @@ use zeroize::Zeroizing;
 
 use super::Snippet;
 use super::facts::{
-    ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, Upstreams, first_value, is_read_as,
+    ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, Upstreams, first_value,
+    is_read_as,
 };
 
 /// Characters that `$escaped_request_uri` escapes.
@@ -135,23 +136,36 @@ pub struct RequestValues<'a> {
 impl<'a> RequestValues<'a> {
     #[must_use]
     pub fn in_rewrite_phase(self) -> Self {
-        Self { is_rewrite_phase: true, ..self }
+        Self {
+            is_rewrite_phase: true,
+            ..self
+        }
     }
 
     /// The values for the rules of the host. `of_owner` is set on the route of a guest.
     #[must_use]
     pub fn for_host(self, of_owner: Option<&'a OwnerVariables>) -> Self {
-        Self { of_owner, inherited: self.inherited.filter(|_| of_owner.is_none()), ..self }
+        Self {
+            of_owner,
+            inherited: self.inherited.filter(|_| of_owner.is_none()),
+            ..self
+        }
     }
 
     pub(super) fn response_so_far(&self) -> ResponseValues<'a> {
         let inherited = self.inherited.filter(|_| self.is_rewrite_phase);
-        let inherited = inherited.map(|it| ResponseValues { sent: Some(&it.sent), ..it.upstreams.values() });
+        let inherited = inherited.map(|it| ResponseValues {
+            sent: Some(&it.sent),
+            ..it.upstreams.values()
+        });
         self.response.copied().or(inherited).unwrap_or_default()
     }
 
     fn variable(&self, name: &str) -> Option<&'a [u8]> {
-        let of_owner = self.of_owner.filter(|it| !it.shares(name)).map(|it| &it.assigned);
+        let of_owner = self
+            .of_owner
+            .filter(|it| !it.shares(name))
+            .map(|it| &it.assigned);
         of_owner.or(self.assigned)?.get(name)
     }
 }
@@ -169,7 +183,8 @@ impl OwnerVariables {
     pub fn shares(&self, name: &str) -> bool {
         self.common.iter().any(|snippet| {
             let variables = &snippet.variables;
-            work::spend(8 * variables.len()) && variables.iter().any(|it| it.eq_ignore_ascii_case(name))
+            work::spend(8 * variables.len())
+                && variables.iter().any(|it| it.eq_ignore_ascii_case(name))
         })
     }
 }
@@ -198,13 +213,17 @@ pub struct Assigned {
 impl Assigned {
     pub fn set(&mut self, name: &str, value: Vec<u8>) {
         if work::spend(self.search_cost(name) + KEPT_BYTE_COST * (name.len() + value.len())) {
-            self.variables.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+            self.variables
+                .retain(|(known, _)| !known.eq_ignore_ascii_case(name));
             self.variables.push((name.into(), value));
         }
     }
 
     pub fn get(&self, name: &str) -> Option<&[u8]> {
-        self.variables.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| &**value)
+        self.variables
+            .iter()
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+            .map(|(_, value)| &**value)
     }
 
     fn search_cost(&self, name: &str) -> usize {
@@ -215,15 +234,24 @@ impl Assigned {
 /// Whether a snippet cannot use this name for a variable of its own.
 pub(super) fn is_reserved(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    Variable::of_head(&name).is_some() || STEERING.contains(&&*name) || name.starts_with("ssl_client_")
+    Variable::of_head(&name).is_some()
+        || STEERING.contains(&&*name)
+        || name.starts_with("ssl_client_")
 }
 
 impl Variable {
     /// The variable with this name, which can be one of those that snippets assign. Names ignore case.
     pub fn among(name: &str, own: &[Box<str>]) -> Option<Self> {
         let name = name.to_ascii_lowercase();
-        let own = || own.iter().find(|own| own.eq_ignore_ascii_case(&name)).cloned().map(Self::Own);
-        let known = Self::of_head(&name).or_else(|| RouteFact::of(&name).map(Self::Route)).or_else(own);
+        let own = || {
+            own.iter()
+                .find(|own| own.eq_ignore_ascii_case(&name))
+                .cloned()
+                .map(Self::Own)
+        };
+        let known = Self::of_head(&name)
+            .or_else(|| RouteFact::of(&name).map(Self::Route))
+            .or_else(own);
         known.or_else(|| match &*name {
             "request" => Some(Self::RequestLine),
             "connection_upgrade" => Some(Self::Upgrade),
@@ -231,9 +259,10 @@ impl Variable {
             "literal_dollar" => Some(Self::Constant("$")),
             "proxy_alternative_upstream_name" | "upstream_cache_status" => Some(Self::Constant("")),
             // Variables are read before the body of the response.
-            "bytes_sent" | "body_bytes_sent" | "upstream_response_length" | "upstream_bytes_received" => {
-                Some(Self::Constant("0"))
-            }
+            "bytes_sent"
+            | "body_bytes_sent"
+            | "upstream_response_length"
+            | "upstream_bytes_received" => Some(Self::Constant("0")),
             _ => (ConnectionFact::of(&name).map(Self::Connection))
                 .or_else(|| ResponseFact::of(&name).map(Self::Response)),
         })
@@ -259,9 +288,18 @@ impl Variable {
             "content_type" => Self::Field(CONTENT_TYPE),
             "content_length" => Self::Field(CONTENT_LENGTH),
             _ => {
-                let field = |name: &str| HeaderName::try_from(name.replace('_', "-")).ok().map(Self::Field);
-                let cookie = name.strip_prefix("cookie_").map(|name| Self::Cookie(name.into()));
-                let argument = || name.strip_prefix("arg_").map(|name| Self::Argument(name.into()));
+                let field = |name: &str| {
+                    HeaderName::try_from(name.replace('_', "-"))
+                        .ok()
+                        .map(Self::Field)
+                };
+                let cookie = name
+                    .strip_prefix("cookie_")
+                    .map(|name| Self::Cookie(name.into()));
+                let argument = || {
+                    name.strip_prefix("arg_")
+                        .map(|name| Self::Argument(name.into()))
+                };
                 let field = || name.strip_prefix("http_").and_then(field);
                 return cookie.or_else(argument).or_else(field);
             }
@@ -271,8 +309,10 @@ impl Variable {
     /// Whether the value can be a credential.
     pub fn identifies_client(&self) -> bool {
         use ConnectionFact::{ClientCertificate, ClientSubject};
-        matches!(self, Self::User | Self::Field(_) | Self::Cookie(_) | Self::Argument(_) | Self::Own(_))
-            || matches!(self, Self::Connection(ClientCertificate | ClientSubject))
+        matches!(
+            self,
+            Self::User | Self::Field(_) | Self::Cookie(_) | Self::Argument(_) | Self::Own(_)
+        ) || matches!(self, Self::Connection(ClientCertificate | ClientSubject))
     }
 
     pub fn value(&self, request: &RequestValues<'_>) -> Vec<u8> {
@@ -293,10 +333,17 @@ impl Variable {
     /// Work units to find the value.
     fn search_cost(&self, request: &RequestValues<'_>) -> usize {
         let assigned = request.assigned;
-        let target = assigned.and_then(|it| it.target.as_deref()).unwrap_or(request.target).len();
+        let target = assigned
+            .and_then(|it| it.target.as_deref())
+            .unwrap_or(request.target)
+            .len();
         let lines = |name: &HeaderName| {
             request.headers.lookup_cost(name)
-                + request.headers.get_all(name).map(|it| 30 + it.len()).sum::<usize>()
+                + request
+                    .headers
+                    .get_all(name)
+                    .map(|it| 30 + it.len())
+                    .sum::<usize>()
         };
         let own = match self {
             Self::Argument(_) => 5 * target,
@@ -304,16 +351,26 @@ impl Variable {
             Self::User => 2 * lines(&AUTHORIZATION),
             Self::Field(name) if request.has_underscores => {
                 lines(name)
-                    + request.headers.iter().map(|(name, _)| 80 + 8 * name.as_str().len()).sum::<usize>()
+                    + request
+                        .headers
+                        .iter()
+                        .map(|(name, _)| 80 + 8 * name.as_str().len())
+                        .sum::<usize>()
             }
             Self::Field(name) => lines(name),
             Self::ForwardedFor | Self::Connection(ConnectionFact::RequestLength) => {
                 50 * request.headers.len()
             }
             Self::Own(name) => {
-                let others =
-                    [request.inherited.map(|it| &it.assigned), request.of_owner.map(|it| &it.assigned)];
-                assigned.into_iter().chain(others.into_iter().flatten()).map(|it| it.search_cost(name)).sum()
+                let others = [
+                    request.inherited.map(|it| &it.assigned),
+                    request.of_owner.map(|it| &it.assigned),
+                ];
+                assigned
+                    .into_iter()
+                    .chain(others.into_iter().flatten())
+                    .map(|it| it.search_cost(name))
+                    .sum()
             }
             Self::Route(fact) => assigned.map_or(0, |it| it.search_cost(fact.name())),
             Self::Connection(_) | Self::Response(_) => 500,
@@ -323,7 +380,9 @@ impl Variable {
     }
 
     fn write_value(&self, out: &mut Vec<u8>, request: &RequestValues<'_>) {
-        let rewritten = request.assigned.and_then(|assigned| assigned.target.as_deref());
+        let rewritten = request
+            .assigned
+            .and_then(|assigned| assigned.target.as_deref());
         let target = rewritten.unwrap_or(request.target);
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let mut text = |text: &str| out.extend_from_slice(text.as_bytes());
@@ -333,8 +392,14 @@ impl Variable {
             Self::HttpHost => text(request.http_host),
             Self::Method => text(request.method.as_str()),
             Self::Target => text(request.target),
-            Self::EscapedTarget => percent_encode(request.target.as_bytes(), COMPONENT).for_each(text),
-            Self::Path => text(&decoded_path(if rewritten.is_some() { path } else { request.path })),
+            Self::EscapedTarget => {
+                percent_encode(request.target.as_bytes(), COMPONENT).for_each(text)
+            }
+            Self::Path => text(&decoded_path(if rewritten.is_some() {
+                path
+            } else {
+                request.path
+            })),
             Self::Query => text(query),
             Self::ClientAddress | Self::BinaryAddress => _ = write!(out, "{}", request.client),
             Self::User => out.extend(user(request.headers).unwrap_or_default()),
@@ -348,7 +413,10 @@ impl Variable {
                 out.extend_from_slice(first_value(query.split('&').map(str::as_bytes), name))
             }
             Self::ForwardedFor => {
-                for value in request.headers.get_all(const { HeaderName::from_static("x-forwarded-for") }) {
+                for value in request
+                    .headers
+                    .get_all(const { HeaderName::from_static("x-forwarded-for") })
+                {
                     out.extend([value.as_bytes(), b", "].concat());
                 }
                 _ = write!(out, "{}", request.client);
@@ -359,24 +427,43 @@ impl Variable {
                 _ = write!(out, "{} {} ", request.method, request.target);
                 Self::Connection(ConnectionFact::Protocol).write_value(out, request);
             }
-            Self::Upgrade => text(if request.headers.contains(UPGRADE) { "upgrade" } else { "" }),
+            Self::Upgrade => text(if request.headers.contains(UPGRADE) {
+                "upgrade"
+            } else {
+                ""
+            }),
             Self::Constant(value) => text(value),
-            Self::Connection(fact) => request.connection.into_iter().for_each(|it| it.write(*fact, out)),
+            Self::Connection(fact) => request
+                .connection
+                .into_iter()
+                .for_each(|it| it.write(*fact, out)),
             Self::Route(fact) => match request.variable(fact.name()) {
                 Some(value) => out.extend_from_slice(value),
-                None => request.route.into_iter().for_each(|it| it.write(*fact, out)),
+                None => request
+                    .route
+                    .into_iter()
+                    .for_each(|it| it.write(*fact, out)),
             },
             Self::Response(fact) => fact.write(out, &request.response_so_far()),
-            Self::Own(name) => match request.variable(name).or_else(|| request.inherited?.assigned.get(name))
+            Self::Own(name) => match request
+                .variable(name)
+                .or_else(|| request.inherited?.assigned.get(name))
             {
                 Some(value) => out.extend_from_slice(value),
-                None => {
-                    out.extend(request.definitions.and_then(|it| it.value(name, request)).unwrap_or_default())
-                }
+                None => out.extend(
+                    request
+                        .definitions
+                        .and_then(|it| it.value(name, request))
+                        .unwrap_or_default(),
+                ),
             },
             Self::Group(group) => {
                 let assigned = request.of_owner.map(|it| &it.assigned).or(request.assigned);
-                text(assigned.and_then(|it| it.groups.get(*group)).map_or("", String::as_str));
+                text(
+                    assigned
+                        .and_then(|it| it.groups.get(*group))
+                        .map_or("", String::as_str),
+                );
             }
         }
     }
@@ -407,9 +494,16 @@ pub fn decoded_path(path: &str) -> Cow<'_, str> {
 
 /// All lines of a field, joined (RFC 9110, section 5.3; RFC 9113, section 8.2.3).
 fn write_field(out: &mut Vec<u8>, name: &HeaderName, request: &RequestValues<'_>) {
-    let mut lines: Vec<_> = request.headers.get_all(name).map(|value| value.as_bytes()).collect();
+    let mut lines: Vec<_> = request
+        .headers
+        .get_all(name)
+        .map(|value| value.as_bytes())
+        .collect();
     if request.has_underscores {
-        let aliases = request.headers.iter().filter(|(other, _)| *other != name && is_read_as(other, name));
+        let aliases = request
+            .headers
+            .iter()
+            .filter(|(other, _)| *other != name && is_read_as(other, name));
         lines.extend(aliases.map(|(_, value)| value.as_bytes()));
     }
     out.extend(lines.join(if name == COOKIE { &b"; "[..] } else { b", " }));
@@ -417,8 +511,13 @@ fn write_field(out: &mut Vec<u8>, name: &HeaderName, request: &RequestValues<'_>
 
 /// User name from the credentials of basic authentication (RFC 7617), whether or not the password is right.
 pub fn user(headers: &Fields) -> Option<Vec<u8>> {
-    let (scheme, encoded) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked("Basic ".len())?;
+    let (scheme, encoded) = headers
+        .get(AUTHORIZATION)?
+        .as_bytes()
+        .split_at_checked("Basic ".len())?;
     let decoded = Zeroizing::new(STANDARD.decode(encoded.trim_ascii()).ok()?);
     let name = decoded.get(..decoded.iter().position(|byte| *byte == b':')?)?;
-    scheme.eq_ignore_ascii_case(b"Basic ").then(|| name.to_vec())
+    scheme
+        .eq_ignore_ascii_case(b"Basic ")
+        .then(|| name.to_vec())
 }

@@ -9,7 +9,11 @@ fn parse<T: Value>(text: &str, unit: Unit) -> Result<T, Invalid> {
 
 #[test]
 fn parses_durations() {
-    let millis = |text| parse::<Duration>(text, Unit::Time).ok().map(|duration| duration.as_millis());
+    let millis = |text| {
+        parse::<Duration>(text, Unit::Time)
+            .ok()
+            .map(|duration| duration.as_millis())
+    };
     assert_eq!(millis("500ms"), Some(500));
     assert_eq!(millis("6s"), Some(6_000));
     assert_eq!(millis("1m"), Some(60_000));
@@ -54,7 +58,16 @@ fn parses_sizes() {
     assert_eq!(size("8k"), Some(8 << 10));
     assert_eq!(size("1M"), Some(1 << 20));
     assert_eq!(size("2g"), Some(2 << 30));
-    for bad in ["", "k", "-1", "1.5m", "1mb", "1 m", "1ü", "18446744073709551615k"] {
+    for bad in [
+        "",
+        "k",
+        "-1",
+        "1.5m",
+        "1mb",
+        "1 m",
+        "1ü",
+        "18446744073709551615k",
+    ] {
         assert_eq!(size(bad), None, "{bad}");
     }
     assert_eq!(parse("0", Unit::Bytes), Ok(None::<u64>));
@@ -72,12 +85,25 @@ fn parses_booleans() {
 #[test]
 fn parses_lists() {
     let expected = vec![TlsVersion::Tls12, TlsVersion::Tls13];
-    for text in ["TLSv1.2 TLSv1.3", "TLSv1.2,TLSv1.3", " TLSv1.2 ,\n tlsv1.3, "] {
+    for text in [
+        "TLSv1.2 TLSv1.3",
+        "TLSv1.2,TLSv1.3",
+        " TLSv1.2 ,\n tlsv1.3, ",
+    ] {
         assert_eq!(parse(text, Unit::None), Ok(expected.clone()), "{text}");
     }
-    assert_eq!(Vec::parse(&Raw::List(vec!["TLSv1.2".into(), "TLSv1.3".into()]), Unit::None), Ok(expected));
+    assert_eq!(
+        Vec::parse(
+            &Raw::List(vec!["TLSv1.2".into(), "TLSv1.3".into()]),
+            Unit::None
+        ),
+        Ok(expected)
+    );
     let error = parse::<Vec<TlsVersion>>("TLSv1.1 TLSv1.2", Unit::None).unwrap_err();
-    assert_eq!(error.to_string(), "\"TLSv1.1\" is not one of TLSv1.2, TLSv1.3");
+    assert_eq!(
+        error.to_string(),
+        "\"TLSv1.1\" is not one of TLSv1.2, TLSv1.3"
+    );
 }
 
 #[test]
@@ -104,15 +130,31 @@ fn parses_networks() {
 
 #[test]
 fn parses_addresses_in_brackets() {
-    assert_eq!(parse("[::1]", Unit::None), Ok("::1".parse::<IpAddr>().unwrap()));
+    assert_eq!(
+        parse("[::1]", Unit::None),
+        Ok("::1".parse::<IpAddr>().unwrap())
+    );
     assert!(parse::<IpAddr>("localhost", Unit::None).is_err());
-    assert_eq!(parse::<Vec<IpAddr>>("localhost", Unit::None).unwrap(), loopback_addresses());
+    assert_eq!(
+        parse::<Vec<IpAddr>>("localhost", Unit::None).unwrap(),
+        loopback_addresses()
+    );
 }
 
 #[test]
 fn parses_object_names() {
-    assert_eq!(parse("shop/tls", Unit::None), Ok(ObjectName::new("shop", "tls")));
-    for bad in ["tls", "/tls", "shop/", "shop/a/b", "Shop/tls", "shop/../x y"] {
+    assert_eq!(
+        parse("shop/tls", Unit::None),
+        Ok(ObjectName::new("shop", "tls"))
+    );
+    for bad in [
+        "tls",
+        "/tls",
+        "shop/",
+        "shop/a/b",
+        "Shop/tls",
+        "shop/../x y",
+    ] {
         assert!(parse::<ObjectName>(bad, Unit::None).is_err(), "{bad}");
     }
 }
@@ -120,8 +162,14 @@ fn parses_object_names() {
 #[test]
 fn parses_maps() {
     let expected = BTreeMap::from([("http://a".to_owned(), "http://b?c=d".to_owned())]);
-    assert_eq!(parse("http://a=http://b?c=d", Unit::None), Ok(expected.clone()));
-    assert_eq!(Value::parse(&Raw::Map(expected.clone()), Unit::None), Ok(expected));
+    assert_eq!(
+        parse("http://a=http://b?c=d", Unit::None),
+        Ok(expected.clone())
+    );
+    assert_eq!(
+        Value::parse(&Raw::Map(expected.clone()), Unit::None),
+        Ok(expected)
+    );
     assert!(parse::<BTreeMap<String, String>>("http://a", Unit::None).is_err());
 }
 
@@ -129,7 +177,10 @@ fn parses_maps() {
 fn reports_wrong_types() {
     let list = Raw::List(vec!["1".into(), "2".into()]);
     let error = u16::parse(&list, Unit::None).unwrap_err();
-    assert_eq!(error.to_string(), "\"[1, 2]\" is not a whole number from 0 to 65535");
+    assert_eq!(
+        error.to_string(),
+        "\"[1, 2]\" is not a whole number from 0 to 65535"
+    );
     assert!(Vec::<String>::parse(&Raw::Map(BTreeMap::new()), Unit::None).is_err());
 }
 
@@ -137,7 +188,10 @@ fn reports_wrong_types() {
 fn parses_choices_without_case() {
     assert_eq!(parse("WARN", Unit::None), Ok(LogLevel::Warn));
     let error = parse::<LogLevel>("loud", Unit::None).unwrap_err();
-    assert_eq!(error.to_string(), "\"loud\" is not one of error, warn, info, debug, trace");
+    assert_eq!(
+        error.to_string(),
+        "\"loud\" is not one of error, warn, info, debug, trace"
+    );
 }
 
 proptest! {

@@ -56,6 +56,7 @@ impl Balancing {
 
     /// Whether hints are followed, and the endpoint at this position is for other zones.
     pub fn is_remote(&self, at: usize) -> bool {
-        self.local().is_some_and(|local| local.binary_search(&at).is_err())
+        self.local()
+            .is_some_and(|local| local.binary_search(&at).is_err())
     }
 }

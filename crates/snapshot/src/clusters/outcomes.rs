@@ -29,13 +29,18 @@ impl Cluster {
     ) -> Option<Transition> {
         let ejection = &self.health(at).filter(|_| self.max_ejected() > 0)?.ejection;
         if let Role::Control { suspect } = role {
-            self.health(suspect as usize)?.ejection.controlled(outcome, now);
+            self.health(suspect as usize)?
+                .ejection
+                .controlled(outcome, now);
         }
         let is_unopposed = || {
-            ejection.has_lost_short_comparison() && !self.health.iter().any(|it| it.ejection.is_opposed(now))
+            ejection.has_lost_short_comparison()
+                && !self.health.iter().any(|it| it.ejection.is_opposed(now))
         };
         match outcome {
-            Outcome::Success => ejection.succeeded(role, now).then_some(Transition::Returned),
+            Outcome::Success => ejection
+                .succeeded(role, now)
+                .then_some(Transition::Returned),
             Outcome::Failure
                 if (ejection.failed(role, client(), now) || is_unopposed()) && self.may_eject() =>
             {
@@ -51,16 +56,25 @@ impl Cluster {
 
     /// Whether half of the endpoints would be left. Those that are unhealthy for other reasons are not.
     pub fn may_eject(&self) -> bool {
-        self.health.iter().filter(|health| !health.is_healthy()).count() < self.max_ejected()
+        self.health
+            .iter()
+            .filter(|health| !health.is_healthy())
+            .count()
+            < self.max_ejected()
     }
 
     /// Whether the endpoint at this position is a suspect that the limit keeps from being ejected.
     pub fn is_spared(&self, at: usize) -> bool {
-        self.health(at).is_some_and(|health| health.is_healthy() && !health.ejection.is_trusted())
+        self.health(at)
+            .is_some_and(|health| health.is_healthy() && !health.ejection.is_trusted())
             && !self.may_eject()
     }
 
     pub(super) fn max_ejected(&self) -> usize {
-        if self.balancing.ejects { self.endpoints.len() / 2 } else { 0 }
+        if self.balancing.ejects {
+            self.endpoints.len() / 2
+        } else {
+            0
+        }
     }
 }

@@ -12,12 +12,19 @@ impl Cluster {
     /// or removed endpoint does not move sessions between the others.
     pub fn first_for(&self, key: u64, wanted: impl Fn(usize) -> bool) -> Option<usize> {
         let ranked = self.ids().iter().enumerate().filter(|(at, _)| wanted(*at));
-        ranked.max_by_key(|(_, id)| mixed(key ^ **id)).map(|(at, _)| at)
+        ranked
+            .max_by_key(|(_, id)| mixed(key ^ **id))
+            .map(|(at, _)| at)
     }
 
     /// Index of the endpoint with this rank for `key`. Rank 0 is the result of [`Self::first_for`].
     pub fn ranked_for(&self, key: u64, rank: usize) -> Option<usize> {
-        let mut ranked: Vec<_> = self.ids().iter().map(|id| !mixed(key ^ id)).zip(0..).collect();
+        let mut ranked: Vec<_> = self
+            .ids()
+            .iter()
+            .map(|id| !mixed(key ^ id))
+            .zip(0..)
+            .collect();
         (rank < ranked.len()).then(|| ranked.select_nth_unstable(rank).1.1)
     }
 }

@@ -50,7 +50,10 @@ pub struct ResolvedAddress {
 
 impl ResolvedAddress {
     pub fn name(&self) -> Endpoint {
-        Endpoint::Name { host: self.host.clone(), port: self.address.port() }
+        Endpoint::Name {
+            host: self.host.clone(),
+            port: self.address.port(),
+        }
     }
 }
 
@@ -77,38 +80,55 @@ impl Cluster {
     #[inline]
     pub fn name(&self) -> Option<(&EndpointHost, u16, &Arc<Resolution>)> {
         let resolution = self.resolution.as_ref()?;
-        let Endpoint::Name { host, port } = &**self.endpoints.first()? else { return None };
+        let Endpoint::Name { host, port } = &**self.endpoints.first()? else {
+            return None;
+        };
         Some((host, *port, resolution))
     }
 
     /// The addresses of its name as far as they are known, or else the cluster itself.
     pub fn live(&self) -> LiveCluster<'_> {
-        let resolved =
-            self.resolution.as_ref().and_then(|it| it.answer.load().as_ref()?.addresses.clone().ok());
+        let resolved = self
+            .resolution
+            .as_ref()
+            .and_then(|it| it.answer.load().as_ref()?.addresses.clone().ok());
         resolved.map_or(LiveCluster::Configured(self), LiveCluster::Newer)
     }
 
     /// Shares the addresses of `other`, which must have the same name.
     #[must_use]
     pub fn resolved_like(self, other: &Self) -> Self {
-        Self { resolution: other.resolution.clone(), ..self }
+        Self {
+            resolution: other.resolution.clone(),
+            ..self
+        }
     }
 
     /// A copy for a task that outlives the snapshot. It shares all state.
     #[must_use]
     pub fn detached(&self) -> Self {
-        let copy =
-            self.with_endpoints(self.endpoints.iter().map(|it| (**it).clone()).collect(), self.unavailable);
-        Self { balancing: self.balancing.clone(), check: self.check.clone(), ..copy }
+        let copy = self.with_endpoints(
+            self.endpoints.iter().map(|it| (**it).clone()).collect(),
+            self.unavailable,
+        );
+        Self {
+            balancing: self.balancing.clone(),
+            check: self.check.clone(),
+            ..copy
+        }
     }
 
     /// The cluster of the `addresses` of its name. Those in the family of the first one become endpoints, and keep
     /// their health if they were known.
     #[must_use]
     pub fn resolved_to(&self, host: &EndpointHost, addresses: &[SocketAddr]) -> Self {
-        let is_preferred =
-            |it: &SocketAddr| addresses.first().is_some_and(|first| first.is_ipv4() == it.is_ipv4());
-        let (mut preferred, mut others): (Vec<_>, Vec<_>) = addresses.iter().copied().partition(is_preferred);
+        let is_preferred = |it: &SocketAddr| {
+            addresses
+                .first()
+                .is_some_and(|first| first.is_ipv4() == it.is_ipv4())
+        };
+        let (mut preferred, mut others): (Vec<_>, Vec<_>) =
+            addresses.iter().copied().partition(is_preferred);
         for family in [&mut preferred, &mut others] {
             family.sort();
             family.dedup();
@@ -116,16 +136,30 @@ impl Cluster {
         let (mut fallbacks, is_only) = (others.into_iter().cycle(), preferred.len() == 1);
         let endpoints = preferred.into_iter().map(|address| {
             let fallback = fallbacks.next();
-            Endpoint::Resolved(Arc::new(ResolvedAddress { address, fallback, host: host.clone(), is_only }))
+            Endpoint::Resolved(Arc::new(ResolvedAddress {
+                address,
+                fallback,
+                host: host.clone(),
+                is_only,
+            }))
         });
         let cluster = match self.live() {
             LiveCluster::Newer(previous) => previous.with_endpoints(endpoints.collect(), None),
             // The first addresses do not start slowly.
-            LiveCluster::Configured(_) => {
-                Self::new(self.key.clone(), Vec::from_iter(endpoints.map(Arc::new)), None)
-            }
+            LiveCluster::Configured(_) => Self::new(
+                self.key.clone(),
+                Vec::from_iter(endpoints.map(Arc::new)),
+                None,
+            ),
         };
-        let cluster = Self { failures: self.failures.clone(), check: self.check.clone(), ..cluster };
-        cluster.with_balancing(Balancing { hints: None, ..self.balancing.clone() })
+        let cluster = Self {
+            failures: self.failures.clone(),
+            check: self.check.clone(),
+            ..cluster
+        };
+        cluster.with_balancing(Balancing {
+            hints: None,
+            ..self.balancing.clone()
+        })
     }
 }

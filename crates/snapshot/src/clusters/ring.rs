@@ -33,14 +33,20 @@ impl Cluster {
         }
         let points = self.ring().points.get_or_init(|| points(self.addresses()));
         let (before, after) = points.split_at(points.partition_point(|(own, _)| *own < point));
-        after.iter().chain(before).map(|(_, at)| *at as usize).find(|at| wanted(*at))
+        after
+            .iter()
+            .chain(before)
+            .map(|(_, at)| *at as usize)
+            .find(|at| wanted(*at))
     }
 
     /// The keys of persistent sessions, in the order of the endpoints.
     pub fn session_keys(&self) -> &[u128] {
         self.ring().keys.get_or_init(|| {
             let name = self.key.upstream_name();
-            self.addresses().map(|address| md5(&name, &address)).collect()
+            self.addresses()
+                .map(|address| md5(&name, &address))
+                .collect()
         })
     }
 
@@ -82,7 +88,13 @@ fn points(addresses: impl Iterator<Item = String>) -> Box<[(u32, u32)]> {
 }
 
 fn md5(first: &str, second: &str) -> u128 {
-    u128::from_be_bytes(Md5::new().chain_update(first).chain_update(second).finalize().into())
+    u128::from_be_bytes(
+        Md5::new()
+            .chain_update(first)
+            .chain_update(second)
+            .finalize()
+            .into(),
+    )
 }
 
 #[cfg(test)]
@@ -101,24 +113,47 @@ mod tests {
             port: ServicePortRef::Number(80),
             by_service: false,
         };
-        let endpoint =
-            |number| Arc::new(Endpoint::Address((Ipv4Addr::from(0x0a00_0000 + number), 8080).into()));
-        Cluster::new(key.into(), (1..=endpoints).map(endpoint).collect::<Vec<_>>(), None)
+        let endpoint = |number| {
+            Arc::new(Endpoint::Address(
+                (Ipv4Addr::from(0x0a00_0000 + number), 8080).into(),
+            ))
+        };
+        Cluster::new(
+            key.into(),
+            (1..=endpoints).map(endpoint).collect::<Vec<_>>(),
+            None,
+        )
     }
 
     /// The values were computed with zlib and hashlib of Python.
     #[test]
     fn keys_have_the_endpoints_of_ingress_nginx() {
         let cluster = cluster(5);
-        let keys =
-            ["", "/a", "/b", "192.0.2.7", "1790000000.5.40.7919", "ABCDEF0123", "tenant-1", "tenant-2"];
+        let keys = [
+            "",
+            "/a",
+            "/b",
+            "192.0.2.7",
+            "1790000000.5.40.7919",
+            "ABCDEF0123",
+            "tenant-1",
+            "tenant-2",
+        ];
         assert_eq!(
-            keys.map(|key| cluster.next_on_ring(point(key.as_bytes()), |_| true).unwrap()),
+            keys.map(|key| cluster
+                .next_on_ring(point(key.as_bytes()), |_| true)
+                .unwrap()),
             [0, 0, 4, 4, 3, 2, 3, 0]
         );
         assert_eq!(cluster.next_on_ring(u32::MAX, |_| true), Some(0));
-        assert_eq!(format!("{:032x}", cluster.session_keys()[1]), "7e6f086d2c018fea7e77307a4d657522");
-        assert_eq!(format!("{:032x}", cluster.backend_key()), "ad0f3520c2b4ae4ad7cae6da8d3345ed");
+        assert_eq!(
+            format!("{:032x}", cluster.session_keys()[1]),
+            "7e6f086d2c018fea7e77307a4d657522"
+        );
+        assert_eq!(
+            format!("{:032x}", cluster.backend_key()),
+            "ad0f3520c2b4ae4ad7cae6da8d3345ed"
+        );
     }
 
     #[test]

@@ -61,7 +61,10 @@ impl Guard<'_> {
     pub fn requires_identity(self) -> bool {
         match self {
             Self::Addresses(sources) => sources.has_allowlist(),
-            Self::ClientCertificate(_) | Self::Authentication(_) | Self::AnyOf(..) | Self::Filter(_) => true,
+            Self::ClientCertificate(_)
+            | Self::Authentication(_)
+            | Self::AnyOf(..)
+            | Self::Filter(_) => true,
             Self::Rate(_) | Self::Script(_) | Self::Answer(_) | Self::Closed(_) => false,
         }
     }
@@ -85,14 +88,22 @@ impl RoutePolicy {
     pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         let (rules, sources) = (self.authentication.rules(), self.sources.as_deref());
         let (choice, sources, rules) = match self.satisfy {
-            Satisfy::Any if !rules.is_empty() => (Some(Guard::AnyOf(rules, sources)), None, &[][..]),
+            Satisfy::Any if !rules.is_empty() => {
+                (Some(Guard::AnyOf(rules, sources)), None, &[][..])
+            }
             Satisfy::Any | Satisfy::All => (None, sources, rules),
         };
         choice
             .into_iter()
             .chain(sources.map(Guard::Addresses))
             .chain(rules.iter().map(Guard::Authentication))
-            .chain(self.auth_filters.as_deref().unwrap_or_default().iter().map(Guard::Filter))
+            .chain(
+                self.auth_filters
+                    .as_deref()
+                    .unwrap_or_default()
+                    .iter()
+                    .map(Guard::Filter),
+            )
             .chain(self.limits.as_deref().map(Guard::Rate))
             .chain(script(self.snippet.as_deref()))
     }
@@ -103,7 +114,9 @@ impl Route {
     pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         let of_action = match &self.action {
             RouteAction::Forward(_) | RouteAction::Split(_) => None,
-            RouteAction::Redirect(redirect) => redirect.is_guard.then_some(Guard::Answer(&self.action)),
+            RouteAction::Redirect(redirect) => {
+                redirect.is_guard.then_some(Guard::Answer(&self.action))
+            }
             RouteAction::Respond(_) | RouteAction::NotFound => Some(Guard::Answer(&self.action)),
             RouteAction::Refuse(closure) => Some(Guard::Closed(closure.cause)),
             RouteAction::Fail => Some(Guard::Closed(Cause::Path)),
@@ -126,7 +139,8 @@ impl Route {
     /// Whether it requires credentials of its own that are not among `others`, the guards of the paths that it
     /// leads to. It is then another entrance to the whole Service, and its rewrites may lead anywhere.
     pub fn is_entrance_beside<'a>(&self, others: impl Iterator<Item = Guard<'a>> + Clone) -> bool {
-        let is_own = |guard: Guard<'_>| guard.requires_identity() && others.clone().all(|it| it != guard);
+        let is_own =
+            |guard: Guard<'_>| guard.requires_identity() && others.clone().all(|it| it != guard);
         (self.policy.states_identity || self.policy.auth_filters.is_some())
             && self.policy.guards().any(is_own)
     }
@@ -134,7 +148,10 @@ impl Route {
     /// `guard-path-variants`. It counts as set if its value or the whole object is refused.
     pub fn guards_variants(&self) -> bool {
         self.policy.guards_variants
-            || matches!(self.action.cause(), Some(Cause::Annotation("guard-path-variants") | Cause::Object))
+            || matches!(
+                self.action.cause(),
+                Some(Cause::Annotation("guard-path-variants") | Cause::Object)
+            )
     }
 
     pub fn has_guard(&self, guard: Guard<'_>) -> bool {
@@ -153,11 +170,16 @@ fn of_host<'a>(
     client_auth: Option<&'a ClientAuth>,
     snippet: Option<&'a Snippet>,
 ) -> impl Iterator<Item = Guard<'a>> + Clone {
-    client_auth.map(Guard::ClientCertificate).into_iter().chain(script(snippet))
+    client_auth
+        .map(Guard::ClientCertificate)
+        .into_iter()
+        .chain(script(snippet))
 }
 
 fn script(snippet: Option<&Snippet>) -> Option<Guard<'_>> {
-    snippet.filter(|snippet| !snippet.is_passive()).map(Guard::Script)
+    snippet
+        .filter(|snippet| !snippet.is_passive())
+        .map(Guard::Script)
 }
 
 /// What a request needs to know about the guards of a host without visiting its routes.
@@ -175,14 +197,23 @@ impl GuardIndex {
         client_auth: Option<&ClientAuth>,
         snippet: Option<&Snippet>,
     ) -> Self {
-        let mut index =
-            Self { has_guards: of_host(client_auth, snippet).next().is_some(), ..Self::default() };
+        let mut index = Self {
+            has_guards: of_host(client_auth, snippet).next().is_some(),
+            ..Self::default()
+        };
         let mut paths = Vec::new();
-        for route in routes.iter().flat_map(Route::with_alternatives).filter(|it| it.restricts_access()) {
+        for route in routes
+            .iter()
+            .flat_map(Route::with_alternatives)
+            .filter(|it| it.restricts_access())
+        {
             index.has_guards = true;
             paths.extend(route.guards_variants().then(|| route.path.clone()));
         }
         paths.dedup();
-        Self { with_variants: paths.into(), ..index }
+        Self {
+            with_variants: paths.into(),
+            ..index
+        }
     }
 }

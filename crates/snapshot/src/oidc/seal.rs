@@ -19,7 +19,11 @@ impl Seal {
     /// Derives a key for `context` from each of the `secrets`.
     pub fn new(secrets: &[Zeroizing<Vec<u8>>], context: &[u8]) -> Self {
         let derive = |secret: &Zeroizing<Vec<u8>>| {
-            Zeroizing::new(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), context).as_ref().to_vec())
+            Zeroizing::new(
+                hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), context)
+                    .as_ref()
+                    .to_vec(),
+            )
         };
         Self(secrets.iter().map(derive).collect())
     }
@@ -29,7 +33,11 @@ impl Seal {
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).ok()?;
         cipher(self.0.first()?)?
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(host), &mut content)
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::from(host),
+                &mut content,
+            )
             .ok()?;
         Some(URL_SAFE_NO_PAD.encode([&nonce[..], &content].concat()))
     }
@@ -39,7 +47,10 @@ impl Seal {
         let (nonce, encrypted) = sealed.split_first_chunk::<NONCE_LEN>()?;
         self.0.iter().find_map(|key| {
             let (mut content, nonce) = (encrypted.to_vec(), Nonce::assume_unique_for_key(*nonce));
-            let length = cipher(key)?.open_in_place(nonce, Aad::from(host), &mut content).ok()?.len();
+            let length = cipher(key)?
+                .open_in_place(nonce, Aad::from(host), &mut content)
+                .ok()?
+                .len();
             content.truncate(length);
             Some(content)
         })
@@ -47,7 +58,9 @@ impl Seal {
 }
 
 fn cipher(key: &[u8]) -> Option<LessSafeKey> {
-    UnboundKey::new(&AES_256_GCM_SIV, key).ok().map(LessSafeKey::new)
+    UnboundKey::new(&AES_256_GCM_SIV, key)
+        .ok()
+        .map(LessSafeKey::new)
 }
 
 /// Without secret data.
@@ -62,13 +75,20 @@ mod tests {
     use super::*;
 
     fn seal(secrets: &[&str], context: &str) -> Seal {
-        let secrets: Vec<_> = secrets.iter().map(|it| Zeroizing::new(it.as_bytes().to_vec())).collect();
+        let secrets: Vec<_> = secrets
+            .iter()
+            .map(|it| Zeroizing::new(it.as_bytes().to_vec()))
+            .collect();
         Seal::new(&secrets, context.as_bytes())
     }
 
     #[test]
     fn a_value_opens_only_with_its_secret_context_and_host() {
-        let close = || seal(&["new", "old"], "shop").close("a.test", b"ann".to_vec()).unwrap();
+        let close = || {
+            seal(&["new", "old"], "shop")
+                .close("a.test", b"ann".to_vec())
+                .unwrap()
+        };
         let sealed = close();
         assert_ne!(sealed, close());
         for (secrets, context, host, opens) in [
@@ -79,14 +99,21 @@ mod tests {
             (&["new"], "shop", "b.test", false),
         ] {
             let opened = seal(secrets, context).open(host, sealed.as_bytes());
-            assert_eq!(opened, opens.then(|| b"ann".to_vec()), "{secrets:?} {context} {host}");
+            assert_eq!(
+                opened,
+                opens.then(|| b"ann".to_vec()),
+                "{secrets:?} {context} {host}"
+            );
         }
     }
 
     #[test]
     fn no_changed_or_shortened_value_opens() {
         let seal = seal(&["secret"], "shop");
-        let sealed = seal.close("a.test", b"groups: staff".to_vec()).unwrap().into_bytes();
+        let sealed = seal
+            .close("a.test", b"groups: staff".to_vec())
+            .unwrap()
+            .into_bytes();
         for position in 0..sealed.len() {
             assert_eq!(seal.open("a.test", &sealed[..position]), None);
             for bit in 0..8 {

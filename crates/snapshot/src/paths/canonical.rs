@@ -48,7 +48,11 @@ pub fn canonical_path(raw: &str) -> Result<Cow<'_, str>, PathError> {
         return Ok(Cow::Borrowed(raw));
     }
     let canonical = resolve(&normalise_escapes(raw)?)?;
-    Ok(if canonical == raw { Cow::Borrowed(raw) } else { Cow::Owned(canonical) })
+    Ok(if canonical == raw {
+        Cow::Borrowed(raw)
+    } else {
+        Cow::Owned(canonical)
+    })
 }
 
 /// The path for the backend. `raw` is the path of the request and `canonical` its canonical form. Usually this is
@@ -72,7 +76,12 @@ pub fn forwarded_path<'a>(raw: &'a str, canonical: &'a str) -> &'a str {
 pub fn configured_path(raw: &str) -> Result<String, PathError> {
     let canonical = canonical_path(raw)?;
     let is_valid = raw.bytes().all(|byte| byte == b'%' || is_path_byte(byte));
-    Ok(if is_valid { forwarded_path(raw, &canonical) } else { &canonical }.to_owned())
+    Ok(if is_valid {
+        forwarded_path(raw, &canonical)
+    } else {
+        &canonical
+    }
+    .to_owned())
 }
 
 /// Whether a segment is `.` or `..`, escaped or not.
@@ -83,7 +92,9 @@ fn is_dot_segment(segment: &str) -> bool {
 
 /// Removes a leading dot, escaped or not.
 fn without_dot(text: &str) -> Option<&str> {
-    text.strip_prefix('.').or_else(|| text.strip_prefix("%2e")).or_else(|| text.strip_prefix("%2E"))
+    text.strip_prefix('.')
+        .or_else(|| text.strip_prefix("%2e"))
+        .or_else(|| text.strip_prefix("%2E"))
 }
 
 /// Canonical form of a path that was assembled from parts of another one, such as the groups of a regular expression.
@@ -92,7 +103,10 @@ pub fn assembled_path(raw: &str) -> Result<Cow<'_, str>, PathError> {
     if raw.starts_with('/') && is_plainly_canonical(raw) {
         return Ok(Cow::Borrowed(raw));
     }
-    if normalise_escapes(raw)?.split('/').any(|segment| matches!(segment, "." | "..")) {
+    if normalise_escapes(raw)?
+        .split('/')
+        .any(|segment| matches!(segment, "." | ".."))
+    {
         Err(PathError::Dots)
     } else {
         canonical_path(raw)
@@ -175,7 +189,19 @@ fn is_path_byte(byte: u8) -> bool {
     is_unreserved(byte)
         || matches!(
             byte,
-            b'/' | b':' | b'@' | b'!' | b'$' | b'&' | b'\'' | b'(' | b')' | b'*' | b'+' | b',' | b';' | b'='
+            b'/' | b':'
+                | b'@'
+                | b'!'
+                | b'$'
+                | b'&'
+                | b'\''
+                | b'('
+                | b')'
+                | b'*'
+                | b'+'
+                | b','
+                | b';'
+                | b'='
         )
 }
 
@@ -184,13 +210,16 @@ fn is_unreserved(byte: u8) -> bool {
 }
 
 fn hex_digit(byte: Option<u8>) -> Result<u8, PathError> {
-    let digit = byte.and_then(|byte| char::from(byte).to_digit(16)).ok_or(PathError::Escape)?;
+    let digit = byte
+        .and_then(|byte| char::from(byte).to_digit(16))
+        .ok_or(PathError::Escape)?;
     u8::try_from(digit).map_err(|_| PathError::Escape)
 }
 
 fn push_escape(out: &mut String, byte: u8) {
-    const DIGITS: [char; 16] =
-        ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'A', 'B', 'C', 'D', 'E', 'F'];
+    const DIGITS: [char; 16] = [
+        '0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'A', 'B', 'C', 'D', 'E', 'F',
+    ];
     out.push('%');
     out.push(DIGITS[usize::from(byte >> 4)]);
     out.push(DIGITS[usize::from(byte & 15)]);

@@ -23,7 +23,10 @@ pub fn covering_prefix(pattern: &str) -> Box<str> {
     let (mut literal, rest) = pattern.split_at(pattern.find(is_operator).unwrap_or(pattern.len()));
     if rest.starts_with(['?', '*', '{']) {
         // The last character is optional.
-        literal = literal.char_indices().last().map_or("", |(at, _)| &literal[..at]);
+        literal = literal
+            .char_indices()
+            .last()
+            .map_or("", |(at, _)| &literal[..at]);
     }
     covering_path(literal)
 }
@@ -39,14 +42,20 @@ fn malformed_escape(text: &str) -> usize {
         let digits = text.as_bytes().get(at + 1..at + 3);
         digits.is_none_or(|digits| !digits.iter().all(u8::is_ascii_hexdigit) || digits == b"00")
     };
-    text.match_indices('%').find(is_malformed).map_or(text.len(), |(at, _)| at)
+    text.match_indices('%')
+        .find(is_malformed)
+        .map_or(text.len(), |(at, _)| at)
 }
 
 /// The text before the first segment that may contain dots, escaped or not.
 fn before_dots(text: &str) -> &str {
     let lower = text.to_ascii_lowercase();
-    let ends = ["/.", "%2f", "%5c"].into_iter().filter_map(|mark| lower.find(mark));
-    text.get(..ends.min().unwrap_or(0)).filter(|start| !start.is_empty()).unwrap_or("/")
+    let ends = ["/.", "%2f", "%5c"]
+        .into_iter()
+        .filter_map(|mark| lower.find(mark));
+    text.get(..ends.min().unwrap_or(0))
+        .filter(|start| !start.is_empty())
+        .unwrap_or("/")
 }
 
 /// Whether there is a `|` outside of all groups and classes. Also `true` for unbalanced groups.

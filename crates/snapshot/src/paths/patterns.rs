@@ -8,16 +8,27 @@ use std::fmt;
 use std::sync::OnceLock;
 
 pub use portcullis_base::regex::MAX_GROUPS;
-use portcullis_base::regex::{self, BoundedRegex, Bounds, Extent, Options, RegexError, Spans, Trigrams};
+use portcullis_base::regex::{
+    self, BoundedRegex, Bounds, Extent, Options, RegexError, Spans, Trigrams,
+};
 use portcullis_base::work;
 
 use super::canonical::{PathError, canonical_path};
 use super::covering::{covering_prefix, is_operator};
 
 /// Escapes make the text longer than the path.
-const BOUNDS: Bounds = Bounds { text: 32 << 10, ..Bounds::USUAL };
-const OF_INGRESS: Options = Options { ignores_case: true, extent: Extent::Start };
-const OF_GATEWAY_API: Options = Options { ignores_case: false, extent: Extent::Whole };
+const BOUNDS: Bounds = Bounds {
+    text: 32 << 10,
+    ..Bounds::USUAL
+};
+const OF_INGRESS: Options = Options {
+    ignores_case: true,
+    extent: Extent::Start,
+};
+const OF_GATEWAY_API: Options = Options {
+    ignores_case: false,
+    extent: Extent::Whole,
+};
 
 pub struct PathPattern {
     form: Form,
@@ -48,7 +59,11 @@ impl PathPattern {
             return Err(PathError::NotAbsolute.into());
         }
         Ok(Self::of(if Self::needs_automaton(text) {
-            Form::Regex(BoundedRegex::with_look_ahead(&escape_foreign(text), OF_INGRESS, BOUNDS)?)
+            Form::Regex(BoundedRegex::with_look_ahead(
+                &escape_foreign(text),
+                OF_INGRESS,
+                BOUNDS,
+            )?)
         } else if text.contains('.') {
             Form::Dotted(text.replace(' ', "%20").into())
         } else {
@@ -58,7 +73,11 @@ impl PathPattern {
 
     /// Parses an expression of the Gateway API, which is case-sensitive and must match the whole path.
     pub fn whole(text: &str) -> Result<Self, PatternError> {
-        Ok(Self::of(Form::Regex(BoundedRegex::with(&escape_foreign(text), OF_GATEWAY_API, BOUNDS)?)))
+        Ok(Self::of(Form::Regex(BoundedRegex::with(
+            &escape_foreign(text),
+            OF_GATEWAY_API,
+            BOUNDS,
+        )?)))
     }
 
     /// Matches at least the paths that the pattern `text` was meant to match, even if it is invalid.
@@ -73,7 +92,10 @@ impl PathPattern {
     }
 
     fn of(form: Form) -> Self {
-        Self { form, stem: OnceLock::new() }
+        Self {
+            form,
+            stem: OnceLock::new(),
+        }
     }
 
     /// Whether [`new`](Self::new) costs more than a copy of `text`.
@@ -92,7 +114,11 @@ impl PathPattern {
     }
 
     pub fn regex(&self) -> Option<&BoundedRegex> {
-        if let Form::Regex(regex) = &self.form { Some(regex) } else { None }
+        if let Form::Regex(regex) = &self.form {
+            Some(regex)
+        } else {
+            None
+        }
     }
 
     /// Literal text with which every match starts, in some case.
@@ -111,7 +137,9 @@ impl PathPattern {
             Form::Dotted(text) => text,
             Form::Regex(regex) => regex.as_str(),
         };
-        let Some(rest) = text.strip_prefix("/.well-known/") else { return self.prefix() };
+        let Some(rest) = text.strip_prefix("/.well-known/") else {
+            return self.prefix();
+        };
         self.stem.get_or_init(|| {
             let escaped = Self::new(&format!(r"/\.well-known/{rest}"));
             escaped.as_ref().unwrap_or(self).prefix().into()
@@ -134,7 +162,9 @@ impl PathPattern {
             Form::Literal(text) | Form::Covering(text) => regex::starts_with(path, text),
             Form::Dotted(text) => {
                 let fits = |(own, other): (u8, &u8)| own == b'.' || own.eq_ignore_ascii_case(other);
-                work::spend(100 + text.len()) && path.len() >= text.len() && text.bytes().zip(path).all(fits)
+                work::spend(100 + text.len())
+                    && path.len() >= text.len()
+                    && text.bytes().zip(path).all(fits)
             }
             Form::Regex(regex) => regex.is_match(path),
         }
@@ -148,13 +178,18 @@ impl PathPattern {
     /// Empty if the pattern does not match `path`.
     pub fn captures<'p>(&self, path: &'p str) -> Captures<'p> {
         let spans = self.regex().and_then(|regex| regex.find(path.as_bytes()));
-        Captures { path, spans: spans.unwrap_or(Spans::NONE) }
+        Captures {
+            path,
+            spans: spans.unwrap_or(Spans::NONE),
+        }
     }
 }
 
 impl fmt::Debug for PathPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PathPattern").field("prefix", &self.prefix()).finish_non_exhaustive()
+        f.debug_struct("PathPattern")
+            .field("prefix", &self.prefix())
+            .finish_non_exhaustive()
     }
 }
 
@@ -167,12 +202,18 @@ pub struct Captures<'p> {
 impl<'p> Captures<'p> {
     /// For routes without a pattern.
     pub fn none() -> Self {
-        Self { path: "", spans: Spans::NONE }
+        Self {
+            path: "",
+            spans: Spans::NONE,
+        }
     }
 
     /// Empty if the group does not exist or did not participate in the match.
     pub fn get(&self, group: usize) -> &'p str {
-        self.spans.get(group).and_then(|span| self.path.get(span)).unwrap_or_default()
+        self.spans
+            .get(group)
+            .and_then(|span| self.path.get(span))
+            .unwrap_or_default()
     }
 }
 
@@ -183,7 +224,11 @@ fn is_foreign(char: char) -> bool {
 /// Escapes characters that canonical paths never contain, such as a space or `ü`. Patterns with a class or a named
 /// group are left unchanged: the parser rejects those characters, or they never match.
 fn escape_foreign(text: &str) -> Cow<'_, str> {
-    if ["[", "(?<", "(?P<"].iter().any(|syntax| text.contains(syntax)) || !text.contains(is_foreign) {
+    if ["[", "(?<", "(?P<"]
+        .iter()
+        .any(|syntax| text.contains(syntax))
+        || !text.contains(is_foreign)
+    {
         return text.into();
     }
     let mut out = String::with_capacity(text.len());
@@ -194,7 +239,11 @@ fn escape_foreign(text: &str) -> Cow<'_, str> {
         }
         // A group, so that a following operator applies to the whole character.
         out.push_str("(?:");
-        out.extend(char.encode_utf8(&mut [0; 4]).bytes().map(|byte| format!("%{byte:02X}")));
+        out.extend(
+            char.encode_utf8(&mut [0; 4])
+                .bytes()
+                .map(|byte| format!("%{byte:02X}")),
+        );
         out.push(')');
     }
     out.into()

@@ -42,10 +42,12 @@ impl Step {
             Self::DecodeSlashes => as_slash("%2F"),
             Self::DecodeBackslashes => as_slash("%5C"),
             Self::DecodeReserved => unescape_reserved(path),
-            Self::DropParameters => {
-                path.contains(';').then(|| Vec::from_iter(path.split('/').map(before_semicolon)).join("/"))
-            }
-            Self::EndAtSemicolon => path.contains(';').then(|| before_semicolon(path).to_owned()),
+            Self::DropParameters => path
+                .contains(';')
+                .then(|| Vec::from_iter(path.split('/').map(before_semicolon)).join("/")),
+            Self::EndAtSemicolon => path
+                .contains(';')
+                .then(|| before_semicolon(path).to_owned()),
         }
     }
 }
@@ -71,11 +73,16 @@ pub fn readings(path: &str, steps: &[Step]) -> Result<Vec<String>, PathError> {
         return Ok(all);
     }
     loop {
-        let Some(current) = iter::once(path).chain(all.iter().map(String::as_str)).nth(expanded) else {
+        let Some(current) = iter::once(path)
+            .chain(all.iter().map(String::as_str))
+            .nth(expanded)
+        else {
             return Ok(all);
         };
         let results = steps.iter().filter_map(|step| step.apply(current));
-        for result in Vec::from_iter(results.take_while(|result| work::spend(BYTE_COST * result.len()))) {
+        for result in
+            Vec::from_iter(results.take_while(|result| work::spend(BYTE_COST * result.len())))
+        {
             let reading = assembled_path(&result)?;
             if !all.iter().any(|known| *known == reading) {
                 all.push(reading.into_owned());
@@ -88,14 +95,22 @@ pub fn readings(path: &str, steps: &[Step]) -> Result<Vec<String>, PathError> {
 /// The paths that a backend which ignores case and a final slash takes for `path`, as far as they can select one of
 /// the routes with the `configured` paths. Regular expressions count as lower case.
 pub fn variants(path: &str, configured: &[Arc<str>]) -> Vec<String> {
-    let respelled = configured.iter().take_while(|own| work::spend(20 + own.len())).filter_map(|own| {
-        let own = own.trim_end_matches('/');
-        let (start, rest) = path.split_at_checked(own.len())?;
-        (start != own && start.eq_ignore_ascii_case(own)).then(|| format!("{own}{rest}"))
-    });
-    let mut all: Vec<_> = respelled.chain([path.to_ascii_lowercase(), path.to_owned()]).collect();
+    let respelled = configured
+        .iter()
+        .take_while(|own| work::spend(20 + own.len()))
+        .filter_map(|own| {
+            let own = own.trim_end_matches('/');
+            let (start, rest) = path.split_at_checked(own.len())?;
+            (start != own && start.eq_ignore_ascii_case(own)).then(|| format!("{own}{rest}"))
+        });
+    let mut all: Vec<_> = respelled
+        .chain([path.to_ascii_lowercase(), path.to_owned()])
+        .collect();
     all.dedup();
-    let toggled = |path: &String| path.strip_suffix('/').map_or_else(|| format!("{path}/"), str::to_owned);
+    let toggled = |path: &String| {
+        path.strip_suffix('/')
+            .map_or_else(|| format!("{path}/"), str::to_owned)
+    };
     all.extend(Vec::from_iter(all.iter().map(toggled)));
     all.retain(|variant| !variant.is_empty() && variant != path);
     all
@@ -105,10 +120,14 @@ pub fn variants(path: &str, configured: &[Arc<str>]) -> Vec<String> {
 /// for the same. `None` if `path`, whose escapes are normalized, has none of them.
 pub fn unescape_reserved(path: &str) -> Option<String> {
     let mut parts = path.split('%');
-    let mut decoded = parts.next().filter(|start| start.len() < path.len())?.to_owned();
+    let mut decoded = parts
+        .next()
+        .filter(|start| start.len() < path.len())?
+        .to_owned();
     for part in parts {
-        let escaped =
-            part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
+        let escaped = part
+            .split_at_checked(2)
+            .and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
         match escaped.filter(|(byte, _)| b"!$&'()*+,:;=@".contains(byte)) {
             Some((byte, rest)) => {
                 decoded.push(byte.into());
@@ -142,7 +161,11 @@ mod tests {
             ("/a%3Bx/b", "/a /a/b /a;x/b"),
             ("/;x%2Fa/b", "/ /;x/a/b /a/b /b"),
         ] {
-            assert_eq!(sorted(readings(path, &Step::ALL).unwrap()), expected, "{path}");
+            assert_eq!(
+                sorted(readings(path, &Step::ALL).unwrap()),
+                expected,
+                "{path}"
+            );
         }
     }
 
@@ -158,8 +181,18 @@ mod tests {
     fn a_long_path_with_every_kind_of_escape_leaves_most_of_the_allowance() {
         let path = "/group%2Fname;v=1/a%5Cb/me%40example.com%3Bq".repeat(45);
         let mut allowance = work::Allowance::default();
-        assert!(allowance.meter(|| readings(&path, &Step::ALL)).unwrap().len() > 10);
-        assert!(path.len() > 1900 && allowance.left() > work::LIMIT / 2, "{}", allowance.left());
+        assert!(
+            allowance
+                .meter(|| readings(&path, &Step::ALL))
+                .unwrap()
+                .len()
+                > 10
+        );
+        assert!(
+            path.len() > 1900 && allowance.left() > work::LIMIT / 2,
+            "{}",
+            allowance.left()
+        );
         assert!(work::bounded(|| readings(&path.repeat(30), &Step::ALL)).is_none());
     }
 

@@ -47,12 +47,19 @@ mod tests {
             ("//a//b/", Ok("//a//b/")),
             ("/a%3Ab%40c%2B%5B1%5D", Ok("/a:b@c+[1]")),
             ("/https%3A%2F%2Fa", Ok("/https:/a")),
-            ("/%20%25%3F%23%C3%BC%5C%252F", Ok("/%20%25%3F%23%C3%BC%5C%252F")),
+            (
+                "/%20%25%3F%23%C3%BC%5C%252F",
+                Ok("/%20%25%3F%23%C3%BC%5C%252F"),
+            ),
             ("/a/..%3B/b", Err(PathError::HiddenDots)),
             ("/%2F/a%2F/b", Ok("/a/b")),
             ("/a/../b", Err(PathError::Dots)),
         ] {
-            assert_eq!(respelled_path(written), expected.map(str::to_owned), "{written}");
+            assert_eq!(
+                respelled_path(written),
+                expected.map(str::to_owned),
+                "{written}"
+            );
         }
     }
 }

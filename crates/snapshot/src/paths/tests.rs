@@ -29,7 +29,10 @@ fn equivalent_paths_have_one_canonical_form() {
         ("/caf\u{e9}", "/caf%C3%A9"),
         ("/caf%c3%a9", "/caf%C3%A9"),
         ("/a b{c}|", "/a%20b%7Bc%7D%7C"),
-        ("/.well-known/acme-challenge/x", "/.well-known/acme-challenge/x"),
+        (
+            "/.well-known/acme-challenge/x",
+            "/.well-known/acme-challenge/x",
+        ),
         ("/...", "/..."),
         ("/%7Euser/%2D", "/~user/-"),
     ] {
@@ -97,12 +100,20 @@ fn unambiguous_paths_are_forwarded_unchanged() {
         ("/%2e%2E", "/"),
         ("/a//.", "/a/"),
     ] {
-        assert_eq!(forwarded_path(raw, &canonical_path(raw).unwrap()), forwarded, "{raw}");
+        assert_eq!(
+            forwarded_path(raw, &canonical_path(raw).unwrap()),
+            forwarded,
+            "{raw}"
+        );
     }
 }
 
 fn map(paths: &[(PathMatch, &'static str)]) -> PathMap<(PathMatch, &'static str)> {
-    PathMap::new(paths.iter().map(|&(kind, path)| (kind, path.into(), (kind, path))))
+    PathMap::new(
+        paths
+            .iter()
+            .map(|&(kind, path)| (kind, path.into(), (kind, path))),
+    )
 }
 
 #[test]
@@ -184,21 +195,34 @@ fn lookups_are_limited_by_the_longest_configured_path() {
         (PathMatch::Prefix, "/a".into(), "shallow"),
     ]);
     assert_eq!(map.find(&"/a".repeat(1_000_000)), Some(&"deep"));
-    assert_eq!(map.find(&format!("{}b", "/a".repeat(1_999))), Some(&"shallow"));
+    assert_eq!(
+        map.find(&format!("{}b", "/a".repeat(1_999))),
+        Some(&"shallow")
+    );
 }
 
 /// Definition of the map, one rule after the other.
 fn naive<'a>(routes: &'a [(PathMatch, String)], path: &str) -> Option<&'a (PathMatch, String)> {
-    let exact = routes.iter().find(|(kind, exact)| *kind == PathMatch::Exact && exact == path);
-    let segments = |path: &str| -> Vec<String> { path.split('/').skip(1).map(str::to_owned).collect() };
+    let exact = routes
+        .iter()
+        .find(|(kind, exact)| *kind == PathMatch::Exact && exact == path);
+    let segments =
+        |path: &str| -> Vec<String> { path.split('/').skip(1).map(str::to_owned).collect() };
     let bare = |prefix: &str| prefix.strip_suffix('/').unwrap_or(prefix).to_owned();
     let covers = |prefix: &str| {
         let bare = bare(prefix);
         bare.is_empty() || segments(path).starts_with(&segments(&bare))
     };
-    let prefixes = routes.iter().filter(|(kind, prefix)| *kind == PathMatch::Prefix && covers(prefix));
+    let prefixes = routes
+        .iter()
+        .filter(|(kind, prefix)| *kind == PathMatch::Prefix && covers(prefix));
     // Of `/foo` and `/foo/` the first is for the path `/foo` itself, the second for everything below.
-    let rank = |prefix: &str| (bare(prefix).len(), prefix.ends_with('/') != (bare(prefix) == path));
+    let rank = |prefix: &str| {
+        (
+            bare(prefix).len(),
+            prefix.ends_with('/') != (bare(prefix) == path),
+        )
+    };
     exact.or_else(|| prefixes.max_by_key(|(_, prefix)| rank(prefix)))
 }
 
@@ -269,12 +293,23 @@ fn thousands_of_ordinary_expressions_stay_far_from_the_allowance() {
     use portcullis_base::work::{Allowance, LIMIT};
 
     for start in ["/", "/(en|de)/", "/api/v[0-9]+/"] {
-        let routes = (0..8000)
-            .map(|number| (PathMatch::Pattern, format!("{start}svc{number}(/|$)(.*)").into(), number));
+        let routes = (0..8000).map(|number| {
+            (
+                PathMatch::Pattern,
+                format!("{start}svc{number}(/|$)(.*)").into(),
+                number,
+            )
+        });
         let map = PathMap::with_patterns(routes, |text| PathPattern::new(text).ok().map(Arc::new));
-        let path = format!("{}svc7/orders/4711/items", start.replace("(en|de)", "de").replace("[0-9]+", "1"));
+        let path = format!(
+            "{}svc7/orders/4711/items",
+            start.replace("(en|de)", "de").replace("[0-9]+", "1")
+        );
         let mut allowance = Allowance::default();
         assert_eq!(allowance.meter(|| map.find(&path)), Some(&7));
-        assert!(LIMIT - allowance.left() < LIMIT / 8, "{start}: {allowance:?}");
+        assert!(
+            LIMIT - allowance.left() < LIMIT / 8,
+            "{start}: {allowance:?}"
+        );
     }
 }

@@ -22,12 +22,19 @@ impl Texts {
         let mut texts: Vec<Text> = Vec::with_capacity(paths.len());
         let mut open: Vec<usize> = Vec::new();
         for (path, route) in paths {
-            while open.last().is_some_and(|&index| !path.starts_with(&*texts[index].path)) {
+            while open
+                .last()
+                .is_some_and(|&index| !path.starts_with(&*texts[index].path))
+            {
                 open.pop();
             }
             let parent = open.last().copied();
             open.push(texts.len());
-            texts.push(Text { path, parent, route });
+            texts.push(Text {
+                path,
+                parent,
+                route,
+            });
         }
         Self(texts.into())
     }

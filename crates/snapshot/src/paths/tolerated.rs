@@ -8,7 +8,9 @@ use super::canonical::{canonical_path, normalise_escapes};
 /// segments may be unusual in it.
 pub fn tolerated_path(raw: &str) -> Option<String> {
     let escaped = raw.replace('\\', "%5C");
-    let normalised = normalise_escapes(&escaped).ok().filter(|_| stays_below_root(raw))?;
+    let normalised = normalise_escapes(&escaped)
+        .ok()
+        .filter(|_| stays_below_root(raw))?;
     Some(canonical_path(&escaped).map_or(normalised, Into::into))
 }
 
@@ -26,7 +28,9 @@ fn stays_below_root(raw: &str) -> bool {
             if name.iter().any(|byte| !matches!(byte, b'.' | b' ')) {
                 depth += usize::from(std::mem::take(&mut may_descend));
             } else if name.windows(2).any(|pair| pair == b"..") {
-                let Some(above) = depth.checked_sub(1) else { return false };
+                let Some(above) = depth.checked_sub(1) else {
+                    return false;
+                };
                 depth = above;
             }
             // A parameter can extend to the next real slash.
@@ -79,21 +83,25 @@ mod tests {
             |path| path.replace("%2e", ".").replace("%3B", ";"),
             |path| Vec::from_iter(path.split('/').filter_map(|it| it.split(';').next())).join("/"),
         ];
-        let parts = ["/", "/", "/", "a", "a", "b", ".", "..", "%2e", "%2F", "%5C", "\\", ";", "%3B"];
+        let parts = [
+            "/", "/", "/", "a", "a", "b", ".", "..", "%2e", "%2F", "%5C", "\\", ";", "%3B",
+        ];
         let (mut random, mut with_dots) = (fastrand::Rng::with_seed(1), 0);
         for _ in 0..50_000 {
-            let raw =
-                (0..random.usize(..10)).fold("/".to_owned(), |raw, _| raw + random.choice(parts).unwrap());
+            let raw = (0..random.usize(..10))
+                .fold("/".to_owned(), |raw, _| raw + random.choice(parts).unwrap());
             if tolerated_path(&raw).is_none() {
                 continue;
             }
-            let read =
-                (0..random.usize(..6)).fold(raw.clone(), |path, _| random.choice(steps).unwrap()(&path));
-            let depth = read.split('/').try_fold(0_usize, |depth, segment| match segment {
-                "" | "." => Some(depth),
-                ".." => depth.checked_sub(1),
-                _ => Some(depth + 1),
-            });
+            let read = (0..random.usize(..6))
+                .fold(raw.clone(), |path, _| random.choice(steps).unwrap()(&path));
+            let depth = read
+                .split('/')
+                .try_fold(0_usize, |depth, segment| match segment {
+                    "" | "." => Some(depth),
+                    ".." => depth.checked_sub(1),
+                    _ => Some(depth + 1),
+                });
             assert!(depth.is_some(), "{raw} as {read}");
             with_dots += usize::from(read.split('/').any(|segment| segment == ".."));
         }

@@ -94,13 +94,19 @@ impl PolicyGraph {
         for (at, policy) in policies.iter().enumerate().rev() {
             let found = Next::Policy(u32::try_from(at).unwrap_or(u32::MAX));
             next = match shared.0.get(&Arc::as_ptr(policy).addr()) {
-                Some(graph) => {
-                    branches.branch(Branch { test: Test::Policy(graph.clone()), yes: found, no: next })
-                }
+                Some(graph) => branches.branch(Branch {
+                    test: Test::Policy(graph.clone()),
+                    yes: found,
+                    no: next,
+                }),
                 None => branches.any(&policy.groups, found, next, Self::group),
             };
         }
-        Self { first: next, policies, ..branches }
+        Self {
+            first: next,
+            policies,
+            ..branches
+        }
     }
 
     pub fn first_match(&self, attributes: &Attributes<'_>) -> Option<&Authorization> {
@@ -113,7 +119,11 @@ impl PolicyGraph {
                 return None;
             }
             let branch = self.branches.get(at as usize)?;
-            next = if branch.test.holds(attributes) { branch.yes } else { branch.no };
+            next = if branch.test.holds(attributes) {
+                branch.yes
+            } else {
+                branch.no
+            };
         }
         match next {
             Next::Policy(at) => self.policies.get(at as usize).map(|policy| &**policy),
@@ -137,7 +147,10 @@ impl PolicyGraph {
         no: Next,
         part: fn(&mut Self, &T, Next, Next) -> Next,
     ) -> Next {
-        parts.iter().rev().fold(no, |no, one| part(self, one, yes, no))
+        parts
+            .iter()
+            .rev()
+            .fold(no, |no, one| part(self, one, yes, no))
     }
 
     /// Like [`any`](Self::any), but all parts must match.
@@ -148,19 +161,30 @@ impl PolicyGraph {
         no: Next,
         part: fn(&mut Self, &T, Next, Next) -> Next,
     ) -> Next {
-        parts.iter().rev().fold(yes, |yes, one| part(self, one, yes, no))
+        parts
+            .iter()
+            .rev()
+            .fold(yes, |yes, one| part(self, one, yes, no))
     }
 
     fn group(&mut self, group: &Group, yes: Next, no: Next) -> Next {
         let mut rules: Vec<&Rule> = group.rules.iter().collect();
         rules.sort_by_key(|rule| {
-            rule.matches.iter().flat_map(|one| &one.conditions).map(evaluation_order).max()
+            rule.matches
+                .iter()
+                .flat_map(|one| &one.conditions)
+                .map(evaluation_order)
+                .max()
         });
         self.all(&rules, yes, no, Self::rule)
     }
 
     fn rule(&mut self, rule: &&Rule, yes: Next, no: Next) -> Next {
-        if rule.matches.is_empty() { yes } else { self.any(&rule.matches, yes, no, Self::match_) }
+        if rule.matches.is_empty() {
+            yes
+        } else {
+            self.any(&rule.matches, yes, no, Self::match_)
+        }
     }
 
     fn match_(&mut self, one: &Match, yes: Next, no: Next) -> Next {
@@ -174,7 +198,11 @@ impl PolicyGraph {
     }
 
     fn condition(&mut self, condition: &&Condition, yes: Next, no: Next) -> Next {
-        let (yes, no) = if condition.negated { (no, yes) } else { (yes, no) };
+        let (yes, no) = if condition.negated {
+            (no, yes)
+        } else {
+            (yes, no)
+        };
         match &condition.values {
             Values::SourceIps(networks) => self.values(networks, yes, no, Test::SourceIp),
             Values::DestinationIps(networks) => self.values(networks, yes, no, Test::DestinationIp),
@@ -182,15 +210,23 @@ impl PolicyGraph {
             Values::Namespaces(texts) => self.values(texts, yes, no, Test::Namespace),
             Values::Principals(texts) => self.values(texts, yes, no, Test::Principal),
             Values::TrustDomains(texts) => self.values(texts, yes, no, Test::TrustDomain),
-            Values::Request(matches) => self.values(matches, yes, no, |one| Test::Request(Box::new(one))),
-            Values::ServiceAccounts(accounts) => {
-                self.values(accounts, yes, no, |account| Test::ServiceAccount(Box::new(account)))
+            Values::Request(matches) => {
+                self.values(matches, yes, no, |one| Test::Request(Box::new(one)))
             }
+            Values::ServiceAccounts(accounts) => self.values(accounts, yes, no, |account| {
+                Test::ServiceAccount(Box::new(account))
+            }),
         }
     }
 
     fn values<T: Clone>(&mut self, values: &[T], yes: Next, no: Next, test: fn(T) -> Test) -> Next {
-        values.iter().rev().fold(no, |no, value| self.branch(Branch { test: test(value.clone()), yes, no }))
+        values.iter().rev().fold(no, |no, value| {
+            self.branch(Branch {
+                test: test(value.clone()),
+                yes,
+                no,
+            })
+        })
     }
 
     fn branch(&mut self, branch: Branch) -> Next {
@@ -232,7 +268,10 @@ struct Peer<'a> {
 }
 
 impl<'a> Attributes<'a> {
-    pub fn new(connection: &ConnectionAttributes<'a>, request: Option<&'a RequestAttributes>) -> Self {
+    pub fn new(
+        connection: &ConnectionAttributes<'a>,
+        request: Option<&'a RequestAttributes>,
+    ) -> Self {
         Self {
             request,
             source: connection.source.to_canonical(),
@@ -254,11 +293,21 @@ impl Test {
             Self::SourceIp(network) => network.contains(&attributes.source),
             Self::DestinationIp(network) => network.contains(&attributes.destination),
             Self::DestinationPort(port) => *port == attributes.port,
-            Self::Namespace(text) => text.matches(attributes.peer.map_or("", |peer| peer.namespace)),
-            Self::Principal(text) => attributes.peer.is_some_and(|peer| text.matches(peer.principal)),
-            Self::TrustDomain(text) => attributes.peer.is_some_and(|peer| text.matches(peer.trust_domain)),
-            Self::Policy(graph) => work::spend(16 * BRANCH_COST) && graph.first_match(attributes).is_some(),
-            Self::Request(one) => attributes.request.is_some_and(|request| one.matches(request)),
+            Self::Namespace(text) => {
+                text.matches(attributes.peer.map_or("", |peer| peer.namespace))
+            }
+            Self::Principal(text) => attributes
+                .peer
+                .is_some_and(|peer| text.matches(peer.principal)),
+            Self::TrustDomain(text) => attributes
+                .peer
+                .is_some_and(|peer| text.matches(peer.trust_domain)),
+            Self::Policy(graph) => {
+                work::spend(16 * BRANCH_COST) && graph.first_match(attributes).is_some()
+            }
+            Self::Request(one) => attributes
+                .request
+                .is_some_and(|request| one.matches(request)),
             Self::ServiceAccount(account) => attributes.peer.is_some_and(|peer| {
                 *account.name == *peer.service_account && *account.namespace == *peer.namespace
             }),

@@ -40,22 +40,43 @@ pub struct RequestPath {
 impl RequestPath {
     /// Requests with an invalid path are rejected before policies apply.
     pub fn new(raw: &str) -> Self {
-        const STEPS: [Step; 4] =
-            [Step::DecodeSlashes, Step::DecodeBackslashes, Step::DropParameters, Step::DecodeReserved];
+        const STEPS: [Step; 4] = [
+            Step::DecodeSlashes,
+            Step::DecodeBackslashes,
+            Step::DropParameters,
+            Step::DecodeReserved,
+        ];
         let known = canonical_path(raw).and_then(|canonical| {
-            let (others, mut variants) = (readings(&canonical, &STEPS[..3])?, readings(&canonical, &STEPS)?);
+            let (others, mut variants) = (
+                readings(&canonical, &STEPS[..3])?,
+                readings(&canonical, &STEPS)?,
+            );
             variants.retain(|variant| !others.contains(variant));
             let forwarded = match forwarded_path(raw, &canonical) {
                 with_empty_segments if with_empty_segments.contains("//") => {
                     let forwarded = normalise_escapes(with_empty_segments)?;
-                    variants.extend(unescape_reserved(&forwarded).into_iter().chain([canonical.to_string()]));
+                    variants.extend(
+                        unescape_reserved(&forwarded)
+                            .into_iter()
+                            .chain([canonical.to_string()]),
+                    );
                     forwarded
                 }
                 _ => canonical.into_owned(),
             };
-            Ok(Self { forwarded, others, variants, is_unknown: false })
+            Ok(Self {
+                forwarded,
+                others,
+                variants,
+                is_unknown: false,
+            })
         });
-        known.unwrap_or(Self { forwarded: String::new(), others: vec![], variants: vec![], is_unknown: true })
+        known.unwrap_or(Self {
+            forwarded: String::new(),
+            others: vec![],
+            variants: vec![],
+            is_unknown: true,
+        })
     }
 
     fn matches(&self, readings: Readings, pattern: impl Fn(&str) -> bool) -> bool {
@@ -82,7 +103,11 @@ impl Readings {
     pub fn of(pattern: &str, effect: MatchEffect) -> Self {
         match effect {
             MatchEffect::Denies => Self::Any,
-            MatchEffect::Allows if ["//", ";", "%2F", "%5C"].iter().any(|it| pattern.contains(it)) => {
+            MatchEffect::Allows
+                if ["//", ";", "%2F", "%5C"]
+                    .iter()
+                    .any(|it| pattern.contains(it)) =>
+            {
                 Self::Forwarded
             }
             MatchEffect::Allows => Self::All,
@@ -127,7 +152,9 @@ impl RequestMatch {
                 (1 + request.path.others.len() + request.path.variants.len())
                     * (30 * template.0.len() + request.path.forwarded.len() / 8)
             }
-            Self::Header { name, .. } => name.as_str().len() + 3 * request.headers.lookup_cost(name),
+            Self::Header { name, .. } => {
+                name.as_str().len() + 3 * request.headers.lookup_cost(name)
+            }
             Self::TokenPrincipal(..) => 300,
             Self::Claim(path, _) => 100 * path.len(),
         };
@@ -138,11 +165,17 @@ impl RequestMatch {
         match self {
             Self::Host(host, effect) => host_matches(host, *effect, &request.authority),
             Self::Method(method) => method.matches(request.method.as_str()),
-            Self::Path(pattern, readings) => request.path.matches(*readings, |path| pattern.matches(path)),
-            Self::PathTemplate(template, readings) => {
-                request.path.matches(*readings, |path| template.matches(path))
-            }
-            Self::Header { name, value, effect } => {
+            Self::Path(pattern, readings) => request
+                .path
+                .matches(*readings, |path| pattern.matches(path)),
+            Self::PathTemplate(template, readings) => request
+                .path
+                .matches(*readings, |path| template.matches(path)),
+            Self::Header {
+                name,
+                value,
+                effect,
+            } => {
                 let texts = || request.headers.get_all(name).map(Value::as_bytes);
                 let matches_joined = || {
                     work::spend(texts().map(|text| text.len() / 4).sum())
@@ -152,11 +185,16 @@ impl RequestMatch {
                     (0, _) => false,
                     (_, MatchEffect::Denies) if *value == StringMatch::Presence => true,
                     (1, _) | (_, MatchEffect::Allows) => texts().all(|text| value.matches(text)),
-                    (_, MatchEffect::Denies) => texts().any(|text| value.matches(text)) || matches_joined(),
+                    (_, MatchEffect::Denies) => {
+                        texts().any(|text| value.matches(text)) || matches_joined()
+                    }
                 }
             }
             Self::TokenPrincipal(principal, effect) => {
-                let parts = request.claims.as_ref().and_then(|it| it.text("iss").zip(it.text("sub")));
+                let parts = request
+                    .claims
+                    .as_ref()
+                    .and_then(|it| it.text("iss").zip(it.text("sub")));
                 parts.is_some_and(|(issuer, subject)| {
                     work::spend(subject.len() / 4)
                         && principal.matches([issuer, subject].join("/"))
@@ -165,8 +203,13 @@ impl RequestMatch {
                 })
             }
             Self::Claim(path, value) => {
-                let strings = request.claims.iter().flat_map(|claims| claims.strings_at(path));
-                strings.take_while(|_| work::spend(20)).any(|text| value.matches(text))
+                let strings = request
+                    .claims
+                    .iter()
+                    .flat_map(|claims| claims.strings_at(path));
+                strings
+                    .take_while(|_| work::spend(20))
+                    .any(|text| value.matches(text))
             }
         }
     }
@@ -176,10 +219,13 @@ impl RequestMatch {
 fn host_matches(pattern: &StringMatch, effect: MatchEffect, authority: &str) -> bool {
     let port_start = authority.rfind(':').filter(|_| !authority.ends_with(']'));
     let (name, port) = authority.split_at(port_start.unwrap_or(authority.len()));
-    let relative = name.strip_suffix('.').filter(|_| effect == MatchEffect::Denies);
+    let relative = name
+        .strip_suffix('.')
+        .filter(|_| effect == MatchEffect::Denies);
     pattern.matches(authority)
         || pattern.matches(name)
-        || relative.is_some_and(|name| pattern.matches(name) || pattern.matches([name, port].concat()))
+        || relative
+            .is_some_and(|name| pattern.matches(name) || pattern.matches([name, port].concat()))
 }
 
 /// Whether `principal` is for the subjects of an issuer whose URL `issuer` continues, as another tenant of a provider
@@ -220,7 +266,11 @@ impl PathTemplate {
             _ if segment.contains(['{', '}', '*']) => None,
             _ => normalise_escapes(segment).ok().map(Box::from),
         };
-        let segments = text.strip_prefix('/')?.split('/').map(segment).collect::<Option<_>>()?;
+        let segments = text
+            .strip_prefix('/')?
+            .split('/')
+            .map(segment)
+            .collect::<Option<_>>()?;
         last_operator.map(|_| Self(segments))
     }
 
@@ -231,7 +281,9 @@ impl PathTemplate {
             match (expected.next(), found.next()) {
                 (None, None) => return true,
                 (Some(ANY_SEGMENTS), Some(_)) => {
-                    return expected.rev().all(|segment| found.next_back() == Some(segment));
+                    return expected
+                        .rev()
+                        .all(|segment| found.next_back() == Some(segment));
                 }
                 (Some(ONE_SEGMENT), Some(segment)) if !segment.is_empty() => {}
                 (literal, segment) if literal == segment => {}
@@ -251,7 +303,16 @@ mod tests {
 
     #[test]
     fn rejects_invalid_templates() {
-        for text in ["/a", "{*}", "/a{*}", "/{*}/*", "/{id}", "/{**}/{*}", "/{**}/a/{**}", "/{*}/%"] {
+        for text in [
+            "/a",
+            "{*}",
+            "/a{*}",
+            "/{*}/*",
+            "/{id}",
+            "/{**}/{*}",
+            "/{**}/a/{**}",
+            "/{*}/%",
+        ] {
             assert_eq!(PathTemplate::parse(text), None, "{text}");
         }
     }

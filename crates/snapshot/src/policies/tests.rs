@@ -37,7 +37,11 @@ fn ipv4_mapped_networks_become_ipv4() {
         ("10.0.0.1/8", "10.0.0.1/8"),
     ] {
         let canonical: IpNet = canonical.parse().unwrap();
-        assert_eq!(canonical_network(network.parse().unwrap()), canonical, "{network}");
+        assert_eq!(
+            canonical_network(network.parse().unwrap()),
+            canonical,
+            "{network}"
+        );
     }
 }
 
@@ -53,27 +57,49 @@ fn a_policy_with_a_new_scope_is_removed_from_the_old_one() {
         })
     };
     let any: IpAddr = [10, 0, 0, 1].into();
-    let connection = ConnectionAttributes { principal: None, source: any, destination: any, port: 80 };
+    let connection = ConnectionAttributes {
+        principal: None,
+        source: any,
+        destination: any,
+        port: 80,
+    };
     let allowed = |scope, namespace: &str, keys: &[ObjectName]| {
-        PolicySet::new([policy(scope)]).workload(namespace, keys).decide(&connection).allowed
+        PolicySet::new([policy(scope)])
+            .workload(namespace, keys)
+            .decide(&connection)
+            .allowed
     };
     assert!(!allowed(Scope::Global, "bar", &[]));
     assert!(!allowed(Scope::Namespace, "foo", &[]));
     assert!(allowed(Scope::Namespace, "bar", &[]));
     assert!(allowed(Scope::WorkloadSelector, "foo", &[]));
-    assert!(!allowed(Scope::WorkloadSelector, "bar", &[ObjectName::new("foo", "p")]));
+    assert!(!allowed(
+        Scope::WorkloadSelector,
+        "bar",
+        &[ObjectName::new("foo", "p")]
+    ));
 }
 
 #[test]
 fn workloads_share_the_graph_of_a_large_policy() {
     let denying = |name, ports: std::ops::Range<u16>| {
         let values = Values::DestinationPorts(ports.collect());
-        let matches = [Match { conditions: [Condition { negated: false, values }].into() }].into();
+        let matches = [Match {
+            conditions: [Condition {
+                negated: false,
+                values,
+            }]
+            .into(),
+        }]
+        .into();
         std::sync::Arc::new(Authorization {
             name: ObjectName::new("foo", name),
             scope: Scope::Namespace,
             action: Action::Deny,
-            groups: [Group { rules: [Rule { matches }].into() }].into(),
+            groups: [Group {
+                rules: [Rule { matches }].into(),
+            }]
+            .into(),
             dry_run: false,
         })
     };
@@ -82,10 +108,21 @@ fn workloads_share_the_graph_of_a_large_policy() {
     let workload = set.workload("foo", &[]);
     let any: IpAddr = [10, 0, 0, 1].into();
     let denied_by = |port| {
-        let connection = ConnectionAttributes { principal: None, source: any, destination: any, port };
-        workload.decide(&connection).policy.map(|policy| &*policy.name)
+        let connection = ConnectionAttributes {
+            principal: None,
+            source: any,
+            destination: any,
+            port,
+        };
+        workload
+            .decide(&connection)
+            .policy
+            .map(|policy| &*policy.name)
     };
-    assert_eq!([1, 999, 1000, 1001].map(denied_by), [Some("large"), Some("large"), Some("small"), None]);
+    assert_eq!(
+        [1, 999, 1000, 1001].map(denied_by),
+        [Some("large"), Some("large"), Some("small"), None]
+    );
     assert_eq!(workload.branches(), 3);
 }
 
@@ -98,17 +135,43 @@ fn a_request_that_takes_too_much_work_is_denied() {
         value: value(it),
         effect: MatchEffect::Denies,
     });
-    let condition = Condition { negated: false, values: Values::Request(matches.collect()) };
-    let rule = Rule { matches: [Match { conditions: [condition].into() }].into() };
+    let condition = Condition {
+        negated: false,
+        values: Values::Request(matches.collect()),
+    };
+    let rule = Rule {
+        matches: [Match {
+            conditions: [condition].into(),
+        }]
+        .into(),
+    };
     let deny = Authorization::closed(ObjectName::new("a", "deny"), Scope::Global, false);
-    let deny = Authorization { groups: [Group { rules: [rule].into() }].into(), ..deny };
+    let deny = Authorization {
+        groups: [Group {
+            rules: [rule].into(),
+        }]
+        .into(),
+        ..deny
+    };
     let policies = WorkloadPolicies::new([deny.into()]);
     let address = IpAddr::from([10, 0, 0, 1]);
-    let connection =
-        ConnectionAttributes { principal: None, source: address, destination: address, port: 80 };
-    for (lines, expected) in [(1, (true, Reason::NoAllowPolicy)), (30, (false, Reason::Undecidable))] {
+    let connection = ConnectionAttributes {
+        principal: None,
+        source: address,
+        destination: address,
+        port: 80,
+    };
+    for (lines, expected) in [
+        (1, (true, Reason::NoAllowPolicy)),
+        (30, (false, Reason::Undecidable)),
+    ] {
         let headers = (0..lines)
-            .map(|_| (name.clone(), "b".repeat(2000).parse::<http::HeaderValue>().unwrap()))
+            .map(|_| {
+                (
+                    name.clone(),
+                    "b".repeat(2000).parse::<http::HeaderValue>().unwrap(),
+                )
+            })
             .collect();
         let request = RequestAttributes {
             method: http::Method::GET,

@@ -37,7 +37,10 @@ impl PolicySet {
             let (name, scope) = (policy.name.clone(), policy.scope);
             match scope {
                 Scope::Global => global.push(policy),
-                Scope::Namespace => by_namespace.entry(name.namespace.clone()).or_default().push(policy),
+                Scope::Namespace => by_namespace
+                    .entry(name.namespace.clone())
+                    .or_default()
+                    .push(policy),
                 Scope::WorkloadSelector => {
                     set.listed.insert(name, policy);
                     continue;
@@ -46,7 +49,10 @@ impl PolicySet {
             set.scopes.insert(name, scope);
         }
         set.global = set.group(global);
-        set.by_namespace = by_namespace.into_iter().map(|(name, own)| (name, set.group(own))).collect();
+        set.by_namespace = by_namespace
+            .into_iter()
+            .map(|(name, own)| (name, set.group(own)))
+            .collect();
         set
     }
 
@@ -67,17 +73,28 @@ impl PolicySet {
         selecting: &[&PolicyGroup],
         keys: &[ObjectName],
     ) -> WorkloadPolicies {
-        let wide = [&self.global].into_iter().chain(self.by_namespace.get(namespace));
+        let wide = [&self.global]
+            .into_iter()
+            .chain(self.by_namespace.get(namespace));
         let groups = wide.clone().chain(selecting.iter().copied());
         let listed = keys.iter().filter_map(|key| self.listed.get(key));
         let workload = if groups.clone().map(|group| group.size).sum::<usize>() > MAX_COPIED_SIZE {
             let own = WorkloadPolicies::sharing(listed.cloned(), &self.graphs);
-            WorkloadPolicies { groups: groups.cloned().collect(), ..own }
+            WorkloadPolicies {
+                groups: groups.cloned().collect(),
+                ..own
+            }
         } else {
-            let mut selected: Vec<_> = selecting.iter().flat_map(|group| group.policies()).collect();
+            let mut selected: Vec<_> = selecting
+                .iter()
+                .flat_map(|group| group.policies())
+                .collect();
             // Like istiod, which sorts the keys of a workload as text.
             selected.sort_by_cached_key(|policy| policy.name.to_string());
-            let all = wide.flat_map(|group| group.policies()).chain(selected).chain(listed);
+            let all = wide
+                .flat_map(|group| group.policies())
+                .chain(selected)
+                .chain(listed);
             WorkloadPolicies::sharing(all.cloned(), &self.graphs)
         };
         let applies = |key: &ObjectName| match self.scopes.get(key) {
@@ -85,7 +102,10 @@ impl PolicySet {
             Some(_) if *key.namespace == *namespace => true,
             _ => self.listed.contains_key(key),
         };
-        WorkloadPolicies { dangling: keys.iter().filter(|key| !applies(key)).cloned().collect(), ..workload }
+        WorkloadPolicies {
+            dangling: keys.iter().filter(|key| !applies(key)).cloned().collect(),
+            ..workload
+        }
     }
 }
 
@@ -109,15 +129,36 @@ impl WorkloadPolicies {
         Self::sharing(policies, &SharedGraphs::default())
     }
 
-    pub fn sharing(policies: impl IntoIterator<Item = Arc<Authorization>>, graphs: &SharedGraphs) -> Self {
-        let (dry_run, enforced): (Vec<_>, Vec<_>) = policies.into_iter().partition(|policy| policy.dry_run);
-        let (deny, allow) = enforced.into_iter().partition(|policy| policy.action == Action::Deny);
-        let (deny, allow) = (PolicyGraph::new(deny, graphs), PolicyGraph::new(allow, graphs));
-        let dry_run: Vec<_> =
-            dry_run.into_iter().map(|policy| PolicyGraph::new(vec![policy], graphs)).collect();
-        let size =
-            [&deny, &allow].into_iter().chain(&dry_run).map(|it| it.policies().len() + it.branches()).sum();
-        Self { groups: Vec::new(), deny, allow, dry_run, dangling: Vec::new(), size }
+    pub fn sharing(
+        policies: impl IntoIterator<Item = Arc<Authorization>>,
+        graphs: &SharedGraphs,
+    ) -> Self {
+        let (dry_run, enforced): (Vec<_>, Vec<_>) =
+            policies.into_iter().partition(|policy| policy.dry_run);
+        let (deny, allow) = enforced
+            .into_iter()
+            .partition(|policy| policy.action == Action::Deny);
+        let (deny, allow) = (
+            PolicyGraph::new(deny, graphs),
+            PolicyGraph::new(allow, graphs),
+        );
+        let dry_run: Vec<_> = dry_run
+            .into_iter()
+            .map(|policy| PolicyGraph::new(vec![policy], graphs))
+            .collect();
+        let size = [&deny, &allow]
+            .into_iter()
+            .chain(&dry_run)
+            .map(|it| it.policies().len() + it.branches())
+            .sum();
+        Self {
+            groups: Vec::new(),
+            deny,
+            allow,
+            dry_run,
+            dangling: Vec::new(),
+            size,
+        }
     }
 
     fn parts(&self) -> impl Iterator<Item = &Self> {
@@ -146,20 +187,38 @@ impl WorkloadPolicies {
         request: Option<&RequestAttributes>,
     ) -> Decision<'_> {
         let attributes = Attributes::new(connection, request);
-        if let Some(key) = self.dangling.iter().find(|key| !is_peer_authentication(key)) {
+        if let Some(key) = self
+            .dangling
+            .iter()
+            .find(|key| !is_peer_authentication(key))
+        {
             return Decision::refused(Reason::DanglingPolicy, Some(key));
         }
-        if let Some(policy) = self.parts().find_map(|part| part.deny.first_match(&attributes)) {
+        if let Some(policy) = self
+            .parts()
+            .find_map(|part| part.deny.first_match(&attributes))
+        {
             return Decision::refused(Reason::Denied, Some(&policy.name));
         }
         if let (None, Some(key)) = (connection.principal, self.dangling.first()) {
             return Decision::refused(Reason::DanglingStrict, Some(key));
         }
         if self.parts().all(|part| part.allow.policies().is_empty()) {
-            return Decision { allowed: true, policy: None, reason: Reason::NoAllowPolicy };
+            return Decision {
+                allowed: true,
+                policy: None,
+                reason: Reason::NoAllowPolicy,
+            };
         }
-        match self.parts().find_map(|part| part.allow.first_match(&attributes)) {
-            Some(policy) => Decision { allowed: true, policy: Some(&policy.name), reason: Reason::Allowed },
+        match self
+            .parts()
+            .find_map(|part| part.allow.first_match(&attributes))
+        {
+            Some(policy) => Decision {
+                allowed: true,
+                policy: Some(&policy.name),
+                reason: Reason::Allowed,
+            },
             None => Decision::refused(Reason::NoneAllowed, None),
         }
     }
@@ -179,23 +238,33 @@ impl WorkloadPolicies {
     ) -> impl Iterator<Item = (&Authorization, bool)> {
         let attributes = Attributes::new(connection, request);
         let mut allowance = Allowance::fraction(4);
-        let each = self.parts().flat_map(|part| &part.dry_run).map_while(move |graph| {
-            let matches = allowance.meter(|| work::spend(200) && graph.first_match(&attributes).is_some());
-            (!allowance.is_exhausted()).then_some((graph.policies(), matches))
-        });
+        let each = self
+            .parts()
+            .flat_map(|part| &part.dry_run)
+            .map_while(move |graph| {
+                let matches = allowance
+                    .meter(|| work::spend(200) && graph.first_match(&attributes).is_some());
+                (!allowance.is_exhausted()).then_some((graph.policies(), matches))
+            });
         each.flat_map(|(policies, matches)| policies.iter().map(move |policy| (&**policy, matches)))
     }
 
     /// All policies, dry-run ones last.
     pub fn policies(&self) -> impl Iterator<Item = &Arc<Authorization>> {
-        let (deny, allow) = (self.parts().map(|part| &part.deny), self.parts().map(|part| &part.allow));
-        deny.chain(allow).chain(self.parts().flat_map(|part| &part.dry_run)).flat_map(PolicyGraph::policies)
+        let (deny, allow) = (
+            self.parts().map(|part| &part.deny),
+            self.parts().map(|part| &part.allow),
+        );
+        deny.chain(allow)
+            .chain(self.parts().flat_map(|part| &part.dry_run))
+            .flat_map(PolicyGraph::policies)
     }
 
     /// Policies in a dry run do not count, nor does a DENY policy without rules.
     pub fn may_deny(&self) -> bool {
         let mut enforced = self.policies().filter(|policy| !policy.dry_run);
-        !self.dangling.is_empty() || enforced.any(|it| it.action == Action::Allow || !it.groups.is_empty())
+        !self.dangling.is_empty()
+            || enforced.any(|it| it.action == Action::Allow || !it.groups.is_empty())
     }
 
     pub fn any(&self) -> bool {
@@ -233,7 +302,11 @@ pub struct Decision<'a> {
 
 impl<'a> Decision<'a> {
     fn refused(reason: Reason, policy: Option<&'a ObjectName>) -> Self {
-        Self { allowed: false, policy, reason }
+        Self {
+            allowed: false,
+            policy,
+            reason,
+        }
     }
 }
 
@@ -296,9 +369,13 @@ impl Reason {
             Self::Revoked => "client certificate revoked",
             Self::Untrusted => "client certificate expired or no longer trusted",
             Self::Undecidable => "access denied: the policies for the backend cannot be determined",
-            Self::NodeProxy => "access denied: the port of the backend belongs to a proxy of the mesh",
+            Self::NodeProxy => {
+                "access denied: the port of the backend belongs to a proxy of the mesh"
+            }
             Self::OtherWaypoint => "access denied: this gateway is not the waypoint of the Service",
-            Self::WaypointRequired => "access denied: the Service accepts requests only through its waypoint",
+            Self::WaypointRequired => {
+                "access denied: the Service accepts requests only through its waypoint"
+            }
         }
     }
 }

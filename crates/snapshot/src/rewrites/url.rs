@@ -19,7 +19,9 @@ pub struct UrlTarget {
 impl UrlTarget {
     /// `None` if the text does not start with a scheme.
     pub fn parse(text: &str, own: &[Box<str>]) -> Option<Result<Self, TemplateError>> {
-        let after_scheme = SCHEMES.iter().find_map(|scheme| text.strip_prefix(scheme))?;
+        let after_scheme = SCHEMES
+            .iter()
+            .find_map(|scheme| text.strip_prefix(scheme))?;
         let rest = after_authority(after_scheme);
         if rest == after_scheme || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Some(Err(TemplateError::Malformed));
@@ -27,7 +29,11 @@ impl UrlTarget {
         let origin = RequestText::parse(text.strip_suffix(rest)?).ok();
         let keeps_query = !rest.ends_with('?') && !rest.contains("$request_uri");
         let rest = RequestText::parse_in_snippet(rest.trim_end_matches('?'), own).ok();
-        let target = origin.zip(rest).map(|(origin, rest)| Self { origin, rest, keeps_query });
+        let target = origin.zip(rest).map(|(origin, rest)| Self {
+            origin,
+            rest,
+            keeps_query,
+        });
         Some(target.ok_or(TemplateError::UnknownVariable))
     }
 
@@ -35,7 +41,11 @@ impl UrlTarget {
         let groups = (1..=MAX_GROUPS).map(|group| captures.get(group));
         let groups: Vec<_> = [""].into_iter().chain(groups).map(str::to_owned).collect();
         let rest = self.rest.with_variables(request).fill_groups(&groups);
-        let slash = if rest.is_empty() || rest.starts_with(['/', '?']) { "" } else { "/" };
+        let slash = if rest.is_empty() || rest.starts_with(['/', '?']) {
+            ""
+        } else {
+            "/"
+        };
         let mut url = self.origin.fill(request) + slash + &rest;
         if let Some((_, query)) = request.target.split_once('?').filter(|_| self.keeps_query) {
             url.push(if rest.contains('?') { '&' } else { '?' });
@@ -49,7 +59,10 @@ impl UrlTarget {
 fn after_authority(mut text: &str) -> &str {
     loop {
         text = text.trim_start_matches(|letter| !matches!(letter, '/' | '?' | '$'));
-        match ["$host", "$http_host", "$server_name"].iter().find_map(|host| text.strip_prefix(host)) {
+        match ["$host", "$http_host", "$server_name"]
+            .iter()
+            .find_map(|host| text.strip_prefix(host))
+        {
             Some(rest) => text = rest,
             None => return text,
         }

@@ -13,12 +13,19 @@ impl Snapshot {
         let is_shared_port = [self.settings.http_port, self.settings.https_port].contains(&port);
         (self.published.contains(&ip) && self.is_public_port(port))
             || (is_shared_port && self.settings.bind_address.iter().copied().any(covers))
-            || self.own_sites().any(|local| local.port() == port && covers(local.ip()))
+            || self
+                .own_sites()
+                .any(|local| local.port() == port && covers(local.ip()))
     }
 
     /// Whether clients connect to this port of a load balancer.
     pub(super) fn is_public_port(&self, port: u16) -> bool {
-        matches!(port, 80 | 443) || self.settings.gateway_ports.iter().any(|it| it.listener == port)
+        matches!(port, 80 | 443)
+            || self
+                .settings
+                .gateway_ports
+                .iter()
+                .any(|it| it.listener == port)
     }
 
     pub(super) fn is_local_port(&self, port: u16) -> bool {
@@ -27,14 +34,23 @@ impl Snapshot {
     }
 
     fn own_sites(&self) -> impl Iterator<Item = SocketAddr> {
-        self.gateways
-            .0
-            .keys()
-            .filter_map(|site| if let SiteKey::Own(local) = site { Some(*local) } else { None })
+        self.gateways.0.keys().filter_map(|site| {
+            if let SiteKey::Own(local) = site {
+                Some(*local)
+            } else {
+                None
+            }
+        })
     }
 }
 
 pub(super) fn is_same_address(a: SiteKey, b: SiteKey) -> bool {
-    let address = |site| if let SiteKey::Own(local) = site { Some(local.ip()) } else { None };
+    let address = |site| {
+        if let SiteKey::Own(local) = site {
+            Some(local.ip())
+        } else {
+            None
+        }
+    };
     address(a) == address(b)
 }

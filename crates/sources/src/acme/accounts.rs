@@ -46,7 +46,9 @@ fn default_key_type() -> AcmeKeyType {
 }
 
 fn key_type<'de, D: Deserializer<'de>>(field: D) -> Result<AcmeKeyType, D::Error> {
-    String::deserialize(field)?.parse().map_err(|error| de::Error::custom(format!("key-type: {error}")))
+    String::deserialize(field)?
+        .parse()
+        .map_err(|error| de::Error::custom(format!("key-type: {error}")))
 }
 
 #[derive(Default)]
@@ -73,7 +75,11 @@ impl Accounts {
                 preferred_chain: settings.acme_preferred_chain.clone(),
                 fallback: false,
             };
-            accounts.push(account.validated().map_err(|error| anyhow!("acme-{error:#}"))?);
+            accounts.push(
+                account
+                    .validated()
+                    .map_err(|error| anyhow!("acme-{error:#}"))?,
+            );
         }
         Ok(Self(accounts.into_iter().map(Rc::new).collect()))
     }
@@ -93,12 +99,24 @@ impl Accounts {
     /// one by default.
     pub fn of(&self, subject: &Subject) -> Vec<usize> {
         let best = |is_candidate: &dyn Fn(&AccountConfig) -> bool| {
-            let candidates = self.0.iter().enumerate().filter(|(_, account)| is_candidate(account));
-            candidates.filter_map(|(position, account)| Some((account.matches(subject)?, position))).max()
+            let candidates = self
+                .0
+                .iter()
+                .enumerate()
+                .filter(|(_, account)| is_candidate(account));
+            candidates
+                .filter_map(|(position, account)| Some((account.matches(subject)?, position)))
+                .max()
         };
-        let Some((length, first)) = best(&|account| !account.fallback) else { return Vec::new() };
-        let fallback = best(&|account| account.fallback && account.directory != self.0[first].directory);
-        [first].into_iter().chain(fallback.filter(|it| it.0 >= length).map(|it| it.1)).collect()
+        let Some((length, first)) = best(&|account| !account.fallback) else {
+            return Vec::new();
+        };
+        let fallback =
+            best(&|account| account.fallback && account.directory != self.0[first].directory);
+        [first]
+            .into_iter()
+            .chain(fallback.filter(|it| it.0 >= length).map(|it| it.1))
+            .collect()
     }
 }
 
@@ -109,7 +127,9 @@ fn parse(text: &str) -> anyhow::Result<Vec<AccountConfig>> {
             account.fallback || !account.domains.is_empty(),
             "account {number}: domains: list at least one"
         );
-        account.validated().with_context(|| format!("account {number}"))
+        account
+            .validated()
+            .with_context(|| format!("account {number}"))
     };
     accounts.into_iter().zip(1..).map(validate).collect()
 }
@@ -122,15 +142,26 @@ impl AccountConfig {
     /// The length of the longest domain that contains `subject`; 0 for an account without domains.
     fn matches(&self, subject: &Subject) -> Option<usize> {
         let name = subject.domain().cloned().or_else(|| subject.host())?;
-        let matching = self.domains.iter().filter(|domain| is_within(name.as_str(), domain));
-        matching.map(String::len).max().or(self.domains.is_empty().then_some(0))
+        let matching = self
+            .domains
+            .iter()
+            .filter(|domain| is_within(name.as_str(), domain));
+        matching
+            .map(String::len)
+            .max()
+            .or(self.domains.is_empty().then_some(0))
     }
 
     /// Errors start with the name of the field.
     fn validated(mut self) -> anyhow::Result<Self> {
-        ensure!(self.email.contains('@'), "email: expected an address such as you@example.com");
         ensure!(
-            HttpUrl::parse_trusted(&self.directory).context("directory")?.https,
+            self.email.contains('@'),
+            "email: expected an address such as you@example.com"
+        );
+        ensure!(
+            HttpUrl::parse_trusted(&self.directory)
+                .context("directory")?
+                .https,
             "directory: must start with https://"
         );
         ensure!(
@@ -138,25 +169,40 @@ impl AccountConfig {
             "eab-key-id: external account binding requires both the key ID and the key file"
         );
         for domain in &mut self.domains {
-            *domain = HostName::new(domain.trim_start_matches("*.")).context("domains")?.to_string();
+            *domain = HostName::new(domain.trim_start_matches("*."))
+                .context("domains")?
+                .to_string();
         }
         Ok(self)
     }
 
     /// Key of the stored credentials. A binding can often be used only once, so it outlives a change of the address.
     pub fn id(&self) -> String {
-        format!("{} {}", self.directory, self.eab_key_id.as_ref().unwrap_or(&self.email))
+        format!(
+            "{} {}",
+            self.directory,
+            self.eab_key_id.as_ref().unwrap_or(&self.email)
+        )
     }
 
     /// External account binding (RFC 8555, section 7.3.4).
     pub fn binding(&self) -> anyhow::Result<Option<ExternalAccountKey>> {
-        let (Some(id), Some(file)) = (&self.eab_key_id, &self.eab_key_file) else { return Ok(None) };
+        let (Some(id), Some(file)) = (&self.eab_key_id, &self.eab_key_file) else {
+            return Ok(None);
+        };
         // Without the path, which may be the key itself.
         let text = read_text(file).context("cannot read eab-key-file")?;
         let key = BASE64URL_NOPAD.decode(text.trim().trim_end_matches('=').as_bytes());
-        let key =
-            key.map_err(|_| anyhow!("{} must contain only the HMAC key, in base64url", file.display()))?;
-        Ok(Some(ExternalAccountKey::new(id.clone(), &Zeroizing::new(key))))
+        let key = key.map_err(|_| {
+            anyhow!(
+                "{} must contain only the HMAC key, in base64url",
+                file.display()
+            )
+        })?;
+        Ok(Some(ExternalAccountKey::new(
+            id.clone(),
+            &Zeroizing::new(key),
+        )))
     }
 }
 
@@ -189,6 +235,9 @@ mod tests {
         assert_eq!(account("").unwrap(), AcmeKeyType::EcdsaP256);
         assert_eq!(account("key-type: rsa-3072").unwrap(), AcmeKeyType::Rsa3072);
         let error = account("key-type: rsa").unwrap_err().to_string();
-        assert!(error.contains("key-type: expected one of ecdsa-p256, "), "{error}");
+        assert!(
+            error.contains("key-type: expected one of ecdsa-p256, "),
+            "{error}"
+        );
     }
 }

@@ -35,9 +35,16 @@ pub struct Ask {
 
 impl Ask {
     pub fn new(settings: &Settings) -> Option<Self> {
-        let endpoint = Endpoint { url: settings.acme_ask_url.clone()?, roots: None, timeout: TIMEOUT };
+        let endpoint = Endpoint {
+            url: settings.acme_ask_url.clone()?,
+            roots: None,
+            timeout: TIMEOUT,
+        };
         let approvals = Approvals::new(settings.acme_ask_limit, settings.acme_ask_rate).into();
-        Some(Self { endpoint, approvals })
+        Some(Self {
+            endpoint,
+            approvals,
+        })
     }
 
     /// An error is neither an approval nor a refusal.
@@ -46,8 +53,14 @@ impl Ask {
         let separator = if url.path.contains('?') { '&' } else { '?' };
         // A host name needs no escaping.
         let path = format!("{}{separator}domain={name}", url.path);
-        let status = self.endpoint.status(Method::GET, &path, HeaderMap::new(), Bytes::new()).await?;
-        let is_temporary = matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
+        let status = self
+            .endpoint
+            .status(Method::GET, &path, HeaderMap::new(), Bytes::new())
+            .await?;
+        let is_temporary = matches!(
+            status,
+            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS
+        );
         if is_temporary || !(status.is_success() || status.is_client_error()) {
             bail!("{}: HTTP status {status}", url.origin());
         }
@@ -55,7 +68,12 @@ impl Ask {
     }
 
     /// Has unknown names approved, and stores the approvals. Never returns.
-    pub async fn run(&self, unknown: &UnknownNames, wanted: watch::Receiver<Wanted>, storage: &Storage) {
+    pub async fn run(
+        &self,
+        unknown: &UnknownNames,
+        wanted: watch::Receiver<Wanted>,
+        storage: &Storage,
+    ) {
         loop {
             tokio::time::sleep(PAUSE).await;
             let mut names: Vec<_> = {
@@ -70,7 +88,10 @@ impl Ask {
             names.sort_unstable();
             names.dedup();
             join_all(names.into_iter().map(async |name| {
-                let answer = self.approves(&name).await.map_err(|error| with_causes(&error));
+                let answer = self
+                    .approves(&name)
+                    .await
+                    .map_err(|error| with_causes(&error));
                 tracing::debug!(host = %name, ?answer, "acme-ask-url answered");
                 self.approvals.borrow_mut().decide(name, answer, now());
             }))
@@ -81,15 +102,27 @@ impl Ask {
 
     /// A record exists only from the first order on. Its mark is what other replicas and generations go by.
     async fn store_approvals(&self, storage: &Storage) {
-        let unstored: Vec<_> = self.approvals.borrow().unstored().cloned().map(Subject::Name).collect();
+        let unstored: Vec<_> = self
+            .approvals
+            .borrow()
+            .unstored()
+            .cloned()
+            .map(Subject::Name)
+            .collect();
         for subject in unstored {
-            let is_unmarked = storage.stored().get(&subject).is_some_and(|record| record.approved.is_none());
+            let is_unmarked = storage
+                .stored()
+                .get(&subject)
+                .is_some_and(|record| record.approved.is_none());
             if is_unmarked && storage.fault().is_none() {
-                let mark =
-                    |record: &mut Record| !record.is_empty() && record.approved.replace(now()).is_none();
+                let mark = |record: &mut Record| {
+                    !record.is_empty() && record.approved.replace(now()).is_none()
+                };
                 let place = storage.stored().home(&subject);
                 // The storage reports its errors.
-                _ = storage.update(place, |document| document.change(&subject, mark)).await;
+                _ = storage
+                    .update(place, |document| document.change(&subject, mark))
+                    .await;
             }
         }
     }

@@ -24,8 +24,18 @@ pub struct Certificate {
 
 impl Certificate {
     pub fn of(pair: &KeyPair, pem: Pem) -> Self {
-        let KeyPair { fingerprint, not_before, not_after, .. } = *pair;
-        Self { fingerprint: Fingerprint(fingerprint), not_before, not_after, pem }
+        let KeyPair {
+            fingerprint,
+            not_before,
+            not_after,
+            ..
+        } = *pair;
+        Self {
+            fingerprint: Fingerprint(fingerprint),
+            not_before,
+            not_after,
+            pem,
+        }
     }
 
     pub fn lifetime(&self) -> i64 {
@@ -34,13 +44,20 @@ impl Certificate {
 
     /// Without names that the CA has added: the gateway serves a pair for all its names, and they may be another's.
     pub fn pair_for(&self, subject: &Subject) -> Option<KeyPair> {
-        let mut pair = self.pem.parse().ok().filter(|pair| subject.is_covered_by(pair))?;
+        let mut pair = self
+            .pem
+            .parse()
+            .ok()
+            .filter(|pair| subject.is_covered_by(pair))?;
         pair.names = match subject {
             Subject::Name(name) => Few::one(HostPattern::Exact(name.clone())),
             Subject::Wildcard(parent) => Few::one(HostPattern::Wildcard(parent.clone())),
-            Subject::Address(_) => {
-                pair.names.iter().filter(|it| Subject::of(it).as_ref() == Some(subject)).cloned().collect()
-            }
+            Subject::Address(_) => pair
+                .names
+                .iter()
+                .filter(|it| Subject::of(it).as_ref() == Some(subject))
+                .cloned()
+                .collect(),
         };
         Some(pair)
     }
@@ -66,7 +83,10 @@ impl TryFrom<String> for Fingerprint {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let bytes = HEXLOWER.decode(text.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok());
+        let bytes = HEXLOWER
+            .decode(text.as_bytes())
+            .ok()
+            .and_then(|bytes| bytes.try_into().ok());
         bytes.map(Self).ok_or("invalid fingerprint")
     }
 }
@@ -82,12 +102,19 @@ impl Pem {
     /// `text` is in the order of [`KeyPair::to_pem`]. For any text, [`Self::join`] returns it again.
     pub fn split(text: &str) -> Self {
         let (chain, key) = text.split_at(text.rfind("-----BEGIN ").unwrap_or(0));
-        let (leaf, rest) = chain.split_at(chain.find("\n-----BEGIN ").map_or(chain.len(), |at| at + 1));
-        Self { leaf: leaf.into(), intermediates: rest.into(), key: key.to_owned().into() }
+        let (leaf, rest) =
+            chain.split_at(chain.find("\n-----BEGIN ").map_or(chain.len(), |at| at + 1));
+        Self {
+            leaf: leaf.into(),
+            intermediates: rest.into(),
+            key: key.to_owned().into(),
+        }
     }
 
     pub fn join(&self) -> SecretText {
-        [&*self.leaf, &self.intermediates, &self.key].concat().into()
+        [&*self.leaf, &self.intermediates, &self.key]
+            .concat()
+            .into()
     }
 
     pub fn parse(&self) -> Result<KeyPair, KeyPairError> {
@@ -132,7 +159,10 @@ mod tests {
     fn a_certificate_is_served_only_for_the_name_that_was_ordered() {
         let pair = Authority::new("ca").pair(&["a.example", "www.a.example"]);
         let stored = Certificate::of(&pair, Pem::split(&pair.to_pem()));
-        assert_eq!(*stored.pair_for(&subject("a.example")).unwrap().names, pair.names[..1]);
+        assert_eq!(
+            *stored.pair_for(&subject("a.example")).unwrap().names,
+            pair.names[..1]
+        );
         assert!(stored.pair_for(&subject("b.example")).is_none());
     }
 }

@@ -21,9 +21,13 @@ pub async fn prefer(
         return default;
     }
     for url in session.alternates().iter().take(MAX_ALTERNATES) {
-        let pair = session.fetch(url).await.map_err(|refusal| refusal.setback.message).and_then(|response| {
-            KeyPair::parse(&response.body, key.as_bytes()).map_err(|error| error.to_string())
-        });
+        let pair = session
+            .fetch(url)
+            .await
+            .map_err(|refusal| refusal.setback.message)
+            .and_then(|response| {
+                KeyPair::parse(&response.body, key.as_bytes()).map_err(|error| error.to_string())
+            });
         match pair {
             // Only the leaf of the default chain has been checked.
             Ok(pair) if pair.fingerprint != default.fingerprint => {}
@@ -42,6 +46,10 @@ pub async fn prefer(
 }
 
 fn top_issuer(pair: &KeyPair) -> String {
-    let top = pair.certified.cert.last().and_then(|der| RevocationFacts::read(der));
+    let top = pair
+        .certified
+        .cert
+        .last()
+        .and_then(|der| RevocationFacts::read(der));
     top.map(|it| it.issuer_common_name).unwrap_or_default()
 }

@@ -31,8 +31,12 @@ pub enum Proof<'a> {
 
 impl Solver {
     pub(super) fn new(settings: &Settings) -> Self {
-        let dns = DnsProviders::load(settings.acme_dns.as_deref()).map_err(|error| with_causes(&error));
-        Self { inbound: settings.acme_challenges.clone(), dns }
+        let dns =
+            DnsProviders::load(settings.acme_dns.as_deref()).map_err(|error| with_causes(&error));
+        Self {
+            inbound: settings.acme_challenges.clone(),
+            dns,
+        }
     }
 
     pub(super) fn problem(&self) -> Option<String> {
@@ -41,7 +45,8 @@ impl Solver {
 
     /// Whether the operator allows `namespace` to use DNS-01 for `subject`.
     pub fn permits_dns(&self, subject: &Subject, namespace: &str) -> bool {
-        self.provider(subject).is_some_and(|(provider, _)| provider.permits(namespace))
+        self.provider(subject)
+            .is_some_and(|(provider, _)| provider.permits(namespace))
     }
 
     fn provider<'a>(&'a self, subject: &'a Subject) -> Option<(&'a DnsProvider, &'a HostName)> {
@@ -57,7 +62,11 @@ impl Solver {
         request: &Request,
     ) -> anyhow::Result<Vec<Proof<'a>>> {
         let namespace = &request.namespace;
-        match (self.provider(subject).filter(|_| !request.is_customer()), subject, &self.dns) {
+        match (
+            self.provider(subject).filter(|_| !request.is_customer()),
+            subject,
+            &self.dns,
+        ) {
             (Some((provider, domain)), ..) if provider.permits(namespace) => {
                 Ok(vec![Proof::Dns(provider, domain)])
             }
@@ -65,7 +74,9 @@ impl Solver {
                 Ok(self.inbound.iter().copied().map(Proof::Inbound).collect())
             }
             (Some(_), ..) => {
-                bail!("a wildcard requires DNS-01: add namespace {namespace} to its domain in acme-dns")
+                bail!(
+                    "a wildcard requires DNS-01: add namespace {namespace} to its domain in acme-dns"
+                )
             }
             (None, _, Ok(_)) => bail!("a wildcard requires DNS-01: add its domain to acme-dns"),
             (None, _, Err(_)) => bail!("a wildcard requires DNS-01: correct the file acme-dns"),
@@ -73,9 +84,16 @@ impl Solver {
     }
 
     /// For an order that has ended, whichever process published its proof.
-    pub(super) async fn withdraw(&self, subject: &Subject, request: &Request, key_authorization: &str) {
+    pub(super) async fn withdraw(
+        &self,
+        subject: &Subject,
+        request: &Request,
+        key_authorization: &str,
+    ) {
         if let Ok([Proof::Dns(provider, domain)]) = self.proofs(subject, request).as_deref()
-            && let Err(error) = provider.withdraw(domain, &record_value(key_authorization)).await
+            && let Err(error) = provider
+                .withdraw(domain, &record_value(key_authorization))
+                .await
         {
             tracing::warn!(host = %subject, error = with_causes(&error), "a TXT record for DNS-01 may be left over");
         }
@@ -97,7 +115,10 @@ impl Proof<'_> {
         match self {
             Self::Inbound(_) => tokio::time::sleep(PROPAGATION).await,
             Self::Dns(provider, domain) => {
-                provider.publish(domain, &record_value(key_authorization)).await.context("dns-01")?;
+                provider
+                    .publish(domain, &record_value(key_authorization))
+                    .await
+                    .context("dns-01")?;
             }
         }
         Ok(())
@@ -108,8 +129,14 @@ impl Proof<'_> {
         let Self::Inbound(kind) = self else {
             return "dns-01 failed (if the CA misses the record, set delay or resolvers in acme-dns)".into();
         };
-        let port = if kind == AcmeChallenge::Http01 { 80 } else { 443 };
-        let host = subject.host().map_or_else(|| subject.to_string(), |host| host.to_string());
+        let port = if kind == AcmeChallenge::Http01 {
+            80
+        } else {
+            443
+        };
+        let host = subject
+            .host()
+            .map_or_else(|| subject.to_string(), |host| host.to_string());
         format!("{kind} failed (the CA must reach this gateway at {host}:{port})")
     }
 }
@@ -129,7 +156,10 @@ mod tests {
             "[{domains: [example], namespaces: ['*'], hook: {url: 'http://localhost'}},
               {domains: [pay.example], namespaces: [pay], hook: {url: 'http://localhost'}}]",
         );
-        let solver = Solver { inbound: vec![AcmeChallenge::Http01], dns: Ok(dns.unwrap()) };
+        let solver = Solver {
+            inbound: vec![AcmeChallenge::Http01],
+            dns: Ok(dns.unwrap()),
+        };
         for (subject, namespace, is_customer, expected) in [
             ("*.example", "shop", false, "[Dns01]"),
             ("a.pay.example", "pay", false, "[Dns01]"),
@@ -140,13 +170,24 @@ mod tests {
             ("a.example", "", true, "[Http01]"),
         ] {
             let subject = Subject::parse(subject).unwrap();
-            let request =
-                if is_customer { Request::of_customer() } else { Request { namespace: namespace.into() } };
+            let request = if is_customer {
+                Request::of_customer()
+            } else {
+                Request {
+                    namespace: namespace.into(),
+                }
+            };
             let outcome = match solver.proofs(&subject, &request) {
-                Ok(proofs) => format!("{:?}", Vec::from_iter(proofs.into_iter().map(Proof::challenge_type))),
+                Ok(proofs) => format!(
+                    "{:?}",
+                    Vec::from_iter(proofs.into_iter().map(Proof::challenge_type))
+                ),
                 Err(error) => error.to_string(),
             };
-            assert!(outcome.contains(expected), "{subject} in {namespace}: {outcome}");
+            assert!(
+                outcome.contains(expected),
+                "{subject} in {namespace}: {outcome}"
+            );
         }
     }
 }

@@ -68,7 +68,9 @@ fn seconds<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
 
 impl DnsProviders {
     pub fn load(file: Option<&Path>) -> anyhow::Result<Self> {
-        let Some(file) = file else { return Ok(Self::default()) };
+        let Some(file) = file else {
+            return Ok(Self::default());
+        };
         let read = || Self::parse(&text::read_to_string(file)?);
         read().with_context(|| format!("acme-dns: {}", file.display()))
     }
@@ -77,17 +79,23 @@ impl DnsProviders {
         let mut providers: Vec<DnsProvider> = super::yaml::parse(yaml)?;
         let mut domains = BTreeSet::new();
         for (provider, number) in providers.iter_mut().zip(1..) {
-            provider.validate(&mut domains).with_context(|| format!("provider {number}"))?;
+            provider
+                .validate(&mut domains)
+                .with_context(|| format!("provider {number}"))?;
         }
         Ok(Self(providers))
     }
 
     /// The provider with the longest domain that contains `name`.
     pub fn of(&self, name: &HostName) -> Option<&DnsProvider> {
-        let domains =
-            self.0.iter().flat_map(|provider| provider.domains.iter().map(move |it| (it, provider)));
+        let domains = self
+            .0
+            .iter()
+            .flat_map(|provider| provider.domains.iter().map(move |it| (it, provider)));
         let matching = domains.filter(|(domain, _)| is_within(name.as_str(), domain));
-        matching.max_by_key(|(domain, _)| domain.len()).map(|(_, provider)| provider)
+        matching
+            .max_by_key(|(domain, _)| domain.len())
+            .map(|(_, provider)| provider)
     }
 }
 
@@ -97,8 +105,13 @@ impl DnsProvider {
         ensure!(!self.domains.is_empty(), "domains: list at least one");
         let mut own = BTreeSet::new();
         for domain in &self.domains {
-            let domain = HostName::new(domain.trim_start_matches("*.")).context("domains")?.to_string();
-            ensure!(!listed.contains(&domain), "domains: {domain} already has a provider");
+            let domain = HostName::new(domain.trim_start_matches("*."))
+                .context("domains")?
+                .to_string();
+            ensure!(
+                !listed.contains(&domain),
+                "domains: {domain} already has a provider"
+            );
             own.insert(domain);
         }
         self.domains = own.iter().cloned().collect();
@@ -107,13 +120,21 @@ impl DnsProvider {
             !self.namespaces.is_empty(),
             "namespaces: list those that may use it, or \"{ALL_NAMESPACES}\""
         );
-        ensure!(self.timeout.max(self.delay) <= MAX_WAIT, "timeout and delay: at most {MAX_WAIT} seconds");
-        ensure!(self.rfc2136.is_some() != self.hook.is_some(), "set either rfc2136 or hook");
+        ensure!(
+            self.timeout.max(self.delay) <= MAX_WAIT,
+            "timeout and delay: at most {MAX_WAIT} seconds"
+        );
+        ensure!(
+            self.rfc2136.is_some() != self.hook.is_some(),
+            "set either rfc2136 or hook"
+        );
         Ok(())
     }
 
     pub fn permits(&self, namespace: &str) -> bool {
-        self.namespaces.iter().any(|listed| listed == namespace || listed == ALL_NAMESPACES)
+        self.namespaces
+            .iter()
+            .any(|listed| listed == namespace || listed == ALL_NAMESPACES)
     }
 
     /// Adds `value` to the challenge record of `domain`, and returns when the CA can find it.
@@ -131,7 +152,11 @@ impl DnsProvider {
 
     pub async fn withdraw(&self, domain: &HostName, value: &str) -> anyhow::Result<()> {
         let resolver = Resolver::new(&self.resolvers).await;
-        let delete = async || self.change(&resolver, Change::Delete, domain, value).await.map(drop);
+        let delete = async || {
+            self.change(&resolver, Change::Delete, domain, value)
+                .await
+                .map(drop)
+        };
         for seconds in WITHDRAWAL_DELAYS {
             if delete().await.is_ok() {
                 return Ok(());
@@ -149,11 +174,15 @@ impl DnsProvider {
         domain: &HostName,
         value: &str,
     ) -> anyhow::Result<Name> {
-        let name =
-            absolute(&format!("_acme-challenge.{domain}")).context("the name is too long for DNS-01")?;
+        let name = absolute(&format!("_acme-challenge.{domain}"))
+            .context("the name is too long for DNS-01")?;
         let name = resolver.canonical(name).await?;
         let changed = match (&self.rfc2136, &self.hook) {
-            (Some(server), _) => server.change(change, &resolver.zone(&name).await?, &name, value).await,
+            (Some(server), _) => {
+                server
+                    .change(change, &resolver.zone(&name).await?, &name, value)
+                    .await
+            }
             (None, Some(hook)) => hook.change(change, &name, value).await,
             (None, None) => bail!("set either rfc2136 or hook"),
         };

@@ -36,7 +36,11 @@ impl Place {
     /// FNV-1a, folded.
     pub fn shard_of(subject: &Subject) -> Self {
         let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        let [a, b, c, d] = subject.to_string().bytes().fold(0x811c_9dc5, step).to_be_bytes();
+        let [a, b, c, d] = subject
+            .to_string()
+            .bytes()
+            .fold(0x811c_9dc5, step)
+            .to_be_bytes();
         Self::Shard((a ^ b ^ c ^ d) % SHARDS)
     }
 
@@ -74,9 +78,18 @@ impl Pause {
             _ if setback.concerns_all_names() => None,
             _ => return None,
         };
-        let delay = Delay { from: now, seconds: setback.retry_after? };
+        let delay = Delay {
+            from: now,
+            seconds: setback.retry_after?,
+        };
         let is_outage = setback.cause == Cause::Outage;
-        Some(Self { account, domain, is_outage, delay, message: setback.message.clone() })
+        Some(Self {
+            account,
+            domain,
+            is_outage,
+            delay,
+            message: setback.message.clone(),
+        })
     }
 }
 
@@ -121,7 +134,15 @@ impl Document {
 
     fn new(place: Place, is_bounded: bool) -> Self {
         let (accounts, pauses, records, usage) = Default::default();
-        Self { place, is_bounded, accounts, pauses, is_sharded: false, records, usage }
+        Self {
+            place,
+            is_bounded,
+            accounts,
+            pauses,
+            is_sharded: false,
+            records,
+            usage,
+        }
     }
 
     pub fn records(&self) -> &BTreeMap<Subject, Rc<Record>> {
@@ -147,7 +168,10 @@ impl Document {
 
     /// Keeps the change if `change` returns `true`.
     pub fn change(&mut self, subject: &Subject, change: impl FnOnce(&mut Record) -> bool) -> bool {
-        let mut record = self.get(subject).map(|record| Record::clone(record)).unwrap_or_default();
+        let mut record = self
+            .get(subject)
+            .map(|record| Record::clone(record))
+            .unwrap_or_default();
         let is_changed = change(&mut record);
         if is_changed {
             self.put(subject, record);
@@ -176,7 +200,10 @@ impl Document {
         if self.is_crowded(claim.subject, now) {
             return Claimed::NotNow;
         }
-        let mut record = claim.seen.map(|record| Record::clone(record)).unwrap_or_default();
+        let mut record = claim
+            .seen
+            .map(|record| Record::clone(record))
+            .unwrap_or_default();
         record.acquire(claim.holder, claim.skew, now);
         self.put(claim.subject, record);
         Claimed::Granted
@@ -186,11 +213,17 @@ impl Document {
     pub fn pause(&mut self, pause: &Pause) -> bool {
         let (now, end) = (pause.delay.from, pause.delay.end());
         let is_same = |it: &Pause| it.account == pause.account && it.domain == pause.domain;
-        if self.pauses.iter().any(|it| is_same(it) && it.delay.from <= now && it.delay.end() >= end) {
+        if self
+            .pauses
+            .iter()
+            .any(|it| is_same(it) && it.delay.from <= now && it.delay.end() >= end)
+        {
             return false;
         }
-        self.pauses.retain(|it| !is_same(it) && it.delay.end() > now - WEEK);
-        self.pauses.sort_by_key(|it| (it.domain.is_some(), std::cmp::Reverse(it.delay.end())));
+        self.pauses
+            .retain(|it| !is_same(it) && it.delay.end() > now - WEEK);
+        self.pauses
+            .sort_by_key(|it| (it.domain.is_some(), std::cmp::Reverse(it.delay.end())));
         self.pauses.truncate(MAX_PAUSES - 1);
         self.pauses.push(pause.clone());
         true
@@ -203,7 +236,11 @@ pub struct Stored(Vec<Document>);
 impl Stored {
     pub fn new(is_bounded: bool) -> Self {
         let places = [Place::Main].into_iter().chain(Place::shards());
-        Self(places.map(|place| Document::new(place, is_bounded)).collect())
+        Self(
+            places
+                .map(|place| Document::new(place, is_bounded))
+                .collect(),
+        )
     }
 
     pub fn at(&self, place: Place) -> &Document {
@@ -229,8 +266,16 @@ impl Stored {
             return Place::Main;
         }
         let shard = Place::shard_of(subject);
-        let issued = |place| self.at(place).get(subject).map(|it| it.newest().map(|it| it.not_before));
-        if issued(Place::Main) > issued(shard) { Place::Main } else { shard }
+        let issued = |place| {
+            self.at(place)
+                .get(subject)
+                .map(|it| it.newest().map(|it| it.not_before))
+        };
+        if issued(Place::Main) > issued(shard) {
+            Place::Main
+        } else {
+            shard
+        }
     }
 
     /// The document in which the next order for `subject` is stored.

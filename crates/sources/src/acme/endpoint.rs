@@ -20,7 +20,9 @@ pub struct Endpoint {
 }
 
 pub fn client_tls(roots: Option<&Path>) -> anyhow::Result<ClientTls> {
-    let Some(file) = roots else { return Ok(ClientTls::verified(Roots::Default)?) };
+    let Some(file) = roots else {
+        return Ok(ClientTls::verified(Roots::Default)?);
+    };
     let context = || format!("root certificates in {}", file.display());
     let pem = text::read(file).with_context(context)?;
     ClientTls::verified(Roots::Pem(&pem)).with_context(context)
@@ -36,10 +38,23 @@ impl Endpoint {
         body: Bytes,
     ) -> anyhow::Result<StatusCode> {
         let roots = &client_tls(self.roots.as_deref().filter(|_| self.url.https))?;
-        let fetch =
-            Fetch { reach: Reach::OPERATOR, roots, deadline: Deadline::Total(self.timeout), max_body: 0 };
-        let call =
-            Call { headers, body, ..Call::new(method, HttpUrl { path: path.into(), ..self.url.clone() }) };
+        let fetch = Fetch {
+            reach: Reach::OPERATOR,
+            roots,
+            deadline: Deadline::Total(self.timeout),
+            max_body: 0,
+        };
+        let call = Call {
+            headers,
+            body,
+            ..Call::new(
+                method,
+                HttpUrl {
+                    path: path.into(),
+                    ..self.url.clone()
+                },
+            )
+        };
         fetch.status(call).await.with_context(|| self.url.origin())
     }
 }

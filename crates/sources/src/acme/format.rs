@@ -85,12 +85,21 @@ struct HostFailure {
 
 pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
     let (is_sharded, pauses) = (document.is_sharded, document.pauses.clone());
-    let mut content = Content { is_sharded, pauses, ..Content::default() };
-    let mut envelope = Envelope { accounts: document.accounts.clone(), ..Envelope::default() };
+    let mut content = Content {
+        is_sharded,
+        pauses,
+        ..Content::default()
+    };
+    let mut envelope = Envelope {
+        accounts: document.accounts.clone(),
+        ..Envelope::default()
+    };
     for (subject, record) in document.records() {
         let mut record = Record::clone(record);
         if document.place == Place::Main {
-            envelope.hosts.insert(subject.to_string(), mirror(&mut record));
+            envelope
+                .hosts
+                .insert(subject.to_string(), mirror(&mut record));
         }
         if !record.is_empty() || record.is_renewal_requested || record.approved.is_some() {
             content.add(subject, record);
@@ -99,7 +108,9 @@ pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
     if document.place != Place::Main {
         return Ok(serde_json::to_vec(&content)?.into());
     }
-    envelope.accounts.insert(CONTENT_KEY.into(), serde_json::to_string(&content)?.into());
+    envelope
+        .accounts
+        .insert(CONTENT_KEY.into(), serde_json::to_string(&content)?.into());
     Ok(serde_json::to_vec(&envelope)?.into())
 }
 
@@ -111,8 +122,13 @@ pub fn decode(json: &[u8], previous: &Document) -> Option<Document> {
         return Some(document);
     }
     let (mut content, hosts): (Content, _) = if document.place == Place::Main {
-        let Envelope { mut accounts, hosts } = serde_json::from_slice(json).ok()?;
-        let content = accounts.remove(CONTENT_KEY).map(|text| serde_json::from_str(&text));
+        let Envelope {
+            mut accounts,
+            hosts,
+        } = serde_json::from_slice(json).ok()?;
+        let content = accounts
+            .remove(CONTENT_KEY)
+            .map(|text| serde_json::from_str(&text));
         document.accounts = accounts;
         (content.transpose().ok()?.unwrap_or_default(), hosts)
     } else {
@@ -120,36 +136,57 @@ pub fn decode(json: &[u8], previous: &Document) -> Option<Document> {
     };
     content.attach_pairs();
     for (name, host) in hosts {
-        let Some(subject) = Subject::parse(&name) else { continue };
+        let Some(subject) = Subject::parse(&name) else {
+            continue;
+        };
         let known = previous.get(&subject).and_then(|record| record.newest());
         merge(content.records.entry(subject).or_default(), host, known);
     }
     (document.is_sharded, document.pauses) = (content.is_sharded, content.pauses);
-    content.records.into_iter().for_each(|(subject, record)| document.put(&subject, record));
+    content
+        .records
+        .into_iter()
+        .for_each(|(subject, record)| document.put(&subject, record));
     Some(document)
 }
 
 impl Content {
     fn add(&mut self, subject: &Subject, record: Record) {
         for (_, certificate) in record.certificates() {
-            let Pem { leaf, intermediates, key } = certificate.pem.clone();
-            let chain = self.intermediates.iter().position(|known| *known == intermediates);
+            let Pem {
+                leaf,
+                intermediates,
+                key,
+            } = certificate.pem.clone();
+            let chain = self
+                .intermediates
+                .iter()
+                .position(|known| *known == intermediates);
             let chain = chain.unwrap_or_else(|| {
                 self.intermediates.push(intermediates);
                 self.intermediates.len() - 1
             });
-            self.pairs.insert(certificate.fingerprint, Pair { leaf, chain, key });
+            self.pairs
+                .insert(certificate.fingerprint, Pair { leaf, chain, key });
         }
         self.records.insert(subject.clone(), record);
     }
 
     fn attach_pairs(&mut self) {
-        for entry in self.records.values_mut().flat_map(|record| &mut record.entries) {
+        for entry in self
+            .records
+            .values_mut()
+            .flat_map(|record| &mut record.entries)
+        {
             entry.certificate = entry.certificate.take().and_then(|certificate| {
                 let Pair { leaf, chain, key } = self.pairs.get(&certificate.fingerprint)?;
                 let intermediates = self.intermediates.get(*chain)?.clone();
                 Some(Certificate {
-                    pem: Pem { leaf: leaf.clone(), intermediates, key: key.clone() },
+                    pem: Pem {
+                        leaf: leaf.clone(),
+                        intermediates,
+                        key: key.clone(),
+                    },
                     ..certificate
                 })
             });
@@ -160,13 +197,19 @@ impl Content {
 /// Returns `record` in the form of earlier releases, and removes from it what need not be stored twice. If there are
 /// certificates of several CAs, all stay: an earlier release overwrites one that is not of its CA.
 fn mirror(record: &mut Record) -> Host {
-    let certificate = record.certificates().next_back().map(|(entry, certificate)| HostCertificate {
-        pem: certificate.pem.join(),
-        directory: entry.directory.clone(),
-        not_after: certificate.not_after,
-    });
+    let certificate = record
+        .certificates()
+        .next_back()
+        .map(|(entry, certificate)| HostCertificate {
+            pem: certificate.pem.join(),
+            directory: entry.directory.clone(),
+            not_after: certificate.not_after,
+        });
     if record.certificates().count() == 1 {
-        record.entries.iter_mut().for_each(|entry| entry.certificate = None);
+        record
+            .entries
+            .iter_mut()
+            .for_each(|entry| entry.certificate = None);
     }
     let failure = record.take("").1.failure;
     record.entries.retain(|entry| !entry.is_empty());
@@ -178,7 +221,11 @@ fn mirror(record: &mut Record) -> Host {
             until: lease.term.from.saturating_add(ENVELOPE_LEASE),
             key_authorization: record.key_authorization.clone(),
         }),
-        failure: failure.map(|it| HostFailure { count: it.count, at: it.retry.from, message: it.message }),
+        failure: failure.map(|it| HostFailure {
+            count: it.count,
+            at: it.retry.from,
+            message: it.message,
+        }),
         challenge_turn: record.challenge_turn,
     }
 }
@@ -189,23 +236,51 @@ fn merge(record: &mut Record, host: Host, known: Option<&Certificate>) {
     match host.lease {
         None => record.lease = None,
         Some(lease) if record.is_held_by(&lease.holder) => {}
-        Some(HostLease { holder, until, key_authorization }) => {
-            let term = Delay { from: until.saturating_sub(ENVELOPE_LEASE), seconds: ENVELOPE_LEASE };
+        Some(HostLease {
+            holder,
+            until,
+            key_authorization,
+        }) => {
+            let term = Delay {
+                from: until.saturating_sub(ENVELOPE_LEASE),
+                seconds: ENVELOPE_LEASE,
+            };
             record.written = record.written.max(term.from);
-            (record.lease, record.key_authorization) = (Some(Lease { holder, term }), key_authorization);
+            (record.lease, record.key_authorization) =
+                (Some(Lease { holder, term }), key_authorization);
         }
     }
     if let Some(HostFailure { count, at, message }) = host.failure {
-        let retry = Delay { from: at, seconds: retry_delay(count) };
-        let failure = Failure { count, interruptions: 0, retry, is_retry_after: false, message };
+        let retry = Delay {
+            from: at,
+            seconds: retry_delay(count),
+        };
+        let failure = Failure {
+            count,
+            interruptions: 0,
+            retry,
+            is_retry_after: false,
+            message,
+        };
         record.written = record.written.max(at);
-        record.entries.insert(0, Entry { failure: Some(failure), ..Entry::default() });
+        record.entries.insert(
+            0,
+            Entry {
+                failure: Some(failure),
+                ..Entry::default()
+            },
+        );
     }
-    let Some(HostCertificate { pem, directory, .. }) = host.certificate else { return };
+    let Some(HostCertificate { pem, directory, .. }) = host.certificate else {
+        return;
+    };
     let pem = Pem::split(&pem);
     let known = known.filter(|known| known.pem == pem).cloned();
     if let Some(certificate) = known.or_else(|| Some(Certificate::of(&pem.parse().ok()?, pem))) {
         let (_, entry) = record.take(&directory);
-        record.entries.push(Entry { certificate: Some(certificate), ..entry });
+        record.entries.push(Entry {
+            certificate: Some(certificate),
+            ..entry
+        });
     }
 }

@@ -38,7 +38,11 @@ impl Gate {
     }
 
     pub fn line(&self) -> Line {
-        Line { is_closed: self.0.clone(), last: Arc::default(), origin: Arc::default() }
+        Line {
+            is_closed: self.0.clone(),
+            last: Arc::default(),
+            origin: Arc::default(),
+        }
     }
 }
 
@@ -69,7 +73,10 @@ pub struct Exchange {
 
 impl Line {
     pub fn last(&self) -> Exchange {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     fn record(&self, exchange: Exchange) {
@@ -104,10 +111,15 @@ impl HttpClient for Transport {
                 return Err(failed(anyhow!("the CA is unavailable")));
             }
             let mut response = send(&tls, request).await.map_err(|error| {
-                let is_too_large =
-                    matches!(error.downcast_ref(), Some(FetchError::Exchange(ExchangeError::TooLarge(_))));
+                let is_too_large = matches!(
+                    error.downcast_ref(),
+                    Some(FetchError::Exchange(ExchangeError::TooLarge(_)))
+                );
                 let is_bad_url = is_too_large || line.is_elsewhere(&url);
-                line.record(Exchange { is_bad_url, ..Exchange::default() });
+                line.record(Exchange {
+                    is_bad_url,
+                    ..Exchange::default()
+                });
                 failed(error)
             })?;
             if is_for_nonce {
@@ -127,7 +139,9 @@ impl HttpClient for Transport {
                 body: response.body().clone(),
             });
             // The library requires the field for renewal information, and panics on large values.
-            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(0));
+            response
+                .headers_mut()
+                .insert(RETRY_AFTER, HeaderValue::from(0));
             if !status.is_success() {
                 // The library would report the error page of a proxy, or an error of the directory, as invalid JSON.
                 let problem = serde_json::from_slice::<Problem>(response.body()).ok();
@@ -135,7 +149,8 @@ impl HttpClient for Transport {
                 let mut problem = problem.ok_or_else(|| failed(anyhow!("HTTP status {status}")))?;
                 // The page for `userActionRequired` (RFC 8555, section 7.3.3).
                 let json = serde_json::from_slice::<Value>(response.body()).unwrap_or_default();
-                if let (Some(detail), Some(url)) = (&mut problem.detail, json["instance"].as_str()) {
+                if let (Some(detail), Some(url)) = (&mut problem.detail, json["instance"].as_str())
+                {
                     *detail = format!("{detail} (see {url})");
                 }
                 if problem.r#type.as_deref() != Some("urn:ietf:params:acme:error:badNonce") {
@@ -149,7 +164,9 @@ impl HttpClient for Transport {
 
 /// Empty for an invalid URL.
 fn origin(url: &str) -> String {
-    HttpUrl::parse_trusted(url).map(|url| url.origin()).unwrap_or_default()
+    HttpUrl::parse_trusted(url)
+        .map(|url| url.origin())
+        .unwrap_or_default()
 }
 
 /// RFC 8288, section 3. A field may have several links, and a link several relations.
@@ -157,11 +174,18 @@ fn alternates(headers: &HeaderMap) -> Vec<String> {
     let is_alternate = |parameter: &str| {
         parameter.split_once('=').is_some_and(|(name, relations)| {
             name.trim().eq_ignore_ascii_case("rel")
-                && relations.split(['"', ' ', ',']).any(|it| it.eq_ignore_ascii_case("alternate"))
+                && relations
+                    .split(['"', ' ', ','])
+                    .any(|it| it.eq_ignore_ascii_case("alternate"))
         })
     };
-    let fields = headers.get_all(LINK).iter().filter_map(|field| field.to_str().ok());
-    let links = fields.flat_map(|field| field.split('<')).filter_map(|link| link.split_once('>'));
+    let fields = headers
+        .get_all(LINK)
+        .iter()
+        .filter_map(|field| field.to_str().ok());
+    let links = fields
+        .flat_map(|field| field.split('<'))
+        .filter_map(|link| link.split_once('>'));
     links
         .filter(|(_, parameters)| parameters.split(';').any(is_alternate))
         .map(|(url, _)| url.into())
@@ -170,7 +194,11 @@ fn alternates(headers: &HeaderMap) -> Vec<String> {
 
 fn date(headers: &HeaderMap) -> Option<i64> {
     let time = httpdate::parse_http_date(headers.get(DATE)?.to_str().ok()?).ok()?;
-    time.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs().try_into().ok()
+    time.duration_since(SystemTime::UNIX_EPOCH)
+        .ok()?
+        .as_secs()
+        .try_into()
+        .ok()
 }
 
 /// In seconds, plus one, because times are rounded down. A date counts from that of the response, not from our clock.
@@ -182,17 +210,30 @@ fn retry_after(headers: &HeaderMap) -> Option<i64> {
         value.parse().unwrap_or(u64::MAX)
     } else {
         let sent = date(DATE).unwrap_or_else(SystemTime::now);
-        date(RETRY_AFTER)?.duration_since(sent).unwrap_or_default().as_secs()
+        date(RETRY_AFTER)?
+            .duration_since(sent)
+            .unwrap_or_default()
+            .as_secs()
     };
     (seconds > 0).then(|| seconds.min(MAX_RETRY_AFTER).cast_signed() + 1)
 }
 
-async fn send(tls: &ClientTls, request: Request<BodyWrapper<Bytes>>) -> anyhow::Result<Response<Bytes>> {
+async fn send(
+    tls: &ClientTls,
+    request: Request<BodyWrapper<Bytes>>,
+) -> anyhow::Result<Response<Bytes>> {
     let (head, body) = request.into_parts();
     let call = Call::try_from(Request::from_parts(head, body.collect().await?.to_bytes()))?;
     ensure!(call.url.https, "ACME requires HTTPS");
     let deadline = Deadline::Total(TIMEOUT);
-    Ok(Fetch { reach: Reach::OPERATOR, roots: tls, deadline, max_body: MAX_BODY }.send(call).await?)
+    Ok(Fetch {
+        reach: Reach::OPERATOR,
+        roots: tls,
+        deadline,
+        max_body: MAX_BODY,
+    }
+    .send(call)
+    .await?)
 }
 
 #[cfg(test)]
@@ -206,8 +247,14 @@ mod tests {
             r#"<https://ca/2>; title="a"; REL = alternate, <https://ca/3>; rel="up Alternate""#,
             r#"<https://ca/4>; title="alternate", ><<;rel=alternate"#,
         ];
-        let headers = fields.map(|field| (LINK, HeaderValue::from_static(field))).into_iter().collect();
-        assert_eq!(alternates(&headers), ["https://ca/1,a;b", "https://ca/2", "https://ca/3"]);
+        let headers = fields
+            .map(|field| (LINK, HeaderValue::from_static(field)))
+            .into_iter()
+            .collect();
+        assert_eq!(
+            alternates(&headers),
+            ["https://ca/1,a;b", "https://ca/2", "https://ca/3"]
+        );
     }
 
     #[test]
@@ -221,9 +268,16 @@ mod tests {
             ("-5", None),
             ("", None),
         ] {
-            let fields = [(DATE, "Sun, 06 Nov 1994 08:49:37 GMT"), (RETRY_AFTER, value)];
+            let fields = [
+                (DATE, "Sun, 06 Nov 1994 08:49:37 GMT"),
+                (RETRY_AFTER, value),
+            ];
             let headers = fields.map(|(name, value)| (name, HeaderValue::from_static(value)));
-            assert_eq!(retry_after(&headers.into_iter().collect()), seconds, "{value}");
+            assert_eq!(
+                retry_after(&headers.into_iter().collect()),
+                seconds,
+                "{value}"
+            );
         }
     }
 }

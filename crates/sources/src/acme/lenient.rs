@@ -11,7 +11,11 @@ pub fn normalize(body: &[u8]) -> Option<Vec<u8>> {
     remove_empty_fields(&mut json);
     let fields = json.as_object_mut()?;
     // The library ignores the fields of other resources, so orders and authorizations need not be told apart.
-    for (name, empty) in [("authorizations", json!([])), ("finalize", json!("")), ("challenges", json!([]))] {
+    for (name, empty) in [
+        ("authorizations", json!([])),
+        ("finalize", json!("")),
+        ("challenges", json!([])),
+    ] {
         fields.entry(name).or_insert(empty);
     }
     serde_json::to_vec(&json).ok()
@@ -59,13 +63,22 @@ mod tests {
                 "identifier": { "type": "dns", "value": "a.example" }, "status": "valid", "wildcard": null,
                 "challenges": challenges,
             });
-            assert_eq!(parse::<AuthorizationState>(&authorization).challenges.len(), count);
+            assert_eq!(
+                parse::<AuthorizationState>(&authorization).challenges.len(),
+                count
+            );
         }
     }
 
     #[test]
     fn other_bodies_stay_as_they_are() {
-        for body in ["", "null", "[]", "-----BEGIN CERTIFICATE-----", &r#"{"a":"#.repeat(50_000)] {
+        for body in [
+            "",
+            "null",
+            "[]",
+            "-----BEGIN CERTIFICATE-----",
+            &r#"{"a":"#.repeat(50_000),
+        ] {
             assert_eq!(normalize(body.as_bytes()), None);
         }
     }

@@ -38,8 +38,7 @@ const MAX_REFUSALS: usize = 6;
 const CLOCK_SKEW: i64 = 300;
 /// In bytes: URLs and tokens of the CA that are stored.
 const MAX_STORED_TEXT: usize = 512;
-const BAD_KEY: &str =
-    "the CA refused the CSR (if it requires another key, set acme-key-type, or key-type in acme-accounts)";
+const BAD_KEY: &str = "the CA refused the CSR (if it requires another key, set acme-key-type, or key-type in acme-accounts)";
 
 pub struct Client {
     pub storage: Rc<Storage>,
@@ -83,7 +82,10 @@ impl Client {
             Job::Evict(eviction) => {
                 let place = self.storage.stored().home(&eviction.subject);
                 // The storage reports its errors, and the planner tries again.
-                _ = self.storage.update(place, |it| it.evict(&eviction.subject, &eviction.seen)).await;
+                _ = self
+                    .storage
+                    .update(place, |it| it.evict(&eviction.subject, &eviction.seen))
+                    .await;
                 Report::Evict(eviction)
             }
         }
@@ -91,9 +93,19 @@ impl Client {
 
     async fn order(&self, job: &Order, wanted: &Wanted) -> Ordered {
         let (subject, holder, directory) = (&job.subject, &*self.holder, &*job.account.directory);
-        let claim = Claim { subject, holder, seen: job.seen.as_ref(), skew: job.skew, wanted };
+        let claim = Claim {
+            subject,
+            holder,
+            seen: job.seen.as_ref(),
+            skew: job.skew,
+            wanted,
+        };
         let attempt = match self.storage.claim(&claim).await {
-            Ok(Some(place)) => Attempt { client: self, job, place },
+            Ok(Some(place)) => Attempt {
+                client: self,
+                job,
+                place,
+            },
             Ok(None) => return Ordered::NotNow,
             Err(error) => return Ordered::NotStorable(with_causes(&error)),
         };
@@ -104,7 +116,12 @@ impl Client {
         if let Err(setback) = &outcome {
             self.share_pause(&job.account, setback).await;
         }
-        let proof = || self.storage.stored().get(subject).and_then(|record| record.key_authorization.clone());
+        let proof = || {
+            self.storage
+                .stored()
+                .get(subject)
+                .and_then(|record| record.key_authorization.clone())
+        };
         let published = proof();
         let finish = |record: &mut Record| match &outcome {
             Ok(pair) => {
@@ -115,13 +132,19 @@ impl Client {
             Err(setback) => record.fail(holder, directory, setback, now()),
         };
         // CAs limit repeated orders, so the result is kept until it can be stored.
-        while let Err(error) = self.storage.update(attempt.place, |it| it.change(subject, finish)).await {
+        while let Err(error) = self
+            .storage
+            .update(attempt.place, |it| it.change(subject, finish))
+            .await
+        {
             let error = with_causes(&error);
             tracing::warn!(host = %subject, error, "cannot store the result of an ACME order");
             sleep(SAVE_RETRY).await;
         }
         if let (Some(published), None) = (published, proof()) {
-            self.solver.withdraw(subject, &job.request, &published).await;
+            self.solver
+                .withdraw(subject, &job.request, &published)
+                .await;
         }
         outcome.map_or_else(Ordered::Failed, |pair| {
             tracing::info!(host = %subject, serial = &*pair.serial, "certificate issued");
@@ -132,8 +155,13 @@ impl Client {
     async fn check(&self, job: &Check) -> Result<Suggestion, Setback> {
         let session = async {
             let credentials = self.credentials(job.issuer, &job.account).await?;
-            Session::open(&job.account, &credentials, self.contacts[job.issuer].gate.line(), &job.subject)
-                .await
+            Session::open(
+                &job.account,
+                &credentials,
+                self.contacts[job.issuer].gate.line(),
+                &job.subject,
+            )
+            .await
         };
         match session.await {
             Ok(session) => session.suggestion(&job.certificate).await,
@@ -147,16 +175,28 @@ impl Client {
     /// If that fails, each replica learns of the pause from the CA.
     async fn share_pause(&self, account: &AccountConfig, setback: &Setback) {
         if let Some(pause) = Pause::of(account.id(), setback, now()) {
-            _ = self.storage.update(Place::Main, |main| main.pause(&pause)).await;
+            _ = self
+                .storage
+                .update(Place::Main, |main| main.pause(&pause))
+                .await;
         }
     }
 
     fn stored_account(&self, id: &str) -> Option<Confidential> {
-        self.storage.stored().at(Place::Main).accounts.get(id).cloned()
+        self.storage
+            .stored()
+            .at(Place::Main)
+            .accounts
+            .get(id)
+            .cloned()
     }
 
     /// If several replicas register at once, all use the account that is stored first.
-    async fn credentials(&self, issuer: usize, config: &AccountConfig) -> Result<Confidential, Setback> {
+    async fn credentials(
+        &self,
+        issuer: usize,
+        config: &AccountConfig,
+    ) -> Result<Confidential, Setback> {
         let (id, contact, started) = (config.id(), &self.contacts[issuer], Instant::now());
         if let Some(credentials) = self.stored_account(&id) {
             return Ok(credentials);
@@ -170,9 +210,13 @@ impl Client {
             return Ok(credentials);
         }
         let registered = register(config, contact.gate.line()).await;
-        let new = registered.inspect_err(|setback| *failed = Some((Instant::now(), setback.clone())))?;
+        let new =
+            registered.inspect_err(|setback| *failed = Some((Instant::now(), setback.clone())))?;
         let add = |main: &mut Document| main.accounts.insert(id.clone(), new.clone()).is_none();
-        self.storage.update(Place::Main, add).await.map_err(unstored)?;
+        self.storage
+            .update(Place::Main, add)
+            .await
+            .map_err(unstored)?;
         Ok(self.stored_account(&id).unwrap_or(new))
     }
 }
@@ -187,11 +231,21 @@ impl Attempt<'_> {
     }
 
     async fn advance(&self, change: impl Fn(&mut Record)) -> Result<(), Setback> {
-        let Client { storage, holder, .. } = self.client;
+        let Client {
+            storage, holder, ..
+        } = self.client;
         let advance = |record: &mut Record| record.advance(holder, now(), &change);
-        match storage.update(self.place, |document| document.change(&self.job.subject, advance)).await {
+        match storage
+            .update(self.place, |document| {
+                document.change(&self.job.subject, advance)
+            })
+            .await
+        {
             Ok(true) => Ok(()),
-            Ok(false) => Err(Setback::new(Cause::Interrupted, "another replica took over the order")),
+            Ok(false) => Err(Setback::new(
+                Cause::Interrupted,
+                "another replica took over the order",
+            )),
             Err(error) => Err(unstored(error)),
         }
     }
@@ -201,13 +255,20 @@ impl Attempt<'_> {
         let pending = job.entry().and_then(|entry| entry.order.as_ref());
         if pending.is_none() {
             // The CA may still have a valid authorization, and would then request no proof.
-            client.solver.proofs(&job.subject, &job.request).map_err(refused)?;
+            client
+                .solver
+                .proofs(&job.subject, &job.request)
+                .map_err(refused)?;
             self.confirm_customer().await?;
         }
-        let owner = pending.and_then(|it| Some((it.account.clone(), client.stored_account(&it.account)?)));
+        let owner =
+            pending.and_then(|it| Some((it.account.clone(), client.stored_account(&it.account)?)));
         let (id, credentials) = match owner {
             Some(owner) => owner,
-            None => (job.account.id(), client.credentials(job.issuer, &job.account).await?),
+            None => (
+                job.account.id(),
+                client.credentials(job.issuer, &job.account).await?,
+            ),
         };
         let line = client.contacts[job.issuer].gate.line();
         let session = Session::open(&job.account, &credentials, line, &job.subject).await?;
@@ -221,9 +282,16 @@ impl Attempt<'_> {
         };
         match outcome {
             Err(refusal) if refusal.ends_account() => {
-                let forget =
-                    |main: &mut Document| main.accounts.remove(&id).is_some_and(|it| it == credentials);
-                client.storage.update(Place::Main, forget).await.map_err(unstored)?;
+                let forget = |main: &mut Document| {
+                    main.accounts
+                        .remove(&id)
+                        .is_some_and(|it| it == credentials)
+                };
+                client
+                    .storage
+                    .update(Place::Main, forget)
+                    .await
+                    .map_err(unstored)?;
                 Err(refusal.because(Cause::Refused).setback)
             }
             Err(refusal) if matches!(&*refusal.kind, "badCSR" | "badPublicKey") => {
@@ -241,11 +309,23 @@ impl Attempt<'_> {
         let (Some(ask), Subject::Name(name), true) = (&client.ask, &job.subject, is_renewal) else {
             return Ok(());
         };
-        if ask.approves(name).await.map_err(|error| refused(error.context("acme-ask-url")))? {
+        if ask
+            .approves(name)
+            .await
+            .map_err(|error| refused(error.context("acme-ask-url")))?
+        {
             return Ok(());
         }
-        if job.entry().and_then(|entry| entry.failure.as_ref()).map_or(0, |it| it.count) < MAX_REFUSALS {
-            return Err(Setback::new(Cause::Refused, "acme-ask-url does not approve it"));
+        if job
+            .entry()
+            .and_then(|entry| entry.failure.as_ref())
+            .map_or(0, |it| it.count)
+            < MAX_REFUSALS
+        {
+            return Err(Setback::new(
+                Cause::Refused,
+                "acme-ask-url does not approve it",
+            ));
         }
         self.advance(|record| record.approved = None).await?;
         Err(Setback::new(
@@ -256,16 +336,33 @@ impl Attempt<'_> {
 
     async fn begin(&self, session: &Session<'_>, account: &str) -> Result<KeyPair, Refusal> {
         let job = self.job;
-        let key =
-            self.client.contacts[job.issuer].keys.generate(job.account.key_type).await.map_err(refused)?;
-        let replaces = job.replaces.as_ref().filter(|_| self.interruptions() < MAX_ATTEMPTS_WITH_REPLACES);
-        let order = session.new_order(job.account.profile.as_deref(), replaces).await?;
-        let pending = PendingOrder { url: storable(order.url())?, account: account.to_owned(), key };
-        self.advance(|record| record.begin(&job.account.directory, pending.clone())).await?;
+        let key = self.client.contacts[job.issuer]
+            .keys
+            .generate(job.account.key_type)
+            .await
+            .map_err(refused)?;
+        let replaces = job
+            .replaces
+            .as_ref()
+            .filter(|_| self.interruptions() < MAX_ATTEMPTS_WITH_REPLACES);
+        let order = session
+            .new_order(job.account.profile.as_deref(), replaces)
+            .await?;
+        let pending = PendingOrder {
+            url: storable(order.url())?,
+            account: account.to_owned(),
+            key,
+        };
+        self.advance(|record| record.begin(&job.account.directory, pending.clone()))
+            .await?;
         self.complete(session, order, &pending.key).await
     }
 
-    async fn resume(&self, session: &Session<'_>, pending: &PendingOrder) -> Result<KeyPair, Refusal> {
+    async fn resume(
+        &self,
+        session: &Session<'_>,
+        pending: &PendingOrder,
+    ) -> Result<KeyPair, Refusal> {
         let order = session.order(&pending.url).await.map_err(doubt)?;
         self.complete(session, order, &pending.key).await
     }
@@ -278,7 +375,11 @@ impl Attempt<'_> {
         key: &str,
     ) -> Result<KeyPair, Refusal> {
         // Vault removes the authorizations from an invalid order.
-        let authorization = order.state().authorizations.first().map(|it| it.url.clone());
+        let authorization = order
+            .state()
+            .authorizations
+            .first()
+            .map(|it| it.url.clone());
         if order.state().status == OrderStatus::Pending {
             self.validate(session, &mut order).await.map_err(doubt)?;
         }
@@ -287,18 +388,32 @@ impl Attempt<'_> {
             let request = signing_request(&self.job.subject, key).map_err(refused)?;
             session.call(order.finalize_csr(&request)).await?;
         }
-        session.wait_while(&mut order, OrderStatus::Processing).await.map_err(doubt)?;
+        session
+            .wait_while(&mut order, OrderStatus::Processing)
+            .await
+            .map_err(doubt)?;
         if order.state().status == OrderStatus::Invalid {
-            let (cause, authorization) =
-                if is_validated { (Cause::Refused, None) } else { (Cause::Validation, authorization) };
-            return Err(session.reason(&mut order, authorization.as_deref(), cause).await);
+            let (cause, authorization) = if is_validated {
+                (Cause::Refused, None)
+            } else {
+                (Cause::Validation, authorization)
+            };
+            return Err(session
+                .reason(&mut order, authorization.as_deref(), cause)
+                .await);
         }
         // The certificate exists, so its download is worth more attempts.
         let insist = |refusal: Refusal| match refusal.setback.cause {
-            Cause::Refused | Cause::Validation | Cause::Unreadable => refusal.because(Cause::Interrupted),
+            Cause::Refused | Cause::Validation | Cause::Unreadable => {
+                refusal.because(Cause::Interrupted)
+            }
             _ => refusal,
         };
-        let chain = session.call(order.certificate()).await.map_err(insist)?.unwrap_or_default();
+        let chain = session
+            .call(order.certificate())
+            .await
+            .map_err(insist)?
+            .unwrap_or_default();
         let pair = self.accept(&chain, key, session.date())?;
         Ok(match &self.job.account.preferred_chain {
             Some(issuer) => chain::prefer(session, &self.job.subject, issuer, pair, key).await,
@@ -310,8 +425,11 @@ impl Attempt<'_> {
     fn accept(&self, chain: &str, key: &str, date: Option<i64>) -> Result<KeyPair, Setback> {
         let pair = KeyPair::parse(chain.as_bytes(), key.as_bytes()).map_err(|error| {
             // Otherwise the download may be cut off, or be the page of a proxy.
-            let cause =
-                if matches!(error, KeyPairError::KeyMismatch) { Cause::Unusable } else { Cause::Interrupted };
+            let cause = if matches!(error, KeyPairError::KeyMismatch) {
+                Cause::Unusable
+            } else {
+                Cause::Interrupted
+            };
             Setback::new(cause, &format!("invalid certificate: {error}"))
         })?;
         let time = date.or(self.job.replaces.as_ref().map(|_| now()));
@@ -324,29 +442,54 @@ impl Attempt<'_> {
         } else {
             return Ok(pair);
         };
-        Err(Setback::new(Cause::Unusable, &format!("the CA issued a certificate that {fault}")))
+        Err(Setback::new(
+            Cause::Unusable,
+            &format!("the CA issued a certificate that {fault}"),
+        ))
     }
 
     /// Returns when the order is no longer pending.
-    async fn validate(&self, session: &Session<'_>, order: &mut instant_acme::Order) -> Result<(), Refusal> {
+    async fn validate(
+        &self,
+        session: &Session<'_>,
+        order: &mut instant_acme::Order,
+    ) -> Result<(), Refusal> {
         let Self { client, job, .. } = *self;
         let mut authorizations = order.authorizations();
-        let authorization = session.call(async { authorizations.next().await.transpose() }).await?;
+        let authorization = session
+            .call(async { authorizations.next().await.transpose() })
+            .await?;
         let mut authorization = authorization.ok_or_else(|| {
-            Setback::new(Cause::Unreadable, "the CA sent a pending order without an authorization")
+            Setback::new(
+                Cause::Unreadable,
+                "the CA sent a pending order without an authorization",
+            )
         })?;
         let url = authorization.url().to_owned();
         match authorization.status {
             AuthorizationStatus::Pending => {}
-            AuthorizationStatus::Valid => return session.wait_while(order, OrderStatus::Pending).await,
+            AuthorizationStatus::Valid => {
+                return session.wait_while(order, OrderStatus::Pending).await;
+            }
             // It cannot become valid, even if the order stays pending.
             _ => return Err(session.reason(order, Some(&url), Cause::Validation).await),
         }
-        let mut proofs = client.solver.proofs(&job.subject, &job.request).map_err(unsolvable)?;
-        proofs.retain(|proof| authorization.challenges.iter().any(|it| it.r#type == proof.challenge_type()));
+        let mut proofs = client
+            .solver
+            .proofs(&job.subject, &job.request)
+            .map_err(unsolvable)?;
+        proofs.retain(|proof| {
+            authorization
+                .challenges
+                .iter()
+                .any(|it| it.r#type == proof.challenge_type())
+        });
         let turn = job.seen.as_ref().map_or(0, |record| record.challenge_turn);
-        let proof = turn.checked_rem(proofs.len()).and_then(|turn| proofs.get(turn).copied());
-        let offered = proof.and_then(|proof| Some((proof, authorization.challenge(proof.challenge_type())?)));
+        let proof = turn
+            .checked_rem(proofs.len())
+            .and_then(|turn| proofs.get(turn).copied());
+        let offered =
+            proof.and_then(|proof| Some((proof, authorization.challenge(proof.challenge_type())?)));
         let (proof, mut challenge) = offered.ok_or_else(|| {
             unsolvable(anyhow::anyhow!(
                 "the CA offers none of the challenges that acme-challenges or acme-dns select"
@@ -354,34 +497,47 @@ impl Attempt<'_> {
         })?;
 
         let response = storable(challenge.key_authorization().as_str())?;
-        self.advance(|record| record.key_authorization = Some(response.clone())).await?;
+        self.advance(|record| record.key_authorization = Some(response.clone()))
+            .await?;
         let failed = |refusal: Refusal| refusal.within(&proof.failure(&job.subject));
         proof.publish(&response).await.map_err(unsolvable)?;
         if challenge.status == ChallengeStatus::Pending {
             match session.call(challenge.set_ready()).await {
-                Err(refusal) if refusal.setback.cause == Cause::Validation => return Err(failed(refusal)),
+                Err(refusal) if refusal.setback.cause == Cause::Validation => {
+                    return Err(failed(refusal));
+                }
                 outcome => outcome?,
             }
         }
         session.wait_while(order, OrderStatus::Pending).await?;
         match order.state().status {
-            OrderStatus::Invalid => Err(failed(session.reason(order, Some(&url), Cause::Validation).await)),
+            OrderStatus::Invalid => Err(failed(
+                session.reason(order, Some(&url), Cause::Validation).await,
+            )),
             _ => Ok(()),
         }
     }
 
     fn interruptions(&self) -> usize {
-        self.job.entry().and_then(|entry| entry.failure.as_ref()).map_or(0, |failure| failure.interruptions)
+        self.job
+            .entry()
+            .and_then(|entry| entry.failure.as_ref())
+            .map_or(0, |failure| failure.interruptions)
     }
 }
 
 /// A CA with lagging database replicas denies an order that it has just created, so a refusal must be repeated.
 fn doubt(refusal: Refusal) -> Refusal {
-    if refusal.setback.cause == Cause::Refused { refusal.because(Cause::Unreadable) } else { refusal }
+    if refusal.setback.cause == Cause::Refused {
+        refusal.because(Cause::Unreadable)
+    } else {
+        refusal
+    }
 }
 
 fn storable(text: &str) -> Result<String, Setback> {
-    let is_plain = text.len() <= MAX_STORED_TEXT && text.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_plain =
+        text.len() <= MAX_STORED_TEXT && text.bytes().all(|byte| byte.is_ascii_graphic());
     is_plain
         .then(|| text.to_owned())
         .ok_or_else(|| Setback::new(Cause::Refused, "the CA sent a malformed response"))

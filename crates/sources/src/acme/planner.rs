@@ -134,7 +134,11 @@ impl Planner {
 
     pub fn want(&mut self, wanted: &Wanted) {
         for (subject, name) in &mut self.names {
-            if name.request.take_if(|_| !wanted.contains_key(subject)).is_some() {
+            if name
+                .request
+                .take_if(|_| !wanted.contains_key(subject))
+                .is_some()
+            {
                 self.pending.push(subject.clone());
             }
         }
@@ -148,8 +152,17 @@ impl Planner {
         self.retry_unstorable();
     }
 
-    pub fn observe(&mut self, subject: &Subject, record: Option<Rc<Record>>, arrival: Arrival, now: i64) {
-        let name = self.names.entry(subject.clone()).or_insert_with(|| Name::new(self.accounts.of(subject)));
+    pub fn observe(
+        &mut self,
+        subject: &Subject,
+        record: Option<Rc<Record>>,
+        arrival: Arrival,
+        now: i64,
+    ) {
+        let name = self
+            .names
+            .entry(subject.clone())
+            .or_insert_with(|| Name::new(self.accounts.of(subject)));
         name.observe(record, arrival, &self.issuers, now);
         self.pending.push(subject.clone());
         self.is_changed = true;
@@ -160,8 +173,16 @@ impl Planner {
             return;
         }
         for pause in pauses.iter().filter(|pause| !self.pauses.contains(pause)) {
-            let from = if arrival == Arrival::Live { now } else { pause.delay.from.min(now) };
-            for issuer in self.issuers.iter_mut().filter(|issuer| issuer.account.id() == pause.account) {
+            let from = if arrival == Arrival::Live {
+                now
+            } else {
+                pause.delay.from.min(now)
+            };
+            for issuer in self
+                .issuers
+                .iter_mut()
+                .filter(|issuer| issuer.account.id() == pause.account)
+            {
                 issuer.pause(pause, from, now);
                 self.pending.extend(std::mem::take(&mut issuer.impatient));
             }
@@ -192,7 +213,9 @@ impl Planner {
 
     /// The clock was set forward by `seconds`, or back. Delays keep their remaining time.
     pub fn shift(&mut self, seconds: i64) {
-        self.issuers.iter_mut().for_each(|issuer| issuer.shift(seconds));
+        self.issuers
+            .iter_mut()
+            .for_each(|issuer| issuer.shift(seconds));
         self.names.values_mut().for_each(|name| name.shift(seconds));
         self.pending.extend(self.names.keys().cloned());
         self.is_changed = true;
@@ -203,7 +226,9 @@ impl Planner {
         let (Report::Order(Order { subject, .. }, _)
         | Report::Check(Check { subject, .. }, _)
         | Report::Evict(Eviction { subject, .. })) = &report;
-        let Some(name) = self.names.get_mut(subject) else { return };
+        let Some(name) = self.names.get_mut(subject) else {
+            return;
+        };
         name.is_busy = false;
         self.pending.push(subject.clone());
         match report {
@@ -214,10 +239,15 @@ impl Planner {
                 match outcome {
                     Ordered::NotNow if name.record != order.seen => {}
                     Ordered::NotNow => name.deferred = Some((now + CLAIM_RETRY, None)),
-                    Ordered::NotStorable(reason) => name.deferred = Some((now + STORAGE_RETRY, Some(reason))),
+                    Ordered::NotStorable(reason) => {
+                        name.deferred = Some((now + STORAGE_RETRY, Some(reason)))
+                    }
                     Ordered::Issued => issuer.recover(),
                     Ordered::Failed(setback) => {
-                        let longest = name.record.as_ref().map_or(i64::MAX, |it| it.longest_delay(now));
+                        let longest = name
+                            .record
+                            .as_ref()
+                            .map_or(i64::MAX, |it| it.longest_delay(now));
                         issuer.order_failed(&setback, order.outages, longest, now);
                     }
                 }
@@ -244,14 +274,17 @@ impl Planner {
 
     pub fn plan(&mut self, now: i64) -> Plan {
         while self.agenda.first().is_some_and(|(at, _)| *at <= now) {
-            self.pending.extend(self.agenda.pop_first().map(|(_, subject)| subject));
+            self.pending
+                .extend(self.agenda.pop_first().map(|(_, subject)| subject));
         }
         let mut jobs = Vec::new();
         loop {
             let mut pending = std::mem::take(&mut self.pending);
             pending.sort_unstable();
             pending.dedup();
-            pending.iter().for_each(|subject| self.schedule(subject, now));
+            pending
+                .iter()
+                .for_each(|subject| self.schedule(subject, now));
             for issuer in 0..self.issuers.len() {
                 for work in [Work::Order, Work::Check] {
                     while let Some(subject) = self.issuers[issuer].next(work, now) {
@@ -270,23 +303,35 @@ impl Planner {
         }
         let queues = self.issuers.iter().filter_map(|issuer| issuer.wake_at(now));
         let wake_at = queues.chain(self.agenda.first().map(|(at, _)| *at)).min();
-        Plan { jobs, wake_at, is_changed: std::mem::take(&mut self.is_changed) }
+        Plan {
+            jobs,
+            wake_at,
+            is_changed: std::mem::take(&mut self.is_changed),
+        }
     }
 
     /// The certificate to serve for each name that has one, also if it is not wanted.
     pub fn served(&self, now: i64) -> impl Iterator<Item = (&Subject, &Certificate)> {
-        self.names.iter().filter_map(move |(subject, name)| Some((subject, name.served(&self.issuers, now)?)))
+        self.names
+            .iter()
+            .filter_map(move |(subject, name)| Some((subject, name.served(&self.issuers, now)?)))
     }
 
     pub fn key_authorizations(&self) -> impl Iterator<Item = (&Subject, &str)> {
-        let records = self.names.iter().filter_map(|(subject, name)| Some((subject, name.record.as_ref()?)));
-        records.filter_map(|(subject, record)| Some((subject, record.key_authorization.as_deref()?)))
+        let records = self
+            .names
+            .iter()
+            .filter_map(|(subject, name)| Some((subject, name.record.as_ref()?)));
+        records
+            .filter_map(|(subject, record)| Some((subject, record.key_authorization.as_deref()?)))
     }
 
     /// Why wanted names lack the certificate that is due.
     pub fn problems(&self, now: i64) -> impl Iterator<Item = (&Subject, String)> {
         let names = self.names.iter();
-        names.filter_map(move |(subject, name)| Some((subject, name.problem(subject, &self.issuers, now)?)))
+        names.filter_map(move |(subject, name)| {
+            Some((subject, name.problem(subject, &self.issuers, now)?))
+        })
     }
 
     /// Whether the CA has reported an outage with `Retry-After`, which also stops running orders.
@@ -295,12 +340,16 @@ impl Planner {
     }
 
     fn name(&mut self, subject: &Subject) -> &mut Name {
-        self.names.entry(subject.clone()).or_insert_with(|| Name::new(self.accounts.of(subject)))
+        self.names
+            .entry(subject.clone())
+            .or_insert_with(|| Name::new(self.accounts.of(subject)))
     }
 
     /// Puts a name on the agenda, and into the queue of its next step.
     fn schedule(&mut self, subject: &Subject, now: i64) {
-        let Some(name) = self.names.get_mut(subject) else { return };
+        let Some(name) = self.names.get_mut(subject) else {
+            return;
+        };
         if let Some(at) = name.wake_at.take() {
             self.agenda.remove(&(at, subject.clone()));
         }
@@ -314,7 +363,8 @@ impl Planner {
         let decision = name.decide(subject, &self.issuers, now);
         self.is_changed |= decision.is_due;
         name.wake_at = decision.wake_at;
-        self.agenda.extend(decision.wake_at.map(|at| (at, subject.clone())));
+        self.agenda
+            .extend(decision.wake_at.map(|at| (at, subject.clone())));
         if let Some(issuer) = decision.depends_on {
             self.issuers[issuer].impatient.insert(subject.clone());
         }
@@ -332,7 +382,8 @@ impl Planner {
     /// Queues keep names that no longer need their turn, so the decision is made again.
     fn start(&mut self, subject: Subject, issuer: usize, work: Work, now: i64) -> Option<Job> {
         let name = self.names.get_mut(&subject).filter(|name| !name.is_busy)?;
-        name.ticket.take_if(|ticket| (ticket.issuer, ticket.work) == (issuer, work))?;
+        name.ticket
+            .take_if(|ticket| (ticket.issuer, ticket.work) == (issuer, work))?;
         let step = name.decide(&subject, &self.issuers, now).step;
         if !matches!(step, Some(Step::Contact(it)) if (it.issuer, it.work) == (issuer, work)) {
             self.pending.push(subject);
@@ -343,7 +394,12 @@ impl Planner {
         let certificate = name.valid_certificate(&account.directory, now).cloned();
         let job = match work {
             Work::Check => {
-                let check = Check { subject, issuer, account, certificate: certificate? };
+                let check = Check {
+                    subject,
+                    issuer,
+                    account,
+                    certificate: certificate?,
+                };
                 state.checks.start(&"".into());
                 Job::Check(check)
             }

@@ -131,8 +131,10 @@ impl Brake {
     fn count(&mut self, lifetime: i64, now: i64) {
         self.early.retain(|at| *at >= now - WEEK);
         self.early.iter_mut().for_each(|at| *at = now.min(*at));
-        self.early.extend((now < self.last.saturating_add(self.gap)).then_some(now));
-        self.early.drain(..self.early.len().saturating_sub(EARLY_PER_WEEK));
+        self.early
+            .extend((now < self.last.saturating_add(self.gap)).then_some(now));
+        self.early
+            .drain(..self.early.len().saturating_sub(EARLY_PER_WEEK));
         (self.last, self.gap) = (now, lifetime / 3);
     }
 }
@@ -144,7 +146,9 @@ pub fn retry_delay(count: usize) -> i64 {
 
 impl Record {
     pub fn entry(&self, directory: &str) -> Option<&Entry> {
-        self.entries.iter().find(|entry| &*entry.directory == directory)
+        self.entries
+            .iter()
+            .find(|entry| &*entry.directory == directory)
     }
 
     pub fn failure(&self, directory: &str) -> Option<&Failure> {
@@ -154,25 +158,38 @@ impl Record {
 
     /// The newest comes last.
     pub fn certificates(&self) -> impl DoubleEndedIterator<Item = (&Entry, &Certificate)> {
-        self.entries.iter().filter_map(|entry| Some((entry, entry.certificate.as_ref()?)))
+        self.entries
+            .iter()
+            .filter_map(|entry| Some((entry, entry.certificate.as_ref()?)))
     }
 
     pub fn newest(&self) -> Option<&Certificate> {
-        self.certificates().next_back().map(|(_, certificate)| certificate)
+        self.certificates()
+            .next_back()
+            .map(|(_, certificate)| certificate)
     }
 
     /// The upper limit of all retry delays: four attempts fit into the last tenth of the lifetime.
     pub fn longest_delay(&self, now: i64) -> i64 {
-        let valid = self.certificates().filter(|(_, certificate)| certificate.not_after > now);
-        valid.map(|(_, it)| (it.lifetime() / 40).max(RETRY_DELAYS[0])).min().unwrap_or(i64::MAX)
+        let valid = self
+            .certificates()
+            .filter(|(_, certificate)| certificate.not_after > now);
+        valid
+            .map(|(_, it)| (it.lifetime() / 40).max(RETRY_DELAYS[0]))
+            .min()
+            .unwrap_or(i64::MAX)
     }
 
     pub fn is_held_by(&self, holder: &str) -> bool {
-        self.lease.as_ref().is_some_and(|lease| lease.holder == holder)
+        self.lease
+            .as_ref()
+            .is_some_and(|lease| lease.holder == holder)
     }
 
     pub fn is_leased(&self, now: i64) -> bool {
-        self.lease.as_ref().is_some_and(|lease| lease.term.end() > now)
+        self.lease
+            .as_ref()
+            .is_some_and(|lease| lease.term.end() > now)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -181,8 +198,15 @@ impl Record {
 
     /// Takes the lease. `skew` is the lead of this clock over that of the last writer.
     pub fn acquire(&mut self, holder: &str, skew: i64, now: i64) {
-        self.failures().for_each(|failure| failure.retry.from = failure.retry.from.saturating_add(skew));
-        self.lease = Some(Lease { holder: holder.to_owned(), term: Delay { from: now, seconds: LEASE } });
+        self.failures()
+            .for_each(|failure| failure.retry.from = failure.retry.from.saturating_add(skew));
+        self.lease = Some(Lease {
+            holder: holder.to_owned(),
+            term: Delay {
+                from: now,
+                seconds: LEASE,
+            },
+        });
         self.touch(now);
     }
 
@@ -199,7 +223,11 @@ impl Record {
     pub fn begin(&mut self, directory: &str, order: PendingOrder) {
         let mut entry = self.take(directory);
         entry.1.order = Some(order);
-        entry.1.failure.iter_mut().for_each(|failure| failure.interruptions = 0);
+        entry
+            .1
+            .failure
+            .iter_mut()
+            .for_each(|failure| failure.interruptions = 0);
         self.restore(entry);
     }
 
@@ -215,16 +243,32 @@ impl Record {
     /// Stores a certificate even without the lease: it cannot be ordered again for free.
     pub fn succeed(&mut self, holder: &str, directory: &str, certificate: Certificate, now: i64) {
         let (_, mut entry) = self.take(directory);
-        if entry.certificate.as_ref().is_none_or(|known| known.fingerprint != certificate.fingerprint) {
-            entry.brake.get_or_insert_default().count(certificate.lifetime(), now);
+        if entry
+            .certificate
+            .as_ref()
+            .is_none_or(|known| known.fingerprint != certificate.fingerprint)
+        {
+            entry
+                .brake
+                .get_or_insert_default()
+                .count(certificate.lifetime(), now);
         }
         for other in &mut self.entries {
-            other.certificate.take_if(|certificate| certificate.not_after <= now);
-            other.failure.take_if(|failure| !failure.is_retry_after || failure.retry.end() <= now);
+            other
+                .certificate
+                .take_if(|certificate| certificate.not_after <= now);
+            other
+                .failure
+                .take_if(|failure| !failure.is_retry_after || failure.retry.end() <= now);
             other.brake.take_if(|brake| brake.last < now - WEEK);
         }
         self.entries.retain(|other| !other.is_empty());
-        self.entries.push(Entry { certificate: Some(certificate), order: None, failure: None, ..entry });
+        self.entries.push(Entry {
+            certificate: Some(certificate),
+            order: None,
+            failure: None,
+            ..entry
+        });
         (self.key_authorization, self.is_renewal_requested) = (None, false);
         self.lease.take_if(|lease| lease.holder == holder);
         self.touch(now);
@@ -238,20 +282,31 @@ impl Record {
         if setback.concerns_all_names() {
             return true;
         }
-        let (count, interruptions) =
-            self.failure(directory).map_or((0, 0), |it| (it.count, it.interruptions));
+        let (count, interruptions) = self
+            .failure(directory)
+            .map_or((0, 0), |it| (it.count, it.interruptions));
         let longest = self.longest_delay(now);
         let lifetime = self.newest().map_or(90 * DAY, Certificate::lifetime);
         self.take("");
         let (position, mut entry) = self.take(directory);
 
         let resumptions = setback.cause.resumptions();
-        let is_stuck = entry.order.is_some() && resumptions.is_some_and(|limit| interruptions >= limit);
+        let is_stuck =
+            entry.order.is_some() && resumptions.is_some_and(|limit| interruptions >= limit);
         // A new order takes over the attempt of a stuck one, so the host keeps its schedule.
         let count = count.saturating_add((!is_stuck).into());
-        let backoff = if is_stuck { 0 } else { retry_delay(count).min(longest) };
+        let backoff = if is_stuck {
+            0
+        } else {
+            retry_delay(count).min(longest)
+        };
         let mut interruptions = interruptions.saturating_add(resumptions.is_some().into());
-        if is_stuck || matches!(setback.cause, Cause::Refused | Cause::Validation | Cause::Unusable) {
+        if is_stuck
+            || matches!(
+                setback.cause,
+                Cause::Refused | Cause::Validation | Cause::Unusable
+            )
+        {
             (entry.order, self.key_authorization, interruptions) = (None, None, 0);
         }
         if is_stuck || setback.cause == Cause::Validation {
@@ -263,7 +318,10 @@ impl Record {
         entry.failure = Some(Failure {
             count,
             interruptions,
-            retry: Delay { from: now, seconds: backoff.max(setback.retry_after.unwrap_or(0)) },
+            retry: Delay {
+                from: now,
+                seconds: backoff.max(setback.retry_after.unwrap_or(0)),
+            },
             is_retry_after: setback.retry_after.is_some(),
             message: setback.message.clone(),
         });
@@ -273,19 +331,33 @@ impl Record {
 
     pub fn request_renewal(&mut self, now: i64) {
         self.is_renewal_requested = true;
-        self.failures().filter(|failure| !failure.is_retry_after).for_each(|it| it.retry.seconds = 0);
+        self.failures()
+            .filter(|failure| !failure.is_retry_after)
+            .for_each(|it| it.retry.seconds = 0);
         self.touch(now);
     }
 
     pub fn failures(&mut self) -> impl Iterator<Item = &mut Failure> {
-        self.entries.iter_mut().filter_map(|entry| entry.failure.as_mut())
+        self.entries
+            .iter_mut()
+            .filter_map(|entry| entry.failure.as_mut())
     }
 
     /// Removes the entry of `directory`, or creates one. Also returns its position.
     pub fn take(&mut self, directory: &str) -> (usize, Entry) {
-        match self.entries.iter().position(|entry| &*entry.directory == directory) {
+        match self
+            .entries
+            .iter()
+            .position(|entry| &*entry.directory == directory)
+        {
             Some(position) => (position, self.entries.remove(position)),
-            None => (0, Entry { directory: directory.into(), ..Entry::default() }),
+            None => (
+                0,
+                Entry {
+                    directory: directory.into(),
+                    ..Entry::default()
+                },
+            ),
         }
     }
 
@@ -296,14 +368,20 @@ impl Record {
     /// No delay starts after `written`, so none lasts longer than its duration for any reader.
     fn touch(&mut self, now: i64) {
         (self.revision, self.written) = (self.revision.wrapping_add(1), now);
-        self.failures().for_each(|failure| failure.retry.from = failure.retry.from.min(now));
-        self.lease.iter_mut().for_each(|lease| lease.term.from = lease.term.from.min(now));
+        self.failures()
+            .for_each(|failure| failure.retry.from = failure.retry.from.min(now));
+        self.lease
+            .iter_mut()
+            .for_each(|lease| lease.term.from = lease.term.from.min(now));
     }
 }
 
 impl Entry {
     pub fn is_empty(&self) -> bool {
-        self.certificate.is_none() && self.order.is_none() && self.failure.is_none() && self.brake.is_none()
+        self.certificate.is_none()
+            && self.order.is_none()
+            && self.failure.is_none()
+            && self.brake.is_none()
     }
 }
 
@@ -316,7 +394,9 @@ mod tests {
     fn fail(record: &mut Record, cause: Cause, now: i64) -> i64 {
         record.acquire("a", 0, now);
         assert!(record.fail("a", CA, &Setback::new(cause, ""), now));
-        record.failure(CA).map_or(now, |failure| failure.retry.end())
+        record
+            .failure(CA)
+            .map_or(now, |failure| failure.retry.end())
     }
 
     #[test]
@@ -324,8 +404,9 @@ mod tests {
         for lifetime in [DAY, 90 * DAY] {
             let mut record = Record::default();
             record.succeed("a", CA, certificate(0, lifetime), 0);
-            let times =
-                std::iter::successors(Some(0), |now| Some(fail(&mut record, Cause::Validation, *now)));
+            let times = std::iter::successors(Some(0), |now| {
+                Some(fail(&mut record, Cause::Validation, *now))
+            });
             let times: Vec<_> = times.take(12).collect();
             assert!(times.windows(6).all(|six| six[5] - six[0] > HOUR));
             assert_eq!(times[11] - times[10], (6 * HOUR).min(lifetime / 40));
@@ -391,7 +472,10 @@ mod tests {
         let mut record = Record::default();
         record.acquire("b", 0, 0);
         assert!(!record.advance("a", 0, |record| record.begin(CA, order())));
-        assert!(!record.fail("a", CA, &Setback::new(Cause::Refused, ""), 0) && record.entries.is_empty());
+        assert!(
+            !record.fail("a", CA, &Setback::new(Cause::Refused, ""), 0)
+                && record.entries.is_empty()
+        );
         record.succeed("a", CA, certificate(0, DAY), 0);
         assert!(record.newest().is_some() && record.is_held_by("b"));
     }
@@ -400,7 +484,11 @@ mod tests {
     fn the_brake_holds_early_certificates_only() {
         let mut brake = Brake::default();
         for now in (0..30).map(|renewal| renewal * DAY / 2) {
-            assert_eq!(brake.holds_until(now), None, "certificates of a day, renewed at half of it");
+            assert_eq!(
+                brake.holds_until(now),
+                None,
+                "certificates of a day, renewed at half of it"
+            );
             brake.count(DAY, now);
         }
         let start = 100 * DAY;

@@ -34,21 +34,36 @@ pub struct Renewal {
 
 impl Renewal {
     pub fn of_restored(certificate: &Certificate, now: i64) -> Self {
-        Self { of: certificate.fingerprint, at: certificate.last(3), earliest: i64::MIN, check_at: now }
+        Self {
+            of: certificate.fingerprint,
+            at: certificate.last(3),
+            earliest: i64::MIN,
+            check_at: now,
+        }
     }
 
     /// An early renewal is delayed, so that a window that is always in the past does not use up the brake at once.
     pub fn of_new(certificate: &Certificate, now: i64) -> Self {
-        Self { earliest: now + interval(certificate).min(HOUR), ..Self::of_restored(certificate, now) }
+        Self {
+            earliest: now + interval(certificate).min(HOUR),
+            ..Self::of_restored(certificate, now)
+        }
     }
 
     /// When the renewal is due. To a clock that is ahead every certificate looks old, so a regular renewal also waits
     /// for the time that has passed since the last one.
     pub fn due(&self, certificate: &Certificate, brake: Option<&Brake>, now: i64) -> i64 {
-        let is_regular = self.at >= certificate.not_before.saturating_add(certificate.lifetime() / 3);
+        let is_regular = self.at
+            >= certificate
+                .not_before
+                .saturating_add(certificate.lifetime() / 3);
         let hold = brake.filter(|_| is_regular).and_then(|brake| {
             let (end, latest) = (brake.early_until(now)?, certificate.last(10));
-            Some(if brake.last < latest { end.min(latest) } else { end })
+            Some(if brake.last < latest {
+                end.min(latest)
+            } else {
+                end
+            })
         });
         hold.map_or(self.at, |end| end.max(self.at))
     }
@@ -58,18 +73,24 @@ impl Renewal {
             Suggestion::Unsupported => self.check_at = i64::MAX,
             Suggestion::Window { info, retry_after } => {
                 self.postpone(certificate, retry_after, now);
-                let Some(RenewalInfo { window, .. }) = info else { return };
+                let Some(RenewalInfo { window, .. }) = info else {
+                    return;
+                };
                 // Uniform over certificates, but equal on all replicas and in each check.
                 let [a, b, c, d, ..] = certificate.fingerprint.0;
-                let offset = i64::from(u32::from_be_bytes([a, b, c, d])) % (window.end - window.start);
-                self.at = (window.start + offset).max(self.earliest).min(certificate.last(10));
+                let offset =
+                    i64::from(u32::from_be_bytes([a, b, c, d])) % (window.end - window.start);
+                self.at = (window.start + offset)
+                    .max(self.earliest)
+                    .min(certificate.last(10));
             }
         }
     }
 
     /// Sets the next check, within the limits that section 4.3.2 requires.
     pub fn postpone(&mut self, certificate: &Certificate, retry_after: Option<i64>, now: i64) {
-        self.check_at = now + retry_after.map_or_else(|| interval(certificate), |it| it.clamp(60, DAY));
+        self.check_at =
+            now + retry_after.map_or_else(|| interval(certificate), |it| it.clamp(60, DAY));
     }
 }
 
@@ -87,13 +108,20 @@ mod tests {
         let certificate = certificate(0, 9000);
         let after = |start, end, retry_after| {
             let mut renewal = Renewal::of_restored(&certificate, 0);
-            let info = (start < end).then_some(RenewalInfo { window: start..end, explanation: None });
+            let info = (start < end).then_some(RenewalInfo {
+                window: start..end,
+                explanation: None,
+            });
             renewal.follow(&certificate, Suggestion::Window { info, retry_after }, 0);
             (renewal.due(&certificate, None, 0), renewal.check_at)
         };
         assert!(matches!(after(100, 200, Some(21_600)), (100..200, 21_600)));
         assert!(matches!(after(7000, 7100, Some(0)), (7000..7100, 60)));
-        assert_eq!(after(10_000, 20_000, Some(i64::MAX)), (8100, 86_400), "before the expiry");
+        assert_eq!(
+            after(10_000, 20_000, Some(i64::MAX)),
+            (8100, 86_400),
+            "before the expiry"
+        );
         assert_eq!(after(200, 200, None), (6000, 375), "an empty window");
     }
 
@@ -102,8 +130,18 @@ mod tests {
         let certificate = certificate(0, 9000);
         let mut renewal = Renewal::of_new(&certificate, 10);
         assert_eq!(renewal.check_at, 10);
-        let info = Some(RenewalInfo { window: 0..1, explanation: None });
-        renewal.follow(&certificate, Suggestion::Window { info, retry_after: None }, 10);
+        let info = Some(RenewalInfo {
+            window: 0..1,
+            explanation: None,
+        });
+        renewal.follow(
+            &certificate,
+            Suggestion::Window {
+                info,
+                retry_after: None,
+            },
+            10,
+        );
         assert_eq!(renewal.due(&certificate, None, 10), 385);
     }
 
@@ -111,12 +149,20 @@ mod tests {
     fn a_clock_that_is_ahead_causes_no_loop_and_no_late_renewal() {
         let certificate = certificate(0, 9000);
         let due = |issued, now| {
-            let brake = Brake { last: issued, gap: 3000, early: Vec::new() };
+            let brake = Brake {
+                last: issued,
+                gap: 3000,
+                early: Vec::new(),
+            };
             Renewal::of_restored(&certificate, 0).due(&certificate, Some(&brake), now)
         };
         assert_eq!(due(0, 0), 6000);
         assert_eq!(due(50_000, 50_000), 53_000, "still ahead");
         assert_eq!(due(50_000, 100), 6000, "corrected");
-        assert_eq!(due(5900, 6000), 8100, "corrected, and the wrong time has come");
+        assert_eq!(
+            due(5900, 6000),
+            8100,
+            "corrected, and the wrong time has come"
+        );
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use http::StatusCode;
 use instant_acme::{
-    Account, AuthorizationState, CertificateIdentifier, Error, Identifier, NewAccount, NewOrder, Order,
-    OrderStatus, Problem,
+    Account, AuthorizationState, CertificateIdentifier, Error, Identifier, NewAccount, NewOrder,
+    Order, OrderStatus, Problem,
 };
 use portcullis_base::causes::with_causes;
 use tokio::time::{Instant, sleep};
@@ -42,7 +42,10 @@ pub struct Refusal {
 
 impl From<Setback> for Refusal {
     fn from(setback: Setback) -> Self {
-        Self { setback, kind: String::new() }
+        Self {
+            setback,
+            kind: String::new(),
+        }
     }
 }
 
@@ -55,7 +58,9 @@ impl Refusal {
         }
         let message = self.setback.message.to_lowercase();
         self.kind == "accountDoesNotExist"
-            || self.kind == "unauthorized" && message.contains("account") && message.contains("deactivated")
+            || self.kind == "unauthorized"
+                && message.contains("account")
+                && message.contains("deactivated")
     }
 
     pub fn because(mut self, cause: Cause) -> Self {
@@ -65,8 +70,15 @@ impl Refusal {
 
     /// Puts `context` before the message, whose end may be cut off.
     pub fn within(mut self, context: &str) -> Self {
-        let Setback { cause, message, retry_after } = self.setback;
-        self.setback = Setback { retry_after, ..Setback::new(cause, &format!("{context}: {message}")) };
+        let Setback {
+            cause,
+            message,
+            retry_after,
+        } = self.setback;
+        self.setback = Setback {
+            retry_after,
+            ..Setback::new(cause, &format!("{context}: {message}"))
+        };
         self
     }
 }
@@ -76,14 +88,20 @@ pub async fn register(config: &AccountConfig, line: Line) -> Result<Confidential
     let created = async {
         let transport = Transport::new(config.roots.as_deref(), line.clone())?;
         let contact = format!("mailto:{}", config.email);
-        let new =
-            NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
+        let new = NewAccount {
+            contact: &[&contact],
+            terms_of_service_agreed: true,
+            only_return_existing: false,
+        };
         let builder = Account::builder_with_http(Box::new(transport));
-        let (_, credentials) =
-            builder.create(&new, config.directory.clone(), config.binding()?.as_ref()).await?;
+        let (_, credentials) = builder
+            .create(&new, config.directory.clone(), config.binding()?.as_ref())
+            .await?;
         Ok(serde_json::to_string(&credentials)?.into())
     };
-    contained(created).await.map_err(|error| outage(&error.context("cannot register an account"), &line))
+    contained(created)
+        .await
+        .map_err(|error| outage(&error.context("cannot register an account"), &line))
 }
 
 impl<'a> Session<'a> {
@@ -97,11 +115,20 @@ impl<'a> Session<'a> {
         let opened = async {
             let transport = Transport::new(config.roots.as_deref(), line.clone())?;
             let credentials = serde_json::from_str(credentials);
-            let credentials = credentials.map_err(|_| anyhow::anyhow!("the stored account is damaged"))?;
-            Ok(Account::builder_with_http(Box::new(transport)).from_credentials(credentials).await?)
+            let credentials =
+                credentials.map_err(|_| anyhow::anyhow!("the stored account is damaged"))?;
+            Ok(Account::builder_with_http(Box::new(transport))
+                .from_credentials(credentials)
+                .await?)
         };
-        let account = contained(opened).await.map_err(|error| outage(&error, &line))?;
-        Ok(Self { account, line, subject })
+        let account = contained(opened)
+            .await
+            .map_err(|error| outage(&error, &line))?;
+        Ok(Self {
+            account,
+            line,
+            subject,
+        })
     }
 
     /// The time of the last response, on the clock of the CA.
@@ -115,8 +142,13 @@ impl<'a> Session<'a> {
     }
 
     /// Runs requests of `instant_acme` and classifies their error.
-    pub async fn call<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
-        contained(async { Ok(request.await?) }).await.map_err(|error| self.classify(&error))
+    pub async fn call<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Refusal> {
+        contained(async { Ok(request.await?) })
+            .await
+            .map_err(|error| self.classify(&error))
     }
 
     fn classify(&self, error: &anyhow::Error) -> Refusal {
@@ -132,7 +164,9 @@ impl<'a> Session<'a> {
             None if last.is_bad_url => Cause::Interrupted,
             None => Cause::Outage,
             Some(status) if matches!(status.as_u16(), 502..=504) => Cause::Outage,
-            Some(status) if status == StatusCode::TOO_MANY_REQUESTS || kind == Some("rateLimited") => {
+            Some(status)
+                if status == StatusCode::TOO_MANY_REQUESTS || kind == Some("rateLimited") =>
+            {
                 let detail = problem.and_then(|problem| problem.detail.as_deref());
                 Cause::Limit(Scope::of(detail.unwrap_or_default(), self.subject))
             }
@@ -144,8 +178,14 @@ impl<'a> Session<'a> {
             Some(status) if status.is_success() => Cause::Validation,
             Some(_) => Cause::Refused,
         };
-        let setback = Setback { retry_after: last.retry_after, ..Setback::new(cause, &with_causes(error)) };
-        Refusal { setback, kind: kind.unwrap_or_default().to_owned() }
+        let setback = Setback {
+            retry_after: last.retry_after,
+            ..Setback::new(cause, &with_causes(error))
+        };
+        Refusal {
+            setback,
+            kind: kind.unwrap_or_default().to_owned(),
+        }
     }
 
     /// Gives up `replaces`, which exempts the order from rate limits, only if the CA refuses that field.
@@ -182,7 +222,11 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         offered.sort_unstable();
-        let offered = if offered.is_empty() { "none".to_owned() } else { offered.join(", ") };
+        let offered = if offered.is_empty() {
+            "none".to_owned()
+        } else {
+            offered.join(", ")
+        };
         let message = format!(
             "the CA has no profile {profile}: set acme-profile, or profile in acme-accounts, to one of its own ({offered})"
         );
@@ -191,10 +235,14 @@ impl<'a> Session<'a> {
 
     /// The CA has no ARI or ignores the field, or another account ordered or replaced the certificate.
     fn refuses_replaces(&self, Refusal { setback, kind }: &Refusal) -> bool {
-        let mentions_it = ["replace", "given certificate"].iter().any(|word| setback.message.contains(word));
+        let mentions_it = ["replace", "given certificate"]
+            .iter()
+            .any(|word| setback.message.contains(word));
         match setback.cause {
             Cause::Refused => {
-                mentions_it || ["alreadyReplaced", "conflict", "malformed", "unauthorized"].contains(&&**kind)
+                mentions_it
+                    || ["alreadyReplaced", "conflict", "malformed", "unauthorized"]
+                        .contains(&&**kind)
             }
             Cause::Interrupted | Cause::Unreadable => {
                 mentions_it || self.line.last().status.is_some_and(|it| it.is_success())
@@ -227,9 +275,16 @@ impl<'a> Session<'a> {
             let delay = backoff.max(Duration::from_secs(retry_after.unwrap_or(0).unsigned_abs()));
             if Instant::now() + delay > deadline {
                 let message = "the CA is still working on the order";
-                let cause =
-                    if status == OrderStatus::Processing { Cause::Processing } else { Cause::Interrupted };
-                return Err(Setback { retry_after, ..Setback::new(cause, message) }.into());
+                let cause = if status == OrderStatus::Processing {
+                    Cause::Processing
+                } else {
+                    Cause::Interrupted
+                };
+                return Err(Setback {
+                    retry_after,
+                    ..Setback::new(cause, message)
+                }
+                .into());
             }
             sleep(delay).await;
             backoff = backoff.mul_f32(1.5).min(LONGEST_POLL);
@@ -239,41 +294,71 @@ impl<'a> Session<'a> {
     }
 
     /// Why an order failed. Most CAs report that only in a challenge of its `authorization`.
-    pub async fn reason(&self, order: &mut Order, authorization: Option<&str>, cause: Cause) -> Refusal {
+    pub async fn reason(
+        &self,
+        order: &mut Order,
+        authorization: Option<&str>,
+        cause: Cause,
+    ) -> Refusal {
         let of_challenge = async {
             let body = self.fetch(authorization?).await.ok()?.body;
             let state: AuthorizationState = serde_json::from_slice(&body).ok()?;
             state.challenges.into_iter().find_map(|it| it.error)
         };
         let problem = of_challenge.await.or_else(|| order.state().error.clone());
-        let message = problem.as_ref().map_or_else(|| "the order is invalid".to_owned(), Problem::to_string);
-        let kind = problem.as_ref().and_then(kind_of).unwrap_or_default().to_owned();
-        Refusal { setback: Setback::new(cause, &message), kind }
+        let message = problem
+            .as_ref()
+            .map_or_else(|| "the order is invalid".to_owned(), Problem::to_string);
+        let kind = problem
+            .as_ref()
+            .and_then(kind_of)
+            .unwrap_or_default()
+            .to_owned();
+        Refusal {
+            setback: Setback::new(cause, &message),
+            kind,
+        }
     }
 
     pub async fn suggestion(&self, certificate: &Certificate) -> Result<Suggestion, Setback> {
-        let Some(id) = identifier(certificate) else { return Ok(Suggestion::Unsupported) };
+        let Some(id) = identifier(certificate) else {
+            return Ok(Suggestion::Unsupported);
+        };
         let response = async {
             match self.account.renewal_info(&id).await {
                 Err(Error::Unsupported(_)) => Ok(None),
                 outcome => outcome.map(|(info, _)| Some(info)),
             }
         };
-        Ok(self.call(response).await.map_err(|it| it.setback)?.map_or(Suggestion::Unsupported, |it| {
-            let info =
-                RenewalInfo::new(it.suggested_window.start..it.suggested_window.end, it.explanation_url);
-            Suggestion::Window { info, retry_after: self.line.last().retry_after }
-        }))
+        Ok(self.call(response).await.map_err(|it| it.setback)?.map_or(
+            Suggestion::Unsupported,
+            |it| {
+                let info = RenewalInfo::new(
+                    it.suggested_window.start..it.suggested_window.end,
+                    it.explanation_url,
+                );
+                Suggestion::Window {
+                    info,
+                    retry_after: self.line.last().retry_after,
+                }
+            },
+        ))
     }
 }
 
 fn kind_of(problem: &Problem) -> Option<&str> {
-    problem.r#type.as_deref()?.strip_prefix("urn:ietf:params:acme:error:")
+    problem
+        .r#type
+        .as_deref()?
+        .strip_prefix("urn:ietf:params:acme:error:")
 }
 
 /// Without directory or account no name can be ordered, whatever the reason.
 fn outage(error: &anyhow::Error, line: &Line) -> Setback {
-    Setback { retry_after: line.last().retry_after, ..Setback::new(Cause::Outage, &with_causes(error)) }
+    Setback {
+        retry_after: line.last().retry_after,
+        ..Setback::new(Cause::Outage, &with_causes(error))
+    }
 }
 
 /// `instant_acme` panics on some malformed responses, which must count as failures too.

@@ -50,7 +50,11 @@ impl Setback {
     pub fn new(cause: Cause, message: &str) -> Self {
         let mut message = message.replace(portcullis_base::text::is_unprintable, " ");
         shorten(&mut message, MAX_MESSAGE);
-        Self { cause, message, retry_after: None }
+        Self {
+            cause,
+            message,
+            retry_after: None,
+        }
     }
 
     pub fn concerns_all_names(&self) -> bool {
@@ -66,7 +70,9 @@ impl Cause {
             Self::Unreadable => Some(1),
             Self::Interrupted => Some(3),
             Self::Processing => Some(9),
-            Self::Outage | Self::Limit(_) | Self::Refused | Self::Validation | Self::Unusable => None,
+            Self::Outage | Self::Limit(_) | Self::Refused | Self::Validation | Self::Unusable => {
+                None
+            }
         }
     }
 }
@@ -89,7 +95,12 @@ impl Scope {
         } else if let Some(domain) = quoted.find(|it| it.contains('.') && is_within(name, it)) {
             Self::Domain(domain.to_owned())
         } else if mentions(&["registered domain"]) && !name.is_empty() {
-            Self::Domain(parent_of(name).filter(|parent| parent.contains('.')).unwrap_or(name).to_owned())
+            Self::Domain(
+                parent_of(name)
+                    .filter(|parent| parent.contains('.'))
+                    .unwrap_or(name)
+                    .to_owned(),
+            )
         } else if mentions(&["identifier", "domain", "certificates", &subject.to_string()]) {
             Self::Name
         } else {
@@ -106,22 +117,45 @@ mod tests {
     fn the_scope_of_a_limit_is_read_from_its_text() {
         let domain = || Scope::Domain("example.com".into());
         for (detail, scope) in [
-            ("too many new orders (300) from this account in the last 3h0m0s", Scope::Account),
+            (
+                "too many new orders (300) from this account in the last 3h0m0s",
+                Scope::Account,
+            ),
             ("", Scope::Account),
-            (r#"too many certificates (50) already issued for "example.com" in the last 168h"#, domain()),
+            (
+                r#"too many certificates (50) already issued for "example.com" in the last 168h"#,
+                domain(),
+            ),
             ("too many certificates for this registered domain", domain()),
-            ("too many certificates (5) already issued for this exact set of identifiers", Scope::Name),
-            (r#"too many failed authorizations (5) for "shop.example.com" in the last 1h"#, Scope::Name),
-            (r#"too many certificates already issued for "other.example""#, Scope::Name),
-            ("your account may not request shop.example.com for now", Scope::Name),
+            (
+                "too many certificates (5) already issued for this exact set of identifiers",
+                Scope::Name,
+            ),
+            (
+                r#"too many failed authorizations (5) for "shop.example.com" in the last 1h"#,
+                Scope::Name,
+            ),
+            (
+                r#"too many certificates already issued for "other.example""#,
+                Scope::Name,
+            ),
+            (
+                "your account may not request shop.example.com for now",
+                Scope::Name,
+            ),
         ] {
-            assert_eq!(Scope::of(detail, &Subject::parse("shop.example.com").unwrap()), scope, "{detail}");
+            assert_eq!(
+                Scope::of(detail, &Subject::parse("shop.example.com").unwrap()),
+                scope,
+                "{detail}"
+            );
         }
     }
 
     #[test]
     fn messages_are_single_short_lines() {
-        let message = Setback::new(Cause::Refused, &format!("\u{202e}\nb{}", "ü".repeat(999))).message;
+        let message =
+            Setback::new(Cause::Refused, &format!("\u{202e}\nb{}", "ü".repeat(999))).message;
         assert!(message.starts_with("  bü") && message.len() == MAX_MESSAGE - 1);
     }
 }

@@ -82,19 +82,24 @@ fn accounts(is_reconfigured: bool) -> Accounts {
             "- {{ domains: [{domain}.example], email: a@b, directory: '{directory}', fallback: {is_fallback} }}\n"
         )
     };
-    let first =
-        TENANTS.map(|(name, _, ca)| account(name, if is_reconfigured && ca == 5 { 0 } else { ca }, false));
-    Accounts::from_yaml(&(first.concat() + &account("backed", 1, true) + &account("daily", 3, true)))
+    let first = TENANTS
+        .map(|(name, _, ca)| account(name, if is_reconfigured && ca == 5 { 0 } else { ca }, false));
+    Accounts::from_yaml(
+        &(first.concat() + &account("backed", 1, true) + &account("daily", 3, true)),
+    )
 }
 
 impl World {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
-        let names = TENANTS.iter().flat_map(|(namespace, count, _)| wanted(namespace, *count));
+        let names = TENANTS
+            .iter()
+            .flat_map(|(namespace, count, _)| wanted(namespace, *count));
         let spread = |(number, (name, request)): (usize, (Subject, _))| match name.to_string() {
-            name if name.contains("many") => {
-                (subject(&name.replace(".many", &format!(".{}.many", number % 30))), request)
-            }
+            name if name.contains("many") => (
+                subject(&name.replace(".many", &format!(".{}.many", number % 30))),
+                request,
+            ),
             _ => (name, request),
         };
         let mut world = Self {
@@ -126,9 +131,20 @@ impl World {
             self.at(rollout + HOUR * replica as i64, Event::Reconfigure(replica));
         }
         self.at(START + 2 * DAY, Event::DeleteBroken);
-        for offset in [HOUR, -HOUR, 2 * DAY, -2 * DAY, -400 * DAY, 35 * DAY, 100 * DAY] {
-            let (replica, from, duration) =
-                (self.rng.usize(..REPLICAS), self.some_time(), self.rng.i64(60..6 * HOUR));
+        for offset in [
+            HOUR,
+            -HOUR,
+            2 * DAY,
+            -2 * DAY,
+            -400 * DAY,
+            35 * DAY,
+            100 * DAY,
+        ] {
+            let (replica, from, duration) = (
+                self.rng.usize(..REPLICAS),
+                self.some_time(),
+                self.rng.i64(60..6 * HOUR),
+            );
             self.at(from, Event::SetClock(replica, offset));
             self.at(from + duration, Event::SetClock(replica, 0));
         }
@@ -151,7 +167,9 @@ impl World {
     }
 
     fn run(&mut self) {
-        while let Some(((time, _), event)) = self.events.pop_first().filter(|((time, _), _)| *time < END) {
+        while let Some(((time, _), event)) =
+            self.events.pop_first().filter(|((time, _), _)| *time < END)
+        {
             self.now = time;
             match event {
                 Event::Wake(replica) => self.wake(replica),
@@ -166,7 +184,8 @@ impl World {
                 Event::Revoke => self.revoke(),
                 Event::RequestRenewal => self.request_renewal(),
                 Event::DeleteBroken => {
-                    self.wanted.retain(|_, request| &*request.namespace != "broken");
+                    self.wanted
+                        .retain(|_, request| &*request.namespace != "broken");
                     self.tell_all(|planner, wanted| planner.want(wanted));
                 }
             }
@@ -177,8 +196,12 @@ impl World {
     /// The replicas learn of it by ARI, or else by OCSP or a CRL.
     fn revoke(&mut self) {
         let name = subject(&format!("shop-{}.backed.example", self.rng.usize(..55)));
-        let Some(record) = self.stored.get(&name) else { return };
-        let Some((entry, certificate)) = record.certificates().next_back() else { return };
+        let Some(record) = self.stored.get(&name) else {
+            return;
+        };
+        let Some((entry, certificate)) = record.certificates().next_back() else {
+            return;
+        };
         let (ca, certificate) = (self.ca_of(&entry.directory), certificate.clone());
         if self.cas[ca].revoke(&certificate) && self.rng.bool() {
             self.seen.insert("a revocation that only ARI announces");
@@ -189,7 +212,10 @@ impl World {
     }
 
     fn request_renewal(&mut self) {
-        let (name, now) = (subject(&format!("shop-{}.moving.example", self.now / DAY % 15)), self.now);
+        let (name, now) = (
+            subject(&format!("shop-{}.moving.example", self.now / DAY % 15)),
+            self.now,
+        );
         self.write(self.stored.home(&name), &name, |record| {
             record.request_renewal(now);
             true
@@ -197,26 +223,42 @@ impl World {
     }
 
     fn ca_of(&self, directory: &str) -> usize {
-        self.cas.iter().position(|ca| ca.directory == directory).unwrap()
+        self.cas
+            .iter()
+            .position(|ca| ca.directory == directory)
+            .unwrap()
     }
 
     /// Called before a certificate is stored.
     fn receive(&mut self, name: &Subject, new: &Certificate) {
         self.assert_valid(name);
-        if self.longest.get(name).is_none_or(|longest| longest.not_after < new.not_after) {
+        if self
+            .longest
+            .get(name)
+            .is_none_or(|longest| longest.not_after < new.not_after)
+        {
             self.longest.insert(name.clone(), new.clone());
         }
-        for (_, old) in self.stored.get(name).iter().flat_map(|record| record.certificates()) {
+        for (_, old) in self
+            .stored
+            .get(name)
+            .iter()
+            .flat_map(|record| record.certificates())
+        {
             self.history
                 .entry(old.fingerprint)
                 .and_modify(|(_, replaced)| _ = replaced.get_or_insert(self.now));
         }
-        self.history.entry(new.fingerprint).or_insert((self.now, None));
+        self.history
+            .entry(new.fingerprint)
+            .or_insert((self.now, None));
     }
 
     /// No certificate expires if one of its CAs was reachable for the last tenth of its life.
     fn assert_valid(&mut self, name: &Subject) {
-        let Some(expired) = self.longest.get(name).filter(|it| it.not_after < self.now) else { return };
+        let Some(expired) = self.longest.get(name).filter(|it| it.not_after < self.now) else {
+            return;
+        };
         let accounts = accounts(true);
         for issuer in accounts.of(name) {
             let ca = &self.cas[self.ca_of(&accounts.all()[issuer].directory)];
@@ -238,24 +280,45 @@ impl World {
         }
         for process in self.processes.iter().flatten() {
             assert_eq!(
-                process.planner.served(END).filter(|(_, it)| it.not_after > END).count(),
+                process
+                    .planner
+                    .served(END)
+                    .filter(|(_, it)| it.not_after > END)
+                    .count(),
                 self.wanted.len()
             );
             assert_eq!(process.planner.problems(END).next(), None);
         }
-        let places = || [Place::Main].into_iter().chain(Place::shards()).map(|place| self.stored.at(place));
-        assert!(places().flat_map(|it| it.records().keys()).all(|name| self.wanted.contains_key(name)));
+        let places = || {
+            [Place::Main]
+                .into_iter()
+                .chain(Place::shards())
+                .map(|place| self.stored.at(place))
+        };
+        assert!(
+            places()
+                .flat_map(|it| it.records().keys())
+                .all(|name| self.wanted.contains_key(name))
+        );
         assert!(places().all(|document| document.size() < 1024 * 1024));
 
         // Only the last replica with the old settings can complete an order at `staging`.
         for (name, certificate) in self.cas[..5].iter().flat_map(Ca::issued) {
             let is_stored = self.history.contains_key(&certificate.fingerprint);
-            assert!(is_stored || certificate.not_before > END - 60, "a certificate of {name} is lost");
+            assert!(
+                is_stored || certificate.not_before > END - 60,
+                "a certificate of {name} is lost"
+            );
         }
         for (at, certificate) in &self.revoked {
             let (_, replaced) = self.history[&certificate.fingerprint];
-            let was_down = self.cas[..2].iter().any(|ca| ca.was_down(at - DAY..at + 2 * DAY));
-            assert!(was_down || replaced.is_some_and(|it| it < at + 2 * DAY), "not replaced after {at}");
+            let was_down = self.cas[..2]
+                .iter()
+                .any(|ca| ca.was_down(at - DAY..at + 2 * DAY));
+            assert!(
+                was_down || replaced.is_some_and(|it| it < at + 2 * DAY),
+                "not replaced after {at}"
+            );
         }
     }
 }
@@ -283,5 +346,9 @@ fn a_year_keeps_all_invariants() {
         "an outage with Retry-After",
         "shards",
     ];
-    assert_eq!(expected.iter().find(|situation| !seen.contains(*situation)), None, "did not occur");
+    assert_eq!(
+        expected.iter().find(|situation| !seen.contains(*situation)),
+        None,
+        "did not occur"
+    );
 }

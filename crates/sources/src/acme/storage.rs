@@ -59,7 +59,11 @@ enum Version {
 
 impl Version {
     fn stored(&self) -> Option<&str> {
-        if let Self::Stored(version) = self { Some(version) } else { None }
+        if let Self::Stored(version) = self {
+            Some(version)
+        } else {
+            None
+        }
     }
 }
 
@@ -89,9 +93,14 @@ impl Storage {
     /// `api` is `None` with the directory source.
     pub fn new(settings: &Settings, api: Option<&Api>) -> anyhow::Result<Self> {
         let location = match (api, &settings.acme_secret) {
-            (Some(api), Some(name)) => Location::Secrets(Secrets { api: api.clone(), name: name.clone() }),
+            (Some(api), Some(name)) => Location::Secrets(Secrets {
+                api: api.clone(),
+                name: name.clone(),
+            }),
             (Some(_), None) => bail!("set acme-secret, so that all pods share their certificates"),
-            (None, Some(_)) => bail!("acme-secret requires the Kubernetes source: use state-dir instead"),
+            (None, Some(_)) => {
+                bail!("acme-secret requires the Kubernetes source: use state-dir instead")
+            }
             (None, None) => {
                 let folder = state_files::folder(settings.state_dir.as_deref())?.join("acme");
                 Location::Files(Files { folder })
@@ -133,7 +142,11 @@ impl Storage {
     }
 
     pub(super) fn fault(&self) -> Option<String> {
-        self.faults.borrow().values().next().map(|fault| fault.message.clone())
+        self.faults
+            .borrow()
+            .values()
+            .next()
+            .map(|fault| fault.message.clone())
     }
 
     /// Reads all documents. Errors become faults.
@@ -155,7 +168,11 @@ impl Storage {
     /// Follows the updates of other processes, and retries after faults. Never returns.
     pub(super) async fn follow(&self) {
         let shards = async {
-            _ = self.is_sharded.subscribe().wait_for(|is_sharded| *is_sharded).await;
+            _ = self
+                .is_sharded
+                .subscribe()
+                .wait_for(|is_sharded| *is_sharded)
+                .await;
             join_all(Place::shards().map(|place| self.watch(place))).await;
         };
         tokio::join!(self.watch(Place::Main), shards, self.retry());
@@ -176,8 +193,18 @@ impl Storage {
     async fn retry(&self) {
         loop {
             sleep(RETRY).await;
-            let faults: Vec<_> = self.faults.borrow().iter().map(|(at, it)| (*at, it.is_of_write)).collect();
-            join_all(faults.into_iter().map(|(place, write)| self.update(place, move |_| write))).await;
+            let faults: Vec<_> = self
+                .faults
+                .borrow()
+                .iter()
+                .map(|(at, it)| (*at, it.is_of_write))
+                .collect();
+            join_all(
+                faults
+                    .into_iter()
+                    .map(|(place, write)| self.update(place, move |_| write)),
+            )
+            .await;
         }
     }
 
@@ -188,9 +215,16 @@ impl Storage {
     pub(super) async fn claim(&self, claim: &Claim<'_>) -> anyhow::Result<Option<Place>> {
         let subject = claim.subject;
         let needs_shards = self.stored().needs_shards(subject);
-        let no_shards = if needs_shards { self.enable_shards(subject).await.err() } else { None };
+        let no_shards = if needs_shards {
+            self.enable_shards(subject).await.err()
+        } else {
+            None
+        };
         let place = self.stored().place_of_order(subject);
-        if let Some(fault) = [Place::Main, place].iter().find_map(|it| self.fault_at(*it)) {
+        if let Some(fault) = [Place::Main, place]
+            .iter()
+            .find_map(|it| self.fault_at(*it))
+        {
             bail!(fault);
         }
         if self.stored().get(subject) != claim.seen {
@@ -214,7 +248,10 @@ impl Storage {
                 self.name(place)
             ),
             (Claimed::Full, None) if place != Place::Main => {
-                bail!("{} is full: use cert-manager for further hosts", self.name(place))
+                bail!(
+                    "{} is full: use cert-manager for further hosts",
+                    self.name(place)
+                )
             }
             _ => Ok(None),
         }
@@ -226,17 +263,28 @@ impl Storage {
         if self.stored().is_sharded() {
             return Ok(());
         }
-        if let Some((_, reason)) = failed.as_ref().filter(|(at, _)| at.elapsed() < SHARDING_RETRY) {
+        if let Some((_, reason)) = failed
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() < SHARDING_RETRY)
+        {
             return Err(reason.clone());
         }
         let shard = Place::shard_of(subject);
         let enabled = async {
             self.update(shard, |_| true).await?;
             self.update(shard, |_| true).await?;
-            self.update(Place::Main, |main| !std::mem::replace(&mut main.is_sharded, true)).await
+            self.update(Place::Main, |main| {
+                !std::mem::replace(&mut main.is_sharded, true)
+            })
+            .await
         };
-        let Err(error) = enabled.await else { return Ok(()) };
-        Err(failed.insert((Instant::now(), with_causes(&error))).1.clone())
+        let Err(error) = enabled.await else {
+            return Ok(());
+        };
+        Err(failed
+            .insert((Instant::now(), with_causes(&error)))
+            .1
+            .clone())
     }
 
     pub(super) async fn refresh_record(&self, subject: &Subject) -> anyhow::Result<()> {
@@ -269,7 +317,10 @@ impl Storage {
             }
             sleep(Duration::from_millis(fastrand::u64(..100))).await;
         }
-        bail!("cannot write {}: other writers keep changing it", self.name(place))
+        bail!(
+            "cannot write {}: other writers keep changing it",
+            self.name(place)
+        )
     }
 
     async fn read(&self, place: Place, version: &mut Version) -> anyhow::Result<()> {
@@ -277,7 +328,8 @@ impl Storage {
             Location::Files(files) => files.read(place).await,
             Location::Secrets(secrets) => secrets.read(place).await,
         };
-        let (json, latest) = content.with_context(|| format!("cannot read {}", self.name(place)))?;
+        let (json, latest) =
+            content.with_context(|| format!("cannot read {}", self.name(place)))?;
         if latest == *version {
             return Ok(());
         }
@@ -291,24 +343,36 @@ impl Storage {
     async fn write(&self, document: Document, version: &mut Version) -> anyhow::Result<bool> {
         let (place, json) = (document.place, format::encode(&document)?);
         // Exactly what other readers will see, because claims compare records.
-        let document = format::decode(&json, &document).context("cannot serialize the ACME state")?;
+        let document =
+            format::decode(&json, &document).context("cannot serialize the ACME state")?;
         let written = match &self.location {
             Location::Files(files) => files.write(place, json, version.stored()).await,
             Location::Secrets(secrets) => secrets.write(place, json, version.stored()).await,
         };
         let written = written.with_context(|| format!("cannot write {}", self.name(place)))?;
-        let Some(latest) = written else { return Ok(false) };
+        let Some(latest) = written else {
+            return Ok(false);
+        };
         self.install(document, version, Version::Stored(latest));
         Ok(true)
     }
 
     fn install(&self, mut new: Document, version: &mut Version, latest: Version) {
         let is_first = std::mem::replace(version, latest) == Version::Unread;
-        let arrival = if is_first { Arrival::Restored } else { Arrival::Live };
+        let arrival = if is_first {
+            Arrival::Restored
+        } else {
+            Arrival::Live
+        };
         let (mut stored, mut changes) = (self.stored.borrow_mut(), self.changes.borrow_mut());
         let old = stored.at_mut(new.place);
         let differs = |subject: &&Subject| old.get(subject) != new.get(subject);
-        for subject in old.records().keys().chain(new.records().keys()).filter(differs) {
+        for subject in old
+            .records()
+            .keys()
+            .chain(new.records().keys())
+            .filter(differs)
+        {
             changes.records.entry(subject.clone()).or_insert(arrival);
         }
         if old.pauses != new.pauses {
@@ -325,16 +389,33 @@ impl Storage {
     }
 
     /// Records the start or end of a fault.
-    fn note<T>(&self, place: Place, is_of_write: bool, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
-        let (mut faults, is_used) =
-            (self.faults.borrow_mut(), place == Place::Main || self.stored().is_sharded());
+    fn note<T>(
+        &self,
+        place: Place,
+        is_of_write: bool,
+        outcome: anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let (mut faults, is_used) = (
+            self.faults.borrow_mut(),
+            place == Place::Main || self.stored().is_sharded(),
+        );
         let is_news = match &outcome {
             Err(error) if is_used => {
                 let message = with_causes(error);
-                let old = faults.insert(place, Fault { message: message.clone(), is_of_write });
+                let old = faults.insert(
+                    place,
+                    Fault {
+                        message: message.clone(),
+                        is_of_write,
+                    },
+                );
                 old.is_none_or(|old| old.message != message)
             }
-            Ok(_) if faults.get(&place).is_some_and(|it| is_of_write || !it.is_of_write) => {
+            Ok(_)
+                if faults
+                    .get(&place)
+                    .is_some_and(|it| is_of_write || !it.is_of_write) =>
+            {
                 faults.remove(&place).is_some()
             }
             _ => false,
@@ -347,7 +428,10 @@ impl Storage {
     }
 
     fn fault_at(&self, place: Place) -> Option<String> {
-        self.faults.borrow().get(&place).map(|fault| fault.message.clone())
+        self.faults
+            .borrow()
+            .get(&place)
+            .map(|fault| fault.message.clone())
     }
 
     fn name(&self, place: Place) -> String {
@@ -371,28 +455,65 @@ mod tests {
     #[tokio::test]
     async fn another_process_finds_names_in_shards_and_requests_their_renewal() {
         let folder = tempfile::tempdir().unwrap();
-        let settings = Settings { state_dir: Some(folder.path().into()), ..Settings::default() };
+        let settings = Settings {
+            state_dir: Some(folder.path().into()),
+            ..Settings::default()
+        };
         let [first, second] = [(); 2].map(|()| Storage::new(&settings, None).unwrap());
-        let fill =
-            |main: &mut Document| main.accounts.insert("large".into(), "a".repeat(1 << 20).into()).is_none();
+        let fill = |main: &mut Document| {
+            main.accounts
+                .insert("large".into(), "a".repeat(1 << 20).into())
+                .is_none()
+        };
         first.update(Place::Main, fill).await.unwrap();
 
-        let (name, wanted, pair) =
-            (subject("a.example"), Wanted::new(), Authority::new("ca").pair(&["a.example"]));
-        let claim = Claim { subject: &name, holder: "a", seen: None, skew: 0, wanted: &wanted };
+        let (name, wanted, pair) = (
+            subject("a.example"),
+            Wanted::new(),
+            Authority::new("ca").pair(&["a.example"]),
+        );
+        let claim = Claim {
+            subject: &name,
+            holder: "a",
+            seen: None,
+            skew: 0,
+            wanted: &wanted,
+        };
         let place = first.claim(&claim).await.unwrap().unwrap();
         assert_eq!(place, Place::shard_of(&name));
-        assert_eq!(second.claim(&claim).await.unwrap(), None, "it has not read that there are shards");
+        assert_eq!(
+            second.claim(&claim).await.unwrap(),
+            None,
+            "it has not read that there are shards"
+        );
         let succeed = |record: &mut Record| {
-            record.succeed("a", CA, Certificate::of(&pair, Pem::split(&pair.to_pem())), 1);
+            record.succeed(
+                "a",
+                CA,
+                Certificate::of(&pair, Pem::split(&pair.to_pem())),
+                1,
+            );
             true
         };
-        first.update(place, |shard| shard.change(&name, succeed)).await.unwrap();
+        first
+            .update(place, |shard| shard.change(&name, succeed))
+            .await
+            .unwrap();
 
         assert!(second.request_renewal(&name).await.unwrap());
-        assert!(!second.request_renewal(&subject("unknown.example")).await.unwrap());
+        assert!(
+            !second
+                .request_renewal(&subject("unknown.example"))
+                .await
+                .unwrap()
+        );
         first.load().await;
-        assert!(first.stored().get(&name).is_some_and(|it| it.is_renewal_requested && it.newest().is_some()));
+        assert!(
+            first
+                .stored()
+                .get(&name)
+                .is_some_and(|it| it.is_renewal_requested && it.newest().is_some())
+        );
 
         let main = folder.path().join("acme/state");
         for lose in [|main| std::fs::write(main, "{"), std::fs::remove_file] {

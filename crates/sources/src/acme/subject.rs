@@ -23,7 +23,9 @@ impl Request {
     const CUSTOMERS: &str = "(customer domains)";
 
     pub fn of_customer() -> Self {
-        Self { namespace: Self::CUSTOMERS.into() }
+        Self {
+            namespace: Self::CUSTOMERS.into(),
+        }
     }
 
     pub fn is_customer(&self) -> bool {
@@ -51,16 +53,20 @@ impl Subject {
 
     pub fn of(host: &HostPattern) -> Option<Self> {
         match host {
-            HostPattern::Exact(name) => {
-                Some(name.address().map_or_else(|| Self::Name(name.clone()), Self::Address))
-            }
+            HostPattern::Exact(name) => Some(
+                name.address()
+                    .map_or_else(|| Self::Name(name.clone()), Self::Address),
+            ),
             HostPattern::Wildcard(parent) => Some(Self::Wildcard(parent.clone())),
             HostPattern::Any => None,
         }
     }
 
     pub fn parse(text: &str) -> Option<Self> {
-        text.parse().ok().map(Self::Address).or_else(|| Self::of(&HostPattern::parse(text).ok()?))
+        text.parse()
+            .ok()
+            .map(Self::Address)
+            .or_else(|| Self::of(&HostPattern::parse(text).ok()?))
     }
 
     /// The `Host` of an HTTP-01 validation.
@@ -98,7 +104,8 @@ impl Serialize for Subject {
 
 impl<'de> Deserialize<'de> for Subject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::parse(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("invalid name"))
+        Self::parse(&String::deserialize(deserializer)?)
+            .ok_or_else(|| D::Error::custom("invalid name"))
     }
 }
 
@@ -117,7 +124,10 @@ mod tests {
             let subject = Subject::parse(text).unwrap();
             assert_eq!(subject.to_string(), text);
             assert_eq!(subject.host().as_ref().map(HostName::as_str), host);
-            assert_eq!(Subject::of(&HostPattern::parse(host.unwrap_or(text)).unwrap()), Some(subject));
+            assert_eq!(
+                Subject::of(&HostPattern::parse(host.unwrap_or(text)).unwrap()),
+                Some(subject)
+            );
         }
         assert_eq!(Subject::parse(""), None);
     }

@@ -131,7 +131,10 @@ impl AcmeTask {
         let (challenges, requested) = (self.challenges.clone(), self.requested.clone());
         let approve = async {
             match &client.ask {
-                Some(ask) => ask.run(challenges.unknown_names(), requested, &client.storage).await,
+                Some(ask) => {
+                    ask.run(challenges.unknown_names(), requested, &client.storage)
+                        .await
+                }
                 None => std::future::pending().await,
             }
         };
@@ -172,11 +175,17 @@ impl AcmeTask {
                 () = tokio::time::sleep(sleep) => {}
             }
             self.observe();
-            if let Some(Report::Check(check, Ok(Suggestion::Window { info: Some(info), .. }))) = &report {
-                _ = self
-                    .revocations
-                    .checks
-                    .send(Update::RenewalInfo(check.certificate.fingerprint.0, info.clone()));
+            if let Some(Report::Check(
+                check,
+                Ok(Suggestion::Window {
+                    info: Some(info), ..
+                }),
+            )) = &report
+            {
+                _ = self.revocations.checks.send(Update::RenewalInfo(
+                    check.certificate.fingerprint.0,
+                    info.clone(),
+                ));
             }
             if let Some(report) = report {
                 self.planner.report(report, now());
@@ -195,12 +204,16 @@ impl AcmeTask {
         let (changes, stored) = (storage.take_changes(), storage.stored());
         for (subject, arrival) in changes.records {
             if let (Some(ask), Subject::Name(name)) = (&self.client.ask, &subject) {
-                ask.approvals.borrow_mut().observe(name, stored.get(&subject).map(Rc::as_ref), now);
+                ask.approvals
+                    .borrow_mut()
+                    .observe(name, stored.get(&subject).map(Rc::as_ref), now);
             }
-            self.planner.observe(&subject, stored.get(&subject).cloned(), arrival, now);
+            self.planner
+                .observe(&subject, stored.get(&subject).cloned(), arrival, now);
         }
         if let Some(arrival) = changes.pauses {
-            self.planner.observe_pauses(&stored.at(Place::Main).pauses, arrival, now);
+            self.planner
+                .observe_pauses(&stored.at(Place::Main).pauses, arrival, now);
         }
         if changes.availability {
             self.planner.retry_unstorable();
@@ -210,18 +223,30 @@ impl AcmeTask {
     fn follow_requests(&mut self) {
         let mut wanted = self.requested.borrow_and_update().clone();
         let hosts = wanted.keys().filter_map(|subject| match subject {
-            Subject::Name(host) if self.on_demand && !self.wanted.contains_key(subject) => Some(host),
+            Subject::Name(host) if self.on_demand && !self.wanted.contains_key(subject) => {
+                Some(host)
+            }
             _ => None,
         });
-        self.waiting = hosts.filter(|host| self.waits_for_client(host)).cloned().collect();
-        wanted.retain(|subject, _| !matches!(subject, Subject::Name(host) if self.waiting.contains(host)));
+        self.waiting = hosts
+            .filter(|host| self.waits_for_client(host))
+            .cloned()
+            .collect();
+        wanted.retain(
+            |subject, _| !matches!(subject, Subject::Name(host) if self.waiting.contains(host)),
+        );
         self.planner.want(&wanted);
         self.wanted = Rc::new(wanted);
     }
 
     fn waits_for_client(&self, host: &HostName) -> bool {
         !self.challenges.is_demanded(host)
-            && self.client.storage.stored().get(&Subject::Name(host.clone())).is_none()
+            && self
+                .client
+                .storage
+                .stored()
+                .get(&Subject::Name(host.clone()))
+                .is_none()
     }
 
     /// Returns the time until the next plan.
@@ -233,13 +258,20 @@ impl AcmeTask {
         }
         for job in plan.jobs {
             let (client, wanted) = (self.client.clone(), self.wanted.clone());
-            self.jobs.spawn_local(async move { client.run(job, &wanted).await });
+            self.jobs
+                .spawn_local(async move { client.run(job, &wanted).await });
         }
-        let has_news = self.client.ask.as_ref().is_some_and(|ask| ask.approvals.borrow_mut().advance(now));
+        let has_news = self
+            .client
+            .ask
+            .as_ref()
+            .is_some_and(|ask| ask.approvals.borrow_mut().advance(now));
         if plan.is_changed || has_news {
             self.publish();
         }
-        let wake_at = plan.wake_at.map(|at| Duration::from_secs(at.unsigned_abs()));
+        let wake_at = plan
+            .wake_at
+            .map(|at| Duration::from_secs(at.unsigned_abs()));
         wake_at.map_or(TICK, |at| at.saturating_sub(since_epoch()).min(TICK))
     }
 
@@ -254,38 +286,60 @@ impl AcmeTask {
             let known = self.issued.borrow().pairs.get(subject).cloned();
             let known = known.filter(|pair| pair.fingerprint == certificate.fingerprint.0);
             let is_damaged = self.damaged.contains(&certificate.fingerprint);
-            match known
-                .or_else(|| if is_damaged { None } else { certificate.pair_for(subject).map(Arc::new) })
-            {
+            match known.or_else(|| {
+                if is_damaged {
+                    None
+                } else {
+                    certificate.pair_for(subject).map(Arc::new)
+                }
+            }) {
                 Some(pair) => _ = new.pairs.insert(subject.clone(), pair),
                 None => _ = damaged.insert(certificate.fingerprint),
             }
         }
         if !damaged.is_empty() {
-            self.planner.reject(|fingerprint| damaged.contains(fingerprint));
+            self.planner
+                .reject(|fingerprint| damaged.contains(fingerprint));
         }
         self.damaged = damaged;
         if self.invalid_accounts.is_none() {
-            new.failures =
-                self.planner.problems(now).map(|(subject, text)| (subject.clone(), text)).collect();
+            new.failures = self
+                .planner
+                .problems(now)
+                .map(|(subject, text)| (subject.clone(), text))
+                .collect();
         }
-        new.problem = self.invalid_accounts.clone().or_else(|| self.storage_error());
+        new.problem = self
+            .invalid_accounts
+            .clone()
+            .or_else(|| self.storage_error());
         new.problem = new.problem.or_else(|| self.client.solver.problem());
         if let Some(approvals) = self.client.ask.as_ref().map(|ask| ask.approvals.borrow()) {
-            (new.customers, new.problem) = (approvals.domains(), new.problem.or_else(|| approvals.problem()));
+            (new.customers, new.problem) = (
+                approvals.domains(),
+                new.problem.or_else(|| approvals.problem()),
+            );
         }
-        self.issued.send_if_modified(|old| !std::mem::replace(old, new).equals(old));
+        self.issued
+            .send_if_modified(|old| !std::mem::replace(old, new).equals(old));
     }
 
     async fn release_leases(&self) -> anyhow::Result<()> {
-        let Client { storage, holder, .. } = &*self.client;
+        let Client {
+            storage, holder, ..
+        } = &*self.client;
         let held = |document: &Document| -> Vec<Subject> {
-            let held = document.records().iter().filter(|(_, record)| record.is_held_by(holder));
+            let held = document
+                .records()
+                .iter()
+                .filter(|(_, record)| record.is_held_by(holder));
             held.map(|(subject, _)| subject.clone()).collect()
         };
         let release = |document: &mut Document| {
             let subjects = held(document);
-            subjects.iter().for_each(|it| _ = document.change(it, |record| record.release(holder, now())));
+            subjects
+                .iter()
+                .for_each(|it| _ = document.change(it, |record| record.release(holder, now())));
             !subjects.is_empty()
         };
         for place in [Place::Main].into_iter().chain(Place::shards()) {
@@ -300,9 +354,17 @@ impl AcmeTask {
 impl Issued {
     fn equals(&self, other: &Self) -> bool {
         let mut pairs = self.pairs.iter().zip(&other.pairs);
-        (self.pairs.len(), &self.failures, &self.customers, &self.problem)
-            == (other.pairs.len(), &other.failures, &other.customers, &other.problem)
-            && pairs.all(|((a, own), (b, other))| a == b && Arc::ptr_eq(own, other))
+        (
+            self.pairs.len(),
+            &self.failures,
+            &self.customers,
+            &self.problem,
+        ) == (
+            other.pairs.len(),
+            &other.failures,
+            &other.customers,
+            &other.problem,
+        ) && pairs.all(|((a, own), (b, other))| a == b && Arc::ptr_eq(own, other))
     }
 }
 
@@ -317,7 +379,8 @@ impl Clock {
     /// The seconds by which the system time was set forward since the last call, or back.
     fn jump(&mut self) -> Option<i64> {
         let before = std::mem::replace(self, Self::read());
-        let jump = self.0.as_secs_f64() - before.0.as_secs_f64() - (self.1 - before.1).as_secs_f64();
+        let jump =
+            self.0.as_secs_f64() - before.0.as_secs_f64() - (self.1 - before.1).as_secs_f64();
         (jump.abs() >= 2.0).then(|| jump.round() as i64)
     }
 }

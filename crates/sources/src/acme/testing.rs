@@ -24,13 +24,27 @@ thread_local! {
 pub fn certificate(not_before: i64, not_after: i64) -> Certificate {
     SERIAL.set(SERIAL.get() + 1);
     let mut fingerprint = [0; 32];
-    fingerprint[..8].copy_from_slice(&SERIAL.get().wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
-    Certificate { fingerprint: Fingerprint(fingerprint), not_before, not_after, pem: PEM.with(Pem::clone) }
+    fingerprint[..8].copy_from_slice(
+        &SERIAL
+            .get()
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            .to_be_bytes(),
+    );
+    Certificate {
+        fingerprint: Fingerprint(fingerprint),
+        not_before,
+        not_after,
+        pem: PEM.with(Pem::clone),
+    }
 }
 
 pub fn order() -> PendingOrder {
     let url = "https://acme-v02.api.letsencrypt.org/acme/order/1234567890/123456789012".into();
-    PendingOrder { url, account: format!("{CA} ops@example.com"), key: PEM.with(|pem| pem.key.clone()) }
+    PendingOrder {
+        url,
+        account: format!("{CA} ops@example.com"),
+        key: PEM.with(|pem| pem.key.clone()),
+    }
 }
 
 pub fn subject(name: &str) -> Subject {
@@ -40,5 +54,14 @@ pub fn subject(name: &str) -> Subject {
 /// `count` names in `namespace`.
 pub fn wanted(namespace: &str, count: usize) -> Wanted {
     let name = |number| subject(&format!("shop-{number}.{namespace}.example"));
-    (0..count).map(|number| (name(number), Request { namespace: namespace.into() })).collect()
+    (0..count)
+        .map(|number| {
+            (
+                name(number),
+                Request {
+                    namespace: namespace.into(),
+                },
+            )
+        })
+        .collect()
 }

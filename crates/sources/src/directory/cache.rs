@@ -42,15 +42,29 @@ impl ManifestCache {
     pub fn open(folder: PathBuf) -> Self {
         let unclaimed = read_index(&folder);
         let (sender, updates) = mpsc::channel();
-        let mut writer = Writer { folder: folder.clone(), index: unclaimed.clone(), has_failed: false };
-        let thread = thread::Builder::new().name("manifest-cache".into()).spawn(move || {
-            while let Ok(first) = updates.recv() {
-                let newest: HashMap<_, _> = iter::once(first).chain(updates.try_iter()).collect();
-                newest.into_iter().for_each(|update| writer.apply(update));
-            }
-        });
-        let writer = thread.inspect_err(|error| report(&folder, error)).ok().map(|thread| (sender, thread));
-        Self { folder, unclaimed, writer }
+        let mut writer = Writer {
+            folder: folder.clone(),
+            index: unclaimed.clone(),
+            has_failed: false,
+        };
+        let thread = thread::Builder::new()
+            .name("manifest-cache".into())
+            .spawn(move || {
+                while let Ok(first) = updates.recv() {
+                    let newest: HashMap<_, _> =
+                        iter::once(first).chain(updates.try_iter()).collect();
+                    newest.into_iter().for_each(|update| writer.apply(update));
+                }
+            });
+        let writer = thread
+            .inspect_err(|error| report(&folder, error))
+            .ok()
+            .map(|thread| (sender, thread));
+        Self {
+            folder,
+            unclaimed,
+            writer,
+        }
     }
 
     /// The text that an earlier run has stored for `path`, unless that came from `current`. Returns it only once.
@@ -70,10 +84,16 @@ impl ManifestCache {
     pub fn claim_rest(&mut self, unreadable: &[&PathBuf]) -> Vec<LastGood> {
         let mut kept = Vec::new();
         for (key, version) in mem::take(&mut self.unclaimed) {
-            let stored =
-                (!unreadable.is_empty()).then(|| read_entry(&entry(&self.folder, key, version))).flatten();
-            match stored.filter(|(path, _)| unreadable.iter().any(|folder| path.starts_with(folder))) {
-                Some((path, text)) => kept.push(LastGood { path, text: Arc::new(text.into()) }),
+            let stored = (!unreadable.is_empty())
+                .then(|| read_entry(&entry(&self.folder, key, version)))
+                .flatten();
+            match stored
+                .filter(|(path, _)| unreadable.iter().any(|folder| path.starts_with(folder)))
+            {
+                Some((path, text)) => kept.push(LastGood {
+                    path,
+                    text: Arc::new(text.into()),
+                }),
                 None => self.send((key, None)),
             }
         }
@@ -87,7 +107,10 @@ impl ManifestCache {
 
     fn send(&self, update: Update) {
         // The thread only ends with this sender.
-        self.writer.iter().zip([update]).for_each(|((sender, _), update)| _ = sender.send(update));
+        self.writer
+            .iter()
+            .zip([update])
+            .for_each(|((sender, _), update)| _ = sender.send(update));
     }
 }
 
@@ -110,7 +133,9 @@ struct Writer {
 
 impl Writer {
     fn apply(&mut self, (key, manifest): Update) {
-        let version = manifest.as_ref().map(|(_, text)| digest_of(text.as_bytes()));
+        let version = manifest
+            .as_ref()
+            .map(|(_, text)| digest_of(text.as_bytes()));
         if self.index.get(&key) == version.as_ref() {
             return;
         }
@@ -149,16 +174,33 @@ impl Writer {
 const STAGED: &str = ".staged-";
 
 /// Appends one line for each object. `list` is the `apiVersion` and the `kind` of items without their own.
-fn write_objects(element: &mut Element<'_>, list: Option<(&str, &str)>, out: &mut Vec<u8>) -> io::Result<()> {
+fn write_objects(
+    element: &mut Element<'_>,
+    list: Option<(&str, &str)>,
+    out: &mut Vec<u8>,
+) -> io::Result<()> {
     let is_policy = list.is_none() && ReadyPolicy::is_meant(element);
-    let version = element.get_str("apiVersion").or(list.map(|it| it.0)).unwrap_or_default().to_owned();
-    let kind = element.get_str("kind").or(list.map(|it| it.1)).unwrap_or_default().to_owned();
-    let Element::Map(entries) = element else { return Ok(()) };
+    let version = element
+        .get_str("apiVersion")
+        .or(list.map(|it| it.0))
+        .unwrap_or_default()
+        .to_owned();
+    let kind = element
+        .get_str("kind")
+        .or(list.map(|it| it.1))
+        .unwrap_or_default()
+        .to_owned();
+    let Element::Map(entries) = element else {
+        return Ok(());
+    };
     if let Some(item) = kind.strip_suffix("List").filter(|_| !is_policy) {
-        let Some((_, Element::List(items))) = entries.iter_mut().rfind(|(key, _)| key == "items") else {
+        let Some((_, Element::List(items))) = entries.iter_mut().rfind(|(key, _)| key == "items")
+        else {
             return Ok(());
         };
-        return items.iter_mut().try_for_each(|it| write_objects(it, Some((&version, item)), out));
+        return items
+            .iter_mut()
+            .try_for_each(|it| write_objects(it, Some((&version, item)), out));
     }
     let is_read = |known: Kind| {
         known != Kind::Secret && known.as_str() == kind && known.api_versions().contains(&&*version)
@@ -182,7 +224,10 @@ fn report(folder: &Path, error: &io::Error) {
 }
 
 fn digest_of(bytes: &[u8]) -> Digest {
-    digest(&SHA256, bytes).as_ref().first_chunk().map_or(0, |start| Digest::from_be_bytes(*start))
+    digest(&SHA256, bytes)
+        .as_ref()
+        .first_chunk()
+        .map_or(0, |start| Digest::from_be_bytes(*start))
 }
 
 fn key_of(path: &Path) -> Digest {
@@ -199,12 +244,18 @@ fn read_index(folder: &Path) -> Index {
     for file in fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = file.file_name();
         let digests = name.to_str().and_then(|name| name.split_once('-'));
-        let digests = digests.map(|(key, version)| [key, version].map(|it| Digest::from_str_radix(it, 16)));
-        let Some([Ok(key), Ok(version)]) = digests else { continue };
+        let digests =
+            digests.map(|(key, version)| [key, version].map(|it| Digest::from_str_radix(it, 16)));
+        let Some([Ok(key), Ok(version)]) = digests else {
+            continue;
+        };
         if let Some(other) = index.insert(key, version) {
             let mut both = [other, version];
             both.sort_by_key(|version| {
-                entry(folder, key, *version).metadata().and_then(|it| it.modified()).ok()
+                entry(folder, key, *version)
+                    .metadata()
+                    .and_then(|it| it.modified())
+                    .ok()
             });
             let _ = fs::remove_file(entry(folder, key, both[0]));
             index.insert(key, both[1]);
@@ -215,7 +266,11 @@ fn read_index(folder: &Path) -> Index {
 
 fn read_entry(entry: &Path) -> Option<(PathBuf, String)> {
     let mut content = String::new();
-    fs::File::open(entry).ok()?.take(MAX_SIZE).read_to_string(&mut content).ok()?;
+    fs::File::open(entry)
+        .ok()?
+        .take(MAX_SIZE)
+        .read_to_string(&mut content)
+        .ok()?;
     let (path, text) = content.split_once('\n')?;
     Some((serde_json::from_str(path).ok()?, text.into()))
 }

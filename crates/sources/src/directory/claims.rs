@@ -39,8 +39,10 @@ impl<K: Clone + Eq + Hash, C: Ord> Claims<K, C> {
 
     /// Returns the previous winner.
     pub fn add(&mut self, key: &K, claimant: &Arc<C>) -> Option<Arc<C>> {
-        let Claim { claimants, .. } =
-            self.0.entry(key.clone()).or_insert_with(|| Claim { claimants: Few::default(), version: None });
+        let Claim { claimants, .. } = self.0.entry(key.clone()).or_insert_with(|| Claim {
+            claimants: Few::default(),
+            version: None,
+        });
         let before = claimants.first().cloned();
         if let Err(position) = claimants.binary_search(claimant) {
             claimants.edit(|all| all.insert(position, claimant.clone()));
@@ -61,6 +63,8 @@ impl<K: Clone + Eq + Hash, C: Ord> Claims<K, C> {
     /// Records the version in use of a claimed key. Returns whether it changed.
     pub fn set_version(&mut self, key: &K, digest: u64) -> bool {
         let version = NonZeroU64::MIN | digest;
-        self.0.get_mut(key).is_some_and(|claim| claim.version.replace(version) != Some(version))
+        self.0
+            .get_mut(key)
+            .is_some_and(|claim| claim.version.replace(version) != Some(version))
     }
 }

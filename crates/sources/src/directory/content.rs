@@ -12,8 +12,8 @@ use portcullis_certs::keys::Part;
 use portcullis_store::manifest::documents_if;
 use portcullis_store::near_misses;
 use portcullis_store::objects::{
-    Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields, ReadyPolicy, Secret,
-    Unknown,
+    Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields, ReadyPolicy,
+    Secret, Unknown,
 };
 use zeroize::Zeroizing;
 
@@ -54,8 +54,10 @@ pub const SETTINGS_FILES: [&str; 3] = ["settings.yaml", "settings.yml", "setting
 impl Content {
     /// Reports a settings file as such instead of as an invalid manifest.
     pub fn admit_settings(&mut self) {
-        for diagnostic in
-            self.diagnostics.iter_mut().filter(|diagnostic| diagnostic.reason == Reason::NotAnObject)
+        for diagnostic in self
+            .diagnostics
+            .iter_mut()
+            .filter(|diagnostic| diagnostic.reason == Reason::NotAnObject)
         {
             diagnostic.severity = Severity::Info;
             diagnostic.reason = Reason::SettingsFile;
@@ -78,14 +80,24 @@ impl Defined {
 }
 
 /// Decodes a manifest or a PEM pair.
-pub fn decode(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &impl BuildHasher) -> Content {
+pub fn decode(
+    unit: &Unit,
+    contents: &Contents,
+    namespace: &Arc<str>,
+    hasher: &impl BuildHasher,
+) -> Content {
     match unit.key {
         Some(_) => decode_pair(unit, contents, namespace, hasher),
         None => {
             let mut content = decode_manifest(&contents[0], hasher);
-            let defines_more = content.objects.iter().any(|it| it.object.kind() != Kind::Secret);
+            let defines_more = content
+                .objects
+                .iter()
+                .any(|it| it.object.kind() != Kind::Secret);
             if defines_more && !content.broken {
-                content.text = Some(Arc::new(String::from_utf8_lossy(&contents[0]).into_owned().into()));
+                content.text = Some(Arc::new(
+                    String::from_utf8_lossy(&contents[0]).into_owned().into(),
+                ));
             }
             content
         }
@@ -96,16 +108,30 @@ pub fn digest([first, second]: &Contents, hasher: &impl BuildHasher) -> u64 {
     hasher.hash_one((first.as_slice(), second.as_slice()))
 }
 
-fn decode_pair(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &impl BuildHasher) -> Content {
+fn decode_pair(
+    unit: &Unit,
+    contents: &Contents,
+    namespace: &Arc<str>,
+    hasher: &impl BuildHasher,
+) -> Content {
     let name = ObjectName::new(namespace.clone(), unit.secret_name());
     let [certificates, key] = contents;
-    let content = crash_marks::Content::of((Kind::Secret, &name), |digest| certificates.hash(digest));
+    let content =
+        crash_marks::Content::of((Kind::Secret, &name), |digest| certificates.hash(digest));
     let _mark = match crash_marks::admit(content) {
         Ok(mark) => mark,
         Err(refusal) => {
             let object = Some(ObjectRef::new(Kind::Secret, &name));
-            let diagnostics = vec![Diagnostic { object, ..refusals::diagnostic(&refusal) }];
-            return Content { broken: true, diagnostics, refusals: vec![refusal], ..Content::default() };
+            let diagnostics = vec![Diagnostic {
+                object,
+                ..refusals::diagnostic(&refusal)
+            }];
+            return Content {
+                broken: true,
+                diagnostics,
+                refusals: vec![refusal],
+                ..Content::default()
+            };
         }
     };
     let secret = Secret::from_pem(Metadata::named(name), certificates, key);
@@ -113,7 +139,10 @@ fn decode_pair(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &
     Content {
         broken: matches!(secret.pair, Some(Err(_))),
         diagnostics: secret.diagnostics(),
-        objects: vec![Defined { object: Object::Secret(secret), digest }],
+        objects: vec![Defined {
+            object: Object::Secret(secret),
+            digest,
+        }],
         ..Content::default()
     }
 }
@@ -121,12 +150,19 @@ fn decode_pair(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &
 /// Diagnostic for unreadable files. For a pair, it refers to the Secret.
 pub fn unread(unit: &Unit, error: &ReadError, namespace: &Arc<str>) -> Diagnostic {
     let (severity, reason) = (error.problem.severity(), error.problem.reason());
-    let diagnostic = Diagnostic { severity, ..file_error(reason, error.problem.to_string()) };
+    let diagnostic = Diagnostic {
+        severity,
+        ..file_error(reason, error.problem.to_string())
+    };
     if unit.key.is_none() {
         return diagnostic;
     }
     let name = ObjectName::new(namespace.clone(), unit.secret_name());
-    let part = if unit.key.as_ref() == Some(&error.file) { Part::Key } else { Part::Certificate };
+    let part = if unit.key.as_ref() == Some(&error.file) {
+        Part::Key
+    } else {
+        Part::Certificate
+    };
     Diagnostic {
         object: Some(ObjectRef::new(Kind::Secret, &name)),
         field: PairFields::default().of(part).into(),
@@ -141,17 +177,24 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
     let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
     // Like kubectl, this accepts comments in another encoding.
     let is_damaged = |line: &str| {
-        let before = line.split_once(char::REPLACEMENT_CHARACTER).map(|(before, _)| before);
+        let before = line
+            .split_once(char::REPLACEMENT_CHARACTER)
+            .map(|(before, _)| before);
         before.is_some_and(|before| !before.starts_with('#') && !before.contains(" #"))
     };
-    let Some(line) = text.lines().position(is_damaged) else { return decode_text(&text, hasher) };
+    let Some(line) = text.lines().position(is_damaged) else {
+        return decode_text(&text, hasher);
+    };
     let mut manifest = Manifest::new(hasher);
     let salvage = |_, text: &str| {
         manifest.add_stand_ins(refusals::salvage_text(text), text);
         None::<()>
     };
     documents_if(&text, salvage).for_each(drop);
-    manifest.reject(Reason::NotUtf8, format!("line {}: the text is not UTF-8", line + 1));
+    manifest.reject(
+        Reason::NotUtf8,
+        format!("line {}: the text is not UTF-8", line + 1),
+    );
     manifest.into_content()
 }
 
@@ -163,7 +206,9 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
     let current = Cell::new("");
     let guard = |line, text| {
         current.set(text);
-        admit(text).map_err(|refusal| refused.push((line, text, refusal))).ok()
+        admit(text)
+            .map_err(|refusal| refused.push((line, text, refusal)))
+            .ok()
     };
     for document in documents_if(text, guard) {
         match document.content {
@@ -172,7 +217,11 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
                 element.wipe();
             }
             Err(fault) if fault.reason == Reason::TooComplex => {
-                manifest.refuse_outline(current.get(), None, file_error(fault.reason, fault.to_string()));
+                manifest.refuse_outline(
+                    current.get(),
+                    None,
+                    file_error(fault.reason, fault.to_string()),
+                );
             }
             Err(fault) => {
                 manifest.add_stand_ins(refusals::salvage_text(current.get()), current.get());
@@ -180,7 +229,9 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
             }
         }
     }
-    refused.into_iter().for_each(|(line, text, refusal)| manifest.refuse_text(line, text, refusal));
+    refused
+        .into_iter()
+        .for_each(|(line, text, refusal)| manifest.refuse_text(line, text, refusal));
     manifest.into_content()
 }
 
@@ -188,7 +239,9 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
 fn admit(text: &str) -> Result<Option<crash_marks::Mark>, Refusal> {
     // Compiled policies have no `apiVersion`, and no outline that could deny.
     let may_refuse = text.len() >= MIN_REFUSED_TEXT && text.contains("apiVersion");
-    may_refuse.then(|| crash_marks::admit_text(refusals::content_of_text(text))).transpose()
+    may_refuse
+        .then(|| crash_marks::admit_text(refusals::content_of_text(text)))
+        .transpose()
 }
 
 /// Shorter documents are always parsed. A refusal is more precise afterwards, when the object is known.
@@ -209,16 +262,31 @@ struct Manifest<'a, H> {
 impl<'a, H: BuildHasher> Manifest<'a, H> {
     fn new(hasher: &'a H) -> Self {
         let (content, diagnostics) = (Content::default(), Capped::default());
-        Self { content, diagnostics, unknown: HashSet::new(), more_unknown: 0, seen: HashSet::new(), hasher }
+        Self {
+            content,
+            diagnostics,
+            unknown: HashSet::new(),
+            more_unknown: 0,
+            seen: HashSet::new(),
+            hasher,
+        }
     }
 
     fn into_content(mut self) -> Content {
         if self.more_unknown > 0 {
-            let message = format!("and {} objects of other kinds that are not read", self.more_unknown);
-            self.diagnostics
-                .push(Diagnostic { severity: Severity::Info, ..file_error(Reason::UnknownKind, message) });
+            let message = format!(
+                "and {} objects of other kinds that are not read",
+                self.more_unknown
+            );
+            self.diagnostics.push(Diagnostic {
+                severity: Severity::Info,
+                ..file_error(Reason::UnknownKind, message)
+            });
         }
-        Content { diagnostics: self.diagnostics.into_list(), ..self.content }
+        Content {
+            diagnostics: self.diagnostics.into_list(),
+            ..self.content
+        }
     }
 
     fn refuse_text(&mut self, line: u64, text: &str, refusal: Refusal) {
@@ -245,7 +313,11 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         self.diagnostics.push(diagnostic);
         self.content.broken = true;
         self.content.refusals.extend(refusal);
-        self.content.stand_ins.extend(stand_ins.into_iter().map(|object| Defined { object, digest }));
+        self.content.stand_ins.extend(
+            stand_ins
+                .into_iter()
+                .map(|object| Defined { object, digest }),
+        );
     }
 
     /// `document` is the text or the element that they were read from.
@@ -264,16 +336,29 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
     }
 
     /// Decodes a document or a list item. `list` is the type of items without their own.
-    fn decode(&mut self, line: u64, element: &Element<'_>, list: Option<(&str, &str)>, depth: usize) {
+    fn decode(
+        &mut self,
+        line: u64,
+        element: &Element<'_>,
+        list: Option<(&str, &str)>,
+        depth: usize,
+    ) {
         if list.is_none() && ReadyPolicy::is_meant(element) {
             return self.decode_ready_policy(line, element);
         }
-        let api_version = element.get_str("apiVersion").or(list.map(|(api_version, _)| api_version));
-        let kind = element.get_str("kind").or(list.map(|(_, kind)| kind).filter(|kind| !kind.is_empty()));
+        let api_version = element
+            .get_str("apiVersion")
+            .or(list.map(|(api_version, _)| api_version));
+        let kind = element
+            .get_str("kind")
+            .or(list.map(|(_, kind)| kind).filter(|kind| !kind.is_empty()));
         let (Some(api_version), Some(kind)) = (api_version, kind) else {
             let message = match element {
                 Element::Map(_) => format!("line {line}: {}", near_misses::untyped(element)),
-                other => format!("line {line}: an object is expected here, not {}", other.shape()),
+                other => format!(
+                    "line {line}: an object is expected here, not {}",
+                    other.shape()
+                ),
             };
             self.add_stand_ins(refusals::salvage(element, list), element);
             return self.reject(Reason::NotAnObject, message);
@@ -312,11 +397,19 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             Err(refused) => {
                 // Differs from that of the object, which replaces its stand-in when the refusal ends.
                 let digest = self.hasher.hash_one(("refused", element));
-                return self.refuse(refused.refusal, refused.diagnostic, refused.stand_in, digest);
+                return self.refuse(
+                    refused.refusal,
+                    refused.diagnostic,
+                    refused.stand_in,
+                    digest,
+                );
             }
         };
         if !matches!(decoded, Decoded::Object(_)) {
-            self.add_stand_ins(refusals::salvage(element, Some((api_version, kind))), element);
+            self.add_stand_ins(
+                refusals::salvage(element, Some((api_version, kind))),
+                element,
+            );
         }
         if let Decoded::Unknown(_) = decoded
             && let Some(warning) = foreign_policies::unenforced(api_version, kind, element)
@@ -327,14 +420,20 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             && let Some(message) = near_misses::intended_kind(api_version, kind)
         {
             let error = file_error(Reason::UnknownKind, format!("line {line}: {message}"));
-            return self.diagnostics.push(Diagnostic { severity: Severity::Warning, ..error });
+            return self.diagnostics.push(Diagnostic {
+                severity: Severity::Warning,
+                ..error
+            });
         }
         match decoded {
             Decoded::Object(mut object) => {
                 if let Object::Pod(pod) = &mut object {
                     pod.read_listed(element, &mut diagnostics);
                 }
-                let defined = Defined { object, digest: self.hasher.hash_one(element) };
+                let defined = Defined {
+                    object,
+                    digest: self.hasher.hash_one(element),
+                };
                 self.define(line, defined);
             }
             Decoded::Unusable(..) => self.content.broken = true,
@@ -351,7 +450,13 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
     fn decode_ready_policy(&mut self, line: u64, element: &Element<'_>) {
         let mut diagnostics = Diagnostics::new();
         match ReadyPolicy::decode(element, &mut diagnostics) {
-            Some(object) => self.define(line, Defined { object, digest: self.hasher.hash_one(element) }),
+            Some(object) => self.define(
+                line,
+                Defined {
+                    object,
+                    digest: self.hasher.hash_one(element),
+                },
+            ),
             // It may be any previous policy of the file, so all of them stay.
             None => self.content.broken = true,
         }
@@ -359,12 +464,13 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
     }
 
     fn report(&mut self, line: u64, diagnostics: Diagnostics) {
-        self.diagnostics.extend(diagnostics.into_list().into_iter().map(|mut diagnostic| {
-            if diagnostic.object.is_none() {
-                diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
-            }
-            diagnostic
-        }));
+        self.diagnostics
+            .extend(diagnostics.into_list().into_iter().map(|mut diagnostic| {
+                if diagnostic.object.is_none() {
+                    diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
+                }
+                diagnostic
+            }));
     }
 
     fn define(&mut self, line: u64, defined: Defined) {
@@ -372,7 +478,13 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         if !self.seen.insert(id.clone()) {
             let message = format!("the document at line {line} defines it again and is ignored");
             let object = ObjectRef::new(id.0, &id.1);
-            self.diagnostics.push(Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message));
+            self.diagnostics.push(Diagnostic::new(
+                Severity::Error,
+                object,
+                "",
+                Reason::Duplicate,
+                message,
+            ));
             return;
         }
         self.content.objects.push(defined);

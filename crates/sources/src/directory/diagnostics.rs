@@ -37,7 +37,10 @@ impl Capped {
     pub fn into_list(mut self) -> Vec<Diagnostic> {
         if let Some(severity) = self.worst {
             let message = format!("{} more problems in this file are not shown", self.more);
-            self.list.push(Diagnostic { severity, ..file_error(Reason::MoreFindings, message) });
+            self.list.push(Diagnostic {
+                severity,
+                ..file_error(Reason::MoreFindings, message)
+            });
         }
         self.list
     }
@@ -45,7 +48,9 @@ impl Capped {
 
 impl Extend<Diagnostic> for Capped {
     fn extend<T: IntoIterator<Item = Diagnostic>>(&mut self, diagnostics: T) {
-        diagnostics.into_iter().for_each(|diagnostic| self.push(diagnostic));
+        diagnostics
+            .into_iter()
+            .for_each(|diagnostic| self.push(diagnostic));
     }
 }
 
@@ -59,7 +64,11 @@ impl Reported {
     }
 
     /// Returns the diagnostics of a file if they changed.
-    pub fn update(&mut self, path: PathBuf, mut diagnostics: Vec<Diagnostic>) -> Option<FileDiagnostics> {
+    pub fn update(
+        &mut self,
+        path: PathBuf,
+        mut diagnostics: Vec<Diagnostic>,
+    ) -> Option<FileDiagnostics> {
         let file = Arc::new(path);
         for diagnostic in &mut diagnostics {
             diagnostic.file = Some(file.clone());

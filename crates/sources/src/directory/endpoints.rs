@@ -10,20 +10,29 @@ type Entries<'n> = Vec<(Cow<'n, str>, Element<'n>)>;
 pub fn slices<'n>(endpoints: &'n Element<'n>) -> impl Iterator<Item = Element<'n>> {
     let metadata = endpoints.get("metadata");
     let text = move |key| metadata.and_then(|metadata| metadata.get_str(key));
-    endpoints.items_at(["subsets"]).iter().enumerate().map(move |(index, subset)| {
-        let service = text("name").unwrap_or_default();
-        let labels = map([("kubernetes.io/service-name", string(service))]);
-        // Unique among the slices of the Service.
-        let name = Element::String(Cow::Owned(format!("{service}.endpoints-{index}")));
-        let mut metadata = vec![("name".into(), name), ("labels".into(), labels)];
-        metadata.extend(text("namespace").map(|namespace| ("namespace".into(), string(namespace))));
-        let ready = addresses(subset, "addresses", true).chain(addresses(subset, "notReadyAddresses", false));
-        map([
-            ("metadata", Element::Map(metadata)),
-            ("ports", ports(subset)),
-            ("endpoints", Element::List(ready.collect())),
-        ])
-    })
+    endpoints
+        .items_at(["subsets"])
+        .iter()
+        .enumerate()
+        .map(move |(index, subset)| {
+            let service = text("name").unwrap_or_default();
+            let labels = map([("kubernetes.io/service-name", string(service))]);
+            // Unique among the slices of the Service.
+            let name = Element::String(Cow::Owned(format!("{service}.endpoints-{index}")));
+            let mut metadata = vec![("name".into(), name), ("labels".into(), labels)];
+            metadata
+                .extend(text("namespace").map(|namespace| ("namespace".into(), string(namespace))));
+            let ready = addresses(subset, "addresses", true).chain(addresses(
+                subset,
+                "notReadyAddresses",
+                false,
+            ));
+            map([
+                ("metadata", Element::Map(metadata)),
+                ("ports", ports(subset)),
+                ("endpoints", Element::List(ready.collect())),
+            ])
+        })
 }
 
 fn ports<'n>(subset: &'n Element<'n>) -> Element<'n> {
@@ -48,7 +57,10 @@ fn addresses<'n>(
     subset.items_at([key]).iter().filter_map(move |address| {
         let ip = string(address.get_str("ip")?);
         let conditions = map([("ready", Element::Bool(ready))]);
-        Some(map([("addresses", Element::List(vec![ip])), ("conditions", conditions)]))
+        Some(map([
+            ("addresses", Element::List(vec![ip])),
+            ("conditions", conditions),
+        ]))
     })
 }
 
@@ -57,5 +69,10 @@ fn string(text: &str) -> Element<'_> {
 }
 
 fn map<'n, const N: usize>(entries: [(&'static str, Element<'n>); N]) -> Element<'n> {
-    Element::Map(entries.into_iter().map(|(key, value)| (Cow::Borrowed(key), value)).collect())
+    Element::Map(
+        entries
+            .into_iter()
+            .map(|(key, value)| (Cow::Borrowed(key), value))
+            .collect(),
+    )
 }

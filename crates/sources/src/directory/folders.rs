@@ -90,7 +90,8 @@ impl Folders {
     /// Watches all current and future folders with `watcher`.
     pub fn watch_all(&mut self, watcher: Watcher) {
         self.watcher = Some(watcher);
-        self.dirty.extend(std::mem::take(&mut self.unwatched).into_keys());
+        self.dirty
+            .extend(std::mem::take(&mut self.unwatched).into_keys());
         for folder in self.known.keys().cloned().collect::<Vec<_>>() {
             self.watch(&folder);
         }
@@ -131,7 +132,13 @@ impl Folders {
 
     /// Lists `folder` and its subfolders. Returns the current units and those that were removed. `touched` replaces
     /// the watches, because a path can lead to a new folder with the same inode.
-    pub fn scan(&mut self, root: usize, top: &Path, folder: &Path, touched: bool) -> Vec<Arc<Place>> {
+    pub fn scan(
+        &mut self,
+        root: usize,
+        top: &Path,
+        folder: &Path,
+        touched: bool,
+    ) -> Vec<Arc<Place>> {
         self.walk(root, top, folder, touched, Subfolders::All)
     }
 
@@ -164,7 +171,12 @@ impl Folders {
             };
             // It was renamed, or this path takes precedence. The old watch must be removed first, because both have
             // the same inode.
-            if let Some(old) = self.paths.get(&identity).filter(|path| **path != folder).cloned() {
+            if let Some(old) = self
+                .paths
+                .get(&identity)
+                .filter(|path| **path != folder)
+                .cloned()
+            {
                 units.extend(self.drop(&old));
                 if is_still(&old, identity) {
                     self.alternatives.insert(old, identity);
@@ -178,8 +190,12 @@ impl Folders {
                     for gone in self.children_besides(&folder, &listing.folders) {
                         units.extend(self.drop(&gone));
                     }
-                    listing.strays.into_iter().for_each(|(file, warning)| self.problem(&file, warning));
-                    let is_due = |path: &PathBuf| subfolders == Subfolders::All || !self.contains(path);
+                    listing
+                        .strays
+                        .into_iter()
+                        .for_each(|(file, warning)| self.problem(&file, warning));
+                    let is_due =
+                        |path: &PathBuf| subfolders == Subfolders::All || !self.contains(path);
                     pending.extend(listing.folders.into_iter().rev().filter(is_due));
                 }
                 Ok(None) => units.extend(self.drop(&folder)),
@@ -197,7 +213,10 @@ impl Folders {
         for path in below(&self.unwatched, folder).cloned().collect::<Vec<_>>() {
             self.watched(&path);
         }
-        for path in below(&self.alternatives, folder).cloned().collect::<Vec<_>>() {
+        for path in below(&self.alternatives, folder)
+            .cloned()
+            .collect::<Vec<_>>()
+        {
             self.alternatives.remove(&path);
         }
         let mut units = Vec::new();
@@ -216,7 +235,10 @@ impl Folders {
     /// The folder is no longer read through its current path.
     fn leave(&mut self, identity: Identity) {
         self.paths.remove(&identity);
-        let freed = self.alternatives.iter().filter(|(_, other)| **other == identity);
+        let freed = self
+            .alternatives
+            .iter()
+            .filter(|(_, other)| **other == identity);
         self.freed.extend(freed.map(|(path, _)| path.clone()));
     }
 
@@ -232,18 +254,32 @@ impl Folders {
 
     /// Whether `place` is in the current list of its folder.
     pub fn has(&self, place: &Arc<Place>) -> bool {
-        let folder = place.unit.path.parent().and_then(|folder| self.known.get(folder));
+        let folder = place
+            .unit
+            .path
+            .parent()
+            .and_then(|folder| self.known.get(folder));
         folder.is_some_and(|folder| folder.units.contains(place))
     }
 
     pub fn add(&mut self, place: &Arc<Place>) {
-        if let Some(folder) = place.unit.path.parent().and_then(|folder| self.known.get_mut(folder)) {
+        if let Some(folder) = place
+            .unit
+            .path
+            .parent()
+            .and_then(|folder| self.known.get_mut(folder))
+        {
             folder.units.insert(place.clone());
         }
     }
 
     pub fn remove(&mut self, place: &Arc<Place>) {
-        if let Some(folder) = place.unit.path.parent().and_then(|folder| self.known.get_mut(folder)) {
+        if let Some(folder) = place
+            .unit
+            .path
+            .parent()
+            .and_then(|folder| self.known.get_mut(folder))
+        {
             folder.units.remove(place);
         }
     }
@@ -253,10 +289,17 @@ impl Folders {
         if let Some(problem) = self.problems.get(path) {
             return vec![problem.clone()];
         }
-        let unwatched = self.unwatched.get(path).filter(|unwatched| unwatched.reported);
+        let unwatched = self
+            .unwatched
+            .get(path)
+            .filter(|unwatched| unwatched.reported);
         let diagnostic = unwatched.map(|Unwatched { why, .. }| {
-            let message = format!("the folder cannot be watched, so changes take up to 30 s: {why}");
-            Diagnostic { severity: Severity::Warning, ..file_error(Reason::NotWatched, message) }
+            let message =
+                format!("the folder cannot be watched, so changes take up to 30 s: {why}");
+            Diagnostic {
+                severity: Severity::Warning,
+                ..file_error(Reason::NotWatched, message)
+            }
         });
         diagnostic.into_iter().collect()
     }
@@ -283,12 +326,18 @@ impl Folders {
     }
 
     pub fn all_unreadable(&self) -> impl Iterator<Item = &PathBuf> {
-        self.problems.iter().filter(|(_, problem)| problem.reason == Reason::Unreadable).map(|(path, _)| path)
+        self.problems
+            .iter()
+            .filter(|(_, problem)| problem.reason == Reason::Unreadable)
+            .map(|(path, _)| path)
     }
 
     /// The error of an unreadable folder.
     pub fn why_unreadable(&self, path: &Path) -> Option<&str> {
-        let problem = self.problems.get(path).filter(|problem| problem.reason == Reason::Unreadable)?;
+        let problem = self
+            .problems
+            .get(path)
+            .filter(|problem| problem.reason == Reason::Unreadable)?;
         Some(&problem.message)
     }
 
@@ -298,7 +347,12 @@ impl Folders {
 
     /// Reports that changes in `folder` cause no events.
     pub fn not_watched(&mut self, folder: &Path, error: &WatchError) {
-        let reported = self.unwatched.values().filter(|unwatched| unwatched.reported).count() < MAX_REPORTED;
+        let reported = self
+            .unwatched
+            .values()
+            .filter(|unwatched| unwatched.reported)
+            .count()
+            < MAX_REPORTED;
         let why = error.to_string();
         match self.unwatched.get_mut(folder) {
             Some(unwatched) => {
@@ -309,7 +363,8 @@ impl Folders {
                 if reported {
                     tracing::warn!(folder = %folder.display(), %error, "the folder cannot be watched, so changes take up to 30 s");
                 }
-                self.unwatched.insert(folder.to_owned(), Unwatched { why, reported });
+                self.unwatched
+                    .insert(folder.to_owned(), Unwatched { why, reported });
             }
         }
         self.dirty.insert(folder.to_owned());
@@ -328,14 +383,22 @@ impl Folders {
             Ok(_) => return Err(Refusal::NotHere),
             Err(error) => return Err(Refusal::Problem(unreadable(&error))),
         };
-        if folder.strip_prefix(top).is_ok_and(|rest| rest.components().count() > MAX_DEPTH) {
-            let message = format!("the folder is ignored: it is more than {MAX_DEPTH} levels below the root");
+        if folder
+            .strip_prefix(top)
+            .is_ok_and(|rest| rest.components().count() > MAX_DEPTH)
+        {
+            let message =
+                format!("the folder is ignored: it is more than {MAX_DEPTH} levels below the root");
             return Err(Refusal::Problem(file_error(Reason::TooDeep, message)));
         }
         let around = folder.parent().and_then(|parent| self.known.get(parent));
-        let linked = folder != top && (folder.is_symlink() || around.is_some_and(|around| around.linked));
+        let linked =
+            folder != top && (folder.is_symlink() || around.is_some_and(|around| around.linked));
         // The folder is already read through another path. This also ends loops.
-        let other = self.paths.get(&identity).filter(|path| *path != folder && is_still(path, identity));
+        let other = self
+            .paths
+            .get(&identity)
+            .filter(|path| *path != folder && is_still(path, identity));
         let other = other.and_then(|path| self.known.get_key_value(path));
         match other {
             Some((path, other)) if (other.linked, other.root, &**path) < (linked, root, folder) => {
@@ -351,8 +414,20 @@ impl Folders {
         let known = before.as_ref().map(|before| before.identity);
         let same = before.as_ref().filter(|before| before.identity == identity);
         let is_local = same.map_or_else(|| rotation::is_local(path), |same| same.is_local);
-        let (has_links, units) = before.map(|before| (before.has_links, before.units)).unwrap_or_default();
-        self.known.insert(path.to_owned(), Folder { identity, root, linked, has_links, is_local, units });
+        let (has_links, units) = before
+            .map(|before| (before.has_links, before.units))
+            .unwrap_or_default();
+        self.known.insert(
+            path.to_owned(),
+            Folder {
+                identity,
+                root,
+                linked,
+                has_links,
+                is_local,
+                units,
+            },
+        );
         if known == Some(identity) && !touched {
             return;
         }
@@ -365,7 +440,9 @@ impl Folders {
     }
 
     fn watch(&mut self, folder: &Path) {
-        let Some(watcher) = &mut self.watcher else { return };
+        let Some(watcher) = &mut self.watcher else {
+            return;
+        };
         match watcher.add(folder) {
             Ok(()) => self.watched(folder),
             // A missing folder is handled elsewhere.
@@ -407,14 +484,18 @@ impl Folders {
 
     /// Replaces the units of `folder`. Returns the current ones and those that were removed.
     fn update(&mut self, folder: &Path, units: Vec<Unit>, has_links: bool) -> Vec<Arc<Place>> {
-        let Some(known) = self.known.get_mut(folder) else { return Vec::new() };
+        let Some(known) = self.known.get_mut(folder) else {
+            return Vec::new();
+        };
         let (root, before) = (known.root, std::mem::take(&mut known.units));
         let mut rest = before.iter().peekable();
         // Known places are kept, because other tables refer to them.
         let shared = |unit| {
             let place = Place { root, unit };
             while rest.next_if(|known| ***known < place).is_some() {}
-            rest.next_if(|known| ***known == place).cloned().unwrap_or_else(|| Arc::new(place))
+            rest.next_if(|known| ***known == place)
+                .cloned()
+                .unwrap_or_else(|| Arc::new(place))
         };
         (known.units, known.has_links) = (units.into_iter().map(shared).collect(), has_links);
         known.units.union(&before).cloned().collect()
@@ -424,13 +505,21 @@ impl Folders {
     fn children_besides(&self, folder: &Path, listed: &BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
         let known = below(&self.known, folder).chain(below(&self.problems, folder));
         let known = known.chain(below(&self.alternatives, folder));
-        known.filter(|path| path.parent() == Some(folder) && !listed.contains(*path)).cloned().collect()
+        known
+            .filter(|path| path.parent() == Some(folder) && !listed.contains(*path))
+            .cloned()
+            .collect()
     }
 }
 
 /// `folder` and all paths below it.
-fn below<'a, V>(map: &'a BTreeMap<PathBuf, V>, folder: &'a Path) -> impl Iterator<Item = &'a PathBuf> {
-    let from = map.range::<Path, _>((Bound::Included(folder), Bound::Unbounded)).map(|(path, _)| path);
+fn below<'a, V>(
+    map: &'a BTreeMap<PathBuf, V>,
+    folder: &'a Path,
+) -> impl Iterator<Item = &'a PathBuf> {
+    let from = map
+        .range::<Path, _>((Bound::Included(folder), Bound::Unbounded))
+        .map(|(path, _)| path);
     from.take_while(move |path| path.starts_with(folder))
 }
 
@@ -441,7 +530,10 @@ fn identity(metadata: &fs::Metadata) -> Identity {
 fn unreadable(error: &io::Error) -> Diagnostic {
     file_error(
         Reason::Unreadable,
-        format!("it cannot be read, so its last known objects stay in use: {}", with_repair(error)),
+        format!(
+            "it cannot be read, so its last known objects stay in use: {}",
+            with_repair(error)
+        ),
     )
 }
 

@@ -23,7 +23,13 @@ impl Stamp {
     fn of(metadata: &fs::Metadata) -> Self {
         let modified = (metadata.mtime(), metadata.mtime_nsec());
         let changed = (metadata.ctime(), metadata.ctime_nsec());
-        let facts = (metadata.dev(), metadata.ino(), metadata.size(), modified, changed);
+        let facts = (
+            metadata.dev(),
+            metadata.ino(),
+            metadata.size(),
+            modified,
+            changed,
+        );
         Self(NonZeroU64::MIN | DIGESTS.hash_one(facts))
     }
 }
@@ -101,7 +107,10 @@ impl FileProblem {
 
 impl ReadError {
     fn io(file: &Path, error: io::Error) -> Self {
-        Self { file: file.to_owned(), problem: FileProblem::Io(error) }
+        Self {
+            file: file.to_owned(),
+            problem: FileProblem::Io(error),
+        }
     }
 
     /// Whether the file does not exist.
@@ -125,7 +134,10 @@ pub fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 fn is_absence(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+    )
 }
 
 /// Contents of a manifest, or of a certificate and its key.
@@ -137,7 +149,10 @@ pub fn stamps(unit: &Unit) -> Result<Stamps, ReadError> {
         Ok(metadata) => Ok(metadata.as_ref().map(Stamp::of)),
         Err(error) => Err(ReadError::io(path, error)),
     };
-    Ok([stamp(&unit.path)?, unit.key.as_deref().map(stamp).transpose()?.flatten()])
+    Ok([
+        stamp(&unit.path)?,
+        unit.key.as_deref().map(stamp).transpose()?.flatten(),
+    ])
 }
 
 /// Reads the files of a unit. A pair is read again until neither the files nor the targets of their symbolic links
@@ -148,7 +163,12 @@ pub fn read(unit: &Unit) -> Result<(Contents, Stamps), ReadError> {
         let (content, stamp) = read_file(&unit.path)?;
         return Ok(([content, Zeroizing::default()], [Some(stamp), None]));
     };
-    let failed = |file: &Path, problem| Err(ReadError { file: file.to_owned(), problem });
+    let failed = |file: &Path, problem| {
+        Err(ReadError {
+            file: file.to_owned(),
+            problem,
+        })
+    };
     for _ in 0..TRIES {
         let targets = (target(&unit.path)?, target(key_path)?);
         match &targets {
@@ -174,11 +194,18 @@ fn target(path: &Path) -> Result<Option<PathBuf>, ReadError> {
 }
 
 pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> {
-    let failed = |problem| ReadError { file: path.to_owned(), problem };
+    let failed = |problem| ReadError {
+        file: path.to_owned(),
+        problem,
+    };
     let io = |error| ReadError::io(path, error);
     // Opening a named pipe must not wait for a writer.
     let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
-    let file = File::options().read(true).custom_flags(nonblocking).open(path).map_err(io)?;
+    let file = File::options()
+        .read(true)
+        .custom_flags(nonblocking)
+        .open(path)
+        .map_err(io)?;
     let metadata = file.metadata().map_err(io)?;
     if metadata.is_dir() {
         return Err(failed(FileProblem::Folder));
@@ -196,7 +223,9 @@ pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> 
     content.truncate(length);
     // A short read that ends at the known size needs no second one to find the end.
     if length == 0 || length as u64 != metadata.len() {
-        file.take(MAX_FILE_SIZE + 1).read_to_end(&mut content).map_err(io)?;
+        file.take(MAX_FILE_SIZE + 1)
+            .read_to_end(&mut content)
+            .map_err(io)?;
     }
     if content.len() as u64 > MAX_FILE_SIZE {
         return Err(failed(FileProblem::TooLarge));

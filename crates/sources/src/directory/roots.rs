@@ -14,7 +14,10 @@ impl Roots {
     /// Removes roots that are inside of others, also through symbolic links, and the second file of a pair.
     pub fn new(paths: Vec<PathBuf>) -> Self {
         let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
-        let all: Vec<_> = paths.iter().map(|path| (path.clone(), real(path))).collect();
+        let all: Vec<_> = paths
+            .iter()
+            .map(|path| (path.clone(), real(path)))
+            .collect();
         let inside = |at: usize, path: &Path, real: &Path| {
             let mut others = all.iter().enumerate().filter(|(other, _)| *other != at);
             others.any(|(other, (root, real_root))| {
@@ -26,7 +29,10 @@ impl Roots {
                 }
             })
         };
-        let kept = all.iter().enumerate().filter(|(at, (path, real))| !inside(*at, path, real));
+        let kept = all
+            .iter()
+            .enumerate()
+            .filter(|(at, (path, real))| !inside(*at, path, real));
         Self(kept.map(|(_, (path, _))| path.clone()).collect())
     }
 
@@ -40,7 +46,9 @@ impl Roots {
 
     /// The root that contains `path`.
     pub fn around(&self, path: &Path) -> Option<usize> {
-        self.0.iter().position(|root| path.starts_with(root) && path != root)
+        self.0
+            .iter()
+            .position(|root| path.starts_with(root) && path != root)
     }
 
     /// Roots that a change of `path` can affect: `path` is the root, one of its files, or a symbolic link in its path.
@@ -52,7 +60,11 @@ impl Roots {
                 || volume.is_some_and(|folder| root.starts_with(folder))
                 || beside && Unit::of(path).is_some_and(|unit| Unit::of(root) == Some(unit))
         };
-        self.0.iter().enumerate().filter(move |(_, root)| leads_to(root)).map(|(at, _)| at)
+        self.0
+            .iter()
+            .enumerate()
+            .filter(move |(_, root)| leads_to(root))
+            .map(|(at, _)| at)
     }
 
     /// Whether `path` belongs to a root. Watched folders can also contain other files.
@@ -63,7 +75,9 @@ impl Roots {
 
 /// Folders that contain the name of a root, or of a symbolic link in its path.
 pub fn holders(root: &Path) -> BTreeSet<PathBuf> {
-    let names = root.ancestors().filter(|path| *path == root || path.is_symlink());
+    let names = root
+        .ancestors()
+        .filter(|path| *path == root || path.is_symlink());
     names.filter_map(Path::parent).map(Path::to_owned).collect()
 }
 
@@ -80,7 +94,10 @@ mod tests {
         std::fs::create_dir_all(at("releases/1/manifests")).unwrap();
         symlink("releases/1", at("current")).unwrap();
         let root = at("current/manifests");
-        assert_eq!(holders(&root), [folder.path().to_owned(), at("current")].into());
+        assert_eq!(
+            holders(&root),
+            [folder.path().to_owned(), at("current")].into()
+        );
         let roots = Roots::new(vec![root.clone(), at("pair/tls.crt")]);
         let over = |path: &str| roots.over(&at(path)).collect::<Vec<_>>();
         assert_eq!(over("current"), [0]);
@@ -102,6 +119,9 @@ mod tests {
         symlink("in", folder.path().join("link")).unwrap();
         let at = |path: &str| folder.path().join(path);
         assert_eq!(Roots::new(vec![at("link"), at("in")]).paths(), [at("link")]);
-        assert_eq!(Roots::new(vec![at("in"), folder.path().into()]).paths(), [folder.path()]);
+        assert_eq!(
+            Roots::new(vec![at("in"), folder.path().into()]).paths(),
+            [folder.path()]
+        );
     }
 }

@@ -12,7 +12,11 @@ use super::unit::Place;
 use super::unit::Unit;
 
 /// Delays before an invalid unit is read again.
-const RETRIES: [Duration; 3] = [Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(5)];
+const RETRIES: [Duration; 3] = [
+    Duration::from_millis(200),
+    Duration::from_secs(1),
+    Duration::from_secs(5),
+];
 /// Editors often delete and re-create a file, which counts as one change.
 const SETTLE: Duration = Duration::from_millis(100);
 /// Maximum time to wait until a writer closes a file.
@@ -41,19 +45,37 @@ impl Schedule {
     pub fn next_due(&self) -> Option<Instant> {
         let retries = self.retries.values().filter_map(|retry| retry.due);
         let gone = self.gone.values().map(|since| *since + SETTLE);
-        retries.chain(gone).chain(self.writing.values().copied()).chain(self.relist).min()
+        retries
+            .chain(gone)
+            .chain(self.writing.values().copied())
+            .chain(self.relist)
+            .min()
     }
 
     /// Units that must be checked.
     pub fn due_units(&self, now: Instant) -> Vec<Arc<Place>> {
-        let retries = self.retries.iter().filter(|(_, it)| it.due.is_some_and(|due| due <= now));
-        let gone = self.gone.iter().filter(|(_, since)| **since + SETTLE <= now);
-        retries.map(|(place, _)| place).chain(gone.map(|(place, _)| place)).cloned().collect()
+        let retries = self
+            .retries
+            .iter()
+            .filter(|(_, it)| it.due.is_some_and(|due| due <= now));
+        let gone = self
+            .gone
+            .iter()
+            .filter(|(_, since)| **since + SETTLE <= now);
+        retries
+            .map(|(place, _)| place)
+            .chain(gone.map(|(place, _)| place))
+            .cloned()
+            .collect()
     }
 
     /// Files whose time limit for writing is over.
     pub fn due_files(&self, now: Instant) -> Vec<PathBuf> {
-        self.writing.iter().filter(|(_, due)| **due <= now).map(|(path, _)| path.clone()).collect()
+        self.writing
+            .iter()
+            .filter(|(_, due)| **due <= now)
+            .map(|(path, _)| path.clone())
+            .collect()
     }
 
     /// Whether unreadable folders must be checked.
@@ -78,7 +100,10 @@ impl Schedule {
     /// Schedules another attempt to read `place`. Returns whether it is the first. With `is_transient`, attempts are
     /// not limited.
     pub fn retry(&mut self, place: &Arc<Place>, is_transient: bool, now: Instant) -> bool {
-        let retry = self.retries.entry(place.clone()).or_insert(Retry { tries: 0, due: None });
+        let retry = self.retries.entry(place.clone()).or_insert(Retry {
+            tries: 0,
+            due: None,
+        });
         let last = RETRIES.last().filter(|_| is_transient);
         retry.due = RETRIES.get(retry.tries).or(last).map(|delay| now + *delay);
         retry.tries += 1;

@@ -18,7 +18,10 @@ pub fn misnamed(file: &Path) -> Option<Diagnostic> {
     };
     Some(warning(
         Reason::MisnamedFile,
-        format!("the file is not read because of its name: rename it to {}", quoted(&meant)),
+        format!(
+            "the file is not read because of its name: rename it to {}",
+            quoted(&meant)
+        ),
     ))
 }
 
@@ -29,5 +32,8 @@ pub fn no_manifests() -> Diagnostic {
 }
 
 fn warning(reason: Reason, message: String) -> Diagnostic {
-    Diagnostic { severity: Severity::Warning, ..file_error(reason, message) }
+    Diagnostic {
+        severity: Severity::Warning,
+        ..file_error(reason, message)
+    }
 }

@@ -49,7 +49,10 @@ impl Fixture {
         let folder = tempfile::tempdir().unwrap();
         prepare(folder.path());
         let (sender, batches) = mpsc::channel(4);
-        let source = Directory { roots: vec![folder.path().join(root)], pem_namespace: "pem".into() };
+        let source = Directory {
+            roots: vec![folder.path().join(root)],
+            pem_namespace: "pem".into(),
+        };
         tokio::spawn(source.run(Vec::new(), None, sender));
         let mut fixture = Self {
             folder,
@@ -66,12 +69,19 @@ impl Fixture {
 
     /// Applies the next batch; whether it is synced.
     async fn next(&mut self) -> bool {
-        let batch = tokio::time::timeout(TEST_TIMEOUT, self.batches.recv()).await.expect("a batch").unwrap();
+        let batch = tokio::time::timeout(TEST_TIMEOUT, self.batches.recv())
+            .await
+            .expect("a batch")
+            .unwrap();
         for event in batch.events {
             self.log.push(match &event {
-                Event::Apply(object) => format!("apply {} {}", object.kind(), object.metadata().name),
+                Event::Apply(object) => {
+                    format!("apply {} {}", object.kind(), object.metadata().name)
+                }
                 Event::Delete(kind, name) => format!("delete {kind} {name}"),
-                Event::Close(object) => format!("close {} {}", object.kind(), object.metadata().name),
+                Event::Close(object) => {
+                    format!("close {} {}", object.kind(), object.metadata().name)
+                }
                 Event::File(_) => continue,
                 Event::Intermediates(..) | Event::Download(..) => "certificates".into(),
                 Event::Staple(_)
@@ -85,12 +95,16 @@ impl Fixture {
             self.store.apply(event);
         }
         self.store.take_changes();
-        batch.origins.into_iter().for_each(|origin| self.origins.apply(origin));
+        batch
+            .origins
+            .into_iter()
+            .for_each(|origin| self.origins.apply(origin));
         if let Some(health) = batch.health {
             self.health = health;
         }
         for file in batch.diagnostics {
-            self.diagnostics.insert(file.file.to_path_buf(), file.diagnostics);
+            self.diagnostics
+                .insert(file.file.to_path_buf(), file.diagnostics);
         }
         batch.synced
     }
@@ -98,26 +112,39 @@ impl Fixture {
     async fn until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
         let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
         while !condition(self) {
-            assert!(tokio::time::Instant::now() < deadline, "{what}: {:?} {:?}", self.log, self.diagnostics);
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "{what}: {:?} {:?}",
+                self.log,
+                self.diagnostics
+            );
             self.next().await;
         }
     }
 
     /// Waits until `name` (a Secret) has a certificate with this serial.
     async fn until_serial(&mut self, name: &str, serial: &str) {
-        self.until(serial, |fixture| fixture.serial(name) == serial).await;
+        self.until(serial, |fixture| fixture.serial(name) == serial)
+            .await;
     }
 
     fn serial(&self, name: &str) -> String {
-        let pair = self.store.secret(&ObjectName::new("pem", name)).and_then(|secret| secret.pair.clone());
-        pair.map(|pair| pair.unwrap().serial.to_string()).unwrap_or_default()
+        let pair = self
+            .store
+            .secret(&ObjectName::new("pem", name))
+            .and_then(|secret| secret.pair.clone());
+        pair.map(|pair| pair.unwrap().serial.to_string())
+            .unwrap_or_default()
     }
 
     /// The file that defines the ConfigMap `default/name`.
     fn origin(&self, name: &str) -> Option<PathBuf> {
         let object = ObjectRef::new(Kind::ConfigMap, &ObjectName::new("default", name));
         let diagnostic = Diagnostic::new(Severity::Info, object, "", Reason::InvalidValue, "");
-        self.origins.locate(diagnostic).file.map(|file| file.to_path_buf())
+        self.origins
+            .locate(diagnostic)
+            .file
+            .map(|file| file.to_path_buf())
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -131,19 +158,29 @@ impl Fixture {
 
     /// Without the warning that the folder has no objects.
     fn reasons(&self) -> Vec<&str> {
-        let all = self.diagnostics.values().flatten().map(|diagnostic| diagnostic.reason.as_str());
+        let all = self
+            .diagnostics
+            .values()
+            .flatten()
+            .map(|diagnostic| diagnostic.reason.as_str());
         all.filter(|reason| *reason != "NoManifests").collect()
     }
 
     /// Waits until all earlier changes are processed, with a sentinel object.
     async fn settle(&mut self, sentinel: &str) {
-        rename_into(&self.path(&format!("{sentinel}.yaml")), &config_map(sentinel, "sentinel"));
-        self.until(sentinel, |fixture| fixture.data(sentinel).is_some()).await;
+        rename_into(
+            &self.path(&format!("{sentinel}.yaml")),
+            &config_map(sentinel, "sentinel"),
+        );
+        self.until(sentinel, |fixture| fixture.data(sentinel).is_some())
+            .await;
     }
 }
 
 fn config_map(name: &str, value: &str) -> String {
-    format!("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\ndata:\n  value: {value:?}\n")
+    format!(
+        "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\ndata:\n  value: {value:?}\n"
+    )
 }
 
 fn rename_into(path: &Path, text: &str) {
@@ -162,7 +199,10 @@ fn pem(serial: u8) -> Pem {
     let mut parameters = rcgen::CertificateParams::new(vec!["example.test".into()]).unwrap();
     parameters.serial_number = Some(vec![serial].into());
     let key = rcgen::KeyPair::generate().unwrap();
-    Pem { certificate: parameters.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
+    Pem {
+        certificate: parameters.self_signed(&key).unwrap().pem(),
+        key: key.serialize_pem(),
+    }
 }
 
 fn write_pair(folder: &Path, pem: &Pem) {
@@ -193,8 +233,11 @@ async fn the_first_batch_has_everything() {
     let mut fixture = Fixture::start(|folder| {
         fs::create_dir_all(folder.join("deep/er")).unwrap();
         fs::write(folder.join("deep/er/a.yml"), config_map("a", "1")).unwrap();
-        fs::write(folder.join("b.json"), r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b"}}"#)
-            .unwrap();
+        fs::write(
+            folder.join("b.json"),
+            r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b"}}"#,
+        )
+        .unwrap();
         fs::write(folder.join(".hidden.yaml"), "{").unwrap();
         fs::create_dir(folder.join("..2026")).unwrap();
         fs::write(folder.join("..2026/c.yaml"), "{").unwrap();
@@ -205,12 +248,22 @@ async fn the_first_batch_has_everything() {
     fixture.log.sort();
     assert_eq!(
         fixture.log,
-        ["apply ConfigMap default/a", "apply ConfigMap default/b", "apply Secret pem/shop"]
+        [
+            "apply ConfigMap default/a",
+            "apply ConfigMap default/b",
+            "apply Secret pem/shop"
+        ]
     );
     assert!(fixture.diagnostics.is_empty());
-    let secret = fixture.store.secret(&ObjectName::new("pem", "shop")).unwrap();
+    let secret = fixture
+        .store
+        .secret(&ObjectName::new("pem", "shop"))
+        .unwrap();
     assert_eq!(secret.origin, SecretOrigin::PemPair);
-    assert_eq!(fixture.store.hosts(), [HostPattern::parse("example.test").unwrap()].into());
+    assert_eq!(
+        fixture.store.hosts(),
+        [HostPattern::parse("example.test").unwrap()].into()
+    );
 }
 
 #[tokio::test]
@@ -218,7 +271,9 @@ async fn repeated_volume_swaps_are_followed() {
     let mut fixture = Fixture::start(|folder| swap_volume(&folder.join("shop"), 1, &pem(1))).await;
     for version in 2..6 {
         swap_volume(&fixture.path("shop"), version, &pem(version));
-        fixture.until_serial("shop", &format!("{version:02x}")).await;
+        fixture
+            .until_serial("shop", &format!("{version:02x}"))
+            .await;
     }
     assert!(fixture.reasons().is_empty());
 }
@@ -246,17 +301,35 @@ async fn only_changed_objects_are_sent() {
             let name = format!("m{number}");
             fs::write(folder.join(format!("{name}.yaml")), config_map(&name, "1")).unwrap();
         }
-        fs::write(folder.join("two.yaml"), config_map("x", "1") + "---\n" + &config_map("z", "1")).unwrap();
+        fs::write(
+            folder.join("two.yaml"),
+            config_map("x", "1") + "---\n" + &config_map("z", "1"),
+        )
+        .unwrap();
     })
     .await;
     fixture.log.clear();
     rename_into(&fixture.path("m7.yaml"), &config_map("m7", "2"));
-    fixture.until("the change", |fixture| fixture.data("m7") == Some("2")).await;
-    rename_into(&fixture.path("two.yaml"), &(config_map("x", "1") + "---\n" + &config_map("z", "2")));
-    fixture.until("the change", |fixture| fixture.data("z") == Some("2")).await;
-    rename_into(&fixture.path("m8.yaml"), &("# a comment\n".to_owned() + &config_map("m8", "1")));
+    fixture
+        .until("the change", |fixture| fixture.data("m7") == Some("2"))
+        .await;
+    rename_into(
+        &fixture.path("two.yaml"),
+        &(config_map("x", "1") + "---\n" + &config_map("z", "2")),
+    );
+    fixture
+        .until("the change", |fixture| fixture.data("z") == Some("2"))
+        .await;
+    rename_into(
+        &fixture.path("m8.yaml"),
+        &("# a comment\n".to_owned() + &config_map("m8", "1")),
+    );
     fixture.settle("end").await;
-    let expected = ["apply ConfigMap default/m7", "apply ConfigMap default/z", "apply ConfigMap default/end"];
+    let expected = [
+        "apply ConfigMap default/m7",
+        "apply ConfigMap default/z",
+        "apply ConfigMap default/end",
+    ];
     assert_eq!(fixture.log, expected);
 }
 
@@ -273,28 +346,46 @@ async fn a_slowly_written_file_keeps_its_objects() {
     // This part is valid YAML, so only the close event marks the end.
     file.write_all(config_map("a", "2").as_bytes()).unwrap();
     fixture.settle("half").await;
-    assert_eq!((fixture.data("a"), fixture.data("b")), (Some("1"), Some("1")));
+    assert_eq!(
+        (fixture.data("a"), fixture.data("b")),
+        (Some("1"), Some("1"))
+    );
     file.write_all(b"---\n").unwrap();
     file.write_all(config_map("b", "2").as_bytes()).unwrap();
     drop(file);
     fixture
-        .until("the change", |fixture| fixture.data("a") == Some("2") && fixture.data("b") == Some("2"))
+        .until("the change", |fixture| {
+            fixture.data("a") == Some("2") && fixture.data("b") == Some("2")
+        })
         .await;
-    assert!(!fixture.log.iter().any(|line| line.starts_with("delete")), "{:?}", fixture.log);
+    assert!(
+        !fixture.log.iter().any(|line| line.starts_with("delete")),
+        "{:?}",
+        fixture.log
+    );
 }
 
 #[tokio::test]
 async fn an_invalid_or_empty_file_keeps_its_objects_and_is_reported() {
     let mut fixture =
-        Fixture::start(|folder| fs::write(folder.join("a.yaml"), config_map("a", "1")).unwrap()).await;
+        Fixture::start(|folder| fs::write(folder.join("a.yaml"), config_map("a", "1")).unwrap())
+            .await;
     rename_into(&fixture.path("a.yaml"), "apiVersion: v1\nkind: [\n");
-    fixture.until("a diagnostic", |fixture| fixture.reasons() == ["InvalidYaml"]).await;
+    fixture
+        .until("a diagnostic", |fixture| {
+            fixture.reasons() == ["InvalidYaml"]
+        })
+        .await;
     rename_into(&fixture.path("a.yaml"), "");
-    fixture.until("a diagnostic", |fixture| fixture.reasons() == ["EmptyFile"]).await;
+    fixture
+        .until("a diagnostic", |fixture| fixture.reasons() == ["EmptyFile"])
+        .await;
     assert_eq!(fixture.data("a"), Some("1"));
     rename_into(&fixture.path("a.yaml"), &config_map("a", "2"));
     fixture
-        .until("the repair", |fixture| fixture.data("a") == Some("2") && fixture.reasons().is_empty())
+        .until("the repair", |fixture| {
+            fixture.data("a") == Some("2") && fixture.reasons().is_empty()
+        })
         .await;
 }
 
@@ -311,7 +402,9 @@ async fn deleting_a_file_deletes_its_objects() {
     fs::remove_dir_all(fixture.path("shop")).unwrap();
     fixture
         .until("all to go", |fixture| {
-            fixture.data("a").is_none() && fixture.serial("shop").is_empty() && fixture.reasons().is_empty()
+            fixture.data("a").is_none()
+                && fixture.serial("shop").is_empty()
+                && fixture.reasons().is_empty()
         })
         .await;
     write_pair(&fixture.path("shop"), &pem(2));
@@ -321,11 +414,14 @@ async fn deleting_a_file_deletes_its_objects() {
 #[tokio::test]
 async fn deleting_and_creating_again_is_one_change() {
     let mut fixture =
-        Fixture::start(|folder| fs::write(folder.join("a.yaml"), config_map("a", "1")).unwrap()).await;
+        Fixture::start(|folder| fs::write(folder.join("a.yaml"), config_map("a", "1")).unwrap())
+            .await;
     fixture.log.clear();
     fs::remove_file(fixture.path("a.yaml")).unwrap();
     fs::write(fixture.path("a.yaml"), config_map("a", "2")).unwrap();
-    fixture.until("the change", |fixture| fixture.data("a") == Some("2")).await;
+    fixture
+        .until("the change", |fixture| fixture.data("a") == Some("2"))
+        .await;
     assert_eq!(fixture.log, ["apply ConfigMap default/a"]);
 }
 
@@ -334,14 +430,26 @@ async fn folders_that_appear_are_followed() {
     let mut fixture = Fixture::start(|_| {}).await;
     fs::create_dir_all(fixture.path("one/two")).unwrap();
     fs::write(fixture.path("one/two/a.yaml"), config_map("a", "1")).unwrap();
-    fixture.until("the file", |fixture| fixture.data("a") == Some("1")).await;
+    fixture
+        .until("the file", |fixture| fixture.data("a") == Some("1"))
+        .await;
     rename_into(&fixture.path("one/two/a.yaml"), &config_map("a", "2"));
-    fixture.until("the change", |fixture| fixture.data("a") == Some("2")).await;
+    fixture
+        .until("the change", |fixture| fixture.data("a") == Some("2"))
+        .await;
     fs::rename(fixture.path("one"), fixture.path("other")).unwrap();
     rename_into(&fixture.path("other/two/a.yaml"), &config_map("a", "3"));
-    fixture.until("the change after the move", |fixture| fixture.data("a") == Some("3")).await;
+    fixture
+        .until("the change after the move", |fixture| {
+            fixture.data("a") == Some("3")
+        })
+        .await;
     rename_into(&fixture.path("other/two/a.yaml"), &config_map("a", "4"));
-    fixture.until("the watch after the move", |fixture| fixture.data("a") == Some("4")).await;
+    fixture
+        .until("the watch after the move", |fixture| {
+            fixture.data("a") == Some("4")
+        })
+        .await;
 }
 
 #[tokio::test]
@@ -358,9 +466,13 @@ async fn a_replaced_link_to_a_folder_is_followed() {
     assert_eq!(fixture.data("a"), Some("1"));
     symlink(".releases/2", fixture.path(".next")).unwrap();
     fs::rename(fixture.path(".next"), fixture.path("current")).unwrap();
-    fixture.until("the other folder", |fixture| fixture.data("a") == Some("2")).await;
+    fixture
+        .until("the other folder", |fixture| fixture.data("a") == Some("2"))
+        .await;
     rename_into(&fixture.path("current/a.yaml"), &config_map("a", "3"));
-    fixture.until("a change in it", |fixture| fixture.data("a") == Some("3")).await;
+    fixture
+        .until("a change in it", |fixture| fixture.data("a") == Some("3"))
+        .await;
 }
 
 #[tokio::test]
@@ -372,23 +484,40 @@ async fn a_new_link_to_a_folder_is_followed() {
     .await;
     assert_eq!(fixture.data("a"), None);
     symlink(".elsewhere", fixture.path("link")).unwrap();
-    fixture.until("the file behind it", |fixture| fixture.data("a") == Some("1")).await;
+    fixture
+        .until("the file behind it", |fixture| {
+            fixture.data("a") == Some("1")
+        })
+        .await;
     rename_into(&fixture.path("link/a.yaml"), &config_map("a", "2"));
-    fixture.until("a change in it", |fixture| fixture.data("a") == Some("2")).await;
+    fixture
+        .until("a change in it", |fixture| fixture.data("a") == Some("2"))
+        .await;
 }
 
 #[tokio::test]
 async fn a_folder_with_the_name_of_a_manifest_takes_its_place() {
     let mut fixture =
-        Fixture::start(|folder| fs::write(folder.join("a.yaml"), config_map("a", "1")).unwrap()).await;
+        Fixture::start(|folder| fs::write(folder.join("a.yaml"), config_map("a", "1")).unwrap())
+            .await;
     fs::create_dir(fixture.path(".new")).unwrap();
     fs::write(fixture.path(".new/b.yaml"), config_map("b", "1")).unwrap();
     fs::remove_file(fixture.path("a.yaml")).unwrap();
     fs::rename(fixture.path(".new"), fixture.path("a.yaml")).unwrap();
-    fixture.until("what is in the folder", |fixture| fixture.data("b") == Some("1")).await;
-    fixture.until("what was in the file to go", |fixture| fixture.data("a").is_none()).await;
+    fixture
+        .until("what is in the folder", |fixture| {
+            fixture.data("b") == Some("1")
+        })
+        .await;
+    fixture
+        .until("what was in the file to go", |fixture| {
+            fixture.data("a").is_none()
+        })
+        .await;
     rename_into(&fixture.path("a.yaml/b.yaml"), &config_map("b", "2"));
-    fixture.until("a change in it", |fixture| fixture.data("b") == Some("2")).await;
+    fixture
+        .until("a change in it", |fixture| fixture.data("b") == Some("2"))
+        .await;
 }
 
 #[tokio::test]
@@ -408,14 +537,24 @@ async fn the_halves_of_a_pair_are_never_mixed_nor_reported_between() {
 async fn a_pair_that_stays_wrong_is_reported_and_the_old_one_served() {
     let mut fixture = Fixture::start(|folder| write_pair(&folder.join("shop"), &pem(1))).await;
     rename_into(&fixture.path("shop/tls.key"), &pem(2).key);
-    fixture.until("a diagnostic", |fixture| fixture.reasons() == ["KeyMismatch"]).await;
+    fixture
+        .until("a diagnostic", |fixture| {
+            fixture.reasons() == ["KeyMismatch"]
+        })
+        .await;
     assert_eq!(fixture.serial("shop"), "01");
     fs::remove_file(fixture.path("shop/tls.key")).unwrap();
-    fixture.until("a diagnostic", |fixture| fixture.reasons() == ["KeyMissing"]).await;
+    fixture
+        .until("a diagnostic", |fixture| {
+            fixture.reasons() == ["KeyMissing"]
+        })
+        .await;
     assert_eq!(fixture.serial("shop"), "01");
     write_pair(&fixture.path("shop"), &pem(3));
     fixture
-        .until("the repair", |fixture| fixture.serial("shop") == "03" && fixture.reasons().is_empty())
+        .until("the repair", |fixture| {
+            fixture.serial("shop") == "03" && fixture.reasons().is_empty()
+        })
         .await;
 }
 
@@ -427,12 +566,17 @@ async fn the_first_of_two_definitions_counts_and_the_second_steps_in() {
     })
     .await;
     assert_eq!(fixture.data("same"), Some("first"));
-    assert_eq!(fixture.diagnostics.keys().cloned().collect::<Vec<_>>(), [fixture.path("b.yaml")]);
+    assert_eq!(
+        fixture.diagnostics.keys().cloned().collect::<Vec<_>>(),
+        [fixture.path("b.yaml")]
+    );
     assert_eq!(fixture.reasons(), ["Duplicate"]);
     assert_eq!(fixture.origin("same"), Some(fixture.path("a.yaml")));
     fs::remove_file(fixture.path("a.yaml")).unwrap();
     fixture
-        .until("the second", |fixture| fixture.data("same") == Some("second") && fixture.reasons().is_empty())
+        .until("the second", |fixture| {
+            fixture.data("same") == Some("second") && fixture.reasons().is_empty()
+        })
         .await;
     assert_eq!(fixture.origin("same"), Some(fixture.path("b.yaml")));
     rename_into(&fixture.path("a.yaml"), &config_map("same", "third"));
@@ -442,26 +586,48 @@ async fn the_first_of_two_definitions_counts_and_the_second_steps_in() {
         })
         .await;
     assert_eq!(fixture.origin("same"), Some(fixture.path("a.yaml")));
-    assert!(!fixture.log.iter().any(|line| line.starts_with("delete")), "{:?}", fixture.log);
+    assert!(
+        !fixture.log.iter().any(|line| line.starts_with("delete")),
+        "{:?}",
+        fixture.log
+    );
 }
 
 #[tokio::test]
 async fn all_further_definitions_name_the_one_that_counts() {
     let files = ["a.yaml", "b.yaml", "c.yaml"];
     let mut fixture = Fixture::start(|folder| {
-        files.iter().for_each(|file| fs::write(folder.join(file), config_map("same", file)).unwrap());
+        files
+            .iter()
+            .for_each(|file| fs::write(folder.join(file), config_map("same", file)).unwrap());
     })
     .await;
     let named = |fixture: &Fixture, first: &str| {
-        let message = format!("{} defines it too and comes first", fixture.path(first).display());
-        fixture.diagnostics.values().flatten().filter(|diagnostic| diagnostic.message == message).count()
+        let message = format!(
+            "{} defines it too and comes first",
+            fixture.path(first).display()
+        );
+        fixture
+            .diagnostics
+            .values()
+            .flatten()
+            .filter(|diagnostic| diagnostic.message == message)
+            .count()
     };
     assert_eq!(named(&fixture, "a.yaml"), 2);
     fs::remove_file(fixture.path("a.yaml")).unwrap();
-    fixture.until("the third to name the second", |fixture| named(fixture, "b.yaml") == 1).await;
+    fixture
+        .until("the third to name the second", |fixture| {
+            named(fixture, "b.yaml") == 1
+        })
+        .await;
     assert_eq!(fixture.reasons(), ["Duplicate"]);
     rename_into(&fixture.path("a.yaml"), &config_map("same", "again"));
-    fixture.until("both to name the first", |fixture| named(fixture, "a.yaml") == 2).await;
+    fixture
+        .until("both to name the first", |fixture| {
+            named(fixture, "a.yaml") == 2
+        })
+        .await;
 }
 
 #[tokio::test]
@@ -477,7 +643,10 @@ async fn a_kind_that_is_not_read_is_reported_once() {
     let (gone, left) = (fixture.path("a.yaml"), fixture.path("b.yaml"));
     fixture
         .until("the other file", |fixture| {
-            fixture.diagnostics.get(&left).is_some_and(|it| it.len() == 1)
+            fixture
+                .diagnostics
+                .get(&left)
+                .is_some_and(|it| it.len() == 1)
                 && fixture.diagnostics[&gone].is_empty()
         })
         .await;
@@ -488,10 +657,16 @@ async fn a_burst_ends_with_all_of_it() {
     let mut fixture = Fixture::start(|_| {}).await;
     for number in 0..500 {
         let name = format!("m{number}");
-        fs::write(fixture.path(&format!("{name}.yaml")), config_map(&name, "1")).unwrap();
+        fs::write(
+            fixture.path(&format!("{name}.yaml")),
+            config_map(&name, "1"),
+        )
+        .unwrap();
     }
     fixture
-        .until("all files", |fixture| (0..500).all(|number| fixture.data(&format!("m{number}")).is_some()))
+        .until("all files", |fixture| {
+            (0..500).all(|number| fixture.data(&format!("m{number}")).is_some())
+        })
         .await;
     assert!(fixture.reasons().is_empty());
 }
@@ -510,8 +685,9 @@ fn a_pair_read_while_volumes_are_swapped_is_never_mixed() {
         });
         while !swaps.is_finished() {
             if let Ok(([certificate, key], _)) = read::read(&unit) {
-                let whole =
-                    |pem: &Pem| *certificate == pem.certificate.as_bytes() && *key == pem.key.as_bytes();
+                let whole = |pem: &Pem| {
+                    *certificate == pem.certificate.as_bytes() && *key == pem.key.as_bytes()
+                };
                 assert!(pems.iter().any(whole));
             }
         }

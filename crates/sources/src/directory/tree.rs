@@ -76,8 +76,11 @@ struct Findings {
 
 impl Loaded {
     fn findings(&self) -> &Findings {
-        static NONE: Findings =
-            Findings { invalid_digest: None, unknown: Vec::new(), diagnostics: Vec::new() };
+        static NONE: Findings = Findings {
+            invalid_digest: None,
+            unknown: Vec::new(),
+            diagnostics: Vec::new(),
+        };
         self.findings.as_deref().unwrap_or(&NONE)
     }
 }
@@ -137,7 +140,11 @@ pub struct Tree {
 
 impl Tree {
     pub fn new(roots: Vec<PathBuf>, namespace: &str) -> Self {
-        Self { roots: Arc::new(Roots::new(roots)), namespace: namespace.into(), ..Self::default() }
+        Self {
+            roots: Arc::new(Roots::new(roots)),
+            namespace: namespace.into(),
+            ..Self::default()
+        }
     }
 
     pub fn roots(&self) -> Arc<Roots> {
@@ -181,7 +188,9 @@ impl Tree {
 
     /// The units of all roots, without reading them.
     pub fn list(&mut self) -> Vec<Arc<Place>> {
-        (0..self.roots.paths().len()).flat_map(|root| self.list_root(root, false)).collect()
+        (0..self.roots.paths().len())
+            .flat_map(|root| self.list_root(root, false))
+            .collect()
     }
 
     /// Current and previous units of a root. Empty for an unreadable root, which keeps its objects.
@@ -208,7 +217,9 @@ impl Tree {
                 tracing::warn!(path = %top.display(), "{problem}");
                 return Vec::new();
             }
-            None if was_unreadable => tracing::info!(path = %top.display(), "the path is readable again"),
+            None if was_unreadable => {
+                tracing::info!(path = %top.display(), "the path is readable again")
+            }
             None => {}
         }
         let folders = &self.folders;
@@ -221,7 +232,8 @@ impl Tree {
         let unit = Unit::of(path);
         if unit.is_none() {
             let message = "the name is not that of a manifest (.yaml, .yml, .json) or a PEM pair";
-            self.folders.problem(path, file_error(Reason::NotAManifest, message.into()));
+            self.folders
+                .problem(path, file_error(Reason::NotAManifest, message.into()));
         }
         unit.map(|unit| Arc::new(Place { root, unit }))
     }
@@ -234,7 +246,15 @@ impl Tree {
         for root in &over {
             let places = self.list_root(*root, true);
             let is_folder = self.folders.contains(roots.path(*root));
-            self.check_all(&places, if is_folder { Check::IfChanged } else { Check::Touched }, now);
+            self.check_all(
+                &places,
+                if is_folder {
+                    Check::IfChanged
+                } else {
+                    Check::Touched
+                },
+                now,
+            );
         }
         if let Some(root) = roots.around(path).filter(|_| over.is_empty()) {
             self.touch_within(root, roots.path(root), path, now);
@@ -272,7 +292,9 @@ impl Tree {
                 let places = self.folders.scan(root, top, path, true);
                 return self.check_all(&places, Check::IfChanged, now);
             }
-            Err(error) if self.folders.contains(path) => return self.folders.unreadable(path, &error),
+            Err(error) if self.folders.contains(path) => {
+                return self.folders.unreadable(path, &error);
+            }
             Err(_) => {}
             Ok(_) if self.folders.contains(path) || self.folders.has_problem(path) => {
                 let places = self.folders.drop(path);
@@ -288,12 +310,16 @@ impl Tree {
 
     /// The known copy of `place`, so that its paths are in memory once.
     fn shared(&self, place: Place) -> Arc<Place> {
-        self.units.get_key_value(&place).map_or_else(|| Arc::new(place), |(known, _)| known.clone())
+        self.units
+            .get_key_value(&place)
+            .map_or_else(|| Arc::new(place), |(known, _)| known.clone())
     }
 
     /// Whether `place` has files that could be read last time.
     fn is_read(&self, place: &Arc<Place>) -> bool {
-        self.units.contains_key(place) && !self.schedule.is_invalid(place) && !self.schedule.is_missing(place)
+        self.units.contains_key(place)
+            && !self.schedule.is_invalid(place)
+            && !self.schedule.is_missing(place)
     }
 
     /// Handles the deletion or renaming of `path`. It can be a folder nevertheless: if two change places, this is the
@@ -305,15 +331,24 @@ impl Tree {
             || self.folders.has_problem(path)
             || self.roots.over(path).next().is_some()
             || path.is_dir();
-        if matters { self.touch(path, now) } else { self.schedule.write_finished(path) }
+        if matters {
+            self.touch(path, now)
+        } else {
+            self.schedule.write_finished(path)
+        }
     }
 
     /// Postpones reading `path` until its writer closes it, or until a timeout.
     pub fn write_started(&mut self, path: PathBuf, now: Instant) {
         // Links have no close event.
-        let complete =
-            path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file() || metadata.nlink() > 1);
-        if complete { self.touch(&path, now) } else { self.schedule.write_started(path, now) }
+        let complete = path
+            .symlink_metadata()
+            .is_ok_and(|metadata| !metadata.is_file() || metadata.nlink() > 1);
+        if complete {
+            self.touch(&path, now)
+        } else {
+            self.schedule.write_started(path, now)
+        }
     }
 
     /// When [`tick`](Self::tick) has something to do.
@@ -342,7 +377,8 @@ impl Tree {
         while let Some(path) = self.folders.next_freed() {
             self.relist(&path, now);
         }
-        self.schedule.relist(self.folders.all_unreadable().next().is_some(), now);
+        self.schedule
+            .relist(self.folders.all_unreadable().next().is_some(), now);
     }
 
     /// Lists a root or folder that was unreadable.
@@ -388,7 +424,11 @@ impl Tree {
             return;
         }
         // New and touched manifests are read without a `stat`, because there can be thousands.
-        let known = self.units.get(place).map(|known| known.stamps).filter(|_| check == Check::IfChanged);
+        let known = self
+            .units
+            .get(place)
+            .map(|known| known.stamps)
+            .filter(|_| check == Check::IfChanged);
         let is_stray = !self.is_tracked(place);
         let mut current = Stamps::default();
         if known.is_some() || unit.key.is_some() || is_stray {
@@ -405,7 +445,10 @@ impl Tree {
             Ok((Read::Contents(contents), stamps)) => (contents, stamps),
             Ok((Read::NoSecret(diagnostic), stamps)) => {
                 self.schedule.mark_present(place);
-                let content = Content { diagnostics: diagnostic.into_iter().collect(), ..Content::default() };
+                let content = Content {
+                    diagnostics: diagnostic.into_iter().collect(),
+                    ..Content::default()
+                };
                 return self.take(place, content, stamps, 0, now);
             }
             // A folder with the name of a manifest is read as one.
@@ -425,10 +468,9 @@ impl Tree {
         }
         if check != Check::Again
             && !self.refusals.contains_key(place)
-            && self
-                .units
-                .get(place)
-                .is_some_and(|it| it.findings().invalid_digest == Some(digest) && it.stamps == stamps)
+            && self.units.get(place).is_some_and(|it| {
+                it.findings().invalid_digest == Some(digest) && it.stamps == stamps
+            })
         {
             self.schedule.retry(place, false, now);
             return;
@@ -462,15 +504,28 @@ impl Tree {
 
     /// Whether `place` is a root or in a known folder. Other folders have no watch, so a deletion would be missed.
     fn is_tracked(&self, place: &Place) -> bool {
-        place.unit.path.parent().is_some_and(|folder| self.folders.contains(folder))
-            || place.unit.files().any(|file| file == self.roots.path(place.root))
+        place
+            .unit
+            .path
+            .parent()
+            .is_some_and(|folder| self.folders.contains(folder))
+            || place
+                .unit
+                .files()
+                .any(|file| file == self.roots.path(place.root))
     }
 
     /// Whether `path` has the name of a settings file and is directly in a root.
     fn is_settings_file(&self, path: &Path) -> bool {
-        let named =
-            path.file_name().is_some_and(|name| SETTINGS_FILES.iter().any(|settings| name == *settings));
-        named && self.roots.paths().iter().any(|root| path.parent() == Some(root))
+        let named = path
+            .file_name()
+            .is_some_and(|name| SETTINGS_FILES.iter().any(|settings| name == *settings));
+        named
+            && self
+                .roots
+                .paths()
+                .iter()
+                .any(|root| path.parent() == Some(root))
     }
 }
 

@@ -30,7 +30,10 @@ pub struct Place {
 /// Compared and hashed by bytes: comparing paths by component would be slow for thousands of files.
 impl Unit {
     fn bytes(&self) -> (&[u8], Option<&[u8]>) {
-        let key = self.key.as_ref().map(|key| key.as_os_str().as_encoded_bytes());
+        let key = self
+            .key
+            .as_ref()
+            .map(|key| key.as_os_str().as_encoded_bytes());
         (self.path.as_os_str().as_encoded_bytes(), key)
     }
 }
@@ -78,10 +81,18 @@ impl Unit {
                 path.with_file_name(format!("{stem}.{extension}"))
             }
         };
-        let pair = |certificate, key| Some(Self { path: Arc::new(certificate), key: Some(key) });
+        let pair = |certificate, key| {
+            Some(Self {
+                path: Arc::new(certificate),
+                key: Some(key),
+            })
+        };
         let pem = |certificate: &str, key: &str| pair(named(certificate, "pem"), named(key, "pem"));
         match (stem, &*extension) {
-            _ if has_manifest_extension(path) => Some(Self { path: Arc::new(path.to_owned()), key: None }),
+            _ if has_manifest_extension(path) => Some(Self {
+                path: Arc::new(path.to_owned()),
+                key: None,
+            }),
             // Names of certbot. `chain.pem` and `cert.pem` are parts of `fullchain.pem`.
             ("fullchain" | "privkey", "pem") => pem("fullchain", "privkey"),
             ("cert" | "key", "pem") => pem("cert", "key"),
@@ -102,10 +113,17 @@ impl Unit {
     /// Name of the Secret for a certificate: the folder for `tls.crt`, `fullchain.pem` and `cert.pem`, otherwise the
     /// file name, converted to an RFC 1123 name. The prefix of a wildcard (`_.` or `*.`) becomes `wildcard.`.
     pub fn secret_name(&self) -> String {
-        let stem = self.path.file_stem().and_then(OsStr::to_str).unwrap_or_default();
+        let stem = self
+            .path
+            .file_stem()
+            .and_then(OsStr::to_str)
+            .unwrap_or_default();
         // `.` has no file name.
         let path = std::path::absolute(&*self.path).unwrap_or_default();
-        let folder = path.parent().and_then(|parent| parent.file_name()).and_then(OsStr::to_str);
+        let folder = path
+            .parent()
+            .and_then(|parent| parent.file_name())
+            .and_then(OsStr::to_str);
         let name = match stem {
             "tls" | "fullchain" | "cert" => folder.unwrap_or(stem),
             _ => stem,
@@ -116,9 +134,18 @@ impl Unit {
         };
         let label = |(at, label): (usize, &str)| match label {
             "_" | "*" if at == 0 => "wildcard".to_owned(),
-            _ => label.chars().map(plain).collect::<String>().trim_matches('-').to_owned(),
+            _ => label
+                .chars()
+                .map(plain)
+                .collect::<String>()
+                .trim_matches('-')
+                .to_owned(),
         };
-        let labels = name.split('.').enumerate().map(label).filter(|label| !label.is_empty());
+        let labels = name
+            .split('.')
+            .enumerate()
+            .map(label)
+            .filter(|label| !label.is_empty());
         match labels.collect::<Vec<_>>().join(".") {
             name if name.is_empty() => stem.to_owned(),
             name => name.chars().take(253).collect(),
@@ -140,7 +167,10 @@ impl Unit {
 
 /// Files whose certificates are never served as a leaf, but complete chains.
 pub fn is_ca_bundle(path: &Path) -> bool {
-    let name = path.file_name().and_then(OsStr::to_str).and_then(|name| name.rsplit_once('.'));
+    let name = path
+        .file_name()
+        .and_then(OsStr::to_str)
+        .and_then(|name| name.rsplit_once('.'));
     name.is_some_and(|(stem, extension)| {
         matches!(
             (stem, &*extension.to_ascii_lowercase()),

@@ -60,23 +60,38 @@ impl UnpairedFiles {
     /// A key file for a certificate, or a certificate file for a key.
     pub fn counterpart(&self, half: &Half) -> Option<&Path> {
         let is_key = |half: &Half| matches!(half.contents, FileContents::Key(_));
-        self.with_same_key(half).find(|other| is_key(other) != is_key(half)).map(|other| &*other.file)
+        self.with_same_key(half)
+            .find(|other| is_key(other) != is_key(half))
+            .map(|other| &*other.file)
     }
 
     /// The file that is served instead of `half`: the first one with the longest chain for the same leaf.
     pub fn superseding(&self, half: &Half) -> Option<&Path> {
-        let FileContents::Certificates { fingerprint: leaf, .. } = half.contents else { return None };
-        let chains = self.with_same_key(half).filter_map(|other| match other.contents {
-            FileContents::Certificates { fingerprint, count, .. } if fingerprint == leaf => {
-                Some((Reverse(count), &*other.file))
-            }
-            _ => None,
-        });
-        chains.min().map(|(_, file)| file).filter(|file| *file != half.file)
+        let FileContents::Certificates {
+            fingerprint: leaf, ..
+        } = half.contents
+        else {
+            return None;
+        };
+        let chains = self
+            .with_same_key(half)
+            .filter_map(|other| match other.contents {
+                FileContents::Certificates {
+                    fingerprint, count, ..
+                } if fingerprint == leaf => Some((Reverse(count), &*other.file)),
+                _ => None,
+            });
+        chains
+            .min()
+            .map(|(_, file)| file)
+            .filter(|file| *file != half.file)
     }
 
     fn with_same_key(&self, half: &Half) -> impl Iterator<Item = &Half> + use<'_> {
         let members = half.group().and_then(|group| self.by_key.get(&group));
-        members.into_iter().flatten().filter_map(|place| self.by_unit.get(place))
+        members
+            .into_iter()
+            .flatten()
+            .filter_map(|place| self.by_unit.get(place))
     }
 }

@@ -41,7 +41,11 @@ pub struct Touched {
 impl Inbox {
     /// Ignores events outside of `roots`, because parent folders are watched too.
     pub fn new(roots: Arc<Roots>) -> Self {
-        Self { roots, touched: Mutex::default(), notify: Notify::new() }
+        Self {
+            roots,
+            touched: Mutex::default(),
+            notify: Notify::new(),
+        }
     }
 
     pub async fn changed(&self) {
@@ -55,8 +59,11 @@ impl Inbox {
     fn put(&self, event: notify::Result<Event>) {
         let news = match event {
             Ok(event) if !event.need_rescan() => {
-                let Some(touch) = touch_of(event.kind) else { return };
-                let concern = |path: &PathBuf| self.roots.concern(path) && is_of_interest(path, event.kind);
+                let Some(touch) = touch_of(event.kind) else {
+                    return;
+                };
+                let concern =
+                    |path: &PathBuf| self.roots.concern(path) && is_of_interest(path, event.kind);
                 let paths = event.paths.into_iter().filter(concern);
                 let paths: Vec<_> = paths.map(|path| (path, touch)).collect();
                 if paths.is_empty() {
@@ -82,8 +89,12 @@ fn touch_of(kind: EventKind) -> Option<Touch> {
     match kind {
         EventKind::Access(AccessKind::Close(AccessMode::Write)) => Some(Touch::Done),
         EventKind::Access(_) => None,
-        EventKind::Create(CreateKind::File) | EventKind::Modify(ModifyKind::Data(_)) => Some(Touch::Writing),
-        EventKind::Remove(_) | EventKind::Modify(ModifyKind::Name(RenameMode::From)) => Some(Touch::Gone),
+        EventKind::Create(CreateKind::File) | EventKind::Modify(ModifyKind::Data(_)) => {
+            Some(Touch::Writing)
+        }
+        EventKind::Remove(_) | EventKind::Modify(ModifyKind::Name(RenameMode::From)) => {
+            Some(Touch::Gone)
+        }
         // Both paths have had an event of their own.
         EventKind::Modify(ModifyKind::Name(RenameMode::Both)) => None,
         _ => Some(Touch::Done),
@@ -104,7 +115,9 @@ fn is_of_interest(path: &Path, kind: EventKind) -> bool {
 pub enum WatchError {
     #[error("the folder does not exist")]
     NotFound,
-    #[error("the limit for inotify watches is reached: increase sysctl fs.inotify.max_user_watches")]
+    #[error(
+        "the limit for inotify watches is reached: increase sysctl fs.inotify.max_user_watches"
+    )]
     TooMany,
     #[error("{0}")]
     Other(String),
@@ -130,7 +143,9 @@ impl Watcher {
     /// # Errors
     /// The limit for inotify instances (sysctl `fs.inotify.max_user_instances`) or for open files is reached.
     pub fn new(inbox: Arc<Inbox>) -> Result<Self, WatchError> {
-        Ok(Self::from(Box::new(notify::recommended_watcher(move |event| inbox.put(event))?)))
+        Ok(Self::from(Box::new(notify::recommended_watcher(
+            move |event| inbox.put(event),
+        )?)))
     }
 
     pub fn from(watcher: Box<dyn notify::Watcher + Send>) -> Self {

@@ -89,7 +89,10 @@ impl Aggregator {
     }
 
     pub fn all_listed_except(&self, id: WatchId) -> bool {
-        self.unlisted.borrow().iter().all(|unlisted| *unlisted == id)
+        self.unlisted
+            .borrow()
+            .iter()
+            .all(|unlisted| *unlisted == id)
     }
 
     pub fn is_synced(&self) -> bool {
@@ -97,7 +100,8 @@ impl Aggregator {
     }
 
     pub fn select(&self, names: BTreeSet<Arc<str>>) {
-        self.namespaces.send_if_modified(|known| known.replace(names) != *known);
+        self.namespaces
+            .send_if_modified(|known| known.replace(names) != *known);
     }
 
     /// Subscribes to the selected namespaces.
@@ -116,20 +120,31 @@ impl Aggregator {
         }
         // Clears the diagnostics of single-object watches that this watch has taken over.
         let to_clear = self.references.borrow_mut().take_to_clear();
-        delta
-            .diagnostics
-            .splice(0..0, to_clear.iter().map(|(kind, name)| ObjectDiagnostics::cleared(*kind, name)));
+        delta.diagnostics.splice(
+            0..0,
+            to_clear
+                .iter()
+                .map(|(kind, name)| ObjectDiagnostics::cleared(*kind, name)),
+        );
         self.forward(delta, state).await;
     }
 
     /// Sends the changes from the watch of a single object. The watch of the whole kind takes precedence, because
     /// events of two watches are not ordered.
-    pub async fn send_named(&self, reference: &NamedObject, mut delta: Delta, state: Option<WatchState>) {
+    pub async fn send_named(
+        &self,
+        reference: &NamedObject,
+        mut delta: Delta,
+        state: Option<WatchState>,
+    ) {
         if self.is_watched(reference) {
             delta.events.clear();
             delta.diagnostics.clear();
         }
-        let exists = delta.events.last().map(|event| matches!(event, Event::Apply(_)));
+        let exists = delta
+            .events
+            .last()
+            .map(|event| matches!(event, Event::Apply(_)));
         self.forward(delta, state).await;
         // After the send, which may be cancelled.
         if let Some(exists) = exists
@@ -158,11 +173,17 @@ impl Aggregator {
 
     /// Reports the end of a single-object watch. The object is deleted unless the watch of its kind covers it.
     pub async fn send_end(&self, reference: &NamedObject, watch: Arc<str>) {
-        let mut batch = Batch { ended: vec![watch], synced: self.is_synced(), ..Batch::default() };
+        let mut batch = Batch {
+            ended: vec![watch],
+            synced: self.is_synced(),
+            ..Batch::default()
+        };
         if !self.is_watched(reference) {
             let (kind, name) = reference;
             batch.events.push(Event::Delete(*kind, name.clone()));
-            batch.object_diagnostics.push(ObjectDiagnostics::cleared(*kind, name));
+            batch
+                .object_diagnostics
+                .push(ObjectDiagnostics::cleared(*kind, name));
         }
         self.send_batch(batch).await;
         self.references.borrow_mut().set_found(reference, false);

@@ -79,7 +79,9 @@ impl ObjectCache {
     }
 
     pub fn partition(&self, name: &str) -> Partition {
-        Partition { path: self.root.join(name) }
+        Partition {
+            path: self.root.join(name),
+        }
     }
 
     /// `None` if the label is missing or belongs to another API server.
@@ -101,13 +103,21 @@ impl ObjectCache {
 
     /// Marks the partition as complete at `version`.
     pub fn confirm(&self, partition: &Partition, version: &str, now: i64) -> io::Result<()> {
-        let label = Label { server: self.server.clone(), version: version.to_owned(), confirmed: now };
+        let label = Label {
+            server: self.server.clone(),
+            version: version.to_owned(),
+            confirmed: now,
+        };
         partition.write_file(&partition.path.join(LABEL), &serde_json::to_vec(&label)?)
     }
 
     /// `None` if the partition was never complete or belongs to another API server.
     pub fn load(&self, partition: &Partition) -> Option<Loaded> {
-        let mut loaded = Loaded { label: self.label(partition)?, objects: Vec::new(), unreadable: 0 };
+        let mut loaded = Loaded {
+            label: self.label(partition)?,
+            objects: Vec::new(),
+            unreadable: 0,
+        };
         for path in partition.files() {
             match read(&path) {
                 Ok(text) => loaded.objects.push(text),
@@ -125,7 +135,11 @@ impl ObjectCache {
             Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), 0),
             Err(_) => (Vec::new(), 1),
         };
-        Some(Loaded { label, objects, unreadable })
+        Some(Loaded {
+            label,
+            objects,
+            unreadable,
+        })
     }
 }
 
@@ -149,17 +163,29 @@ impl Partition {
     /// Deletes all objects except `names`.
     pub fn retain(&self, names: &HashSet<ObjectName>) -> io::Result<()> {
         let wanted: HashSet<_> = names.iter().map(|name| self.path_of(name)).collect();
-        self.files().filter(|path| !wanted.contains(path)).try_for_each(|path| remove(&path))
+        self.files()
+            .filter(|path| !wanted.contains(path))
+            .try_for_each(|path| remove(&path))
     }
 
     /// Names were checked when the object was decoded: none has a slash, a dot in front or more than 253 bytes.
     fn path_of(&self, name: &ObjectName) -> PathBuf {
-        let namespace = if name.namespace.is_empty() { NO_NAMESPACE } else { &name.namespace };
+        let namespace = if name.namespace.is_empty() {
+            NO_NAMESPACE
+        } else {
+            &name.namespace
+        };
         self.path.join(namespace).join(&*name.name)
     }
 
     fn files(&self) -> impl Iterator<Item = PathBuf> + use<> {
-        let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+        let entries = |path: &Path| {
+            fs::read_dir(path)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|it| it.path())
+        };
         let folders = entries(&self.path).filter(|path| !is_hidden(path));
         folders.flat_map(move |folder| entries(&folder).collect::<Vec<_>>())
     }
@@ -191,7 +217,9 @@ fn read(path: &Path) -> io::Result<ObjectJson> {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
     // Allocated once, because a reallocation would leave a copy in memory.
-    let mut text = Zeroizing::new(Vec::with_capacity(usize::try_from(size).unwrap_or_default() + 1));
+    let mut text = Zeroizing::new(Vec::with_capacity(
+        usize::try_from(size).unwrap_or_default() + 1,
+    ));
     file.take(MAX_FILE_SIZE).read_to_end(&mut text)?;
     Ok(text)
 }
@@ -201,7 +229,9 @@ struct Reduced<'a>(&'a Element<'a>);
 
 impl Serialize for Reduced<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Element::Map(entries) = self.0 else { return self.0.serialize(serializer) };
+        let Element::Map(entries) = self.0 else {
+            return self.0.serialize(serializer);
+        };
         let mut map = serializer.serialize_map(None)?;
         for (key, value) in entries {
             match (&**key, value) {
@@ -251,7 +281,12 @@ struct Annotations<'a>(&'a Entries<'a>);
 impl Serialize for Annotations<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let ours = |key: &str| key != "kubectl.kubernetes.io/last-applied-configuration";
-        serializer.collect_map(self.0.iter().filter(|(key, _)| ours(key)).map(|(key, value)| (key, value)))
+        serializer.collect_map(
+            self.0
+                .iter()
+                .filter(|(key, _)| ours(key))
+                .map(|(key, value)| (key, value)),
+        )
     }
 }
 

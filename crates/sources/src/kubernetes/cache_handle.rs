@@ -64,11 +64,18 @@ impl CacheHandle {
         let cache = ObjectCache::new(cache_options.folder.clone(), server.to_owned());
         let (updates, written) = mpsc::channel(QUEUE_LENGTH);
         spawn_local(write_updates(cache.clone(), written));
-        Self { cache, restore: cache_options.restore, updates }
+        Self {
+            cache,
+            restore: cache_options.restore,
+            updates,
+        }
     }
 
     pub fn of(&self, partition: String) -> TargetCache {
-        TargetCache { cache_handle: self.clone(), partition: partition.into() }
+        TargetCache {
+            cache_handle: self.clone(),
+            partition: partition.into(),
+        }
     }
 }
 
@@ -90,18 +97,28 @@ impl TargetCache {
 
     /// Marks the cache as complete at `version`.
     pub async fn confirmed(&self, version: &str) {
-        self.update(CacheUpdate::Confirmed(version.to_owned())).await;
+        self.update(CacheUpdate::Confirmed(version.to_owned()))
+            .await;
     }
 
     /// The resource version of the cache, if it may be served.
     pub fn restorable(&self) -> Option<String> {
-        let cache = self.cache_handle.restore.then_some(&self.cache_handle.cache)?;
-        cache.label(&cache.partition(&self.partition)).map(|label| label.version)
+        let cache = self
+            .cache_handle
+            .restore
+            .then_some(&self.cache_handle.cache)?;
+        cache
+            .label(&cache.partition(&self.partition))
+            .map(|label| label.version)
     }
 
     /// Loads all cached objects, or only `object`. `None` if the cache must not be served.
     pub async fn restore(&self, object: Option<ObjectName>) -> Option<Loaded> {
-        if self.cache_handle.restore { self.load(object).await } else { None }
+        if self.cache_handle.restore {
+            self.load(object).await
+        } else {
+            None
+        }
     }
 
     /// Loads a cached object, even if another generation serves.
@@ -121,12 +138,20 @@ impl TargetCache {
 
     async fn update(&self, update: CacheUpdate) {
         // The task ends only when the process does.
-        let _ = self.cache_handle.updates.send((self.partition.clone(), update)).await;
+        let _ = self
+            .cache_handle
+            .updates
+            .send((self.partition.clone(), update))
+            .await;
     }
 }
 
 async fn write_updates(cache: ObjectCache, mut updates: mpsc::Receiver<(Arc<str>, CacheUpdate)>) {
-    let mut writer = Writer { cache, prepared: HashSet::new(), incomplete: HashSet::new() };
+    let mut writer = Writer {
+        cache,
+        prepared: HashSet::new(),
+        incomplete: HashSet::new(),
+    };
     while let Some(first) = updates.recv().await {
         let until = Instant::now() + PAUSE;
         let mut waiting = size(&first.1);
@@ -171,7 +196,9 @@ impl Writer {
             CacheUpdate::Confirmed(_) => Some((partition.clone(), None)),
             CacheUpdate::Only(_) => None,
         };
-        let keys = batch.iter().map(|(partition, update)| key(partition, update));
+        let keys = batch
+            .iter()
+            .map(|(partition, update)| key(partition, update));
         let last: HashMap<_, _> = keys.zip(0..).collect();
         for (at, (partition, update)) in batch.into_iter().enumerate() {
             let key = key(&partition, &update);
@@ -214,13 +241,20 @@ mod tests {
 
     fn writer(folder: &tempfile::TempDir) -> Writer {
         let cache = ObjectCache::new(folder.path().join("objects"), "api.test".into());
-        Writer { cache, prepared: HashSet::new(), incomplete: HashSet::new() }
+        Writer {
+            cache,
+            prepared: HashSet::new(),
+            incomplete: HashSet::new(),
+        }
     }
 
     fn object(name: &str, text: Option<&str>) -> (Arc<str>, CacheUpdate) {
         let text = text.map(|text| ObjectJson::new(text.as_bytes().to_vec()));
         let (namespace, name) = name.split_once('/').unwrap();
-        ("services".into(), CacheUpdate::Object(ObjectName::new(namespace, name), text))
+        (
+            "services".into(),
+            CacheUpdate::Object(ObjectName::new(namespace, name), text),
+        )
     }
 
     fn confirmed(version: &str) -> (Arc<str>, CacheUpdate) {
@@ -229,8 +263,14 @@ mod tests {
 
     /// The cached objects and their confirmed version.
     fn content(writer: &Writer) -> (Vec<String>, String) {
-        let loaded = writer.cache.load(&writer.cache.partition("services")).expect("a label");
-        let texts = loaded.objects.iter().map(|text| String::from_utf8(text.to_vec()).unwrap());
+        let loaded = writer
+            .cache
+            .load(&writer.cache.partition("services"))
+            .expect("a label");
+        let texts = loaded
+            .objects
+            .iter()
+            .map(|text| String::from_utf8(text.to_vec()).unwrap());
         let mut texts: Vec<_> = texts.collect();
         texts.sort();
         (texts, loaded.label.version)
@@ -261,7 +301,15 @@ mod tests {
         writer.write(vec![object("shop/a", Some("1")), confirmed("7")]);
         // A file blocks the creation of the folder.
         fs::write(folder.path().join("objects/services/blog"), "").unwrap();
-        writer.write(vec![object("blog/b", Some("2")), object("shop/a", Some("3")), confirmed("8")]);
-        assert_eq!(content(&writer), (vec!["3".into()], "7".into()), "the last complete version");
+        writer.write(vec![
+            object("blog/b", Some("2")),
+            object("shop/a", Some("3")),
+            confirmed("8"),
+        ]);
+        assert_eq!(
+            content(&writer),
+            (vec!["3".into()], "7".into()),
+            "the last complete version"
+        );
     }
 }

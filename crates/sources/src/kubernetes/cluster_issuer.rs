@@ -45,30 +45,45 @@ struct Published {
 }
 
 /// The last keys stay in use while the API server is unavailable.
-pub(super) async fn follow(api: Api, aggregator: Rc<Aggregator>, id: WatchId, cache: Option<TargetCache>) {
+pub(super) async fn follow(
+    api: Api,
+    aggregator: Rc<Aggregator>,
+    id: WatchId,
+    cache: Option<TargetCache>,
+) {
     let (name, mut known) = (ObjectName::new("", "keys"), None);
     let mut failure = None;
     loop {
-        let fetched = timeout(TIMEOUT, fetch(&api)).await.unwrap_or_else(|_| Err("no response".into()));
+        let fetched = timeout(TIMEOUT, fetch(&api))
+            .await
+            .unwrap_or_else(|_| Err("no response".into()));
         let pause = if fetched.is_ok() { INTERVAL } else { RETRY };
         let last_error = fetched.as_ref().err().cloned();
-        let state = (std::mem::replace(&mut failure, last_error.clone()) != last_error).then(|| WatchState {
-            name: "the keys for ServiceAccount tokens".into(),
-            synced: true,
-            absent: false,
-            is_requested: true,
-            last_error,
-            since: portcullis_base::clock::now(),
-            stale_since: None,
-        });
+        let state =
+            (std::mem::replace(&mut failure, last_error.clone()) != last_error).then(|| {
+                WatchState {
+                    name: "the keys for ServiceAccount tokens".into(),
+                    synced: true,
+                    absent: false,
+                    is_requested: true,
+                    last_error,
+                    since: portcullis_base::clock::now(),
+                    stale_since: None,
+                }
+            });
         let fetched = match (fetched, &cache) {
-            (Err(error), Some(cache)) if known.is_none() => restore(cache, &name).await.ok_or(error),
+            (Err(error), Some(cache)) if known.is_none() => {
+                restore(cache, &name).await.ok_or(error)
+            }
             (fetched, _) => fetched,
         };
         let change = match fetched {
             Ok(published) if known.as_ref() != Some(&published) => {
-                if let Some((cache, json)) = cache.as_ref().zip(serde_json::to_vec(&published).ok()) {
-                    cache.objects(vec![(name.clone(), Some(ObjectJson::new(json)))]).await;
+                if let Some((cache, json)) = cache.as_ref().zip(serde_json::to_vec(&published).ok())
+                {
+                    cache
+                        .objects(vec![(name.clone(), Some(ObjectJson::new(json)))])
+                        .await;
                     cache.confirmed("0").await;
                 }
                 Some(known.insert(published).to_issuer(&api))
@@ -79,17 +94,34 @@ pub(super) async fn follow(api: Api, aggregator: Rc<Aggregator>, id: WatchId, ca
         if change.is_some() || state.is_some() {
             aggregator.listed(id);
             let events = change.map(Event::ClusterIssuer).into_iter().collect();
-            aggregator.send(Delta { events, ..Delta::default() }, state).await;
+            aggregator
+                .send(
+                    Delta {
+                        events,
+                        ..Delta::default()
+                    },
+                    state,
+                )
+                .await;
         }
         sleep(pause).await;
     }
 }
 
 async fn fetch(api: &Api) -> Result<Published, String> {
-    let document = api.get("/.well-known/openid-configuration").await.map_err(|error| error.to_string())?;
-    let Published { issuer, .. } = serde_json::from_slice(&document).or(Err("it names no issuer"))?;
+    let document = api
+        .get("/.well-known/openid-configuration")
+        .await
+        .map_err(|error| error.to_string())?;
+    let Published { issuer, .. } =
+        serde_json::from_slice(&document).or(Err("it names no issuer"))?;
     let keys = api.get(KEY_SET).await.map_err(|error| error.to_string())?;
-    Ok(Published { issuer, keys: KeySet::from_json(&keys).map_err(|error| error.to_string())?.to_json() })
+    Ok(Published {
+        issuer,
+        keys: KeySet::from_json(&keys)
+            .map_err(|error| error.to_string())?
+            .to_json(),
+    })
 }
 
 async fn restore(cache: &TargetCache, name: &ObjectName) -> Option<Published> {
@@ -98,11 +130,21 @@ async fn restore(cache: &TargetCache, name: &ObjectName) -> Option<Published> {
 
 impl Published {
     fn to_issuer(&self, api: &Api) -> Result<Arc<ClusterIssuer>, String> {
-        let keys = KeySet::from_json(self.keys.as_bytes()).map_err(|error| error.to_string())?.into();
+        let keys = KeySet::from_json(self.keys.as_bytes())
+            .map_err(|error| error.to_string())?
+            .into();
         let own = api.bearer_token();
         let own = Token::parse(own.trim()).ok();
         let actual = own.iter().flat_map(Token::unverified_audiences);
-        let own_audiences = actual.chain(USUAL_AUDIENCES).chain([&*self.issuer]).map(Box::from).collect();
-        Ok(Arc::new(ClusterIssuer { issuer: self.issuer.clone(), keys, own_audiences }))
+        let own_audiences = actual
+            .chain(USUAL_AUDIENCES)
+            .chain([&*self.issuer])
+            .map(Box::from)
+            .collect();
+        Ok(Arc::new(ClusterIssuer {
+            issuer: self.issuer.clone(),
+            keys,
+            own_audiences,
+        }))
     }
 }

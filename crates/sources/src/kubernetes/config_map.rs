@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use portcullis_kube::{Api, ApiError, List};
-use portcullis_store::objects::{ConfigMap, Decoded, Diagnostics, Element, Kind, Object, ObjectName};
+use portcullis_store::objects::{
+    ConfigMap, Decoded, Diagnostics, Element, Kind, Object, ObjectName,
+};
 
 use super::Resource;
 use super::cache::ObjectCache;
@@ -14,19 +16,30 @@ use super::target::{named_partition, receipt_partition};
 /// # Errors
 /// The request failed.
 pub async fn read_config_map(api: &Api, name: &ObjectName) -> Result<Option<ConfigMap>, ApiError> {
-    let Some(resource) = Resource::of(Kind::ConfigMap) else { return Ok(None) };
+    let Some(resource) = Resource::of(Kind::ConfigMap) else {
+        return Ok(None);
+    };
     let mut list = List::new(api.clone(), resource.collection().single(name));
     let page = list.next_page().await?;
-    Ok(page.objects.iter().find_map(|object| decode(resource, &object.document)))
+    Ok(page
+        .objects
+        .iter()
+        .find_map(|object| decode(resource, &object.document)))
 }
 
 /// Reads the ConfigMap from the on-disk cache in `folder`. `Some(None)` if it is known not to exist. Blocks on I/O.
-pub fn cached_config_map(api: &Api, folder: PathBuf, name: &ObjectName) -> Option<Option<ConfigMap>> {
+pub fn cached_config_map(
+    api: &Api,
+    folder: PathBuf,
+    name: &ObjectName,
+) -> Option<Option<ConfigMap>> {
     let resource = Resource::of(Kind::ConfigMap)?;
     let cache = ObjectCache::new(folder, api.server().to_owned());
     let loaded = cache.load_one(&cache.partition(&named_partition(resource)), name)?;
     let Some(text) = loaded.objects.first() else {
-        let was_read = cache.label(&cache.partition(&receipt_partition(resource, name))).is_some();
+        let was_read = cache
+            .label(&cache.partition(&receipt_partition(resource, name)))
+            .is_some();
         return (was_read && loaded.unreadable == 0).then_some(None);
     };
     decode(resource, &serde_json::from_slice(text).ok()?).map(Some)
@@ -34,7 +47,12 @@ pub fn cached_config_map(api: &Api, folder: PathBuf, name: &ObjectName) -> Optio
 
 fn decode(resource: &Resource, element: &Element<'_>) -> Option<ConfigMap> {
     // The watch reports problems.
-    match Object::decode(resource.api_version(), resource.kind.as_str(), element, &mut Diagnostics::new()) {
+    match Object::decode(
+        resource.api_version(),
+        resource.kind.as_str(),
+        element,
+        &mut Diagnostics::new(),
+    ) {
         Decoded::Object(Object::ConfigMap(config_map)) => Some(config_map),
         _ => None,
     }

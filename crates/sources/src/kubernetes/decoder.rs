@@ -34,24 +34,31 @@ impl Decoder {
     /// diagnostics before they are sent.
     pub fn apply(&mut self, delta: &mut Delta, object: &ApiObject<'_>) -> ObjectName {
         let mut diagnostics = Diagnostics::new();
-        let decoded =
-            refusals::decode(self.api_version, self.kind.as_str(), &object.document, &mut diagnostics);
+        let decoded = refusals::decode(
+            self.api_version,
+            self.kind.as_str(),
+            &object.document,
+            &mut diagnostics,
+        );
         let has_status = self.has_status && matches!(decoded, Ok(Decoded::Object(_)) | Err(_));
         let name = match decoded {
             Ok(Decoded::Object(decoded)) => {
                 // Shares its allocation with the object.
                 let name = decoded.metadata().name.clone();
                 if self.is_cached {
-                    delta.cache_updates.push((name.clone(), Some(to_cached_json(&object.document))));
+                    delta
+                        .cache_updates
+                        .push((name.clone(), Some(to_cached_json(&object.document))));
                 }
                 delta.events.push(Event::Apply(decoded));
                 name
             }
             // An unusable object is not deleted: its last good version may stay in use.
             Ok(Decoded::Unusable(..) | Decoded::Unknown(_)) => {
-                for stand_in in
-                    refusals::salvage(&object.document, Some((self.api_version, self.kind.as_str())))
-                {
+                for stand_in in refusals::salvage(
+                    &object.document,
+                    Some((self.api_version, self.kind.as_str())),
+                ) {
                     if let Salvaged::Named(stand_in) = stand_in
                         && (stand_in.kind(), &stand_in.metadata().name) == (self.kind, &object.name)
                     {
@@ -62,7 +69,11 @@ impl Decoder {
                 object.name.clone()
             }
             Err(refused) => {
-                self.retries.extend(refused.refusal.and_then(|it| Some((object.name.clone(), it.retry_at?))));
+                self.retries.extend(
+                    refused
+                        .refusal
+                        .and_then(|it| Some((object.name.clone(), it.retry_at?))),
+                );
                 diagnostics.extend(vec![refused.diagnostic]);
                 delta.events.extend(refused.stand_in.map(Event::Close));
                 delta.unusable.push(object.name.clone());
@@ -70,7 +81,12 @@ impl Decoder {
             }
         };
         if has_status {
-            delta.statuses.push(object_status(object, self.kind, name.clone(), self.api_version));
+            delta.statuses.push(object_status(
+                object,
+                self.kind,
+                name.clone(),
+                self.api_version,
+            ));
         }
         let mut diagnostics = diagnostics.into_list();
         if self.is_polled {
@@ -80,16 +96,19 @@ impl Decoder {
             self.with_problems.insert(name.clone());
         }
         if self.with_problems.contains(&name) {
-            delta
-                .diagnostics
-                .push(ObjectDiagnostics { about: ObjectRef::new(self.kind, &name), diagnostics });
+            delta.diagnostics.push(ObjectDiagnostics {
+                about: ObjectRef::new(self.kind, &name),
+                diagnostics,
+            });
         }
         name
     }
 
     pub fn delete(&self, delta: &mut Delta, name: ObjectName) {
         if self.with_problems.contains(&name) {
-            delta.diagnostics.push(ObjectDiagnostics::cleared(self.kind, &name));
+            delta
+                .diagnostics
+                .push(ObjectDiagnostics::cleared(self.kind, &name));
         }
         if self.is_cached {
             delta.cache_updates.push((name.clone(), None));

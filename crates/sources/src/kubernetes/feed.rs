@@ -56,7 +56,11 @@ struct Listing {
 }
 
 impl Feed {
-    pub fn new(target: WatchTarget, aggregator: Rc<Aggregator>, cache_handle: Option<TargetCache>) -> Self {
+    pub fn new(
+        target: WatchTarget,
+        aggregator: Rc<Aggregator>,
+        cache_handle: Option<TargetCache>,
+    ) -> Self {
         let id = aggregator.register();
         let (name, since) = (target.name.clone(), now());
         let state = WatchState {
@@ -127,9 +131,16 @@ impl Feed {
 
     /// Makes the next list decode the refused objects that are due. Returns whether there are any.
     pub fn prepare_retries(&mut self) -> bool {
-        let due: Vec<_> = self.decoder.retries.extract_if(|_, at| *at <= now()).collect();
+        let due: Vec<_> = self
+            .decoder
+            .retries
+            .extract_if(|_, at| *at <= now())
+            .collect();
         for (name, _) in &due {
-            self.known.get_mut(name).into_iter().for_each(|version| *version = Box::default());
+            self.known
+                .get_mut(name)
+                .into_iter()
+                .for_each(|version| *version = Box::default());
         }
         !due.is_empty()
     }
@@ -164,11 +175,15 @@ impl Feed {
             self.listing = Listing::default();
         }
         if page.is_rewound {
-            self.known.values_mut().for_each(|version| *version = Box::default());
+            self.known
+                .values_mut()
+                .for_each(|version| *version = Box::default());
         }
         self.decoder.api_version = page.api_version;
         // By value, so that each object is dropped and wiped right after use.
-        page.objects.into_iter().for_each(|object| self.take_listed(&object));
+        page.objects
+            .into_iter()
+            .for_each(|object| self.take_listed(&object));
         self.restore_unusable().await;
         // Written per page, to avoid a second copy of the whole list in memory.
         let cache_updates = std::mem::take(&mut self.listing.delta.cache_updates);
@@ -183,7 +198,11 @@ impl Feed {
             return;
         }
         let version = object.version();
-        if self.known.get(&object.name).is_some_and(|known| **known == *version && !version.is_empty()) {
+        if self
+            .known
+            .get(&object.name)
+            .is_some_and(|known| **known == *version && !version.is_empty())
+        {
             self.listing.seen.insert(object.name.clone());
             return;
         }
@@ -193,10 +212,20 @@ impl Feed {
     }
 
     async fn finish(&mut self, version: &str) {
-        let Listing { mut delta, seen, versions } = std::mem::take(&mut self.listing);
+        let Listing {
+            mut delta,
+            seen,
+            versions,
+        } = std::mem::take(&mut self.listing);
         // Objects that appeared only in a cancelled list were never reported.
-        self.decoder.with_problems.retain(|name| seen.contains(name) || self.known.contains_key(name));
-        for name in self.known.extract_if(|name, _| !seen.contains(name)).map(|(name, _)| name) {
+        self.decoder
+            .with_problems
+            .retain(|name| seen.contains(name) || self.known.contains_key(name));
+        for name in self
+            .known
+            .extract_if(|name, _| !seen.contains(name))
+            .map(|(name, _)| name)
+        {
             self.decoder.delete(&mut delta, name);
         }
         self.known.extend(versions);
@@ -219,13 +248,21 @@ impl Feed {
     /// Whether the object is in a selected namespace.
     fn is_wanted(&self, name: &ObjectName) -> bool {
         let selected = self.selection.borrow();
-        !self.target.in_selected || selected.as_ref().is_some_and(|it| it.contains(&name.namespace))
+        !self.target.in_selected
+            || selected
+                .as_ref()
+                .is_some_and(|it| it.contains(&name.namespace))
     }
 
     /// Publishes the selected namespaces, if this target lists them.
     fn select(&self) {
         if self.target.selects {
-            self.aggregator.select(self.known.keys().map(|namespace| namespace.name.clone()).collect());
+            self.aggregator.select(
+                self.known
+                    .keys()
+                    .map(|namespace| namespace.name.clone())
+                    .collect(),
+            );
         }
     }
 
@@ -237,7 +274,11 @@ impl Feed {
         let state = state && !(self.target.object.is_some() && kind == Kind::Secret);
         let state = state.then(|| self.state.clone());
         match &self.target.object {
-            Some(name) => self.aggregator.send_named(&(kind, name.clone()), delta, state).await,
+            Some(name) => {
+                self.aggregator
+                    .send_named(&(kind, name.clone()), delta, state)
+                    .await
+            }
             None => self.aggregator.send(delta, state).await,
         }
         self.write_cache(cache_updates).await;

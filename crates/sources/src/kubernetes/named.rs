@@ -67,8 +67,8 @@ pub(super) async fn follow(
             aggregator.announce().await;
         }
         // With many references, this loop must leave most of the time to others.
-        let pause =
-            (announced || !named.poller.is_empty()).then(|| PAUSE.max(started.elapsed() * 4).min(MAX_PAUSE));
+        let pause = (announced || !named.poller.is_empty())
+            .then(|| PAUSE.max(started.elapsed() * 4).min(MAX_PAUSE));
         let mut changed = pin!(async {
             let alive = tokio::select! {
                 () = aggregator.changed() => true,
@@ -126,13 +126,26 @@ impl Named<'_> {
             wanted.contains(reference) && !taken_over.contains(reference)
         };
         let already_polled = self.poller.references();
-        let is_new = |known: bool, reference: &NamedObject| !known || taken_over.contains(reference);
+        let is_new =
+            |known: bool, reference: &NamedObject| !known || taken_over.contains(reference);
         // New watches must start before others stop: otherwise the source could count as synced too early.
-        let to_watch = watched.iter().filter(|it| is_new(self.watches.contains_key(*it), it));
-        let to_watch: Vec<_> = to_watch.filter_map(|reference| self.new_watch(reference)).collect();
-        let to_poll = rest.iter().filter(|it| is_new(already_polled.contains(*it), it));
-        let to_poll: Vec<_> = to_poll.filter_map(|reference| self.new_watch(reference)).collect();
-        let stale = self.watches.keys().filter(|reference| !stays(&watched, reference)).cloned();
+        let to_watch = watched
+            .iter()
+            .filter(|it| is_new(self.watches.contains_key(*it), it));
+        let to_watch: Vec<_> = to_watch
+            .filter_map(|reference| self.new_watch(reference))
+            .collect();
+        let to_poll = rest
+            .iter()
+            .filter(|it| is_new(already_polled.contains(*it), it));
+        let to_poll: Vec<_> = to_poll
+            .filter_map(|reference| self.new_watch(reference))
+            .collect();
+        let stale = self
+            .watches
+            .keys()
+            .filter(|reference| !stays(&watched, reference))
+            .cloned();
         let mut ended: HashSet<_> = stale.collect();
         for reference in &ended {
             if let Some(mut task) = self.watches.remove(reference) {
@@ -140,9 +153,14 @@ impl Named<'_> {
                 task.shutdown().await;
             }
         }
-        ended.extend(self.poller.retain(|reference| stays(&rest, reference)).await);
+        ended.extend(
+            self.poller
+                .retain(|reference| stays(&rest, reference))
+                .await,
+        );
         for reference in ended {
-            if taken_over.contains(&reference) || !(watched.contains(&reference) || rest.contains(&reference))
+            if taken_over.contains(&reference)
+                || !(watched.contains(&reference) || rest.contains(&reference))
             {
                 self.end(&reference).await;
             }
@@ -167,15 +185,25 @@ impl Named<'_> {
         }
         Some((
             reference.clone(),
-            TargetWatch::new(self.api.clone(), target, self.aggregator.clone(), self.cache_handle),
+            TargetWatch::new(
+                self.api.clone(),
+                target,
+                self.aggregator.clone(),
+                self.cache_handle,
+            ),
         ))
     }
 
     /// Deletes cached objects that nothing refers to any more.
     async fn prune_cache(&self) {
-        let Some(cache_handle) = self.cache_handle else { return };
+        let Some(cache_handle) = self.cache_handle else {
+            return;
+        };
         let named = self.aggregator.missing();
-        for resource in [Kind::Secret, Kind::ConfigMap].into_iter().filter_map(Resource::of) {
+        for resource in [Kind::Secret, Kind::ConfigMap]
+            .into_iter()
+            .filter_map(Resource::of)
+        {
             let names = named.iter().filter(|(kind, _)| *kind == resource.kind);
             let names = names.map(|(_, name)| name.clone()).collect();
             cache_handle.of(named_partition(resource)).only(names).await;
@@ -184,10 +212,17 @@ impl Named<'_> {
 
     /// Reports an object that nothing refers to any more, or that another watch covers now.
     async fn end(&self, reference: &NamedObject) {
-        let Some(resource) = Resource::of(reference.0) else { return };
+        let Some(resource) = Resource::of(reference.0) else {
+            return;
+        };
         if let Some(cache_handle) = self.cache_handle {
-            cache_handle.of(named_partition(resource)).objects(vec![(reference.1.clone(), None)]).await;
+            cache_handle
+                .of(named_partition(resource))
+                .objects(vec![(reference.1.clone(), None)])
+                .await;
         }
-        self.aggregator.send_end(reference, WatchTarget::one(resource, &reference.1).name).await;
+        self.aggregator
+            .send_end(reference, WatchTarget::one(resource, &reference.1).name)
+            .await;
     }
 }

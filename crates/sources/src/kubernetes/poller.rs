@@ -85,17 +85,36 @@ impl Poller {
     }
 
     pub fn references(&self) -> HashSet<NamedObject> {
-        let waiting = self.untried.iter().chain(self.failed.iter()).chain(self.listed.iter());
-        waiting.map(|entry| &entry.reference).chain(&self.current).cloned().collect()
+        let waiting = self
+            .untried
+            .iter()
+            .chain(self.failed.iter())
+            .chain(self.listed.iter());
+        waiting
+            .map(|entry| &entry.reference)
+            .chain(&self.current)
+            .cloned()
+            .collect()
     }
 
     /// Polls a new object soon.
     pub fn add(&mut self, reference: NamedObject, watch: TargetWatch) {
         let namespace = reference.1.namespace.clone();
-        if self.awaited.as_ref().is_none_or(|it| it.get(&namespace).is_some_and(FirstReads::is_exhausted)) {
+        if self
+            .awaited
+            .as_ref()
+            .is_none_or(|it| it.get(&namespace).is_some_and(FirstReads::is_exhausted))
+        {
             watch.feed.release_sync();
         }
-        self.untried.push(namespace, Entry { reference, watch, is_counted: false });
+        self.untried.push(
+            namespace,
+            Entry {
+                reference,
+                watch,
+                is_counted: false,
+            },
+        );
     }
 
     /// The initial sync is complete.
@@ -105,7 +124,11 @@ impl Poller {
 
     /// Removes objects that are not `wanted`, and returns them.
     pub async fn retain(&mut self, wanted: impl Fn(&NamedObject) -> bool) -> Vec<NamedObject> {
-        let mut dropped: Vec<_> = self.current.take_if(|reference| !wanted(reference)).into_iter().collect();
+        let mut dropped: Vec<_> = self
+            .current
+            .take_if(|reference| !wanted(reference))
+            .into_iter()
+            .collect();
         if !dropped.is_empty() {
             self.in_flight.shutdown().await;
         }
@@ -142,16 +165,25 @@ impl Poller {
     fn begin(&mut self) {
         let is_due = !self.is_unavailable && !self.listed.is_empty() && self.due <= Instant::now();
         let cache_only = self.is_unavailable && !self.untried.is_empty();
-        let unread = if is_due { None } else { self.untried.pop().or_else(|| self.failed.pop()) };
+        let unread = if is_due {
+            None
+        } else {
+            self.untried.pop().or_else(|| self.failed.pop())
+        };
         if unread.is_none() {
             let share = ROUND.0 / u32::try_from(self.waiting().max(1)).unwrap_or(u32::MAX);
             self.due = Instant::now() + share.max(ROUND.1);
         }
-        let Some((_, mut entry)) = unread.or_else(|| self.listed.pop()) else { return };
+        let Some((_, mut entry)) = unread.or_else(|| self.listed.pop()) else {
+            return;
+        };
         self.current = Some(entry.reference.clone());
         self.in_flight.spawn_local(async move {
-            let result =
-                if cache_only { entry.watch.read_cache().await } else { entry.watch.list_once().await };
+            let result = if cache_only {
+                entry.watch.read_cache().await
+            } else {
+                entry.watch.list_once().await
+            };
             (entry, result)
         });
     }
@@ -181,7 +213,9 @@ impl Poller {
 
     /// Ends the wait of the initial sync for a namespace that has used its share.
     fn count_read(&mut self, namespace: &Arc<str>, is_miss: bool) {
-        let Some(awaited) = &mut self.awaited else { return };
+        let Some(awaited) = &mut self.awaited else {
+            return;
+        };
         let reads = awaited.entry(namespace.clone()).or_default();
         if reads.is_exhausted() {
             return;

@@ -39,7 +39,10 @@ pub(super) struct References {
 
 impl References {
     pub fn new(annotation_options: AnnotationOptions) -> Self {
-        Self { annotation_options, ..Self::default() }
+        Self {
+            annotation_options,
+            ..Self::default()
+        }
     }
 
     pub fn set_named_by_settings(&mut self, named: BTreeSet<NamedObject>) {
@@ -62,7 +65,9 @@ impl References {
         match event {
             // The last good version may stay in use.
             Event::Close(object)
-                if self.by_object.contains_key(&(object.kind(), object.metadata().name.clone())) =>
+                if self
+                    .by_object
+                    .contains_key(&(object.kind(), object.metadata().name.clone())) =>
             {
                 false
             }
@@ -88,8 +93,9 @@ impl References {
                 }
                 true
             }
-            Event::Apply(object) => gateways::named_objects(object)
-                .is_some_and(|named| self.set((object.kind(), object.metadata().name.clone()), named)),
+            Event::Apply(object) => gateways::named_objects(object).is_some_and(|named| {
+                self.set((object.kind(), object.metadata().name.clone()), named)
+            }),
             Event::Delete(kind, name) => self.set((*kind, name.clone()), BTreeSet::new()),
             _ => false,
         }
@@ -99,7 +105,8 @@ impl References {
         let old = if named.is_empty() {
             self.by_object.remove(&referrer)
         } else {
-            self.by_object.insert(referrer, named.iter().cloned().collect())
+            self.by_object
+                .insert(referrer, named.iter().cloned().collect())
         };
         let old = old.unwrap_or_default();
         if old.iter().eq(&named) {
@@ -118,7 +125,9 @@ impl References {
     }
 
     fn drop_use(&mut self, reference: &NamedObject) {
-        let Some(uses) = self.uses.get_mut(reference) else { return };
+        let Some(uses) = self.uses.get_mut(reference) else {
+            return;
+        };
         *uses -= 1;
         if *uses == 0 {
             self.uses.remove(reference);
@@ -133,18 +142,29 @@ impl References {
         let rank = |reference: &NamedObject| {
             let minor = !self.by_settings.contains(reference);
             let class = (minor, minor && !self.found.contains(reference));
-            let before = before.entry((class, reference.1.namespace.clone())).or_default();
+            let before = before
+                .entry((class, reference.1.namespace.clone()))
+                .or_default();
             *before += 1;
             (class, *before)
         };
-        let mut ranked: Vec<_> = self.missing.iter().map(rank).zip(self.missing.iter().cloned()).collect();
+        let mut ranked: Vec<_> = self
+            .missing
+            .iter()
+            .map(rank)
+            .zip(self.missing.iter().cloned())
+            .collect();
         ranked.sort_by_key(|(rank, _)| *rank);
         ranked.into_iter().map(|(_, reference)| reference).collect()
     }
 
     /// Records whether an object was found by name. Returns whether this changed.
     pub fn set_found(&mut self, reference: &NamedObject, found: bool) -> bool {
-        if found { self.found.insert(reference.clone()) } else { self.found.remove(reference) }
+        if found {
+            self.found.insert(reference.clone())
+        } else {
+            self.found.remove(reference)
+        }
     }
 
     /// Whether the object was found by name.
@@ -172,15 +192,28 @@ impl References {
 /// The ConfigMaps without which more would be allowed: settings, header rules that remove or add protective fields, and
 /// revocation lists. The initial sync waits for them. The absence of any other object closes what depends on it.
 pub fn restricting(settings: &Settings) -> BTreeSet<NamedObject> {
-    let lists = settings.mesh_trust_bundle.lists().filter(|_| follows_mesh(settings));
-    let names = [&settings.configmap, &settings.add_headers, &settings.proxy_set_headers, &lists];
-    names.into_iter().flatten().map(|name| (Kind::ConfigMap, name.clone())).collect()
+    let lists = settings
+        .mesh_trust_bundle
+        .lists()
+        .filter(|_| follows_mesh(settings));
+    let names = [
+        &settings.configmap,
+        &settings.add_headers,
+        &settings.proxy_set_headers,
+        &lists,
+    ];
+    names
+        .into_iter()
+        .flatten()
+        .map(|name| (Kind::ConfigMap, name.clone()))
+        .collect()
 }
 
 /// References in the settings.
 pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     let mut named = BTreeSet::new();
-    let mut add = |kind, name: Option<&ObjectName>| named.extend(name.map(|name| (kind, name.clone())));
+    let mut add =
+        |kind, name: Option<&ObjectName>| named.extend(name.map(|name| (kind, name.clone())));
     add(Kind::ConfigMap, settings.configmap.as_ref());
     add(Kind::ConfigMap, settings.tcp_services_configmap.as_ref());
     add(Kind::ConfigMap, settings.udp_services_configmap.as_ref());

@@ -19,7 +19,10 @@ pub(super) fn object_status(
     ObjectStatus {
         kind,
         name,
-        uid: document.text_at(["metadata", "uid"]).unwrap_or_default().into(),
+        uid: document
+            .text_at(["metadata", "uid"])
+            .unwrap_or_default()
+            .into(),
         api_version,
         version: object.version().into(),
         generation,

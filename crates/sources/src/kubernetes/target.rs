@@ -26,7 +26,11 @@ pub(super) struct WatchTarget {
 
 impl WatchTarget {
     /// All objects of a kind in `namespace`, or in the cluster. `None` for kinds that are only watched by name.
-    pub fn all(resource: &'static Resource, namespace: Option<&str>, settings: &Settings) -> Option<Self> {
+    pub fn all(
+        resource: &'static Resource,
+        namespace: Option<&str>,
+        settings: &Settings,
+    ) -> Option<Self> {
         let plural = resource.kind.plural();
         let mut collection = match resource.follow {
             Follow::All => resource.collection(),
@@ -42,7 +46,8 @@ impl WatchTarget {
         if let Some(labels) = selector.filter(|_| selects) {
             collection = collection.with_labels(labels);
         }
-        let name = match namespace.filter(|namespace| settings.watch_namespace.as_deref() != Some(namespace))
+        let name = match namespace
+            .filter(|namespace| settings.watch_namespace.as_deref() != Some(namespace))
         {
             Some(namespace) => format!("{plural} of {namespace}").into(),
             None => plural.into(),
@@ -53,11 +58,19 @@ impl WatchTarget {
             object: None,
             name,
             // Names of kinds and namespaces contain neither `@` nor `.`, which `named_partition` uses.
-            partition: namespace
-                .map_or_else(|| plural.to_owned(), |namespace| format!("{plural}@{namespace}")),
+            partition: namespace.map_or_else(
+                || plural.to_owned(),
+                |namespace| format!("{plural}@{namespace}"),
+            ),
             // With a selector, no object counts until the namespaces are known.
-            requirement: if selects { Requirement::Required } else { resource.requirement },
-            in_selected: selector.is_some() && !resource.kind.is_cluster_scoped() && !resource.is_policy(),
+            requirement: if selects {
+                Requirement::Required
+            } else {
+                resource.requirement
+            },
+            in_selected: selector.is_some()
+                && !resource.kind.is_cluster_scoped()
+                && !resource.is_policy(),
             selects,
         })
     }
@@ -78,7 +91,10 @@ impl WatchTarget {
 
     /// The [`receipt_partition`] of a required single object.
     pub fn receipt(&self) -> Option<String> {
-        let name = self.object.as_ref().filter(|_| self.requirement == Requirement::Required)?;
+        let name = self
+            .object
+            .as_ref()
+            .filter(|_| self.requirement == Requirement::Required)?;
         Some(receipt_partition(self.resource, name))
     }
 }

@@ -51,7 +51,9 @@ impl Seen {
                         self.absent.remove(&*state.name);
                     }
                 }
-                self.states.extend(states.map(|it| (it.name.to_string(), it.synced, it.last_error.clone())));
+                self.states.extend(
+                    states.map(|it| (it.name.to_string(), it.synced, it.last_error.clone())),
+                );
                 if done(self, &batch) {
                     return batch;
                 }
@@ -79,7 +81,9 @@ fn copy(event: &Event) -> Event {
         Event::StapleGone(leaf) => Event::StapleGone(*leaf),
         Event::Revocation(leaf, status) => Event::Revocation(*leaf, status.clone()),
         Event::Download(key, download) => Event::Download(key.clone(), download.clone()),
-        Event::Intermediates(namespace, all) => Event::Intermediates(namespace.clone(), all.clone()),
+        Event::Intermediates(namespace, all) => {
+            Event::Intermediates(namespace.clone(), all.clone())
+        }
         Event::ClusterIssuer(issuer) => Event::ClusterIssuer(issuer.clone()),
         Event::File(file) => Event::File(file.clone()),
         Event::Listening(address, outcome) => Event::Listening(*address, outcome.clone()),
@@ -100,7 +104,10 @@ fn run_with<F: Future<Output = ()>>(
     test: impl FnOnce(Seen, Server) -> F,
 ) {
     portcullis_certs::crypto::install_provider();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     LocalSet::new().block_on(&runtime, async {
         let server = Server::start(script).await;
         let (seen, _) = follow_with(change, &server, None);
@@ -129,18 +136,34 @@ fn follow_through(
     cache_options: Option<CacheOptions>,
 ) -> (Seen, AbortHandle) {
     let config = kube::Config::new(server.url().parse().unwrap());
-    let settings = Settings { watch_namespace: Some("shop".into()), ..Settings::default() };
+    let settings = Settings {
+        watch_namespace: Some("shop".into()),
+        ..Settings::default()
+    };
     let settings = watch::channel(Arc::new(change(settings))).0;
-    let source = Kubernetes { api: Api::new(config).unwrap(), cache_options, settings: settings.subscribe() };
+    let source = Kubernetes {
+        api: Api::new(config).unwrap(),
+        cache_options,
+        settings: settings.subscribe(),
+    };
     let (sender, batches) = mpsc::channel(room);
     let task = tokio::task::spawn_local(source.run(sender)).abort_handle();
     let (store, states, absent) = (Store::new(), Vec::new(), BTreeSet::new());
-    (Seen { batches, store, synced: false, states, absent, settings }, task)
+    (
+        Seen {
+            batches,
+            store,
+            synced: false,
+            states,
+            absent,
+            settings,
+        },
+        task,
+    )
 }
 
 fn service(name: &str, version: u64) -> Value {
-    let metadata =
-        json!({ "name": name, "namespace": "shop", "resourceVersion": version.to_string(), "uid": name });
+    let metadata = json!({ "name": name, "namespace": "shop", "resourceVersion": version.to_string(), "uid": name });
     json!({ "metadata": metadata, "spec": { "ports": [{ "port": 80 }] } })
 }
 
@@ -221,7 +244,11 @@ fn pages_are_put_together_and_changes_follow() {
                 path.contains("resourceVersion=12") && path.contains("allowWatchBookmarks=true"),
                 "{path}"
             );
-            let lines = [line("ADDED", service("c", 13)), line("DELETED", service("a", 14))].concat();
+            let lines = [
+                line("ADDED", service("c", 13)),
+                line("DELETED", service("a", 14)),
+            ]
+            .concat();
             // A line may arrive in any number of pieces.
             let (first, second) = lines.split_at(40);
             return Some(Reply::stream([first, second]).open());
@@ -237,7 +264,8 @@ fn pages_are_put_together_and_changes_follow() {
     run(script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
         assert!(seen.has_service("b"));
-        seen.until(|seen, _| seen.has_service("c") && !seen.has_service("a")).await;
+        seen.until(|seen, _| seen.has_service("c") && !seen.has_service("a"))
+            .await;
     });
 }
 
@@ -254,8 +282,13 @@ fn nothing_counts_as_synced_before_every_kind_has_listed() {
     };
     run(script, |mut seen, _| async move {
         let slices = |seen: &Seen| {
-            let states = seen.states.iter().filter(|state| state.0 == "endpointslices");
-            states.map(|(_, synced, error)| (*synced, error.clone())).collect::<Vec<_>>()
+            let states = seen
+                .states
+                .iter()
+                .filter(|state| state.0 == "endpointslices");
+            states
+                .map(|(_, synced, error)| (*synced, error.clone()))
+                .collect::<Vec<_>>()
         };
         let trouble = Some("etcdserver: leader changed (HTTP 503)".to_owned());
         seen.until(|seen, _| seen.synced).await;
@@ -264,7 +297,8 @@ fn nothing_counts_as_synced_before_every_kind_has_listed() {
             [(false, trouble.clone()), (true, trouble)],
             "listed, not yet watched"
         );
-        seen.until(|seen, _| slices(seen).last() == Some(&(true, None))).await;
+        seen.until(|seen, _| slices(seen).last() == Some(&(true, None)))
+            .await;
     });
 }
 
@@ -273,7 +307,10 @@ fn a_secret_of_another_type_is_fetched_by_name_for_as_long_as_it_is_named() {
     let script = |path: &str, count| {
         let by_name = path.contains("fieldSelector=metadata%2Ename%3Dopaque");
         if path.contains("/secrets?") && !by_name {
-            assert!(path.contains("fieldSelector=type%3Dkubernetes%2Eio%2Ftls"), "not all Secrets: {path}");
+            assert!(
+                path.contains("fieldSelector=type%3Dkubernetes%2Eio%2Ftls"),
+                "not all Secrets: {path}"
+            );
         }
         if is_list_of(path, "secrets") && by_name {
             return Some(list(7, &[secret("opaque", 3)]));
@@ -294,10 +331,16 @@ fn a_secret_of_another_type_is_fetched_by_name_for_as_long_as_it_is_named() {
 
 #[test]
 fn the_status_of_an_ingress_is_sent_separately() {
-    let script = |path: &str, _| is_list_of(path, "ingresses").then(|| list(5, &[ingress("web", "tls", 4)]));
+    let script =
+        |path: &str, _| is_list_of(path, "ingresses").then(|| list(5, &[ingress("web", "tls", 4)]));
     run(script, |mut seen, _| async move {
         let batch = seen.until(|_, batch| !batch.statuses.is_empty()).await;
-        let ObjectStatus { uid, version, status, .. } = &batch.statuses[0];
+        let ObjectStatus {
+            uid,
+            version,
+            status,
+            ..
+        } = &batch.statuses[0];
         assert_eq!((&**uid, &**version), ("u1", "4"));
         let status: Value = serde_json::from_str(status).unwrap();
         let expected = json!([{ "ip": "203.0.113.7" }, { "hostname": "lb.example.com" }]);
@@ -318,10 +361,17 @@ fn diagnostics_are_reported_and_cleared() {
         is_list_of(path, "services").then(|| list(5, std::slice::from_ref(&odd)))
     };
     run(script, |mut seen, _| async move {
-        let batch = seen.until(|_, batch| !batch.object_diagnostics.is_empty()).await;
-        assert_eq!(batch.object_diagnostics[0].diagnostics[0].field, "spec.ports[0].port");
+        let batch = seen
+            .until(|_, batch| !batch.object_diagnostics.is_empty())
+            .await;
+        assert_eq!(
+            batch.object_diagnostics[0].diagnostics[0].field,
+            "spec.ports[0].port"
+        );
         assert!(seen.has_service("a"), "the rest of it is used");
-        let batch = seen.until(|_, batch| !batch.object_diagnostics.is_empty()).await;
+        let batch = seen
+            .until(|_, batch| !batch.object_diagnostics.is_empty())
+            .await;
         assert!(batch.object_diagnostics[0].diagnostics.is_empty());
     });
 }
@@ -330,11 +380,18 @@ fn diagnostics_are_reported_and_cleared() {
 fn likely_mistakes_are_reported_as_in_a_folder() {
     let mut odd = service("a", 4);
     odd["spec"]["externalName"] = json!("shop.example");
-    let script =
-        move |path: &str, _| is_list_of(path, "services").then(|| list(5, std::slice::from_ref(&odd)));
+    let script = move |path: &str, _| {
+        is_list_of(path, "services").then(|| list(5, std::slice::from_ref(&odd)))
+    };
     run(script, |mut seen, _| async move {
-        let batch = seen.until(|_, batch| !batch.object_diagnostics.is_empty()).await;
-        assert!(batch.object_diagnostics[0].diagnostics[0].message.contains("without type: ExternalName"));
+        let batch = seen
+            .until(|_, batch| !batch.object_diagnostics.is_empty())
+            .await;
+        assert!(
+            batch.object_diagnostics[0].diagnostics[0]
+                .message
+                .contains("without type: ExternalName")
+        );
     });
 }
 
@@ -367,7 +424,8 @@ fn the_next_event_of_a_burst_clears_diagnostics() {
         assert_eq!(batch.events.len(), 5, "one burst");
         assert_eq!(
             problem_counts.into_iter().collect::<Vec<_>>(),
-            [("gone", 0), ("odd", 1), ("repaired", 0)].map(|(name, count)| (name.to_owned(), count))
+            [("gone", 0), ("odd", 1), ("repaired", 0)]
+                .map(|(name, count)| (name.to_owned(), count))
         );
     });
 }
@@ -378,8 +436,12 @@ fn an_unusable_object_keeps_its_last_good_version() {
     unusable["spec"]["rules"][0]["host"] = json!("shop..test");
     let script = move |path: &str, count| match (is_watch_of(path, "ingresses"), count) {
         (true, 0) => {
-            let expired = json!({ "kind": "Status", "code": 410, "message": "too old resource version" });
-            Some(Reply::stream([line("MODIFIED", unusable.clone()), line("ERROR", expired)]))
+            let expired =
+                json!({ "kind": "Status", "code": 410, "message": "too old resource version" });
+            Some(Reply::stream([
+                line("MODIFIED", unusable.clone()),
+                line("ERROR", expired),
+            ]))
         }
         (false, 0) if is_list_of(path, "ingresses") => Some(list(5, &[ingress("web", "tls", 4)])),
         (false, _) if is_list_of(path, "ingresses") => {
@@ -388,12 +450,18 @@ fn an_unusable_object_keeps_its_last_good_version() {
         _ => None,
     };
     run(script, |mut seen, _| async move {
-        let batch = seen.until(|_, batch| !batch.object_diagnostics.is_empty()).await;
+        let batch = seen
+            .until(|_, batch| !batch.object_diagnostics.is_empty())
+            .await;
         let last = batch.object_diagnostics[0].diagnostics.last().unwrap();
-        assert_eq!((last.reason.as_str(), &*last.field), ("NoUsableRule", "spec.rules"));
+        assert_eq!(
+            (last.reason.as_str(), &*last.field),
+            ("NoUsableRule", "spec.rules")
+        );
         assert!(last.message.contains("stays in use"), "{last}");
         let named = |name| ObjectName::new("shop", name);
-        seen.until(|seen, _| seen.store.routes_of(&named("later")).is_some()).await;
+        seen.until(|seen, _| seen.store.routes_of(&named("later")).is_some())
+            .await;
         let web = seen.store.routes_of(&named("web")).unwrap();
         assert_eq!(web.hosts[0].host.to_string(), "shop.example.com");
     });
@@ -405,9 +473,18 @@ fn every_watched_kind_has_a_decoder() {
     let element = serde_json::from_str(r#"{ "metadata": { "name": "a" }, "spec": {} }"#).unwrap();
     for resource in &*RESOURCES {
         let mut diagnostics = Diagnostics::new();
-        match Object::decode(resource.api_version(), resource.kind.as_str(), &element, &mut diagnostics) {
+        match Object::decode(
+            resource.api_version(),
+            resource.kind.as_str(),
+            &element,
+            &mut diagnostics,
+        ) {
             Decoded::Object(object) => assert_eq!(object.kind(), resource.kind),
-            _ => assert!(!diagnostics.into_list().is_empty(), "{} is dropped silently", resource.kind),
+            _ => assert!(
+                !diagnostics.into_list().is_empty(),
+                "{} is dropped silently",
+                resource.kind
+            ),
         }
     }
 }

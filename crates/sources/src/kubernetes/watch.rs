@@ -32,7 +32,10 @@ impl TargetWatch {
             list = list.with_first_list_timeout(FIRST_LIST_TIMEOUT);
             list.saw(&version);
         }
-        Self { list, feed: Feed::new(target, aggregator, cache_handle) }
+        Self {
+            list,
+            feed: Feed::new(target, aggregator, cache_handle),
+        }
     }
 
     /// Runs until it is dropped.
@@ -44,8 +47,9 @@ impl TargetWatch {
         }
         let mut watch = portcullis_kube::Watch::new(list);
         loop {
-            let retry =
-                feed.next_retry().map(|at| Duration::from_secs(u64::try_from(at - now()).unwrap_or(0)));
+            let retry = feed
+                .next_retry()
+                .map(|at| Duration::from_secs(u64::try_from(at - now()).unwrap_or(0)));
             let reason = tokio::select! {
                 event = watch.next() => {
                     feed.take(event).await;

@@ -25,18 +25,28 @@ pub enum ZoneError {
 /// A request failed, or neither object has the label.
 pub async fn read_zone(api: &Api, name: &ObjectName) -> Result<Arc<str>, ZoneError> {
     let mut pods = List::new(api.clone(), Collection::new(&["v1"], "pods").single(name));
-    let page = pods.next_page().await.map_err(|error| ZoneError::Pod(name.clone(), error))?;
+    let page = pods
+        .next_page()
+        .await
+        .map_err(|error| ZoneError::Pod(name.clone(), error))?;
     let pod = page.objects.first();
     if let Some(zone) = pod.and_then(zone_of) {
         return Ok(zone);
     }
     let node = pod.and_then(|pod| pod.document.text_at(["spec", "nodeName"]));
     let node = node.ok_or_else(|| ZoneError::NoNode(name.clone()))?;
-    let text = api.get(&Collection::new(&["v1"], "nodes").path_of(node)).await;
+    let text = api
+        .get(&Collection::new(&["v1"], "nodes").path_of(node))
+        .await;
     let zone = text.and_then(|text| ApiObject::parse(&text).map(|node| zone_of(&node)));
-    zone.map_err(|error| ZoneError::Node(node.into(), error))?.ok_or_else(|| ZoneError::NoLabel(node.into()))
+    zone.map_err(|error| ZoneError::Node(node.into(), error))?
+        .ok_or_else(|| ZoneError::NoLabel(node.into()))
 }
 
 fn zone_of(object: &ApiObject<'_>) -> Option<Arc<str>> {
-    object.document.text_at(["metadata", "labels", ZONE]).filter(|zone| !zone.is_empty()).map(Arc::from)
+    object
+        .document
+        .text_at(["metadata", "labels", ZONE])
+        .filter(|zone| !zone.is_empty())
+        .map(Arc::from)
 }

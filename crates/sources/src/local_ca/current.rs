@@ -18,7 +18,11 @@ pub struct CurrentCa {
 
 impl CurrentCa {
     pub fn open(state_dir: Option<PathBuf>) -> Self {
-        let mut current = Self { state_dir, ca: None, problem: None };
+        let mut current = Self {
+            state_dir,
+            ca: None,
+            problem: None,
+        };
         current.refresh();
         current
     }
@@ -40,8 +44,13 @@ impl CurrentCa {
         if is_working && folder.as_ref().is_ok_and(|folder| !LocalCa::exists(folder)) {
             return false;
         }
-        let opened = folder.map_err(anyhow::Error::from).and_then(|folder| LocalCa::open(&folder));
-        let problem = opened.map(|ca| self.ca = Some(ca)).err().map(|error| with_causes(&error));
+        let opened = folder
+            .map_err(anyhow::Error::from)
+            .and_then(|folder| LocalCa::open(&folder));
+        let problem = opened
+            .map(|ca| self.ca = Some(ca))
+            .err()
+            .map(|error| with_causes(&error));
         std::mem::replace(&mut self.problem, problem) != self.problem
     }
 
@@ -49,7 +58,8 @@ impl CurrentCa {
     pub fn is_due(&self, pair: Option<&KeyPair>, now: i64) -> bool {
         let Some(ca) = &self.ca else { return false };
         pair.is_none_or(|pair| {
-            pair.local_root != Some(ca.id) || !(pair.not_before..default_renewal(pair)).contains(&now)
+            pair.local_root != Some(ca.id)
+                || !(pair.not_before..default_renewal(pair)).contains(&now)
         })
     }
 }
@@ -65,7 +75,11 @@ mod tests {
     use super::*;
 
     fn issue(current: &CurrentCa) -> KeyPair {
-        current.get().unwrap().issue(&HostPattern::parse("a.test").unwrap()).unwrap()
+        current
+            .get()
+            .unwrap()
+            .issue(&HostPattern::parse("a.test").unwrap())
+            .unwrap()
     }
 
     #[test]
@@ -75,7 +89,11 @@ mod tests {
         fs::create_dir(&folder).unwrap();
         fs::write(folder.join(AUTHORITY), "damaged").unwrap();
         let mut current = CurrentCa::open(Some(state.path().into()));
-        assert!(current.problem().is_some_and(|problem| problem.contains("to get a new one")));
+        assert!(
+            current
+                .problem()
+                .is_some_and(|problem| problem.contains("to get a new one"))
+        );
         assert!(!current.refresh() && !current.is_due(None, now()));
 
         fs::remove_dir_all(&folder).unwrap();
@@ -91,10 +109,15 @@ mod tests {
 
         fs::remove_dir_all(state.path().join(FOLDER)).unwrap();
         current.refresh();
-        assert!(!current.is_due(Some(&pair), now()), "the deleted CA stays in use");
+        assert!(
+            !current.is_due(Some(&pair), now()),
+            "the deleted CA stays in use"
+        );
 
         LocalCa::open(state.path()).unwrap();
         current.refresh();
-        assert!(current.is_due(Some(&pair), now()) && !current.is_due(Some(&issue(&current)), now()));
+        assert!(
+            current.is_due(Some(&pair), now()) && !current.is_due(Some(&issue(&current)), now())
+        );
     }
 }

@@ -25,7 +25,11 @@ pub(super) enum Node<'a> {
 impl<'a> Node<'a> {
     /// A scalar without quotes.
     pub fn plain(text: Cow<'a, str>) -> Self {
-        if ["", "~", "null"].contains(&&*text) { Self::Null } else { Self::Text(text) }
+        if ["", "~", "null"].contains(&&*text) {
+            Self::Null
+        } else {
+            Self::Text(text)
+        }
     }
 }
 
@@ -33,15 +37,32 @@ impl<'a> Node<'a> {
 pub(super) fn roots(nodes: &[Node<'_>]) -> Vec<usize> {
     let mut is_root = vec![true; nodes.len()];
     for node in nodes {
-        let (Node::List(children) | Node::Map(children)) = node else { continue };
-        children.iter().for_each(|child| is_root.get_mut(*child).into_iter().for_each(|it| *it = false));
+        let (Node::List(children) | Node::Map(children)) = node else {
+            continue;
+        };
+        children.iter().for_each(|child| {
+            is_root
+                .get_mut(*child)
+                .into_iter()
+                .for_each(|it| *it = false)
+        });
     }
-    (0..).zip(is_root).filter_map(|(position, is_root)| is_root.then_some(position)).collect()
+    (0..)
+        .zip(is_root)
+        .filter_map(|(position, is_root)| is_root.then_some(position))
+        .collect()
 }
 
 pub(super) fn nodes(text: &str) -> Vec<Node<'_>> {
-    let rest = text.strip_prefix("---").filter(|rest| rest.starts_with(char::is_whitespace)).unwrap_or(text);
-    let mut reader = Reader { rest, line: text.len(), ..Reader::default() };
+    let rest = text
+        .strip_prefix("---")
+        .filter(|rest| rest.starts_with(char::is_whitespace))
+        .unwrap_or(text);
+    let mut reader = Reader {
+        rest,
+        line: text.len(),
+        ..Reader::default()
+    };
     while let Some(first) = reader.rest.chars().next() {
         reader.token(first);
     }
@@ -82,7 +103,11 @@ impl<'a> Reader<'a> {
             '#' => _ = self.take_until(|it| BREAKS.contains(&it)),
             '[' | '{' => {
                 self.take(1);
-                let node = if first == '[' { Node::List(Vec::new()) } else { Node::Map(Vec::new()) };
+                let node = if first == '[' {
+                    Node::List(Vec::new())
+                } else {
+                    Node::Map(Vec::new())
+                };
                 self.too_deep += usize::from(!self.begin(node, None));
             }
             ']' | '}' => {
@@ -126,11 +151,16 @@ impl<'a> Reader<'a> {
                     self.add(Node::plain(text.into()));
                 } else if is_first && self.lacks_colon(column) {
                     let key = text.split([':', ' ', '=']).next().unwrap_or(text);
-                    self.rest = start.get(key.len()..).unwrap_or_default().trim_start_matches([':', '=']);
+                    self.rest = start
+                        .get(key.len()..)
+                        .unwrap_or_default()
+                        .trim_start_matches([':', '=']);
                     self.add_key(key.into(), column);
                 } else {
                     let more = self
-                        .take_continuation(|line| !is_entry(line) && !line.trim_start().starts_with('#'))
+                        .take_continuation(|line| {
+                            !is_entry(line) && !line.trim_start().starts_with('#')
+                        })
                         .trim();
                     self.add(Node::plain(if more.is_empty() {
                         text.into()
@@ -146,7 +176,12 @@ impl<'a> Reader<'a> {
     fn start_line(&mut self) {
         let line = self.rest.split(BREAKS).next().unwrap_or_default();
         (self.line, self.indent, self.is_line_begun) = (self.rest.len(), indentation(line), false);
-        let block = self.open.iter().enumerate().rev().find_map(|(at, (_, indent))| Some((at, (*indent)?)));
+        let block = self
+            .open
+            .iter()
+            .enumerate()
+            .rev()
+            .find_map(|(at, (_, indent))| Some((at, (*indent)?)));
         if let Some((at, indent)) = block.filter(|_| self.is_in_flow())
             && self.indent <= indent
             && (is_entry(line) || line.trim_start().starts_with("- "))
@@ -161,14 +196,20 @@ impl<'a> Reader<'a> {
         let is_beside_keys = self.open.iter().any(|(node, indent)| {
             *indent == Some(column) && matches!(self.nodes.get(*node), Some(Node::Map(_)))
         });
-        let next = self.rest.split(BREAKS).skip(1).find(|line| !line.trim().is_empty());
+        let next = self
+            .rest
+            .split(BREAKS)
+            .skip(1)
+            .find(|line| !line.trim().is_empty());
         let is_nested = |line: &str| is_entry(line) || line.trim_start().starts_with("- ");
         is_beside_keys || next.is_some_and(|line| indentation(line) >= column && is_nested(line))
     }
 
     /// Adds `text` as a key if a colon follows, and returns it otherwise.
     fn unless_key(&mut self, text: Cow<'a, str>, column: usize) -> Option<Cow<'a, str>> {
-        let Some(rest) = self.rest.trim_start_matches(BLANKS).strip_prefix(':') else { return Some(text) };
+        let Some(rest) = self.rest.trim_start_matches(BLANKS).strip_prefix(':') else {
+            return Some(text);
+        };
         self.rest = rest;
         self.add_key(text, column);
         None
@@ -191,8 +232,16 @@ impl<'a> Reader<'a> {
     /// Returns to the collection of this type at `column`, or begins `empty`.
     fn continue_block(&mut self, empty: Node<'a>, column: usize) {
         let is_list = matches!(empty, Node::List(_));
-        while let Some(&(_, Some(indent))) = self.open.last().filter(|(_, indent)| *indent >= Some(column)) {
-            match (indent == column, matches!(self.parent(), Some(Node::List(_))), is_list) {
+        while let Some(&(_, Some(indent))) = self
+            .open
+            .last()
+            .filter(|(_, indent)| *indent >= Some(column))
+        {
+            match (
+                indent == column,
+                matches!(self.parent(), Some(Node::List(_))),
+                is_list,
+            ) {
                 (true, true, true) | (true, false, false) => return,
                 // A list may have the indentation of its key.
                 (true, false, true) => break,
@@ -215,7 +264,8 @@ impl<'a> Reader<'a> {
         let position = self.nodes.len();
         self.is_line_begun |= matches!(node, Node::Text(_));
         self.nodes.push(node);
-        self.anchors.extend(self.anchor.take().map(|name| (name, position)));
+        self.anchors
+            .extend(self.anchor.take().map(|name| (name, position)));
         self.attach(position);
         position
     }
@@ -253,12 +303,17 @@ impl<'a> Reader<'a> {
     /// Whether an indicator that ends at this offset stands alone.
     fn is_boundary(&self, offset: usize) -> bool {
         let next = self.rest.get(offset..).and_then(|rest| rest.chars().next());
-        next.is_none_or(|it| it.is_ascii_whitespace() || self.is_in_flow() && FLOW_INDICATORS.contains(&it))
+        next.is_none_or(|it| {
+            it.is_ascii_whitespace() || self.is_in_flow() && FLOW_INDICATORS.contains(&it)
+        })
     }
 
     fn take(&mut self, length: usize) -> &'a str {
         let taken;
-        (taken, self.rest) = self.rest.split_at_checked(length).unwrap_or((self.rest, ""));
+        (taken, self.rest) = self
+            .rest
+            .split_at_checked(length)
+            .unwrap_or((self.rest, ""));
         taken
     }
 
@@ -272,9 +327,15 @@ impl<'a> Reader<'a> {
         self.take_until(|it| BREAKS.contains(&it));
         let indent = self.open.last().and_then(|(_, indent)| *indent);
         let continues = |line: &&str| {
-            line.find(|it| it != ' ').is_none_or(|column| Some(column) > indent && is_part(line))
+            line.find(|it| it != ' ')
+                .is_none_or(|column| Some(column) > indent && is_part(line))
         };
-        let length: usize = self.rest.split(BREAKS).take_while(continues).map(|line| line.len() + 1).sum();
+        let length: usize = self
+            .rest
+            .split(BREAKS)
+            .take_while(continues)
+            .map(|line| line.len() + 1)
+            .sum();
         self.take(length.saturating_sub(1))
     }
 
@@ -285,10 +346,17 @@ impl<'a> Reader<'a> {
     fn plain(&mut self) -> &'a str {
         let is_end = |&(at, it): &(usize, char)| match it {
             ':' => self.is_boundary(at + 1),
-            '#' => self.rest.get(..at).is_some_and(|before| before.ends_with(BLANKS)),
+            '#' => self
+                .rest
+                .get(..at)
+                .is_some_and(|before| before.ends_with(BLANKS)),
             _ => BREAKS.contains(&it) || self.is_in_flow() && FLOW_INDICATORS.contains(&it),
         };
-        let end = self.rest.char_indices().find(is_end).map_or(usize::MAX, |(at, _)| at);
+        let end = self
+            .rest
+            .char_indices()
+            .find(is_end)
+            .map_or(usize::MAX, |(at, _)| at);
         self.take(end).trim_end_matches(BLANKS)
     }
 
@@ -297,10 +365,16 @@ impl<'a> Reader<'a> {
         self.take(1);
         let mut text = Cow::Borrowed("");
         loop {
-            text += self.take_until(|it| it == quote || it == '\\' && quote == '"' || BREAKS.contains(&it));
+            text += self
+                .take_until(|it| it == quote || it == '\\' && quote == '"' || BREAKS.contains(&it));
             if self.rest.starts_with(BREAKS) {
-                let next = self.rest.trim_start_matches(|it: char| it.is_ascii_whitespace());
-                let gap = self.rest.get(..self.rest.len() - next.len()).unwrap_or_default();
+                let next = self
+                    .rest
+                    .trim_start_matches(|it: char| it.is_ascii_whitespace());
+                let gap = self
+                    .rest
+                    .get(..self.rest.len() - next.len())
+                    .unwrap_or_default();
                 let indent = gap.rsplit(BREAKS).next().map_or(0, str::len);
                 let block = self.open.iter().rev().find_map(|(_, indent)| *indent);
                 if indent <= self.indent.max(block.unwrap_or(0)) {
@@ -354,18 +428,25 @@ mod tests {
             None | Some(Node::Null) => Value::Null,
             Some(Node::Text(text)) => json!(text),
             Some(Node::List(items)) => items.iter().map(of).collect(),
-            Some(Node::Map(children)) => {
-                children.chunks(2).map(|it| (of(&it[0]).as_str().unwrap().to_owned(), of(&it[1]))).collect()
-            }
+            Some(Node::Map(children)) => children
+                .chunks(2)
+                .map(|it| (of(&it[0]).as_str().unwrap().to_owned(), of(&it[1])))
+                .collect(),
         }
     }
 
     fn documents() -> impl Strategy<Value = Value> {
         const TEXT: &str = "[-a-cé:#*&'\"\\\\/,\\[{|]([-a-c :#'\\]}]{0,6}[a:])?";
-        let entries = |values| prop::collection::btree_map(TEXT, values, 0..4).prop_map(|it| json!(it));
-        let values = TEXT.prop_map(Value::from).prop_recursive(4, 30, 4, move |inner| {
-            prop_oneof![prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from), entries(inner)]
-        });
+        let entries =
+            |values| prop::collection::btree_map(TEXT, values, 0..4).prop_map(|it| json!(it));
+        let values = TEXT
+            .prop_map(Value::from)
+            .prop_recursive(4, 30, 4, move |inner| {
+                prop_oneof![
+                    prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
+                    entries(inner)
+                ]
+            });
         entries(values.boxed())
     }
 

@@ -25,7 +25,13 @@ pub(super) struct Outline<'a> {
 
 impl<'a> Outline<'a> {
     pub fn new(nodes: &'a [Node<'a>]) -> Self {
-        let text = |node: usize| if let Some(Node::Text(text)) = nodes.get(node) { &**text } else { "" };
+        let text = |node: usize| {
+            if let Some(Node::Text(text)) = nodes.get(node) {
+                &**text
+            } else {
+                ""
+            }
+        };
         let (mut scalars, mut has_aliases, mut created) = (Vec::new(), false, None);
         let mut moved = HashSet::new();
         for (position, node) in nodes.iter().enumerate() {
@@ -33,7 +39,9 @@ impl<'a> Outline<'a> {
                 Node::Map(children) => {
                     let entries = children.as_chunks().0;
                     let named = |name| entries.iter().filter(move |[key, _]| text(*key) == name);
-                    has_aliases |= entries.iter().any(|[key, value]| *key < nodes.len() && value < key);
+                    has_aliases |= entries
+                        .iter()
+                        .any(|[key, value]| *key < nodes.len() && value < key);
                     created = created.or(named("creationTimestamp")
                         .map(|[_, value]| text(*value))
                         .find(|it| !it.is_empty()));
@@ -49,19 +57,34 @@ impl<'a> Outline<'a> {
             }
         }
         let is_separator = |it: char| it.is_whitespace() || "{}[],:\"'".contains(it);
-        let words = scalars.into_iter().flat_map(|it| it.split(is_separator)).filter(|it| !it.is_empty());
-        let pairs: Vec<_> = words.scan("", |previous, word| Some((replace(previous, word), word))).collect();
-        has_aliases |= pairs.iter().any(|(_, word)| word.starts_with('*') && !word.starts_with("*."));
-        Self { pairs, created, has_aliases }
+        let words = scalars
+            .into_iter()
+            .flat_map(|it| it.split(is_separator))
+            .filter(|it| !it.is_empty());
+        let pairs: Vec<_> = words
+            .scan("", |previous, word| Some((replace(previous, word), word)))
+            .collect();
+        has_aliases |= pairs
+            .iter()
+            .any(|(_, word)| word.starts_with('*') && !word.starts_with("*."));
+        Self {
+            pairs,
+            created,
+            has_aliases,
+        }
     }
 
     /// Each for its whole namespace.
     pub fn policies(&self) -> Vec<(Kind, Value)> {
         let mut objects = Vec::new();
-        for kind in
-            [Kind::AuthorizationPolicy, Kind::PeerAuthentication].into_iter().filter(|it| self.has(*it))
+        for kind in [Kind::AuthorizationPolicy, Kind::PeerAuthentication]
+            .into_iter()
+            .filter(|it| self.has(*it))
         {
-            objects.extend(self.metadata().map(|metadata| (kind, json!({ "metadata": metadata }))));
+            objects.extend(
+                self.metadata()
+                    .map(|metadata| (kind, json!({ "metadata": metadata }))),
+            );
         }
         objects
     }
@@ -79,7 +102,9 @@ impl<'a> Outline<'a> {
                 "ingressClassName" => class = class.or(Some(value)),
                 "host" => host = Some(value),
                 "path" if paths <= MAX_PATHS => match rules.last_mut() {
-                    Some((last, known)) if *last == host => paths += usize::from(known.insert(value)),
+                    Some((last, known)) if *last == host => {
+                        paths += usize::from(known.insert(value))
+                    }
                     _ => {
                         rules.push((host, BTreeSet::from([value])));
                         paths += 1;
@@ -94,23 +119,35 @@ impl<'a> Outline<'a> {
         let mut metadata = self.metadata().next()?;
         metadata["creationTimestamp"] = self.created.into();
         let rule = |(host, paths): &(Option<&str>, BTreeSet<&str>)| {
-            let paths = paths.iter().map(|path| json!({ "path": path, "pathType": "Prefix" }));
+            let paths = paths
+                .iter()
+                .map(|path| json!({ "path": path, "pathType": "Prefix" }));
             json!({ "host": host, "http": { "paths": paths.collect::<Vec<_>>() } })
         };
         let rules: Vec<_> = if self.has_aliases || paths > MAX_PATHS {
             metadata["annotations"] = json!({ CLOSES_NAMESPACE: "true" });
-            hosts.first().map(|_| json!({ "host": UNKNOWN_HOST })).into_iter().collect()
+            hosts
+                .first()
+                .map(|_| json!({ "host": UNKNOWN_HOST }))
+                .into_iter()
+                .collect()
         } else {
             hosts.clear();
-            rules.iter().filter(|(_, paths)| !paths.is_empty()).map(rule).collect()
+            rules
+                .iter()
+                .filter(|(_, paths)| !paths.is_empty())
+                .map(rule)
+                .collect()
         };
-        let document =
-            || json!({ "metadata": metadata, "spec": { "ingressClassName": class, "rules": rules } });
+        let document = || json!({ "metadata": metadata, "spec": { "ingressClassName": class, "rules": rules } });
         (!rules.is_empty()).then(|| (document(), hosts))
     }
 
     fn values(&self, key: &str) -> impl Iterator<Item = &'a str> {
-        self.pairs.iter().filter(move |it| it.0 == key).map(|it| it.1)
+        self.pairs
+            .iter()
+            .filter(move |it| it.0 == key)
+            .map(|it| it.1)
     }
 
     fn has(&self, kind: Kind) -> bool {
@@ -119,12 +156,18 @@ impl<'a> Outline<'a> {
 
     /// The name of the first object, with each namespace.
     fn metadata(&self) -> impl Iterator<Item = Value> {
-        let name =
-            self.pairs.iter().skip_while(|it| it.0 != "metadata").find(|it| it.0 == "name").map(|it| it.1);
+        let name = self
+            .pairs
+            .iter()
+            .skip_while(|it| it.0 != "metadata")
+            .find(|it| it.0 == "name")
+            .map(|it| it.1);
         let mut namespaces: BTreeSet<_> = self.values("namespace").take(MAX_NAMESPACES).collect();
         if namespaces.is_empty() {
             namespaces.insert("default");
         }
-        namespaces.into_iter().map(move |namespace| json!({ "name": name, "namespace": namespace }))
+        namespaces
+            .into_iter()
+            .map(move |namespace| json!({ "name": name, "namespace": namespace }))
     }
 }

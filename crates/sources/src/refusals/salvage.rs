@@ -38,19 +38,30 @@ pub(super) fn objects(text: &str, visit: &mut dyn FnMut(Kind, Value)) -> bool {
     let text = text.replace('\u{a0}', " ");
     let text = zeroize::Zeroizing::new(text);
     let nodes = lenient::nodes(&text);
-    let Some(all) = tokens::flatten(&nodes) else { return false };
+    let Some(all) = tokens::flatten(&nodes) else {
+        return false;
+    };
     let list = position(&all, "items")
         .and_then(|at| all.get(at..))
         .filter(|list| list.first().is_some_and(|it| it.depth == 1));
-    let top: Vec<_> = all.iter().filter(|token| list.is_some() && token.depth == 1).copied().collect();
-    let implied =
-        tokens::text(&top, "kind").and_then(|kind| kind.strip_suffix("List")).filter(|it| !it.is_empty());
+    let top: Vec<_> = all
+        .iter()
+        .filter(|token| list.is_some() && token.depth == 1)
+        .copied()
+        .collect();
+    let implied = tokens::text(&top, "kind")
+        .and_then(|kind| kind.strip_suffix("List"))
+        .filter(|it| !it.is_empty());
     let mut is_complete = true;
-    for object in
-        list.map_or_else(|| vec![&all[..]], |list| items(list, "items")).into_iter().flat_map(separate)
+    for object in list
+        .map_or_else(|| vec![&all[..]], |list| items(list, "items"))
+        .into_iter()
+        .flat_map(separate)
     {
         is_complete &= object.len() <= MAX_TOKENS;
-        if let Some((kind, document)) = (object.len() <= MAX_TOKENS).then(|| read(object, implied)).flatten()
+        if let Some((kind, document)) = (object.len() <= MAX_TOKENS)
+            .then(|| read(object, implied))
+            .flatten()
         {
             visit(kind, document);
         }
@@ -60,15 +71,24 @@ pub(super) fn objects(text: &str, visit: &mut dyn FnMut(Kind, Value)) -> bool {
 
 /// Splits objects that lack the `---` between them.
 fn separate<'t, 'a>(tokens: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
-    let top = tokens.iter().find(|token| token.key.is_some()).map_or(0, |token| token.depth);
+    let top = tokens
+        .iter()
+        .find(|token| token.key.is_some())
+        .map_or(0, |token| token.depth);
     let (mut starts, mut seen) = (vec![0], [false; 3]);
-    for (at, token) in tokens.iter().enumerate().filter(|(_, token)| token.depth <= top) {
+    for (at, token) in tokens
+        .iter()
+        .enumerate()
+        .filter(|(_, token)| token.depth <= top)
+    {
         let keys = ["apiVersion", "kind", "metadata"].map(|key| token.is(key));
         if seen[2] && (keys[0] && seen[0] || keys[1] && seen[1]) {
             starts.push(at);
             seen = [false; 3];
         }
-        seen.iter_mut().zip(keys).for_each(|(seen, is_key)| *seen |= is_key);
+        seen.iter_mut()
+            .zip(keys)
+            .for_each(|(seen, is_key)| *seen |= is_key);
     }
     split_at_all(tokens, &starts)
 }
@@ -77,16 +97,29 @@ fn read(object: &[Token<'_>], implied: Option<&str>) -> Option<(Kind, Value)> {
     let (head, spec) = head_and_spec(object);
     let kind = kind(&head, &spec, implied)?;
     let copy = |keys: &[&str]| -> Map<_, _> {
-        keys.iter().map(|key| ((*key).into(), value(field(&spec, key)))).collect()
+        keys.iter()
+            .map(|key| ((*key).into(), value(field(&spec, key))))
+            .collect()
     };
     let spec = match kind {
         Kind::Ingress => ingress(&spec),
         Kind::Gateway | Kind::ListenerSet => {
-            let mut fields = copy(&["addresses", "allowedListeners", "gatewayClassName", "parentRef"]);
-            fields.insert("tls".into(), json!({ "frontend": value(field(&spec, "frontend")) }));
+            let mut fields = copy(&[
+                "addresses",
+                "allowedListeners",
+                "gatewayClassName",
+                "parentRef",
+            ]);
+            fields.insert(
+                "tls".into(),
+                json!({ "frontend": value(field(&spec, "frontend")) }),
+            );
             fields.insert(
                 "listeners".into(),
-                items(section(&spec, "listeners"), "listeners").into_iter().map(listener).collect(),
+                items(section(&spec, "listeners"), "listeners")
+                    .into_iter()
+                    .map(listener)
+                    .collect(),
             );
             fields.into()
         }
@@ -106,7 +139,10 @@ fn read(object: &[Token<'_>], implied: Option<&str>) -> Option<(Kind, Value)> {
 
 /// Leaves out the status.
 fn head_and_spec<'a>(object: &[Token<'a>]) -> (Vec<Token<'a>>, Vec<Token<'a>>) {
-    let top = object.iter().find(|token| token.key.is_some()).map_or(0, |token| token.depth);
+    let top = object
+        .iter()
+        .find(|token| token.key.is_some())
+        .map_or(0, |token| token.depth);
     let (mut head, mut spec, mut status) = (Vec::new(), Vec::new(), Vec::new());
     let mut part = &mut head;
     for token in object {
@@ -128,16 +164,24 @@ fn kind(head: &[Token<'_>], spec: &[Token<'_>], implied: Option<&str>) -> Option
     let has = |keys: &[&str]| keys.iter().all(|key| position(spec, key).is_some());
     let by_fields = || match () {
         () if has(&["spec", "paths", "backend"]) => Some(Kind::Ingress),
-        () if has(&["spec", "parentRefs", "backendRefs"]) => {
-            Some(if has(&["method", "service"]) { Kind::GrpcRoute } else { Kind::HttpRoute })
-        }
+        () if has(&["spec", "parentRefs", "backendRefs"]) => Some(if has(&["method", "service"]) {
+            Kind::GrpcRoute
+        } else {
+            Kind::HttpRoute
+        }),
         () => None,
     };
-    let top = head.iter().find(|token| token.key.is_some()).map_or(0, |token| token.depth);
-    let written =
-        head.iter().find(|token| token.is("kind") && token.depth <= top).and_then(|token| token.text);
-    let Some(name) =
-        written.filter(|name| !name.is_empty() && name.chars().all(char::is_alphanumeric)).or(implied)
+    let top = head
+        .iter()
+        .find(|token| token.key.is_some())
+        .map_or(0, |token| token.depth);
+    let written = head
+        .iter()
+        .find(|token| token.is("kind") && token.depth <= top)
+        .and_then(|token| token.text);
+    let Some(name) = written
+        .filter(|name| !name.is_empty() && name.chars().all(char::is_alphanumeric))
+        .or(implied)
     else {
         return by_fields();
     };
@@ -147,7 +191,8 @@ fn kind(head: &[Token<'_>], spec: &[Token<'_>], implied: Option<&str>) -> Option
 /// The kind with a stand-in that a document probably means.
 pub(super) fn intended(api_version: &str, name: &str) -> Option<Kind> {
     let meant = nearest(name, Kind::with_api().map(Kind::as_str))?;
-    let kind = Kind::with_api().find(|kind| kind.as_str() == meant && stand_in::exists_for(*kind))?;
+    let kind =
+        Kind::with_api().find(|kind| kind.as_str() == meant && stand_in::exists_for(*kind))?;
     // Experimental kinds have the names of standard ones, with an `X` in front.
     let is_ours = kind.api_versions().contains(&api_version)
         || kind.as_str() == name && kind == Kind::Ingress
@@ -159,7 +204,11 @@ pub(super) fn intended(api_version: &str, name: &str) -> Option<Kind> {
 fn annotations(head: &[Token<'_>]) -> Map<String, Value> {
     let labels = position(head, "labels").map_or(0..0, |at| at..at + field(head, "labels").len());
     let mut all = Map::new();
-    for (at, token) in head.iter().enumerate().filter(|(at, token)| !(token.is_data && labels.contains(at))) {
+    for (at, token) in head
+        .iter()
+        .enumerate()
+        .filter(|(at, token)| !(token.is_data && labels.contains(at)))
+    {
         // A missing colon or space joins the key and its value.
         let joined = match (token.key, token.text) {
             (Some("annotations") | None, text) => text,
@@ -170,10 +219,14 @@ fn annotations(head: &[Token<'_>]) -> Map<String, Value> {
         let (key, text) = match split {
             Some((key, text)) => (key, text.trim().trim_matches(['"', '\''])),
             None => {
-                let is_nested = head.get(at + 1).is_some_and(|next| next.depth > token.depth);
+                let is_nested = head
+                    .get(at + 1)
+                    .is_some_and(|next| next.depth > token.depth);
                 (
                     token.key.unwrap_or_default(),
-                    token.text.unwrap_or(if is_nested { stand_in::INVALID } else { "" }),
+                    token
+                        .text
+                        .unwrap_or(if is_nested { stand_in::INVALID } else { "" }),
                 )
             }
         };
@@ -186,14 +239,19 @@ fn annotations(head: &[Token<'_>]) -> Map<String, Value> {
 
 /// A field of the `spec`, with all that follows it until the next one.
 fn section<'t, 'a>(spec: &'t [Token<'a>], key: &str) -> &'t [Token<'a>] {
-    let from = position(spec, key).and_then(|at| spec.get(at..)).unwrap_or_default();
-    let Some((first, rest)) = from.split_first() else { return &[] };
+    let from = position(spec, key)
+        .and_then(|at| spec.get(at..))
+        .unwrap_or_default();
+    let Some((first, rest)) = from.split_first() else {
+        return &[];
+    };
     let is_next = |token: &Token<'_>| {
         !token.is(key)
             && (token.is_any(&SECTIONS)
                 || token.is_any(&["tls", "infrastructure"]) && token.depth <= first.depth)
     };
-    from.get(..=rest.iter().take_while(|token| !is_next(token)).count()).unwrap_or_default()
+    from.get(..=rest.iter().take_while(|token| !is_next(token)).count())
+        .unwrap_or_default()
 }
 
 /// Without what a missing quote or comma has joined to it.
@@ -208,8 +266,11 @@ fn word(text: &str) -> &str {
 /// Also reads the host of a URL, and one with a port.
 fn host(text: &str) -> Option<&str> {
     let text = word(text);
-    let host =
-        text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', ':', ',', ']', '}']).next()?;
+    let host = text
+        .split_once("://")
+        .map_or(text, |(_, rest)| rest)
+        .split(['/', ':', ',', ']', '}'])
+        .next()?;
     (!host.is_empty() && HostPattern::parse(host).is_ok()).then_some(host)
 }
 
@@ -228,8 +289,8 @@ fn ingress(spec: &[Token<'_>]) -> Value {
     let path = |item: &[Token<'_>]| {
         let written = position(item, "path").map(|_| text(item, "path").map(word));
         let path = written.unwrap_or(position(item, "backend").map(|_| "/"))?;
-        let kind =
-            text(item, "pathType").filter(|it| ["Exact", "Prefix", "ImplementationSpecific"].contains(it));
+        let kind = text(item, "pathType")
+            .filter(|it| ["Exact", "Prefix", "ImplementationSpecific"].contains(it));
         Some(json!({ "path": path, "pathType": kind }))
     };
     let rule = |item: &[Token<'_>]| {
@@ -239,9 +300,14 @@ fn ingress(spec: &[Token<'_>]) -> Value {
         };
         let list = item.get(position(item, "paths").unwrap_or(0)..)?;
         let paths: Vec<_> = items(list, "path").into_iter().filter_map(path).collect();
-        (host.is_some() || !paths.is_empty()).then(|| json!({ "host": host, "http": { "paths": paths } }))
+        (host.is_some() || !paths.is_empty())
+            .then(|| json!({ "host": host, "http": { "paths": paths } }))
     };
-    let listed = if position(spec, "rules").is_some() { section(spec, "rules") } else { &[] };
+    let listed = if position(spec, "rules").is_some() {
+        section(spec, "rules")
+    } else {
+        &[]
+    };
     let mut rules: Vec<_> = items(listed, "host").into_iter().filter_map(rule).collect();
     let has_default = position(spec, "defaultBackend").is_some();
     // Without rules, it would cover all hosts.
@@ -272,11 +338,21 @@ fn route(kind: Kind, spec: &[Token<'_>]) -> Value {
         hostnames.push(UNKNOWN_HOST);
     }
     let rule = |item: &[Token<'_>]| {
-        let from = item.get(position(item, "matches").unwrap_or(item.len())..).unwrap_or_default();
-        let length = from.iter().take_while(|token| !token.is_any(&["backendRefs", "filters"])).count();
-        let single = if kind == Kind::GrpcRoute { "service" } else { "path" };
-        let matches =
-            items(from.get(..length).unwrap_or_default(), single).into_iter().map(|it| route_match(kind, it));
+        let from = item
+            .get(position(item, "matches").unwrap_or(item.len())..)
+            .unwrap_or_default();
+        let length = from
+            .iter()
+            .take_while(|token| !token.is_any(&["backendRefs", "filters"]))
+            .count();
+        let single = if kind == Kind::GrpcRoute {
+            "service"
+        } else {
+            "path"
+        };
+        let matches = items(from.get(..length).unwrap_or_default(), single)
+            .into_iter()
+            .map(|it| route_match(kind, it));
         json!({ "matches": matches.collect::<Value>(), "filters": filters(item) })
     };
     json!({
@@ -288,25 +364,37 @@ fn route(kind: Kind, spec: &[Token<'_>]) -> Value {
 
 fn route_match(kind: Kind, item: &[Token<'_>]) -> Value {
     let until_next = |key| {
-        let from = position(item, key).and_then(|at| item.get(at..)).unwrap_or_default();
+        let from = position(item, key)
+            .and_then(|at| item.get(at..))
+            .unwrap_or_default();
         let is_own = |token: &&Token<'_>| {
             token.is(key) || !token.is_any(&["headers", "method", "path", "queryParams"])
         };
-        from.get(..from.iter().take_while(is_own).count()).unwrap_or_default()
+        from.get(..from.iter().take_while(is_own).count())
+            .unwrap_or_default()
     };
     let conditions = |key| -> Value {
         let condition = |it| {
-            Some(json!({ "name": text(it, "name")?, "type": text(it, "type"), "value": text(it, "value") }))
+            Some(
+                json!({ "name": text(it, "name")?, "type": text(it, "type"), "value": text(it, "value") }),
+            )
         };
-        items(until_next(key), "name").into_iter().filter_map(condition).collect()
+        items(until_next(key), "name")
+            .into_iter()
+            .filter_map(condition)
+            .collect()
     };
     if kind == Kind::GrpcRoute {
         let call = until_next("method").get(1..).unwrap_or_default();
-        let [kind, service, method] = ["type", "service", "method"].map(|key| text(call, key).map(word));
+        let [kind, service, method] =
+            ["type", "service", "method"].map(|key| text(call, key).map(word));
         return json!({ "method": { "type": kind, "service": service, "method": method }, "headers": conditions("headers") });
     }
     let path = until_next("path");
-    let (kind, value) = (text(path, "type").map(word), text(path, "value").or(text(path, "path")).map(word));
+    let (kind, value) = (
+        text(path, "type").map(word),
+        text(path, "value").or(text(path, "path")).map(word),
+    );
     json!({
         "path": { "type": kind, "value": value }, "method": text(item, "method").map(word),
         "headers": conditions("headers"), "queryParams": conditions("queryParams"),
@@ -315,17 +403,24 @@ fn route_match(kind: Kind, item: &[Token<'_>]) -> Value {
 
 /// A valid filter with the same Service for each one that may restrict access.
 fn filters(item: &[Token<'_>]) -> Vec<Value> {
-    let starts: Vec<_> =
-        item.iter().enumerate().filter(|(_, it)| it.is("externalAuth")).map(|(at, _)| at).collect();
+    let starts: Vec<_> = item
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| it.is("externalAuth"))
+        .map(|(at, _)| at)
+        .collect();
     let service = |filter| {
-        position(filter, "backendRef").and_then(|at| filter.get(at..)?.iter().find(|it| it.is("name"))?.text)
+        position(filter, "backendRef")
+            .and_then(|at| filter.get(at..)?.iter().find(|it| it.is("name"))?.text)
     };
     let mut services: Vec<_> = split_at_all(item, &starts)
         .into_iter()
         .map(|filter: &[Token<'_>]| service(filter).map(word))
         .collect();
     if services.is_empty()
-        && item.iter().any(|it| it.is("type") && matches!(it.text, Some("ExternalAuth" | "ExtensionRef")))
+        && item
+            .iter()
+            .any(|it| it.is("type") && matches!(it.text, Some("ExternalAuth" | "ExtensionRef")))
     {
         services.push(None);
     }
@@ -334,8 +429,16 @@ fn filters(item: &[Token<'_>]) -> Vec<Value> {
 
 fn listener(item: &[Token<'_>]) -> Value {
     // Its filters and certificates have fields with the same names.
-    let top = item.iter().find(|token| token.key.is_some()).map_or(0, |token| token.depth);
-    let own = |key| item.iter().find(|token| token.is(key) && token.depth <= top)?.text.map(word);
+    let top = item
+        .iter()
+        .find(|token| token.key.is_some())
+        .map_or(0, |token| token.depth);
+    let own = |key| {
+        item.iter()
+            .find(|token| token.is(key) && token.depth <= top)?
+            .text
+            .map(word)
+    };
     json!({
         "name": own("name").unwrap_or("refused"),
         "port": own("port").and_then(|port| port.parse::<u16>().ok()),

@@ -33,7 +33,8 @@ pub(super) fn exists_for(kind: Kind) -> bool {
 
 /// A valid filter, with the Service by which it is compared with those of the last good version.
 pub(super) fn auth_filter(service: Option<&str>) -> Value {
-    let backend = json!({ "name": service.filter(|it| is_subdomain(it)).unwrap_or("refused"), "port": 80 });
+    let backend =
+        json!({ "name": service.filter(|it| is_subdomain(it)).unwrap_or("refused"), "port": 80 });
     json!({ "type": "ExternalAuth", "externalAuth": { "protocol": "HTTP", "backendRef": backend } })
 }
 
@@ -57,7 +58,9 @@ pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
             "gatewayClassName": field("gatewayClassName"), "addresses": field("addresses"), "tls": field("tls"),
             "allowedListeners": field("allowedListeners"), "listeners": listeners(object),
         }),
-        Kind::ListenerSet => json!({ "parentRef": field("parentRef"), "listeners": listeners(object) }),
+        Kind::ListenerSet => {
+            json!({ "parentRef": field("parentRef"), "listeners": listeners(object) })
+        }
         _ if kind.is_route() => json!({
             "parentRefs": parents(object), "hostnames": hostnames(object), "rules": route_rules(object),
         }),
@@ -94,7 +97,9 @@ fn remove_nulls(value: &mut Value) {
 
 /// They stay, because some restrict other objects of the host. Long values become invalid.
 fn annotations(object: &Element<'_>) -> Value {
-    let Some(Element::Map(entries)) = object.at(["metadata", "annotations"]) else { return json!({}) };
+    let Some(Element::Map(entries)) = object.at(["metadata", "annotations"]) else {
+        return json!({});
+    };
     let value = |value: &Element<'_>| match value {
         Element::String(text) if text.len() <= MAX_TEXT => text.to_string(),
         Element::String(text) => abbreviated(text),
@@ -103,30 +108,48 @@ fn annotations(object: &Element<'_>) -> Value {
         Element::Integer(value) => value.to_string(),
         _ => INVALID.into(),
     };
-    entries.iter().take(MAX_ANNOTATIONS).map(|(key, text)| (key.to_string(), value(text))).collect()
+    entries
+        .iter()
+        .take(MAX_ANNOTATIONS)
+        .map(|(key, text)| (key.to_string(), value(text)))
+        .collect()
 }
 
 /// Of an Ingress or a route, whether each can be closed with its own precedence.
 pub(super) fn has_few_paths(object: &Element<'_>) -> bool {
     let of_rule = |rule: &Element<'_>| {
-        rule.items_at(["http", "paths"]).len().max(rule.items_at(["matches"]).len()).max(1)
+        rule.items_at(["http", "paths"])
+            .len()
+            .max(rule.items_at(["matches"]).len())
+            .max(1)
     };
-    object.items_at(["spec", "rules"]).iter().map(of_rule).sum::<usize>() <= MAX_PATHS
+    object
+        .items_at(["spec", "rules"])
+        .iter()
+        .map(of_rule)
+        .sum::<usize>()
+        <= MAX_PATHS
 }
 
 fn ingress(object: &Element<'_>) -> Value {
     let rules = object.items_at(["spec", "rules"]);
-    let closed = |path: &str, kind: Option<&str>| json!({ "path": path, "pathType": kind, "backend": {} });
+    let closed =
+        |path: &str, kind: Option<&str>| json!({ "path": path, "pathType": kind, "backend": {} });
     let path = |it: &Element<'_>| match it.get_str("path").unwrap_or("/") {
         path if path.len() <= MAX_PATH => closed(path, it.get_str("pathType")),
         path => closed(&literal_folder(path), Some("Prefix")),
     };
     let rule = |host: Option<&str>, paths: &[Element<'_>]| match paths {
         [] => json!({ "host": host }),
-        paths => json!({ "host": host, "http": { "paths": paths.iter().map(path).collect::<Vec<_>>() } }),
+        paths => {
+            json!({ "host": host, "http": { "paths": paths.iter().map(path).collect::<Vec<_>>() } })
+        }
     };
     let rules: Vec<_> = if has_few_paths(object) {
-        rules.iter().map(|it| rule(it.get_str("host"), it.items_at(["http", "paths"]))).collect()
+        rules
+            .iter()
+            .map(|it| rule(it.get_str("host"), it.items_at(["http", "paths"])))
+            .collect()
     } else {
         // Until `with_hosts` replaces it.
         vec![rule(Some(UNKNOWN_HOST), &[])]
@@ -141,8 +164,12 @@ fn ingress(object: &Element<'_>) -> Value {
 
 /// Gives an Ingress a rule without paths for each valid host. In a document, each would take a kilobyte.
 pub(super) fn with_hosts(object: Object, hosts: BTreeSet<Option<&str>>) -> Option<Object> {
-    let Object::Ingress(mut ingress) = object else { return None };
-    let valid = hosts.into_iter().filter(|host| HostPattern::parse(host.unwrap_or("")).is_ok());
+    let Object::Ingress(mut ingress) = object else {
+        return None;
+    };
+    let valid = hosts
+        .into_iter()
+        .filter(|host| HostPattern::parse(host.unwrap_or("")).is_ok());
     let rule = |(index, host): (_, Option<&str>)| IngressRule {
         index,
         host: host.map(Into::into),
@@ -155,15 +182,30 @@ pub(super) fn with_hosts(object: Object, hosts: BTreeSet<Option<&str>>) -> Optio
 
 /// An expression that fails before it is compiled, and is then replaced by its literal start.
 fn invalid_pattern(pattern: &str) -> String {
-    let start = if pattern.len() > MAX_TEXT { literal_folder(pattern) } else { pattern.into() };
+    let start = if pattern.len() > MAX_TEXT {
+        literal_folder(pattern)
+    } else {
+        pattern.into()
+    };
     start + "(("
 }
 
 /// The longest folder that contains `path`, which may be a regular expression.
 fn literal_folder(path: &str) -> String {
-    let literal = if path.contains('|') { "" } else { path.split(OPERATORS).next().unwrap_or("") };
-    let end = literal.match_indices('/').map(|(at, _)| at).take_while(|at| *at <= MAX_TEXT).last();
-    end.and_then(|end| literal.get(..end)).filter(|folder| folder.starts_with('/')).unwrap_or("/").into()
+    let literal = if path.contains('|') {
+        ""
+    } else {
+        path.split(OPERATORS).next().unwrap_or("")
+    };
+    let end = literal
+        .match_indices('/')
+        .map(|(at, _)| at)
+        .take_while(|at| *at <= MAX_TEXT)
+        .last();
+    end.and_then(|end| literal.get(..end))
+        .filter(|folder| folder.starts_with('/'))
+        .unwrap_or("/")
+        .into()
 }
 
 fn hostnames(route: &Element<'_>) -> Vec<Value> {
@@ -171,17 +213,32 @@ fn hostnames(route: &Element<'_>) -> Vec<Value> {
         Element::String(name) if name.len() <= MAX_TEXT => json!(name),
         _ => json!(INVALID),
     };
-    route.items_at(["spec", "hostnames"]).iter().map(name).collect()
+    route
+        .items_at(["spec", "hostnames"])
+        .iter()
+        .map(name)
+        .collect()
 }
 
 fn listeners(parent: &Element<'_>) -> Vec<Value> {
-    parent.items_at(["spec", "listeners"]).iter().take(MAX_LISTENERS).map(|it| copy(Some(it))).collect()
+    parent
+        .items_at(["spec", "listeners"])
+        .iter()
+        .take(MAX_LISTENERS)
+        .map(|it| copy(Some(it)))
+        .collect()
 }
 
 fn parents(route: &Element<'_>) -> Vec<Value> {
     let mut seen = HashSet::new();
-    let distinct = route.items_at(["spec", "parentRefs"]).iter().filter(|parent| seen.insert(*parent));
-    distinct.take(MAX_PARENTS).map(|parent| copy(Some(parent))).collect()
+    let distinct = route
+        .items_at(["spec", "parentRefs"])
+        .iter()
+        .filter(|parent| seen.insert(*parent));
+    distinct
+        .take(MAX_PARENTS)
+        .map(|parent| copy(Some(parent)))
+        .collect()
 }
 
 /// A rule without matches closes all paths.
@@ -195,7 +252,11 @@ fn route_rules(route: &Element<'_>) -> Vec<Value> {
             it.get("externalAuth").is_some()
                 || matches!(it.get_str("type"), Some("ExternalAuth" | "ExtensionRef"))
         };
-        let guards = rule.items_at(["filters"]).iter().filter(is_guard).take(MAX_FILTERS);
+        let guards = rule
+            .items_at(["filters"])
+            .iter()
+            .filter(is_guard)
+            .take(MAX_FILTERS);
         json!({
             "matches": rule.items_at(["matches"]).iter().map(without_automata).collect::<Value>(),
             "filters": guards.map(|it| auth_filter(it.text_at(["externalAuth", "backendRef", "name"]))).collect::<Value>(),
@@ -208,14 +269,19 @@ fn route_rules(route: &Element<'_>) -> Vec<Value> {
 fn without_automata(matched: &Element<'_>) -> Value {
     let mut whole = copy(Some(matched));
     if !whole.is_object() {
-        let (kind, path) =
-            (matched.text_at(["path", "type"]), matched.text_at(["path", "value"]).unwrap_or("/"));
+        let (kind, path) = (
+            matched.text_at(["path", "type"]),
+            matched.text_at(["path", "value"]).unwrap_or("/"),
+        );
         whole = match kind {
             Some("RegularExpression") => json!({ "path": { "type": kind, "value": path } }),
             _ => json!({ "path": copy(matched.get("path")) }),
         };
     }
-    let fields = whole.as_object_mut().into_iter().flat_map(|fields| fields.values_mut());
+    let fields = whole
+        .as_object_mut()
+        .into_iter()
+        .flat_map(|fields| fields.values_mut());
     let parts = fields.flat_map(|field| match field {
         Value::Array(conditions) => conditions.as_mut_slice(),
         single => std::slice::from_mut(single),

@@ -9,7 +9,9 @@ use super::*;
 pub fn refuse(kind: Kind, object: &Value, retry_at: Option<i64>) {
     let element = Element::deserialize(object).unwrap();
     let (_, name) = identify(kind.api_versions()[0], kind.as_str(), &element).unwrap();
-    refuse_as_if_crashed(retry_at, || admit(content_of(kind, &name, &element)).unwrap());
+    refuse_as_if_crashed(retry_at, || {
+        admit(content_of(kind, &name, &element)).unwrap()
+    });
 }
 
 pub fn refuse_text(text: &str) {
@@ -34,16 +36,22 @@ fn with_spec(spec: Value) -> Value {
 }
 
 fn closed_paths(object: &Object) -> Vec<String> {
-    let Object::Ingress(ingress) = object else { panic!("{object:?}") };
-    let paths = ingress.rules.iter().flat_map(|rule| rule.paths.iter().map(move |path| (rule, path)));
+    let Object::Ingress(ingress) = object else {
+        panic!("{object:?}")
+    };
+    let paths = ingress
+        .rules
+        .iter()
+        .flat_map(|rule| rule.paths.iter().map(move |path| (rule, path)));
     let closed = paths.filter(|(_, path)| matches!(path.backend, IngressBackend::Invalid));
-    closed.map(|(rule, path)| format!("{}{}", rule.host.as_deref().unwrap_or(""), path.path)).collect()
+    closed
+        .map(|(rule, path)| format!("{}{}", rule.host.as_deref().unwrap_or(""), path.path))
+        .collect()
 }
 
 #[test]
 fn a_refusal_outlasts_status_updates_but_not_edits() {
-    let object =
-        json!({ "metadata": { "name": "edited", "uid": "1" }, "spec": { "rules": [{ "host": "a.test" }] } });
+    let object = json!({ "metadata": { "name": "edited", "uid": "1" }, "spec": { "rules": [{ "host": "a.test" }] } });
     refuse(Kind::Ingress, &object, None);
     let is_refused = |change: fn(&mut Value)| {
         let mut object = object.clone();
@@ -51,27 +59,49 @@ fn a_refusal_outlasts_status_updates_but_not_edits() {
         decoded(Kind::Ingress, &object).is_err()
     };
     assert!(is_refused(|it| it["status"] = json!({ "loadBalancer": {} })));
-    assert!(is_refused(|it| it["metadata"]["resourceVersion"] = json!("2")));
+    assert!(is_refused(
+        |it| it["metadata"]["resourceVersion"] = json!("2")
+    ));
     assert!(!is_refused(|it| it["metadata"]["uid"] = json!("2")));
-    assert!(!is_refused(|it| it["metadata"]["annotations"] = json!({ "a": "b" })));
-    assert!(!is_refused(|it| it["spec"]["rules"][0]["host"] = json!("b.test")));
+    assert!(!is_refused(
+        |it| it["metadata"]["annotations"] = json!({ "a": "b" })
+    ));
+    assert!(!is_refused(
+        |it| it["spec"]["rules"][0]["host"] = json!("b.test")
+    ));
 }
 
 #[test]
 fn a_stand_in_that_crashes_too_is_left_out() {
-    let object = json!({ "metadata": { "name": "twice" }, "spec": { "rules": [{ "host": "a.test" }] } });
+    let object =
+        json!({ "metadata": { "name": "twice" }, "spec": { "rules": [{ "host": "a.test" }] } });
     refuse(Kind::Ingress, &object, None);
-    assert!(decoded(Kind::Ingress, &object).err().unwrap().stand_in.is_some());
+    assert!(
+        decoded(Kind::Ingress, &object)
+            .err()
+            .unwrap()
+            .stand_in
+            .is_some()
+    );
     let name = ObjectName::new("default", "twice");
-    refuse_as_if_crashed(None, || crash_marks::mark(Kind::Ingress, &name, crash_marks::Blame::Full));
-    assert!(decoded(Kind::Ingress, &object).err().unwrap().stand_in.is_none());
+    refuse_as_if_crashed(None, || {
+        crash_marks::mark(Kind::Ingress, &name, crash_marks::Blame::Full)
+    });
+    assert!(
+        decoded(Kind::Ingress, &object)
+            .err()
+            .unwrap()
+            .stand_in
+            .is_none()
+    );
 }
 
 #[test]
 fn too_many_paths_are_not_listed() {
     let closed = |count| {
-        let paths: Vec<_> =
-            (0..count).map(|at| json!({ "path": format!("/api/v{at}"), "pathType": "Exact" })).collect();
+        let paths: Vec<_> = (0..count)
+            .map(|at| json!({ "path": format!("/api/v{at}"), "pathType": "Exact" }))
+            .collect();
         closed_paths(&replacement(
             Kind::Ingress,
             &with_spec(json!({ "rules": [{ "host": "a.test", "http": { "paths": paths } }] })),
@@ -84,26 +114,46 @@ fn too_many_paths_are_not_listed() {
 #[test]
 fn stand_ins_of_policies_deny_and_those_of_routes_fail() {
     let selected = with_spec(json!({ "selector": { "matchLabels": { "app": "web" } } }));
-    let Object::AuthorizationPolicy(policy) = replacement(Kind::AuthorizationPolicy, &selected) else {
+    let Object::AuthorizationPolicy(policy) = replacement(Kind::AuthorizationPolicy, &selected)
+    else {
         panic!()
     };
     assert!(policy.refused && policy.selector["app"] == "web");
-    let Object::PeerAuthentication(policy) = replacement(Kind::PeerAuthentication, &selected) else {
+    let Object::PeerAuthentication(policy) = replacement(Kind::PeerAuthentication, &selected)
+    else {
         panic!()
     };
     assert!(policy.refused && policy.selector["app"] == "web");
 
-    let targeting = with_spec(json!({ "targetRefs": [{ "group": "", "kind": "Service", "name": "web" }] }));
-    let Object::BackendTlsPolicy(policy) = replacement(Kind::BackendTlsPolicy, &targeting) else { panic!() };
+    let targeting =
+        with_spec(json!({ "targetRefs": [{ "group": "", "kind": "Service", "name": "web" }] }));
+    let Object::BackendTlsPolicy(policy) = replacement(Kind::BackendTlsPolicy, &targeting) else {
+        panic!()
+    };
     assert!(policy.not_understood.is_some() && policy.services().count() == 1);
 
     let rule = json!({ "matches": [{ "path": { "type": "Exact", "value": "/a" } }], "backendRefs": [{ "name": "web" }] });
     let route = with_spec(
         json!({ "parentRefs": [{ "name": "edge" }], "hostnames": ["a.test"], "rules": [rule, {}] }),
     );
-    let Object::GatewayRoute(object) = replacement(Kind::HttpRoute, &route) else { panic!() };
-    assert_eq!((object.route.parents.len(), object.route.hosts.len(), object.route.rules.len()), (1, 1, 2));
-    assert!(object.route.rules.iter().all(|rule| rule.backends.is_empty()));
+    let Object::GatewayRoute(object) = replacement(Kind::HttpRoute, &route) else {
+        panic!()
+    };
+    assert_eq!(
+        (
+            object.route.parents.len(),
+            object.route.hosts.len(),
+            object.route.rules.len()
+        ),
+        (1, 1, 2)
+    );
+    assert!(
+        object
+            .route
+            .rules
+            .iter()
+            .all(|rule| rule.backends.is_empty())
+    );
 }
 
 #[test]
@@ -114,32 +164,55 @@ fn an_outline_is_read_from_yaml_and_json() {
     ] {
         assert_eq!(closed_paths(&stand_ins_of_text(text)[0]), ["a.test/a"]);
     }
-    let policies = stand_ins_of_text("kind: AuthorizationPolicy\nmetadata: {name: p, namespace: shop}");
-    let [Object::AuthorizationPolicy(policy)] = &policies[..] else { panic!("{policies:?}") };
-    assert!(policy.refused && policy.selector.is_empty() && &*policy.metadata.name.namespace == "shop");
+    let policies =
+        stand_ins_of_text("kind: AuthorizationPolicy\nmetadata: {name: p, namespace: shop}");
+    let [Object::AuthorizationPolicy(policy)] = &policies[..] else {
+        panic!("{policies:?}")
+    };
+    assert!(
+        policy.refused && policy.selector.is_empty() && &*policy.metadata.name.namespace == "shop"
+    );
 }
 
 #[test]
 fn no_host_of_a_refused_ingress_is_left_out() {
     let hosts = |object: &Object| {
-        let Object::Ingress(ingress) = object else { panic!("{object:?}") };
+        let Object::Ingress(ingress) = object else {
+            panic!("{object:?}")
+        };
         ingress.rules.len()
     };
-    let uses: String = (0..30_000).map(|at| format!("- {{host: h{at}.test, http: *p}}\n")).collect();
+    let uses: String = (0..30_000)
+        .map(|at| format!("- {{host: h{at}.test, http: *p}}\n"))
+        .collect();
     let text = format!("kind: Ingress\nmetadata: {{name: web}}\n{uses}");
     assert_eq!(hosts(&stand_ins_of_text(&text)[0]), 30_000);
-    let rules: Vec<_> = (0..30_000).map(|at| json!({ "host": format!("h{at}.test") })).collect();
-    assert_eq!(hosts(&replacement(Kind::Ingress, &with_spec(json!({ "rules": rules })))), 30_000);
+    let rules: Vec<_> = (0..30_000)
+        .map(|at| json!({ "host": format!("h{at}.test") }))
+        .collect();
+    assert_eq!(
+        hosts(&replacement(
+            Kind::Ingress,
+            &with_spec(json!({ "rules": rules }))
+        )),
+        30_000
+    );
 }
 
 /// Name, parents and hostnames of each stand-in.
 fn closed_routes(text: &str) -> Vec<String> {
     let describe = |object: Object| {
-        let Object::GatewayRoute(object) = object else { panic!("{object:?}") };
+        let Object::GatewayRoute(object) = object else {
+            panic!("{object:?}")
+        };
         let route = &object.route;
-        let parents =
-            route.parents.iter().map(|it| format!("{} {:?}", route.parent_key(it).unwrap().1, it.port));
-        let all: Vec<_> = parents.chain(route.hosts.iter().map(ToString::to_string)).collect();
+        let parents = route
+            .parents
+            .iter()
+            .map(|it| format!("{} {:?}", route.parent_key(it).unwrap().1, it.port));
+        let all: Vec<_> = parents
+            .chain(route.hosts.iter().map(ToString::to_string))
+            .collect();
         format!("{}: {}", route.owner.name, all.join(", "))
     };
     stand_ins_of_text(text).into_iter().map(describe).collect()
@@ -155,8 +228,9 @@ fn a_route_is_closed_however_deep_its_rules_are_nested() {
     let spec = format!(
         r#""rules":{rules},"parentRefs":[{{"name":"edge","namespace":"admin"}}],"hostnames":["a.test"]"#
     );
-    let json =
-        format!(r#"{{"kind":"HTTPRoute","metadata":{{"name":"web","namespace":"shop"}},"spec":{{{spec}}}}}"#);
+    let json = format!(
+        r#"{{"kind":"HTTPRoute","metadata":{{"name":"web","namespace":"shop"}},"spec":{{{spec}}}}}"#
+    );
     for text in [yaml, json] {
         assert_eq!(closed_routes(&text), ["shop/web: admin/edge None, a.test"]);
     }
@@ -164,7 +238,9 @@ fn a_route_is_closed_however_deep_its_rules_are_nested() {
 
 #[test]
 fn routes_are_read_without_expanding_aliases() {
-    let levels: String = (0..40).map(|at| format!("m{}: &m{0} {{<<: [*m{at}, *m{at}]}}\n", at + 1)).collect();
+    let levels: String = (0..40)
+        .map(|at| format!("m{}: &m{0} {{<<: [*m{at}, *m{at}]}}\n", at + 1))
+        .collect();
     let text = format!(
         "m0: &m0 {{hostnames: [a.test, '*.b.test']}}\n{levels}kind: List\nitems:\n\
          - kind: HTTPRoute\n  spec:\n    <<: *m40\n    parentRefs: &edge [{{name: edge, namespace: admin, port: 80}}]\n  \
@@ -174,7 +250,10 @@ fn routes_are_read_without_expanding_aliases() {
     );
     assert_eq!(
         closed_routes(&text),
-        ["shop/web: admin/edge Some(80), a.test, *.b.test", "default/api: admin/edge Some(80), c.test"]
+        [
+            "shop/web: admin/edge Some(80), a.test, *.b.test",
+            "default/api: admin/edge Some(80), c.test"
+        ]
     );
 }
 
@@ -183,7 +262,9 @@ fn routes_that_share_too_many_hostnames_are_closed_completely_or_not_at_all() {
     let hostnames: String = (0..2000).map(|at| format!("h{at}.test,")).collect();
     let item = |at| format!("- {{metadata: {{name: r{at}}}, spec: {{hostnames: *all}}}}\n");
     let items: String = (0..500).map(item).collect();
-    let closed = closed_routes(&format!("kind: HTTPRouteList\nall: &all [{hostnames}]\nitems:\n{items}"));
+    let closed = closed_routes(&format!(
+        "kind: HTTPRouteList\nall: &all [{hostnames}]\nitems:\n{items}"
+    ));
     assert!((10..50).contains(&closed.len()), "{}", closed.len());
     assert!(closed.iter().all(|route| route.ends_with("h1999.test")));
 }
@@ -207,9 +288,10 @@ fn written(value: &Value, indent: usize, style: &mut u128) -> String {
             }
             entries.concat()
         }
-        Value::Array(items) if !items.is_empty() => {
-            items.iter().map(|it| format!("{line}-{}", written(it, indent + 2, style))).collect()
-        }
+        Value::Array(items) if !items.is_empty() => items
+            .iter()
+            .map(|it| format!("{line}-{}", written(it, indent + 2, style)))
+            .collect(),
         Value::String(text) if way == 1 => format!(" '{text}' # host: other.test"),
         Value::String(text) if way == 2 => format!(" !!str {text}"),
         Value::String(text) if way == 3 => format!(" >-{line}{text}"),
@@ -219,8 +301,13 @@ fn written(value: &Value, indent: usize, style: &mut u128) -> String {
 }
 
 fn documents() -> impl Strategy<Value = (Kind, Value)> {
-    let rules =
-        proptest::collection::vec(("[a-c]\\.test", proptest::collection::vec("/[a-c/.-]{0,4}", 1..4)), 1..4);
+    let rules = proptest::collection::vec(
+        (
+            "[a-c]\\.test",
+            proptest::collection::vec("/[a-c/.-]{0,4}", 1..4),
+        ),
+        1..4,
+    );
     (any::<bool>(), rules).prop_map(|(is_ingress, rules)| {
         let path = |path| json!({ "path": path, "pathType": "Prefix", "backend": { "service": { "name": "a" } } });
         let rule = |(host, paths): &(_, Vec<_>)| json!({ "host": host, "http": { "paths": paths.iter().cloned().map(path).collect::<Value>() } });
@@ -237,12 +324,18 @@ fn documents() -> impl Strategy<Value = (Kind, Value)> {
 
 fn covered(object: &Object) -> std::collections::BTreeSet<String> {
     let places = match object {
-        Object::GatewayRoute(it) => {
-            it.route.hosts.iter().map(|host| format!("{host} {:?}", it.route.parents)).collect()
-        }
+        Object::GatewayRoute(it) => it
+            .route
+            .hosts
+            .iter()
+            .map(|host| format!("{host} {:?}", it.route.parents))
+            .collect(),
         ingress => closed_paths(ingress),
     };
-    places.into_iter().map(|place| format!("{} {place}", object.metadata().name)).collect()
+    places
+        .into_iter()
+        .map(|place| format!("{} {place}", object.metadata().name))
+        .collect()
 }
 
 proptest! {

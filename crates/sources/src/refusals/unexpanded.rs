@@ -26,16 +26,36 @@ pub(super) struct Graph<'a> {
 pub(super) fn routes(graph: &Graph<'_>) -> Vec<(Kind, Value)> {
     let (mut routes, mut pending, mut seen) = (Vec::new(), vec![(0, None)], HashSet::new());
     while let Some((node, implied)) = pending.pop() {
-        let Some(name) = graph.text_at(node, "kind").or(implied).filter(|_| seen.insert(node)) else {
+        let Some(name) = graph
+            .text_at(node, "kind")
+            .or(implied)
+            .filter(|_| seen.insert(node))
+        else {
             continue;
         };
         if let Some(item) = name.strip_suffix("List") {
-            pending.extend(graph.items_at(node, "items").into_iter().rev().map(|node| (node, Some(item))));
+            pending.extend(
+                graph
+                    .items_at(node, "items")
+                    .into_iter()
+                    .rev()
+                    .map(|node| (node, Some(item))),
+            );
         }
-        let Some(kind) = Kind::routes().find(|kind| kind.as_str() == name) else { continue };
-        if graph.text_at(node, "apiVersion").is_none_or(|version| kind.api_versions().contains(&version)) {
+        let Some(kind) = Kind::routes().find(|kind| kind.as_str() == name) else {
+            continue;
+        };
+        if graph
+            .text_at(node, "apiVersion")
+            .is_none_or(|version| kind.api_versions().contains(&version))
+        {
             // A route without its namespace or its hostnames would close something else.
-            routes.extend(graph.route(node).filter(|_| graph.spend(VALUE_COST)).map(|route| (kind, route)));
+            routes.extend(
+                graph
+                    .route(node)
+                    .filter(|_| graph.spend(VALUE_COST))
+                    .map(|route| (kind, route)),
+            );
         }
     }
     routes
@@ -43,12 +63,18 @@ pub(super) fn routes(graph: &Graph<'_>) -> Vec<(Kind, Value)> {
 
 /// The annotations of a single object. Those of an Ingress can restrict other objects of its hosts.
 pub(super) fn annotations(graph: &Graph<'_>) -> Map<String, Value> {
-    graph.get(0, "metadata").map(|metadata| graph.annotations(metadata, "")).unwrap_or_default()
+    graph
+        .get(0, "metadata")
+        .map(|metadata| graph.annotations(metadata, ""))
+        .unwrap_or_default()
 }
 
 impl<'a> Graph<'a> {
     pub fn new(nodes: &'a [Node<'a>], text: &str) -> Self {
-        Self { nodes, allowance: Cell::new(Some(ALLOWANCE * text.len() + (1 << 20))) }
+        Self {
+            nodes,
+            allowance: Cell::new(Some(ALLOWANCE * text.len() + (1 << 20))),
+        }
     }
 
     fn route(&self, node: usize) -> Option<Value> {
@@ -58,17 +84,29 @@ impl<'a> Graph<'a> {
         let mut metadata = self.fields(about, &["name", "namespace", "creationTimestamp"]);
         metadata.insert("annotations".into(), annotations.into());
         let parent = |node| {
-            let mut parent = self.fields(node, &["group", "kind", "namespace", "name", "sectionName"]);
-            let port = self.text_at(node, "port").and_then(|port| port.parse::<u16>().ok());
+            let mut parent =
+                self.fields(node, &["group", "kind", "namespace", "name", "sectionName"]);
+            let port = self
+                .text_at(node, "port")
+                .and_then(|port| port.parse::<u16>().ok());
             parent.extend(port.map(|port| ("port".into(), port.into())));
             self.spend(8 * VALUE_COST).then_some(parent)
         };
         let mut seen = HashSet::new();
-        let parents = self.items_at(spec, "parentRefs").into_iter().filter(|node| seen.insert(*node));
+        let parents = self
+            .items_at(spec, "parentRefs")
+            .into_iter()
+            .filter(|node| seen.insert(*node));
         let parents: Vec<_> = parents.map_while(parent).collect();
-        let hostnames: Value = self.items_at(spec, "hostnames").into_iter().map(|it| self.copy(it)).collect();
-        let mut filters =
-            self.items_at(spec, "rules").into_iter().flat_map(|rule| self.items_at(rule, "filters"));
+        let hostnames: Value = self
+            .items_at(spec, "hostnames")
+            .into_iter()
+            .map(|it| self.copy(it))
+            .collect();
+        let mut filters = self
+            .items_at(spec, "rules")
+            .into_iter()
+            .flat_map(|rule| self.items_at(rule, "filters"));
         let has_guard = filters.any(|filter| self.get(filter, "externalAuth").is_some());
         let rules = has_guard.then(|| json!([{ "filters": [stand_in::auth_filter(None)] }]));
         Some(
@@ -78,17 +116,29 @@ impl<'a> Graph<'a> {
 
     /// Leaves room for [`CLOSES_NAMESPACE`].
     fn annotations(&self, metadata: usize, prefix: &str) -> Map<String, Value> {
-        let written = self.get(metadata, "annotations").map(|map| self.entries(map)).unwrap_or_default();
-        let selected = written.into_iter().filter(|(key, _)| key.starts_with(prefix));
+        let written = self
+            .get(metadata, "annotations")
+            .map(|map| self.entries(map))
+            .unwrap_or_default();
+        let selected = written
+            .into_iter()
+            .filter(|(key, _)| key.starts_with(prefix));
         let mut annotations = Map::new();
-        for (key, value) in selected.take(MAX_ANNOTATIONS - 1).filter(|(key, _)| self.spend(key.len())) {
+        for (key, value) in selected
+            .take(MAX_ANNOTATIONS - 1)
+            .filter(|(key, _)| self.spend(key.len()))
+        {
             annotations.entry(key).or_insert_with(|| self.copy(value));
         }
         annotations
     }
 
     fn spend(&self, units: usize) -> bool {
-        self.allowance.set(self.allowance.get().and_then(|left| left.checked_sub(units)));
+        self.allowance.set(
+            self.allowance
+                .get()
+                .and_then(|left| left.checked_sub(units)),
+        );
         self.allowance.get().is_some()
     }
 
@@ -96,13 +146,18 @@ impl<'a> Graph<'a> {
     fn entries(&self, map: usize) -> Vec<(&str, usize)> {
         let (mut entries, mut pending, mut seen) = (Vec::new(), vec![map], HashSet::new());
         while let Some(node) = pending.pop() {
-            let Some(Node::Map(children)) = self.nodes.get(node).filter(|_| seen.insert(node)) else {
+            let Some(Node::Map(children)) = self.nodes.get(node).filter(|_| seen.insert(node))
+            else {
                 continue;
             };
             if !self.spend(children.len() / 2) {
                 break;
             }
-            for (key, value) in children.iter().step_by(2).zip(children.iter().skip(1).step_by(2)) {
+            for (key, value) in children
+                .iter()
+                .step_by(2)
+                .zip(children.iter().skip(1).step_by(2))
+            {
                 match self.text(*key) {
                     Some("<<") => pending.extend(self.items(*value).into_iter().rev()),
                     key => entries.extend(key.map(|key| (key, *value))),
@@ -122,12 +177,17 @@ impl<'a> Graph<'a> {
     }
 
     fn text(&self, node: usize) -> Option<&str> {
-        let Node::Text(text) = self.nodes.get(node)? else { return None };
+        let Node::Text(text) = self.nodes.get(node)? else {
+            return None;
+        };
         Some(text)
     }
 
     fn get(&self, map: usize, key: &str) -> Option<usize> {
-        self.entries(map).into_iter().find(|(name, _)| *name == key).map(|(_, value)| value)
+        self.entries(map)
+            .into_iter()
+            .find(|(name, _)| *name == key)
+            .map(|(_, value)| value)
     }
 
     fn text_at(&self, map: usize, key: &str) -> Option<&str> {
@@ -135,16 +195,21 @@ impl<'a> Graph<'a> {
     }
 
     fn items_at(&self, map: usize, key: &str) -> Vec<usize> {
-        self.get(map, key).map(|list| self.items(list)).unwrap_or_default()
+        self.get(map, key)
+            .map(|list| self.items(list))
+            .unwrap_or_default()
     }
 
     /// Null unless it is a text.
     fn copy(&self, node: usize) -> Value {
         let text = self.text(node);
-        text.filter(|_| self.spend(VALUE_COST + text.map_or(0, str::len))).into()
+        text.filter(|_| self.spend(VALUE_COST + text.map_or(0, str::len)))
+            .into()
     }
 
     fn fields(&self, map: usize, keys: &[&str]) -> Map<String, Value> {
-        keys.iter().filter_map(|key| Some(((*key).into(), self.copy(self.get(map, key)?)))).collect()
+        keys.iter()
+            .filter_map(|key| Some(((*key).into(), self.copy(self.get(map, key)?))))
+            .collect()
     }
 }

@@ -29,8 +29,14 @@ use super::renewal_info::{self, RenewalInfo};
 
 /// By the organization of the issuer. Used only for chains that lead to a public root.
 const PUBLIC_CAS: [(&str, &str); 3] = [
-    ("Let's Encrypt", "https://acme-v02.api.letsencrypt.org/directory"),
-    ("Google Trust Services", "https://dv.acme-v02.api.pki.goog/directory"),
+    (
+        "Let's Encrypt",
+        "https://acme-v02.api.letsencrypt.org/directory",
+    ),
+    (
+        "Google Trust Services",
+        "https://dv.acme-v02.api.pki.goog/directory",
+    ),
     ("ZeroSSL", "https://acme.zerossl.com/v2/DV90"),
 ];
 
@@ -55,14 +61,29 @@ impl Directories {
     pub fn new(context: Rc<Context>) -> Self {
         let mut configured: Vec<(String, Rc<Directory>)> = Vec::new();
         for (name, url) in &context.options.directories {
-            let shared = configured.iter().map(|(_, it)| it).find(|it| it.url == *url).cloned();
-            configured
-                .push((name.clone(), shared.unwrap_or_else(|| Directory::new(&context, url.clone(), true))));
+            let shared = configured
+                .iter()
+                .map(|(_, it)| it)
+                .find(|it| it.url == *url)
+                .cloned();
+            configured.push((
+                name.clone(),
+                shared.unwrap_or_else(|| Directory::new(&context, url.clone(), true)),
+            ));
         }
         configured.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
-        let public = |(name, url)| Some((name, Directory::new(&context, HttpUrl::parse(url).ok()?, false)));
+        let public = |(name, url)| {
+            Some((
+                name,
+                Directory::new(&context, HttpUrl::parse(url).ok()?, false),
+            ))
+        };
         let public = PUBLIC_CAS.into_iter().filter_map(public).collect();
-        Self { context, configured, public }
+        Self {
+            context,
+            configured,
+            public,
+        }
     }
 
     /// `None` if no directory is known. The ACME client requests the information for the gateway's own certificates.
@@ -73,30 +94,52 @@ impl Directories {
         }
         let directory = self.find(facts).filter(|_| self.context.options.ari);
         let (Some(directory), Some(id)) = (directory, &facts.ari_id) else {
-            self.context.results.edit(pair.fingerprint, |status| status.ari = None);
+            self.context
+                .results
+                .edit(pair.fingerprint, |status| status.ari = None);
             return None;
         };
-        self.context.results.edit(pair.fingerprint, |status| _ = status.ari.get_or_insert_default());
-        Some(Task::spawn(follow(directory.clone(), pair, namespace, id.clone())))
+        self.context.results.edit(pair.fingerprint, |status| {
+            _ = status.ari.get_or_insert_default()
+        });
+        Some(Task::spawn(follow(
+            directory.clone(),
+            pair,
+            namespace,
+            id.clone(),
+        )))
     }
 
     pub fn continue_outages(&self, before: &Self) {
         for directory in self.all() {
             let same = before.all().find(|it| it.url == directory.url);
-            directory.outage.replace(same.and_then(|it| it.outage.borrow().clone()));
+            directory
+                .outage
+                .replace(same.and_then(|it| it.outage.borrow().clone()));
         }
     }
 
     fn all(&self) -> impl Iterator<Item = &Rc<Directory>> {
-        self.configured.iter().map(|(_, it)| it).chain(self.public.iter().map(|(_, it)| it))
+        self.configured
+            .iter()
+            .map(|(_, it)| it)
+            .chain(self.public.iter().map(|(_, it)| it))
     }
 
     fn find(&self, facts: &RevocationFacts) -> Option<&Rc<Directory>> {
         let (organization, common_name) = (&facts.issuer_organization, &facts.issuer_common_name);
         let is_named = |name: &str| organization.contains(name) || common_name.contains(name);
-        let configured = self.configured.iter().find(|(name, _)| is_named(name)).map(|(_, it)| it);
-        configured
-            .or_else(|| self.public.iter().find(|(name, _)| organization.starts_with(name)).map(|(_, it)| it))
+        let configured = self
+            .configured
+            .iter()
+            .find(|(name, _)| is_named(name))
+            .map(|(_, it)| it);
+        configured.or_else(|| {
+            self.public
+                .iter()
+                .find(|(name, _)| organization.starts_with(name))
+                .map(|(_, it)| it)
+        })
     }
 }
 
@@ -121,20 +164,34 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
         failures = if result.is_ok() { 0 } else { failures + 1 };
         let delay = match &result {
             Ok((_, retry_after)) => retry_after.map_or(interval, |delay| delay.max(MIN_INTERVAL)),
-            Err(Failure { delay: Some(delay), .. }) => *delay,
-            Err(Failure { is_temporary: true, .. }) => retry_delay(failures, fastrand::f64()),
+            Err(Failure {
+                delay: Some(delay), ..
+            }) => *delay,
+            Err(Failure {
+                is_temporary: true, ..
+            }) => retry_delay(failures, fastrand::f64()),
             Err(_) => interval,
         };
         let next = Instant::now() + delay.mul_f64(1.0 + fastrand::f64() / 10.0);
-        let is_refused = matches!(result, Err(Failure { is_temporary: false, .. }));
+        let is_refused = matches!(
+            result,
+            Err(Failure {
+                is_temporary: false,
+                ..
+            })
+        );
         let mut known = None;
         context.results.edit(leaf, |status| {
             let check = status.ari.get_or_insert_default();
             check.error = result.as_ref().err().map(|failure| failure.message.clone());
-            let previous =
-                check.answer.take().map(|it| RenewalInfo { window: it.window, explanation: it.explanation });
+            let previous = check.answer.take().map(|it| RenewalInfo {
+                window: it.window,
+                explanation: it.explanation,
+            });
             known = result.ok().map(|(info, _)| info).or(previous);
-            check.answer = known.as_ref().map(|info| info.answer(&validity, context.now()));
+            check.answer = known
+                .as_ref()
+                .map(|info| info.answer(&validity, context.now()));
         });
         if is_refused {
             sleep(AFTER_REFUSAL).await;
@@ -142,12 +199,15 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
         drop(turn);
         // The window can end before the next request.
         if let Some(info) = known
-            && let Ok(left) = u64::try_from(info.window.end - context.now()).map(Duration::from_secs)
+            && let Ok(left) =
+                u64::try_from(info.window.end - context.now()).map(Duration::from_secs)
             && left < next.saturating_duration_since(Instant::now())
         {
             sleep(left).await;
             let answer = info.answer(&validity, context.now().max(info.window.end));
-            context.results.edit(leaf, |status| status.ari.get_or_insert_default().answer = Some(answer));
+            context.results.edit(leaf, |status| {
+                status.ari.get_or_insert_default().answer = Some(answer)
+            });
         }
         sleep_until(next).await;
     }
@@ -196,9 +256,13 @@ impl Directory {
 
     /// Verifies the chain in a slot, which limits the threads.
     async fn may_have_issued(&self, pair: Arc<KeyPair>, namespace: &Arc<str>) -> bool {
-        let (slot, is_trusted) =
-            (acquire(&self.slots, namespace).await, self.context.environment.is_publicly_trusted);
-        spawn_blocking(move || (is_trusted(&pair), slot)).await.is_ok_and(|(is_trusted, _)| is_trusted)
+        let (slot, is_trusted) = (
+            acquire(&self.slots, namespace).await,
+            self.context.environment.is_publicly_trusted,
+        );
+        spawn_blocking(move || (is_trusted(&pair), slot))
+            .await
+            .is_ok_and(|(is_trusted, _)| is_trusted)
     }
 
     /// Returns the information and its `Retry-After`.
@@ -213,16 +277,26 @@ impl Directory {
         let response = self.get(url).await?;
         self.outage.take();
         let info = RenewalInfo::parse(response.body());
-        self.context.environment.metrics.count("ari", if info.is_some() { "ok" } else { "invalid" });
-        let info =
-            info.ok_or_else(|| self.failure("the response has no valid suggestedWindow", None, false))?;
-        Ok((info, renewal_info::retry_after(response.headers(), self.context.now())))
+        self.context
+            .environment
+            .metrics
+            .count("ari", if info.is_some() { "ok" } else { "invalid" });
+        let info = info.ok_or_else(|| {
+            self.failure("the response has no valid suggestedWindow", None, false)
+        })?;
+        Ok((
+            info,
+            renewal_info::retry_after(response.headers(), self.context.now()),
+        ))
     }
 
     async fn endpoint(&self) -> Result<HttpUrl, Failure> {
         let mut cached = self.endpoint.lock().await;
-        if let Some(Outage { message, until, .. }) =
-            self.outage.borrow().as_ref().filter(|it| it.until > Instant::now())
+        if let Some(Outage { message, until, .. }) = self
+            .outage
+            .borrow()
+            .as_ref()
+            .filter(|it| it.until > Instant::now())
         {
             return Err(Failure {
                 message: message.clone(),
@@ -230,14 +304,29 @@ impl Directory {
                 is_temporary: true,
             });
         }
-        if let Some((url, _)) = cached.as_ref().filter(|(_, read)| read.elapsed() < INTERVAL) {
+        if let Some((url, _)) = cached
+            .as_ref()
+            .filter(|(_, read)| read.elapsed() < INTERVAL)
+        {
             return Ok(url.clone());
         }
-        let response = self.get(self.url.clone()).await.map_err(|failure| self.pause(failure))?;
-        let url = renewal_info::endpoint(response.body()).filter(|url| url.https || !self.url.https);
-        let missing =
-            || self.pause(self.failure("the directory has no valid renewalInfo", Some(INTERVAL), false));
-        Ok(cached.insert((url.ok_or_else(missing)?, Instant::now())).0.clone())
+        let response = self
+            .get(self.url.clone())
+            .await
+            .map_err(|failure| self.pause(failure))?;
+        let url =
+            renewal_info::endpoint(response.body()).filter(|url| url.https || !self.url.https);
+        let missing = || {
+            self.pause(self.failure(
+                "the directory has no valid renewalInfo",
+                Some(INTERVAL),
+                false,
+            ))
+        };
+        Ok(cached
+            .insert((url.ok_or_else(missing)?, Instant::now()))
+            .0
+            .clone())
     }
 
     /// Returns a response with the status 200.
@@ -246,7 +335,11 @@ impl Directory {
             trusted: self.is_configured && url.origin() == self.url.origin(),
             url,
             header: None,
-            roots: if self.is_configured { self.context.roots.clone() } else { Vec::new() },
+            roots: if self.is_configured {
+                self.context.roots.clone()
+            } else {
+                Vec::new()
+            },
             max_body: MAX_BODY,
             settings: self.context.options.ocsp.clone(),
             received: Arc::default(),
@@ -255,22 +348,40 @@ impl Directory {
             Ok(response) if response.status() == StatusCode::OK => return Ok(response),
             Ok(response) => {
                 let delay = renewal_info::retry_after(response.headers(), self.context.now());
-                (ExchangeError::Status(response.status()).into(), delay.filter(|delay| !delay.is_zero()))
+                (
+                    ExchangeError::Status(response.status()).into(),
+                    delay.filter(|delay| !delay.is_zero()),
+                )
             }
             Err(error) => (error, None),
         };
         self.context.environment.metrics.count("ari", error.label());
         Err(match error {
             // Other statuses can be caused by the certificate, which a tenant controls.
-            FetchError::Exchange(ExchangeError::Status(status)) if !matches!(status.as_u16(), 429 | 503) => {
-                self.failure(error, delay.map(|delay| delay.max(MIN_INTERVAL)), status.is_server_error())
+            FetchError::Exchange(ExchangeError::Status(status))
+                if !matches!(status.as_u16(), 429 | 503) =>
+            {
+                self.failure(
+                    error,
+                    delay.map(|delay| delay.max(MIN_INTERVAL)),
+                    status.is_server_error(),
+                )
             }
             _ => self.pause(self.failure(error, delay, true)),
         })
     }
 
-    fn failure(&self, cause: impl std::fmt::Display, delay: Option<Duration>, is_temporary: bool) -> Failure {
-        Failure { message: format!("{}: {cause}", self.url).into(), delay, is_temporary }
+    fn failure(
+        &self,
+        cause: impl std::fmt::Display,
+        delay: Option<Duration>,
+        is_temporary: bool,
+    ) -> Failure {
+        Failure {
+            message: format!("{}: {cause}", self.url).into(),
+            delay,
+            is_temporary,
+        }
     }
 
     /// Starts an outage, or extends the current one to the `Retry-After` of `failure`.
@@ -284,7 +395,14 @@ impl Directory {
             }
         };
         let until = until.max(now + failure.delay.unwrap_or_default());
-        *outage = Some(Outage { message: failure.message.clone(), until, failures });
-        Failure { delay: Some(until - now), ..failure }
+        *outage = Some(Outage {
+            message: failure.message.clone(),
+            until,
+            failures,
+        });
+        Failure {
+            delay: Some(until - now),
+            ..failure
+        }
     }
 }

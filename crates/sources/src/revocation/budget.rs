@@ -29,7 +29,12 @@ struct Allowance(Instant);
 
 impl Allowance {
     async fn available(self) {
-        sleep(self.0.saturating_duration_since(Instant::now()).saturating_sub(HOUR)).await;
+        sleep(
+            self.0
+                .saturating_duration_since(Instant::now())
+                .saturating_sub(HOUR),
+        )
+        .await;
     }
 
     fn charged(self, bytes: u32, per_hour: u32) -> Self {
@@ -61,7 +66,8 @@ pub struct Meter<'a> {
 
 impl Drop for Meter<'_> {
     fn drop(&mut self) {
-        self.budget.charge(&self.namespace, self.received.load(Ordering::Relaxed));
+        self.budget
+            .charge(&self.namespace, self.received.load(Ordering::Relaxed));
     }
 }
 
@@ -80,24 +86,37 @@ impl Budget {
         self.allowance_of(&namespace).available().await;
         let shared = acquire(&self.shared, &namespace).await;
         self.total.get().available().await;
-        Turn { namespace, _slots: [own, shared] }
+        Turn {
+            namespace,
+            _slots: [own, shared],
+        }
     }
 
     pub fn meter(&self, turn: &Turn) -> Meter<'_> {
-        Meter { budget: self, namespace: turn.namespace.clone(), received: Arc::default() }
+        Meter {
+            budget: self,
+            namespace: turn.namespace.clone(),
+            received: Arc::default(),
+        }
     }
 
     fn charge(&self, namespace: &Arc<str>, bytes: usize) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).max(MIN_CHARGE);
         self.total.set(self.total.get().charged(bytes, BYTES));
-        let own = self.allowance_of(namespace).charged(bytes, BYTES_OF_NAMESPACE);
+        let own = self
+            .allowance_of(namespace)
+            .charged(bytes, BYTES_OF_NAMESPACE);
         let (mut allowances, now) = (self.allowances.borrow_mut(), Instant::now());
         allowances.retain(|_, allowance| allowance.0 > now);
         allowances.insert(namespace.clone(), own);
     }
 
     fn allowance_of(&self, namespace: &str) -> Allowance {
-        self.allowances.borrow().get(namespace).copied().unwrap_or(Allowance(Instant::now()))
+        self.allowances
+            .borrow()
+            .get(namespace)
+            .copied()
+            .unwrap_or(Allowance(Instant::now()))
     }
 }
 

@@ -40,13 +40,23 @@ pub struct Environment {
 impl Environment {
     pub fn system(metrics: RevocationMetrics) -> Self {
         let get = Rc::new(|get| Box::pin(http::get(get)) as _);
-        Self { clock: Rc::new(clock::now), get, is_publicly_trusted, metrics }
+        Self {
+            clock: Rc::new(clock::now),
+            get,
+            is_publicly_trusted,
+            metrics,
+        }
     }
 }
 
 impl Context {
     pub fn new(environment: Environment, options: Options, results: Rc<Results>) -> Self {
-        Self { environment, roots: private_roots(options.roots.as_deref()), options, results }
+        Self {
+            environment,
+            roots: private_roots(options.roots.as_deref()),
+            options,
+            results,
+        }
     }
 
     pub fn now(&self) -> i64 {
@@ -56,7 +66,11 @@ impl Context {
 
 /// Empty for the gateway's own certificates.
 pub fn namespace(certificate: &Certificate) -> Arc<str> {
-    certificate.secret.as_ref().map(|secret| secret.namespace.clone()).unwrap_or_default()
+    certificate
+        .secret
+        .as_ref()
+        .map(|secret| secret.namespace.clone())
+        .unwrap_or_default()
 }
 
 /// A task that is aborted when this is dropped.

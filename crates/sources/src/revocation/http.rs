@@ -28,8 +28,31 @@ pub struct Get {
 /// A response with any status.
 pub type Outcome = Result<Response<Bytes>, FetchError>;
 
-pub async fn get(Get { url, trusted, header, roots, max_body, settings, received }: Get) -> Outcome {
-    let (reach, deadline) = (settings.reach(trusted), Deadline::Stalled(settings.timeout, &received));
-    let call = Call { headers: header.into_iter().collect(), ..Call::new(Method::GET, url) };
-    Fetch { reach, roots: &ClientTls::with_default_roots_and(&roots), deadline, max_body }.send(call).await
+pub async fn get(
+    Get {
+        url,
+        trusted,
+        header,
+        roots,
+        max_body,
+        settings,
+        received,
+    }: Get,
+) -> Outcome {
+    let (reach, deadline) = (
+        settings.reach(trusted),
+        Deadline::Stalled(settings.timeout, &received),
+    );
+    let call = Call {
+        headers: header.into_iter().collect(),
+        ..Call::new(Method::GET, url)
+    };
+    Fetch {
+        reach,
+        roots: &ClientTls::with_default_roots_and(&roots),
+        deadline,
+        max_body,
+    }
+    .send(call)
+    .await
 }

@@ -89,11 +89,20 @@ impl Drop for Membership {
 
 impl Lists {
     pub fn new(context: Rc<Context>) -> Self {
-        Self { context, budget: Rc::new(Budget::new()), running: Rc::default() }
+        Self {
+            context,
+            budget: Rc::new(Budget::new()),
+            running: Rc::default(),
+        }
     }
 
     /// `None` if the list cannot be used, which the status of the certificate then explains.
-    pub fn join(&self, url: &str, certificate: &Certificate, facts: &RevocationFacts) -> Option<Membership> {
+    pub fn join(
+        &self,
+        url: &str,
+        certificate: &Certificate,
+        facts: &RevocationFacts,
+    ) -> Option<Membership> {
         let (pair, leaf) = (&certificate.pair, certificate.pair.fingerprint);
         let list = match pair.certified.cert.get(1) {
             Some(issuer) => self.start(Scope {
@@ -106,13 +115,26 @@ impl Lists {
                     .into())
             }
         };
-        self.context.results.edit_crl(leaf, |check| check.error = list.as_ref().err().cloned());
+        self.context
+            .results
+            .edit_crl(leaf, |check| check.error = list.as_ref().err().cloned());
         let list = list.ok()?;
         let (serial, namespace) = (facts.serial.clone(), namespace(certificate));
-        list.members.borrow_mut().insert(leaf, Member { serial, namespace, not_after: pair.not_after });
+        list.members.borrow_mut().insert(
+            leaf,
+            Member {
+                serial,
+                namespace,
+                not_after: pair.not_after,
+            },
+        );
         list.has_new.set(true);
         list.joined.notify_one();
-        Some(Membership { leaf, list, running: Rc::downgrade(&self.running) })
+        Some(Membership {
+            leaf,
+            list,
+            running: Rc::downgrade(&self.running),
+        })
     }
 
     fn start(&self, scope: Scope) -> Result<Rc<List>, Arc<str>> {
@@ -120,10 +142,17 @@ impl Lists {
             return Ok(list.clone());
         }
         let replacement = self.context.options.ocsp.overrides.get(&scope.url);
-        let url = replacement.cloned().map_or_else(|| HttpUrl::parse(&scope.url), Ok);
+        let url = replacement
+            .cloned()
+            .map_or_else(|| HttpUrl::parse(&scope.url), Ok);
         let url = url.map_err(|error| format!("the URL of the CRL is not allowed: {error}"))?;
         let (members, has_new, joined) = Default::default();
-        let list = Rc::new(List { scope: scope.clone(), members, has_new, joined });
+        let list = Rc::new(List {
+            scope: scope.clone(),
+            members,
+            has_new,
+            joined,
+        });
         let downloader = Downloader {
             context: self.context.clone(),
             list: list.clone(),
@@ -131,9 +160,13 @@ impl Lists {
             trusted: replacement.is_some(),
             known: None,
         };
-        self.running
-            .borrow_mut()
-            .insert(scope, (list.clone(), Task::spawn(downloader.run(self.budget.clone()))));
+        self.running.borrow_mut().insert(
+            scope,
+            (
+                list.clone(),
+                Task::spawn(downloader.run(self.budget.clone())),
+            ),
+        );
         Ok(list)
     }
 }
@@ -161,7 +194,13 @@ impl Downloader {
             let mut delay = MAX_INTERVAL;
             // CAs remove expired certificates from their lists.
             let now = self.context.now();
-            if self.list.members.borrow().values().any(|member| member.not_after >= now) {
+            if self
+                .list
+                .members
+                .borrow()
+                .values()
+                .any(|member| member.not_after >= now)
+            {
                 let result = self.attempt(&budget).await;
                 failures = if result.is_ok() { 0 } else { failures + 1 };
                 self.conclude(result);
@@ -202,14 +241,23 @@ impl Downloader {
         if let Some(known) = self.known.as_mut().filter(|_| is_needed) {
             known.condition = None;
         }
-        let header = self.known.as_ref().and_then(|known| known.condition.clone());
+        let header = self
+            .known
+            .as_ref()
+            .and_then(|known| known.condition.clone());
         let is_conditional = header.is_some();
         let meter = budget.meter(&turn);
         let outcome = (self.context.environment.get)(Get {
             url: self.url.clone(),
             trusted: self.trusted,
             header,
-            roots: self.context.roots.iter().chain([&self.list.scope.issuer]).cloned().collect(),
+            roots: self
+                .context
+                .roots
+                .iter()
+                .chain([&self.list.scope.issuer])
+                .cloned()
+                .collect(),
             max_body: MAX_LIST,
             settings: self.context.options.ocsp.clone(),
             received: meter.received.clone(),
@@ -223,12 +271,21 @@ impl Downloader {
             status => return Err(FetchError::from(ExchangeError::Status(status)).into()),
         }
 
-        let serials: HashSet<_> = self.list.members.borrow().values().map(|it| it.serial.clone()).collect();
+        let serials: HashSet<_> = self
+            .list
+            .members
+            .borrow()
+            .values()
+            .map(|it| it.serial.clone())
+            .collect();
         let (scope, now) = (self.list.scope.clone(), self.context.now());
         // The turn limits the bodies in memory, so it ends with this one, also if the task is aborted.
         let verify = move || (crl::verify(&body, &scope, &serials, now), serials, turn);
-        let (excerpt, serials, _) = spawn_blocking(verify).await.map_err(|_| CrlError::Malformed)?;
-        self.accept(&excerpt?, &serials, &head.headers).map(|()| true)
+        let (excerpt, serials, _) = spawn_blocking(verify)
+            .await
+            .map_err(|_| CrlError::Malformed)?;
+        self.accept(&excerpt?, &serials, &head.headers)
+            .map(|()| true)
     }
 
     fn accept(
@@ -237,9 +294,17 @@ impl Downloader {
         serials: &HashSet<Box<[u8]>>,
         headers: &HeaderMap,
     ) -> Result<(), Failure> {
-        let &Excerpt { this_update, next_update, .. } = excerpt;
+        let &Excerpt {
+            this_update,
+            next_update,
+            ..
+        } = excerpt;
         // A cache or an attacker can replay a list from before a revocation.
-        if self.known.as_ref().is_some_and(|known| known.this_update > this_update) {
+        if self
+            .known
+            .as_ref()
+            .is_some_and(|known| known.this_update > this_update)
+        {
             return Err(Failure::Outdated);
         }
         let mut has_new = false;
@@ -248,16 +313,26 @@ impl Downloader {
                 has_new = true;
                 continue;
             }
-            let answer = CrlAnswer { this_update, revocation: excerpt.revoked.get(serial).copied() };
+            let answer = CrlAnswer {
+                this_update,
+                revocation: excerpt.revoked.get(serial).copied(),
+            };
             self.context.results.edit_crl(*leaf, |check| {
-                check.answer = check.answer.filter(|known| !answer.supersedes(known)).or(Some(answer));
+                check.answer = check
+                    .answer
+                    .filter(|known| !answer.supersedes(known))
+                    .or(Some(answer));
             });
         }
         self.list.has_new.set(has_new);
         let validator = |name, condition| Some((condition, headers.get(name)?.clone()));
         let condition =
             validator(ETAG, IF_NONE_MATCH).or_else(|| validator(LAST_MODIFIED, IF_MODIFIED_SINCE));
-        self.known = Some(Known { this_update, next_update, condition });
+        self.known = Some(Known {
+            this_update,
+            next_update,
+            condition,
+        });
         Ok(())
     }
 
@@ -270,12 +345,16 @@ impl Downloader {
             Err(Failure::Invalid(_) | Failure::Outdated) => "invalid",
         };
         self.context.environment.metrics.count("crl", label);
-        let error: Option<Arc<str>> = result.err().map(|failure| format!("{}: {failure}", self.url).into());
+        let error: Option<Arc<str>> = result
+            .err()
+            .map(|failure| format!("{}: {failure}", self.url).into());
         let is_expired = self.remaining().is_none();
         for leaf in self.list.members.borrow().keys() {
             self.context.results.edit_crl(*leaf, |check| {
                 check.error.clone_from(&error);
-                check.answer.take_if(|answer| is_expired && answer.revocation.is_none());
+                check
+                    .answer
+                    .take_if(|answer| is_expired && answer.revocation.is_none());
             });
         }
     }
@@ -283,14 +362,20 @@ impl Downloader {
     fn delay(&self, failures: u32) -> Duration {
         let (chance, remaining) = (fastrand::f64(), self.remaining());
         match failures {
-            0 => (remaining.unwrap_or_default() / 2).min(MAX_INTERVAL).mul_f64(1.0 - chance / 10.0),
+            0 => (remaining.unwrap_or_default() / 2)
+                .min(MAX_INTERVAL)
+                .mul_f64(1.0 - chance / 10.0),
             _ => retry_delay(failures, chance).min(remaining.unwrap_or(MAX_INTERVAL)),
         }
     }
 
     /// Time until `nextUpdate`; `None` without a valid list.
     fn remaining(&self) -> Option<Duration> {
-        let seconds = self.known.as_ref()?.next_update.saturating_sub(self.context.now());
+        let seconds = self
+            .known
+            .as_ref()?
+            .next_update
+            .saturating_sub(self.context.now());
         (seconds > 0).then(|| Duration::from_secs(seconds.cast_unsigned()))
     }
 }

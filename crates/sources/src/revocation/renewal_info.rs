@@ -24,13 +24,25 @@ pub fn endpoint(directory: &[u8]) -> Option<HttpUrl> {
     struct Directory {
         renewal_info: String,
     }
-    HttpUrl::parse_trusted(&serde_json::from_slice::<Directory>(directory).ok()?.renewal_info).ok()
+    HttpUrl::parse_trusted(
+        &serde_json::from_slice::<Directory>(directory)
+            .ok()?
+            .renewal_info,
+    )
+    .ok()
 }
 
 pub fn retry_after(headers: &HeaderMap, now: i64) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    let until = || OffsetDateTime::parse(text, &Rfc2822).ok().map(OffsetDateTime::unix_timestamp);
-    let seconds = text.parse().ok().or_else(|| u64::try_from(until()?.saturating_sub(now)).ok())?;
+    let until = || {
+        OffsetDateTime::parse(text, &Rfc2822)
+            .ok()
+            .map(OffsetDateTime::unix_timestamp)
+    };
+    let seconds = text
+        .parse()
+        .ok()
+        .or_else(|| u64::try_from(until()?.saturating_sub(now)).ok())?;
     Some(Duration::from_secs(seconds.min(MAX_RETRY_AFTER)))
 }
 
@@ -50,13 +62,19 @@ impl RenewalInfo {
             #[serde(rename = "explanationURL")]
             explanation: Option<String>,
         }
-        let Document { window, explanation } = serde_json::from_slice(body).ok()?;
+        let Document {
+            window,
+            explanation,
+        } = serde_json::from_slice(body).ok()?;
         let time = |text| OffsetDateTime::parse(text, &Rfc3339).ok();
         Self::new(time(&window.start)?..time(&window.end)?, explanation)
     }
 
     /// `None` if the window is empty.
-    pub fn new(Range { start, end }: Range<OffsetDateTime>, explanation: Option<String>) -> Option<Self> {
+    pub fn new(
+        Range { start, end }: Range<OffsetDateTime>,
+        explanation: Option<String>,
+    ) -> Option<Self> {
         // It becomes part of logs and Events.
         let is_plain_url = |url: &String| {
             url.len() <= MAX_EXPLANATION
@@ -72,17 +90,23 @@ impl RenewalInfo {
     /// ARI has no field for a revocation: a CA announces one by moving the window forward. Regular windows are at two
     /// thirds of the lifetime, or at half of it for short-lived certificates.
     pub fn answer(&self, validity: &Range<i64>, now: i64) -> AriAnswer {
-        let ends_before =
-            |percent: i64| self.window.end < validity.start + (validity.end - validity.start) * percent / 100;
-        let has_passed = now >= self.window.end;
-        let verdict = if ends_before(45) || self.explanation.is_some() && (has_passed || ends_before(66)) {
-            Verdict::RevocationAnnounced
-        } else if has_passed {
-            Verdict::RenewalOverdue
-        } else {
-            Verdict::Good
+        let ends_before = |percent: i64| {
+            self.window.end < validity.start + (validity.end - validity.start) * percent / 100
         };
-        AriAnswer { window: self.window.clone(), explanation: self.explanation.clone(), verdict }
+        let has_passed = now >= self.window.end;
+        let verdict =
+            if ends_before(45) || self.explanation.is_some() && (has_passed || ends_before(66)) {
+                Verdict::RevocationAnnounced
+            } else if has_passed {
+                Verdict::RenewalOverdue
+            } else {
+                Verdict::Good
+            };
+        AriAnswer {
+            window: self.window.clone(),
+            explanation: self.explanation.clone(),
+            verdict,
+        }
     }
 }
 
@@ -94,19 +118,35 @@ mod tests {
 
     fn document(start: &str, end: &str, explanation: &str) -> Vec<u8> {
         let window = json!({ "start": start, "end": end });
-        json!({ "suggestedWindow": window, "explanationURL": explanation, "other": 1 }).to_string().into()
+        json!({ "suggestedWindow": window, "explanationURL": explanation, "other": 1 })
+            .to_string()
+            .into()
     }
 
     #[test]
     fn a_window_must_not_be_empty_and_an_explanation_must_be_a_plain_url() {
         let (start, end) = ("1970-01-01T00:00:10.5Z", "1970-01-01T01:01:00+01:00");
-        let explanation = |url| RenewalInfo::parse(&document(start, end, url)).unwrap().explanation;
-        assert_eq!(RenewalInfo::parse(&document(start, end, "")).unwrap().window, 10..60);
+        let explanation = |url| {
+            RenewalInfo::parse(&document(start, end, url))
+                .unwrap()
+                .explanation
+        };
+        assert_eq!(
+            RenewalInfo::parse(&document(start, end, ""))
+                .unwrap()
+                .window,
+            10..60
+        );
         assert_eq!(RenewalInfo::parse(&document(end, end, "")), None);
-        assert_eq!(explanation("https://ca.example/a#b").as_deref(), Some("https://ca.example/a#b"));
-        for url in
-            ["javascript:a()", "https://a/\u{1b}[2J", &format!("https://{}", "a".repeat(MAX_EXPLANATION))]
-        {
+        assert_eq!(
+            explanation("https://ca.example/a#b").as_deref(),
+            Some("https://ca.example/a#b")
+        );
+        for url in [
+            "javascript:a()",
+            "https://a/\u{1b}[2J",
+            &format!("https://{}", "a".repeat(MAX_EXPLANATION)),
+        ] {
             assert_eq!(explanation(url), None);
         }
     }
@@ -123,17 +163,26 @@ mod tests {
             (52..55, true, 50, Verdict::RevocationAnnounced),
             (78..79, true, 80, Verdict::RevocationAnnounced),
         ] {
-            let info =
-                RenewalInfo { window, explanation: is_explained.then(|| "https://ca.example/".into()) };
-            assert_eq!(info.answer(&(0..100), now).verdict, verdict, "{info:?} at {now}");
+            let info = RenewalInfo {
+                window,
+                explanation: is_explained.then(|| "https://ca.example/".into()),
+            };
+            assert_eq!(
+                info.answer(&(0..100), now).verdict,
+                verdict,
+                "{info:?} at {now}"
+            );
         }
     }
 
     #[test]
     fn retry_after_is_a_number_or_a_date() {
         let seconds = |text: &str| {
-            retry_after(&[(RETRY_AFTER, text.parse().unwrap())].into_iter().collect(), 60)
-                .map(|it| it.as_secs())
+            retry_after(
+                &[(RETRY_AFTER, text.parse().unwrap())].into_iter().collect(),
+                60,
+            )
+            .map(|it| it.as_secs())
         };
         assert_eq!(seconds("21600"), Some(21_600));
         assert_eq!(seconds("Thu, 01 Jan 1970 01:01:00 GMT"), Some(3600));
@@ -145,7 +194,11 @@ mod tests {
     fn edited_responses_do_not_panic() {
         let mut random = fastrand::Rng::with_seed(9773);
         for _ in 0..2000 {
-            let mut body = document("2027-01-01T00:00:00Z", "2027-01-03T00:00:00+01:00", "https://a/");
+            let mut body = document(
+                "2027-01-01T00:00:00Z",
+                "2027-01-03T00:00:00+01:00",
+                "https://a/",
+            );
             let place = random.usize(..body.len());
             body[place] = random.u8(b' '..=b'z');
             crate::fuzz::renewal_info(&body);

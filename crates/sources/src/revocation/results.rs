@@ -57,9 +57,17 @@ impl Results {
     pub fn edit_crl(&self, leaf: Leaf, edit: impl FnOnce(&mut Check<CrlAnswer>)) {
         let mut revoked = self.revoked.borrow_mut();
         self.edit(leaf, |status| {
-            let check = status.crl.get_or_insert(Check { answer: revoked.remove(&leaf), error: None });
+            let check = status.crl.get_or_insert(Check {
+                answer: revoked.remove(&leaf),
+                error: None,
+            });
             edit(check);
-            revoked.extend(check.answer.filter(|it| it.revocation.is_some()).map(|answer| (leaf, answer)));
+            revoked.extend(
+                check
+                    .answer
+                    .filter(|it| it.revocation.is_some())
+                    .map(|answer| (leaf, answer)),
+            );
         });
         if revoked.len() > MAX_REVOKED + self.count() {
             let statuses = self.statuses.borrow();

@@ -37,7 +37,9 @@ struct Bench {
 }
 
 async fn bench(test: impl AsyncFnOnce(Bench)) {
-    LocalSet::new().run_until(async { test(Bench::start()).await }).await;
+    LocalSet::new()
+        .run_until(async { test(Bench::start()).await })
+        .await;
 }
 
 impl Bench {
@@ -45,23 +47,42 @@ impl Bench {
         let ((updates, inbox), (outbox, mut batches)) =
             (mpsc::unbounded_channel(), mpsc::channel::<Batch>(1));
         let server = Rc::new(RefCell::new(Box::new(|_: &Get, _| None) as Server));
-        let bench = Self { updates, server, requests: Rc::default(), statuses: Rc::default() };
-        let (server, requests, statuses) =
-            (bench.server.clone(), bench.requests.clone(), bench.statuses.clone());
+        let bench = Self {
+            updates,
+            server,
+            requests: Rc::default(),
+            statuses: Rc::default(),
+        };
+        let (server, requests, statuses) = (
+            bench.server.clone(),
+            bench.requests.clone(),
+            bench.statuses.clone(),
+        );
         let started = Instant::now();
         let clock = move || START + started.elapsed().as_secs().cast_signed();
         let get = move |get: Get| {
-            requests.borrow_mut().push((clock() - START, get.url.to_string()));
+            requests
+                .borrow_mut()
+                .push((clock() - START, get.url.to_string()));
             let outcome = server.borrow()(&get, clock());
             Box::pin(async move {
-                sleep(Duration::from_millis(if outcome.is_some() { 10 } else { 60_000 })).await;
+                sleep(Duration::from_millis(if outcome.is_some() {
+                    10
+                } else {
+                    60_000
+                }))
+                .await;
                 outcome.unwrap_or(Err(FetchError::Timeout))
             }) as _
         };
         let environment = Environment {
             clock: Rc::new(clock),
             get: Rc::new(get),
-            is_publicly_trusted: |pair| pair.names.iter().all(|name| name.to_string() != "forged.test"),
+            is_publicly_trusted: |pair| {
+                pair.names
+                    .iter()
+                    .all(|name| name.to_string() != "forged.test")
+            },
             metrics: RevocationMetrics::default(),
         };
         spawn_local(run(
@@ -74,7 +95,9 @@ impl Bench {
             while let Some(batch) = batches.recv().await {
                 for event in batch.events {
                     match event {
-                        Event::Revocation(leaf, Some(status)) => statuses.borrow_mut().insert(leaf, status),
+                        Event::Revocation(leaf, Some(status)) => {
+                            statuses.borrow_mut().insert(leaf, status)
+                        }
                         Event::Revocation(leaf, None) => statuses.borrow_mut().remove(&leaf),
                         other => panic!("{other:?}"),
                     };
@@ -97,8 +120,15 @@ impl Bench {
     }
 
     fn add(&self, namespace: &str, leaf: Builder<'_>) -> Arc<Certificate> {
-        let (pair, secret) = (Arc::new(leaf.issue().parse()), Some(ObjectName::new(namespace, "tls")));
-        let certificate = Arc::new(Certificate { pair, secret, handshakes: Arc::default() });
+        let (pair, secret) = (
+            Arc::new(leaf.issue().parse()),
+            Some(ObjectName::new(namespace, "tls")),
+        );
+        let certificate = Arc::new(Certificate {
+            pair,
+            secret,
+            handshakes: Arc::default(),
+        });
         self.send(Update::Add(certificate.clone()));
         certificate
     }
@@ -110,23 +140,37 @@ impl Bench {
     }
 
     fn verdict(&self, certificate: &Certificate) -> Verdict {
-        Verdict::of(None, self.statuses.borrow().get(&certificate.pair.fingerprint).map(|it| &**it))
+        Verdict::of(
+            None,
+            self.statuses
+                .borrow()
+                .get(&certificate.pair.fingerprint)
+                .map(|it| &**it),
+        )
     }
 
     fn error(&self, certificate: &Certificate) -> String {
-        let RevocationStatus { crl, ari } = (*self.statuses.borrow()[&certificate.pair.fingerprint]).clone();
-        crl.and_then(|it| it.error).or(ari.and_then(|it| it.error)).unwrap_or_default().to_string()
+        let RevocationStatus { crl, ari } =
+            (*self.statuses.borrow()[&certificate.pair.fingerprint]).clone();
+        crl.and_then(|it| it.error)
+            .or(ari.and_then(|it| it.error))
+            .unwrap_or_default()
+            .to_string()
     }
 }
 
 /// Valid from the start for 90 days.
 fn leaf(ca: &Authority, serial: u64) -> Builder<'_> {
-    ca.leaf(&["a.test"]).serial(serial).valid(START, START + 90 * DAY)
+    ca.leaf(&["a.test"])
+        .serial(serial)
+        .valid(START, START + 90 * DAY)
 }
 
 fn respond(status: u16, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Option<Outcome> {
     let head = headers
         .iter()
-        .fold(Response::builder().status(status), |head, (name, value)| head.header(*name, *value));
+        .fold(Response::builder().status(status), |head, (name, value)| {
+            head.header(*name, *value)
+        });
     Some(Ok(head.body(body.into()).unwrap()))
 }

@@ -4,7 +4,8 @@ use portcullis_settings::snippets::access_rules::Satisfy;
 
 use super::readers::{NETWORKS, NETWORKS_EXAMPLE, ROUTE_SECRET, SWITCH};
 use super::row::{
-    Access, Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
+    Access, Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader,
+    annotations,
 };
 
 const IS_DIGEST: Reader<bool> = Reader {
@@ -29,7 +30,11 @@ const REALM: Reader<Box<str>> = Reader {
     expects: "printable ASCII",
     read: |value| {
         let is_printable = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
-        if value.text.bytes().all(is_printable) { Ok(value.text.into()) } else { Err(Invalid::Value) }
+        if value.text.bytes().all(is_printable) {
+            Ok(value.text.into())
+        } else {
+            Err(Invalid::Value)
+        }
     },
 };
 

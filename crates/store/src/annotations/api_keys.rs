@@ -9,7 +9,11 @@ use super::row::{Access::Guard, Annotation, Invalid, OnInvalid::Closes, Reader, 
 const FIELD: Reader<HeaderName> = Reader {
     expects: "a header name without `_` and `.`, except `Host` and those for framing and the connection",
     read: |value| {
-        if value.text.contains(['_', '.']) { Err(Invalid::Value) } else { identity_field(value.text) }
+        if value.text.contains(['_', '.']) {
+            Err(Invalid::Value)
+        } else {
+            identity_field(value.text)
+        }
     },
 };
 

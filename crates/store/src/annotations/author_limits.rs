@@ -11,7 +11,10 @@ use super::{ISSUE_CERTIFICATE, OWN_PREFIX};
 /// The names of each level above `Low`, as in ingress-nginx. A name can end with `*`. Ours have the level of those that
 /// reach as far: `High` if the gateway sends requests to a server that the author names.
 const RISKS: [(Risk, &str); 3] = [
-    (Risk::Critical, "auth-snippet configuration-snippet modsecurity-snippet server-snippet stream-snippet"),
+    (
+        Risk::Critical,
+        "auth-snippet configuration-snippet modsecurity-snippet server-snippet stream-snippet",
+    ),
     (
         Risk::High,
         "auth-signin auth-tls-error-page auth-tls-match-cn auth-url jwt-* mirror-host mirror-target \
@@ -39,9 +42,16 @@ pub struct AuthorLimits {
 
 impl AuthorLimits {
     pub fn new(settings: &Settings) -> Self {
-        let words = settings.annotation_value_word_blocklist.iter().flat_map(|list| list.split(','));
+        let words = settings
+            .annotation_value_word_blocklist
+            .iter()
+            .flat_map(|list| list.split(','));
         Self {
-            blocked_words: words.map(str::trim).filter(|word| !word.is_empty()).map(Into::into).collect(),
+            blocked_words: words
+                .map(str::trim)
+                .filter(|word| !word.is_empty())
+                .map(Into::into)
+                .collect(),
             risk: settings.annotations_risk_level,
             forbids_catch_all: settings.disable_catch_all,
         }
@@ -54,13 +64,20 @@ impl AuthorLimits {
         prefix: &str,
     ) -> Option<(&'a str, String)> {
         annotations.iter().find_map(|(key, value)| {
-            let (_, name) = key.split_once('/').filter(|(own, _)| [prefix, OWN_PREFIX].contains(own))?;
+            let (_, name) = key
+                .split_once('/')
+                .filter(|(own, _)| [prefix, OWN_PREFIX].contains(own))?;
             let word = self.blocked_words.iter().find(|word| value.contains(*word));
-            let word = word.map(|word| format!("annotation-value-word-blocklist forbids {}", quoted(word)));
+            let word = word
+                .map(|word| format!("annotation-value-word-blocklist forbids {}", quoted(word)));
             let risk = || {
-                let (own, level) =
-                    self.risk.map(|level| (risk_of(name), level)).filter(|(own, level)| own > level)?;
-                Some(format!("annotations-risk-level is {level}, and this annotation needs {own}"))
+                let (own, level) = self
+                    .risk
+                    .map(|level| (risk_of(name), level))
+                    .filter(|(own, level)| own > level)?;
+                Some(format!(
+                    "annotations-risk-level is {level}, and this annotation needs {own}"
+                ))
             };
             Some((key.as_str(), word.or_else(risk)?))
         })
@@ -69,7 +86,10 @@ impl AuthorLimits {
 
 fn risk_of(name: &str) -> Risk {
     let is_it = |known: &str| name_pattern::matches(known, name);
-    RISKS.iter().find(|(_, names)| names.split(' ').any(is_it)).map_or(Risk::Low, |(risk, _)| *risk)
+    RISKS
+        .iter()
+        .find(|(_, names)| names.split(' ').any(is_it))
+        .map_or(Risk::Low, |(risk, _)| *risk)
 }
 
 /// The annotations that still count for an Ingress that breaks a limit. Without them, other routes would serve its
@@ -79,10 +99,17 @@ pub(crate) fn remaining(annotations: &BTreeMap<String, String>) -> BTreeMap<Stri
         (prefix, "rewrite-target") if !value.trim().is_empty() => {
             Some((format!("{prefix}/use-regex"), "true".into()))
         }
-        (_, "auth-tls-match-cn" | "auth-tls-secret" | "auth-tls-verify-client" | "auth-tls-verify-depth")
-        | (_, "canary" | "guard-path-variants" | "server-alias" | "use-regex" | ISSUE_CERTIFICATE) => {
-            Some((key.clone(), value.clone()))
-        }
+        (
+            _,
+            "auth-tls-match-cn"
+            | "auth-tls-secret"
+            | "auth-tls-verify-client"
+            | "auth-tls-verify-depth",
+        )
+        | (
+            _,
+            "canary" | "guard-path-variants" | "server-alias" | "use-regex" | ISSUE_CERTIFICATE,
+        ) => Some((key.clone(), value.clone())),
         _ => None,
     };
     // In reverse, so that `rewrite-target` overrides `use-regex`.

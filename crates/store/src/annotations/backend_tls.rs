@@ -7,7 +7,9 @@ use portcullis_settings::openssl;
 use portcullis_settings::value::Scalar;
 
 use super::readers::{COUNT, ON_OFF, ROUTE_SECRET, entries};
-use super::row::{Annotation, Invalid, OnInvalid::Ignored, OnInvalid::Narrows, Reader, annotations};
+use super::row::{
+    Annotation, Invalid, OnInvalid::Ignored, OnInvalid::Narrows, Reader, annotations,
+};
 
 const NAME: Reader<Box<str>> = Reader {
     expects: "a host name without a port",
@@ -34,7 +36,11 @@ const VERSIONS: Reader<Box<[TlsVersion]>> = Reader {
 pub(super) const CIPHERS: Reader<Box<[String]>> = Reader {
     expects: "an OpenSSL cipher list with at least one supported suite",
     read: |value| {
-        let words: Vec<_> = value.text.split([':', ',', ' ']).map(str::to_owned).collect();
+        let words: Vec<_> = value
+            .text
+            .split([':', ',', ' '])
+            .map(str::to_owned)
+            .collect();
         let (suites, others) = openssl::select(&words);
         available(suites, &others, &mut value.without_effect)
     },
@@ -50,7 +56,10 @@ fn available<T>(
         return Err(Invalid::Unsupported);
     }
     if !others.is_empty() {
-        without_effect.push(format!("{} is not supported and ignored.", others.join(", ")));
+        without_effect.push(format!(
+            "{} is not supported and ignored.",
+            others.join(", ")
+        ));
     }
     Ok(available.into())
 }

@@ -46,8 +46,10 @@ const BODY_SIZE: Reader<Option<u64>> = Reader {
     read: |value| size(value.text).map(|size| (size > 0).then_some(size)),
 };
 
-const FILE_SIZE: Reader<u64> =
-    Reader { expects: "a size such as `64m`, or `0` for no file", read: |value| size(value.text) };
+const FILE_SIZE: Reader<u64> = Reader {
+    expects: "a size such as `64m`, or `0` for no file",
+    read: |value| size(value.text),
+};
 
 const PROXY_VERSION: Reader<ProxyVersion> = Reader {
     expects: "`v1` or `v2`",
@@ -58,14 +60,21 @@ const PROXY_VERSION: Reader<ProxyVersion> = Reader {
     },
 };
 
-const SECONDS: Reader<Duration> =
-    Reader { expects: "a whole number of seconds, at least 1", read: |value| seconds(value.text) };
+const SECONDS: Reader<Duration> = Reader {
+    expects: "a whole number of seconds, at least 1",
+    read: |value| seconds(value.text),
+};
 
 const NEXT_UPSTREAM: Reader<Box<[NextUpstream]>> = Reader {
     expects: "causes such as `error`, `timeout` or `http_503`, separated by blanks",
     read: |value| {
-        let causes = value.text.split([' ', ',']).filter(|cause| !cause.is_empty());
-        causes.map(|cause| NextUpstream::read(cause, Unit::None).ok_or(Invalid::Value)).collect()
+        let causes = value
+            .text
+            .split([' ', ','])
+            .filter(|cause| !cause.is_empty());
+        causes
+            .map(|cause| NextUpstream::read(cause, Unit::None).ok_or(Invalid::Value))
+            .collect()
     },
 };
 

@@ -37,9 +37,21 @@ pub fn balancing(
     let ([ejects, slow_start], mut problems) = (&ROWS, Vec::new());
     let balancing = Balancing {
         shared: None,
-        ejects: read(ejects, readers::boolean, service, annotations, &mut problems)
-            .unwrap_or(settings.eject_endpoints),
-        slow_start: read(slow_start, readers::seconds, service, annotations, &mut problems),
+        ejects: read(
+            ejects,
+            readers::boolean,
+            service,
+            annotations,
+            &mut problems,
+        )
+        .unwrap_or(settings.eject_endpoints),
+        slow_start: read(
+            slow_start,
+            readers::seconds,
+            service,
+            annotations,
+            &mut problems,
+        ),
         hints: None,
     };
     (balancing, problems)
@@ -55,7 +67,13 @@ fn read<T>(
     let value = row.find(annotations).filter(|value| !value.is_empty())?;
     let report = |_: &Invalid| {
         let message = row.invalid(value, "It is ignored");
-        problems.push(problem(service, Severity::Error, row.name, Reason::InvalidAnnotation, message));
+        problems.push(problem(
+            service,
+            Severity::Error,
+            row.name,
+            Reason::InvalidAnnotation,
+            message,
+        ));
     };
     reader(value).inspect_err(report).ok()
 }

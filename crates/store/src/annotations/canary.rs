@@ -7,8 +7,10 @@ use portcullis_snapshot::closure::Cause;
 use super::readers::{SWITCH, WHOLE, field_value, token};
 use super::row::{Annotation, CLOSES, Invalid, OnInvalid, OnInvalid::Ignored, Reader, annotations};
 
-const FIELD: Reader<HeaderName> =
-    Reader { expects: "a header name", read: |value| token(value.text)?.parse().map_err(|_| Invalid::Value) };
+const FIELD: Reader<HeaderName> = Reader {
+    expects: "a header name",
+    read: |value| token(value.text)?.parse().map_err(|_| Invalid::Value),
+};
 
 const FIELD_VALUE: Reader<Box<str>> = Reader {
     expects: "a header value of at most 1024 characters",
@@ -20,8 +22,10 @@ const PATTERN: Reader<BoundedRegex> = Reader {
     read: |value| Ok(BoundedRegex::new(value.text, Bounds::USUAL)?),
 };
 
-const COOKIE: Reader<Box<str>> =
-    Reader { expects: "a cookie name", read: |value| token(value.text).map(Into::into) };
+const COOKIE: Reader<Box<str>> = Reader {
+    expects: "a cookie name",
+    read: |value| token(value.text).map(Into::into),
+};
 
 const LEGACY: Reader<bool> = Reader {
     expects: "`sticky` or `legacy`",
@@ -80,5 +84,7 @@ pub const ROWS: &[Annotation] = annotations! {
 };
 
 pub fn is_about_canaries(name: &str) -> bool {
-    name.starts_with("canary") || name.starts_with("affinity") || name.starts_with("session-cookie-")
+    name.starts_with("canary")
+        || name.starts_with("affinity")
+        || name.starts_with("session-cookie-")
 }

@@ -11,14 +11,20 @@ const ORIGINS: Reader<Origins> = Reader {
     read: |value| origins(value.text),
 };
 
-const METHODS: Reader<HeaderValue> =
-    Reader { expects: "methods, separated by commas, or `*`", read: |value| tokens(value.text) };
+const METHODS: Reader<HeaderValue> = Reader {
+    expects: "methods, separated by commas, or `*`",
+    read: |value| tokens(value.text),
+};
 
-const FIELDS: Reader<HeaderValue> =
-    Reader { expects: "header names, separated by commas, or `*`", read: |value| tokens(value.text) };
+const FIELDS: Reader<HeaderValue> = Reader {
+    expects: "header names, separated by commas, or `*`",
+    read: |value| tokens(value.text),
+};
 
-const AGE: Reader<u32> =
-    Reader { expects: "a number of seconds; `0` or less disables caching", read: |value| whole(value.text) };
+const AGE: Reader<u32> = Reader {
+    expects: "a number of seconds; `0` or less disables caching",
+    read: |value| whole(value.text),
+};
 
 /// Used if a restriction is invalid.
 const NO_ORIGIN: OnInvalid = OnInvalid::Narrows {

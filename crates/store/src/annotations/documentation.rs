@@ -31,7 +31,14 @@ pub fn documentation() -> String {
         page,
         "## Annotations of Services\n\nThese annotations exist only under the prefix `{OWN_PREFIX}/`.\n"
     );
-    for ServiceAnnotation { name, doc, expects, default, example } in service_rows() {
+    for ServiceAnnotation {
+        name,
+        doc,
+        expects,
+        default,
+        example,
+    } in service_rows()
+    {
         let _ = writeln!(
             page,
             "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`\n",
@@ -40,7 +47,10 @@ pub fn documentation() -> String {
     page.push_str("## Unsupported annotations of ingress-nginx\n");
     for (is_listed, introduction) in LISTS {
         let _ = writeln!(page, "\n{introduction}\n");
-        for (name, _) in WITHOUT_EFFECT.iter().filter(|(_, treatment)| is_listed(treatment)) {
+        for (name, _) in WITHOUT_EFFECT
+            .iter()
+            .filter(|(_, treatment)| is_listed(treatment))
+        {
             let _ = writeln!(page, "- `{name}`");
         }
     }
@@ -74,7 +84,16 @@ const LISTS: [List; 5] = [
 ];
 
 fn section(page: &mut String, annotation: &Annotation) {
-    let Annotation { name, doc, expects, default, example, on_invalid, access: _, apply: _ } = annotation;
+    let Annotation {
+        name,
+        doc,
+        expects,
+        default,
+        example,
+        on_invalid,
+        access: _,
+        apply: _,
+    } = annotation;
     let _ = writeln!(
         page,
         "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`"
@@ -92,5 +111,10 @@ fn section(page: &mut String, annotation: &Annotation) {
 
 fn decapitalised(text: &str) -> String {
     let mut letters = text.chars();
-    letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect()
+    letters
+        .next()
+        .into_iter()
+        .flat_map(char::to_lowercase)
+        .chain(letters)
+        .collect()
 }

@@ -13,8 +13,8 @@ use portcullis_snapshot::redirects::Location;
 
 use super::readers::{CONFIG_MAP, SWITCH, TEXT, entries, location, token};
 use super::row::{
-    Access, Access::Guard, Annotation, AnnotationValue, Invalid, OnInvalid::Closes, OnInvalid::Ignored,
-    Reader, annotations,
+    Access, Access::Guard, Annotation, AnnotationValue, Invalid, OnInvalid::Closes,
+    OnInvalid::Ignored, Reader, annotations,
 };
 use super::snippets;
 use super::stated::{Lifetimes, Stated};
@@ -27,7 +27,10 @@ pub(super) const AUTH_URL: Reader<(Location, LoginServer)> = Reader {
     read: |value| {
         let text = &value.with_own_names();
         let url = location(text, value.variables)?;
-        let host = text.split_once("://").map(|(_, rest)| rest).ok_or(Invalid::Value)?;
+        let host = text
+            .split_once("://")
+            .map(|(_, rest)| rest)
+            .ok_or(Invalid::Value)?;
         let authority = host.split(['/', '?', '#']).next().unwrap_or_default();
         // The path may begin with a variable.
         let authority = match authority.split_once('$') {
@@ -38,7 +41,13 @@ pub(super) const AUTH_URL: Reader<(Location, LoginServer)> = Reader {
             return Ok((url, LoginServer::default()));
         }
         let endpoint = endpoint_of(text, authority).ok_or(Invalid::Value)?;
-        Ok((url, LoginServer { service: service_of(&endpoint), endpoint: Some(endpoint) }))
+        Ok((
+            url,
+            LoginServer {
+                service: service_of(&endpoint),
+                endpoint: Some(endpoint),
+            },
+        ))
     },
 };
 
@@ -47,27 +56,47 @@ fn endpoint_of(url: &str, authority: &str) -> Option<Endpoint> {
     let usual = if url.starts_with("https:") { 443 } else { 80 };
     let port = authority.port_u16().unwrap_or(usual);
     let host = authority.host();
-    let address = host.trim_start_matches('[').trim_end_matches(']').parse().ok();
+    let address = host
+        .trim_start_matches('[')
+        .trim_end_matches(']')
+        .parse()
+        .ok();
     Some(match address {
         Some(address) => Endpoint::Address(std::net::SocketAddr::new(address, port)),
-        None => Endpoint::Name { host: host.to_ascii_lowercase().into(), port },
+        None => Endpoint::Name {
+            host: host.to_ascii_lowercase().into(),
+            port,
+        },
     })
 }
 
 /// Parses the DNS name of a Service: `NAME.NAMESPACE.svc`, optionally followed by the cluster domain.
 fn service_of(endpoint: &Endpoint) -> Option<ServiceBackend> {
-    let Endpoint::Name { host, port } = endpoint else { return None };
+    let Endpoint::Name { host, port } = endpoint else {
+        return None;
+    };
     let mut labels = host.split('.');
     let (name, namespace, kind) = (labels.next()?, labels.next()?, labels.next()?);
     let service = || ObjectName::new(namespace, name);
-    (kind == "svc").then(|| ServiceBackend { service: service(), port: ServicePortRef::Number(*port) })
+    (kind == "svc").then(|| ServiceBackend {
+        service: service(),
+        port: ServicePortRef::Number(*port),
+    })
 }
 
 /// The Service that the value of `auth-url` names, if any.
 pub fn service_of_url(url: &str) -> Option<ServiceBackend> {
     // The rest can have variables of snippets.
-    let origin = url.trim().splitn(4, ['/', '?']).take(3).collect::<Vec<_>>().join("/");
-    (AUTH_URL.read)(&mut AnnotationValue::new(&origin, &ObjectName::new("", ""))).ok()?.1.service
+    let origin = url
+        .trim()
+        .splitn(4, ['/', '?'])
+        .take(3)
+        .collect::<Vec<_>>()
+        .join("/");
+    (AUTH_URL.read)(&mut AnnotationValue::new(&origin, &ObjectName::new("", "")))
+        .ok()?
+        .1
+        .service
 }
 
 /// The variables that a value which is parsed later can use.
@@ -81,19 +110,34 @@ const FIELD_MAP: Reader<(ObjectName, Variables)> = Reader {
 const SIGN_IN: Reader<(Box<str>, Variables)> = Reader {
     expects: "an `http` or `https` URL or a path, with variables such as `$host` or `$escaped_request_uri`",
     read: |value| {
-        let origin = if value.text.starts_with('/') { "$scheme://$http_host" } else { "" };
+        let origin = if value.text.starts_with('/') {
+            "$scheme://$http_host"
+        } else {
+            ""
+        };
         let url = format!("{origin}{}", value.text);
-        let is_url = ["http://", "https://", "$scheme://", "$pass_access_scheme://"]
-            .iter()
-            .any(|start| url.starts_with(start));
+        let is_url = [
+            "http://",
+            "https://",
+            "$scheme://",
+            "$pass_access_scheme://",
+        ]
+        .iter()
+        .any(|start| url.starts_with(start));
         let is_plain = url.bytes().all(|byte| byte.is_ascii_graphic());
         RequestText::parse_with_own(&url, value.variables)?;
-        if is_url && is_plain { Ok((url.into(), value.variables.into())) } else { Err(Invalid::Value) }
+        if is_url && is_plain {
+            Ok((url.into(), value.variables.into()))
+        } else {
+            Err(Invalid::Value)
+        }
     },
 };
 
-const PARAMETER: Reader<Box<str>> =
-    Reader { expects: "a query parameter name", read: |value| token(value.text).map(Into::into) };
+const PARAMETER: Reader<Box<str>> = Reader {
+    expects: "a query parameter name",
+    read: |value| token(value.text).map(Into::into),
+};
 
 const METHOD: Reader<Method> = Reader {
     expects: "`GET`, `HEAD`, `POST`, `PUT`, `PATCH`, `DELETE` or `OPTIONS`",
@@ -113,7 +157,11 @@ const FIELDS: Reader<Box<[HeaderName]>> = Reader {
 /// not be set for the backend.
 pub(crate) fn identity_field(name: &str) -> Result<HeaderName, Invalid> {
     let name: HeaderName = token(name)?.parse().map_err(|_| Invalid::Value)?;
-    if is_control_field(&name) { Err(Invalid::Value) } else { Ok(name) }
+    if is_control_field(&name) {
+        Err(Invalid::Value)
+    } else {
+        Ok(name)
+    }
 }
 
 const LIFETIMES: Reader<Lifetimes> = Reader {
@@ -132,7 +180,9 @@ const LIFETIMES: Reader<Lifetimes> = Reader {
 
 fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
     let (statuses, time) = group.rsplit_once(' ').ok_or(Invalid::Value)?;
-    let unit = time.find(|char: char| !char.is_ascii_digit()).unwrap_or(time.len());
+    let unit = time
+        .find(|char: char| !char.is_ascii_digit())
+        .unwrap_or(time.len());
     let (number, unit) = time.split_at(unit);
     let seconds = match unit {
         "" | "s" => 1,
@@ -143,7 +193,12 @@ fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
     };
     let number: u32 = number.parse().map_err(|_| Invalid::Value)?;
     let lifetime = Duration::from_secs(u64::from(number) * seconds);
-    let status = |status: &str| status.parse().map(|status| (status, lifetime)).map_err(|_| Invalid::Value);
+    let status = |status: &str| {
+        status
+            .parse()
+            .map(|status| (status, lifetime))
+            .map_err(|_| Invalid::Value)
+    };
     statuses.split_whitespace().map(status).collect()
 }
 
@@ -200,28 +255,46 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
     if settings.global_auth_url.is_none() {
         return Ok(None);
     }
-    let always_set_cookie = settings.global_auth_always_set_cookie.then(|| "true".to_owned());
+    let always_set_cookie = settings
+        .global_auth_always_set_cookie
+        .then(|| "true".to_owned());
     let values = [
         ("auth-url", &settings.global_auth_url),
         ("auth-method", &settings.global_auth_method),
         ("auth-signin", &settings.global_auth_signin),
-        ("auth-signin-redirect-param", &settings.global_auth_signin_redirect_param),
-        ("auth-response-headers", &settings.global_auth_response_headers),
-        ("auth-request-redirect", &settings.global_auth_request_redirect),
+        (
+            "auth-signin-redirect-param",
+            &settings.global_auth_signin_redirect_param,
+        ),
+        (
+            "auth-response-headers",
+            &settings.global_auth_response_headers,
+        ),
+        (
+            "auth-request-redirect",
+            &settings.global_auth_request_redirect,
+        ),
         ("auth-snippet", &settings.global_auth_snippet),
         ("auth-cache-key", &settings.global_auth_cache_key),
         ("auth-cache-duration", &settings.global_auth_cache_duration),
         ("auth-always-set-cookie", &always_set_cookie),
     ];
     let (owner, mut stated) = (ObjectName::new("", ""), Stated::default());
-    let mut variables =
-        snippets::variables_of("auth-snippet", settings.global_auth_snippet.as_deref().unwrap_or(""));
+    let mut variables = snippets::variables_of(
+        "auth-snippet",
+        settings.global_auth_snippet.as_deref().unwrap_or(""),
+    );
     variables.extend(settings.snippet_variables());
     for row in ROWS.iter().chain(snippets::ROWS) {
-        let given = values.iter().find(|(name, _)| *name == row.name).and_then(|(_, value)| value.as_ref());
+        let given = values
+            .iter()
+            .find(|(name, _)| *name == row.name)
+            .and_then(|(_, value)| value.as_ref());
         if let Some(text) = given {
-            let mut value =
-                AnnotationValue { variables: &variables, ..AnnotationValue::new(text.trim(), &owner) };
+            let mut value = AnnotationValue {
+                variables: &variables,
+                ..AnnotationValue::new(text.trim(), &owner)
+            };
             let applied = (row.apply)(&mut value, &mut stated);
             let expected = |invalid| match invalid {
                 Invalid::Snippet(error) => format!("{}; {error}", row.expects),
@@ -252,7 +325,10 @@ mod tests {
             service("http://proxy.auth.svc.cluster.local:4180/x"),
             Some(("auth/proxy".into(), port(4180)))
         );
-        assert_eq!(service("https://proxy.auth.svc"), Some(("auth/proxy".into(), port(443))));
+        assert_eq!(
+            service("https://proxy.auth.svc"),
+            Some(("auth/proxy".into(), port(443)))
+        );
         assert_eq!(service("http://auth.example.com/svc"), None);
         assert_eq!(service("http://[::1]:81/"), None);
     }
@@ -261,15 +337,25 @@ mod tests {
     fn the_namespace_can_be_part_of_the_host() {
         let owner = ObjectName::new("shop", "web");
         let read = |url| (AUTH_URL.read)(&mut AnnotationValue::new(url, &owner));
-        let service = read("http://login.$namespace.svc/$arg_a").unwrap().1.service;
+        let service = read("http://login.$namespace.svc/$arg_a")
+            .unwrap()
+            .1
+            .service;
         assert_eq!(service.unwrap().service, ObjectName::new("shop", "login"));
-        assert_eq!(read("http://login.$arg_a.svc/").err(), Some(Invalid::Unsupported));
+        assert_eq!(
+            read("http://login.$arg_a.svc/").err(),
+            Some(Invalid::Unsupported)
+        );
     }
 
     #[test]
     fn parses_cache_durations() {
         let read = |text: &str| {
-            lifetimes(text).map(|all| all.iter().map(|(s, t)| (s.as_u16(), t.as_secs())).collect::<Vec<_>>())
+            lifetimes(text).map(|all| {
+                all.iter()
+                    .map(|(s, t)| (s.as_u16(), t.as_secs()))
+                    .collect::<Vec<_>>()
+            })
         };
         assert_eq!(read("200 401 5m"), Ok(vec![(200, 300), (401, 300)]));
         assert_eq!(read("200 90"), Ok(vec![(200, 90)]));

@@ -14,19 +14,31 @@ const STATUS: Reader<StatusCode> = Reader {
     expects: "a status code from 200 to 299 or from 400 to 599 (for 3xx, use `temporal-redirect`)",
     read: |value| {
         let is_allowed = |status: &StatusCode| matches!(status.as_u16(), 200..=299 | 400..=599);
-        value.text.parse().ok().filter(is_allowed).ok_or(Invalid::Value)
+        value
+            .text
+            .parse()
+            .ok()
+            .filter(is_allowed)
+            .ok_or(Invalid::Value)
     },
 };
 
 const BODY: Reader<String> = Reader {
     expects: "text of at most 64 KiB",
-    read: |value| (value.text.len() <= MAX_BODY).then(|| value.text.to_owned()).ok_or(Invalid::Value),
+    read: |value| {
+        (value.text.len() <= MAX_BODY)
+            .then(|| value.text.to_owned())
+            .ok_or(Invalid::Value)
+    },
 };
 
 const MEDIA_TYPE: Reader<HeaderValue> = Reader {
     expects: "a media type, optionally with parameters",
     read: |value| {
-        let essence = readers::field_value(value.text)?.split(';').next().unwrap_or_default();
+        let essence = readers::field_value(value.text)?
+            .split(';')
+            .next()
+            .unwrap_or_default();
         let (kind, subtype) = essence.trim_end().split_once('/').ok_or(Invalid::Value)?;
         readers::token(kind).and(readers::token(subtype))?;
         value.text.parse().map_err(|_| Invalid::Value)

@@ -45,17 +45,27 @@ pub(super) fn unread(
     prefix: &str,
     reported: &[Diagnostic],
 ) -> Vec<Diagnostic> {
-    let is_set =
-        |name| [prefix, OWN_PREFIX].iter().any(|it| annotations.contains_key(&format!("{it}/{name}")));
+    let is_set = |name| {
+        [prefix, OWN_PREFIX]
+            .iter()
+            .any(|it| annotations.contains_key(&format!("{it}/{name}")))
+    };
     let report = |key: &String| {
         let (start, name) = key.rsplit_once(['/', '.']).unwrap_or(("", key.as_str()));
         let known = row_named(name).map(|row| row.name);
-        let counterpart = || COUNTERPARTS.iter().find(|(other, _)| *other == name).map(|(_, own)| *own);
+        let counterpart = || {
+            COUNTERPARTS
+                .iter()
+                .find(|(other, _)| *other == name)
+                .map(|(_, own)| *own)
+        };
         let controller = CONTROLLERS.iter().find(|(start, _)| key.starts_with(start));
         let message = match (controller, known.or_else(counterpart)) {
             (_, Some(own)) if is_set(own) => return None,
             (Some((_, other)), Some(own)) => {
-                format!("The annotation belongs to {other} and has no effect: use {OWN_PREFIX}/{own}.")
+                format!(
+                    "The annotation belongs to {other} and has no effect: use {OWN_PREFIX}/{own}."
+                )
             }
             (Some((_, other)), None) => format!(
                 "The annotation belongs to {other} and has no effect: remove it, or find its counterpart in \
@@ -71,12 +81,23 @@ pub(super) fn unread(
         let field = field_of_key(key);
         let is_new = reported.iter().all(|it| it.field != field);
         is_new.then(|| {
-            Diagnostic::new(Severity::Warning, object.clone(), field, Reason::ForeignAnnotation, message)
+            Diagnostic::new(
+                Severity::Warning,
+                object.clone(),
+                field,
+                Reason::ForeignAnnotation,
+                message,
+            )
         })
     };
-    let given =
-        annotations.iter().filter(|(key, value)| !value.is_empty() && read_name(key, prefix).is_none());
-    given.take(5 * MAX_SUGGESTIONS).filter_map(|(key, _)| report(key)).take(MAX_SUGGESTIONS).collect()
+    let given = annotations
+        .iter()
+        .filter(|(key, value)| !value.is_empty() && read_name(key, prefix).is_none());
+    given
+        .take(5 * MAX_SUGGESTIONS)
+        .filter_map(|(key, _)| report(key))
+        .take(MAX_SUGGESTIONS)
+        .collect()
 }
 
 #[cfg(test)]
@@ -89,13 +110,21 @@ mod tests {
 
     fn reported(keys: &[&str]) -> usize {
         let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));
-        let annotations = keys.iter().map(|key| ((*key).to_owned(), "x".to_owned())).collect();
+        let annotations = keys
+            .iter()
+            .map(|key| ((*key).to_owned(), "x".to_owned()))
+            .collect();
         unread(&object, &annotations, NGINX_PREFIX, &[]).len()
     }
 
     #[test]
     fn counterparts_exist() {
-        assert_eq!(COUNTERPARTS.iter().find(|(_, own)| row_named(own).is_none()), None);
+        assert_eq!(
+            COUNTERPARTS
+                .iter()
+                .find(|(_, own)| row_named(own).is_none()),
+            None
+        );
     }
 
     #[test]
@@ -109,6 +138,9 @@ mod tests {
         ];
         assert_eq!(reported(&of_others), 0);
         assert_eq!(reported(&["haproxy.org/path-rewrite"]), 1);
-        assert_eq!(reported(&["haproxy.org/path-rewrite", "portcullis.dev/rewrite-target"]), 0);
+        assert_eq!(
+            reported(&["haproxy.org/path-rewrite", "portcullis.dev/rewrite-target"]),
+            0
+        );
     }
 }

@@ -45,17 +45,26 @@ pub fn health_check(
     };
     let (path, interval) = (path_row.find(annotations), interval_row.find(annotations));
     if settings.source.capabilities().readiness {
-        for (name, _) in [(PATH, path), (INTERVAL, interval)].iter().filter(|(_, value)| value.is_some()) {
+        for (name, _) in [(PATH, path), (INTERVAL, interval)]
+            .iter()
+            .filter(|(_, value)| value.is_some())
+        {
             let message = format!(
                 "{name} has no effect in a cluster: the readiness of the pods applies. Define a readinessProbe instead."
             );
-            report(Severity::Warning, name, Reason::UnsupportedAnnotation, message);
+            report(
+                Severity::Warning,
+                name,
+                Reason::UnsupportedAnnotation,
+                message,
+            );
         }
         return (None, problems);
     }
     let checked = path.and_then(|value| {
-        let path =
-            PathAndQuery::try_from(value).ok().filter(|_| value.starts_with('/') && value.len() <= 1024);
+        let path = PathAndQuery::try_from(value)
+            .ok()
+            .filter(|_| value.starts_with('/') && value.len() <= 1024);
         if path.is_none() {
             report(
                 Severity::Error,
@@ -69,18 +78,37 @@ pub fn health_check(
     let every = interval.map_or(Some(DEFAULT_INTERVAL), |value| readers::seconds(value).ok());
     if let (Some(value), None) = (interval, every) {
         let message = interval_row.invalid(value, "Endpoints are checked every 10 seconds");
-        report(Severity::Error, INTERVAL, Reason::InvalidAnnotation, message);
+        report(
+            Severity::Error,
+            INTERVAL,
+            Reason::InvalidAnnotation,
+            message,
+        );
     }
     if interval.is_some() && path.is_none() {
         let message = format!("{INTERVAL} has no effect without {PATH}.");
-        report(Severity::Warning, INTERVAL, Reason::UnsupportedAnnotation, message);
+        report(
+            Severity::Warning,
+            INTERVAL,
+            Reason::UnsupportedAnnotation,
+            message,
+        );
     }
-    (checked.map(|path| (path, every.unwrap_or(DEFAULT_INTERVAL))), problems)
+    (
+        checked.map(|path| (path, every.unwrap_or(DEFAULT_INTERVAL))),
+        problems,
+    )
 }
 
 pub fn health_check_of_grpc(service: &ObjectName) -> Diagnostic {
     let message = format!("{PATH} has no effect: health checks do not support gRPC backends.");
-    problem(service, Severity::Warning, PATH, Reason::UnsupportedAnnotation, message)
+    problem(
+        service,
+        Severity::Warning,
+        PATH,
+        Reason::UnsupportedAnnotation,
+        message,
+    )
 }
 
 #[cfg(test)]
@@ -90,14 +118,29 @@ mod tests {
     use super::*;
     use crate::annotations::OWN_PREFIX;
 
-    fn read(annotations: &[(&str, &str)], source: Source) -> (Option<(String, u64)>, Vec<&'static str>) {
-        let with_prefix = |(name, value): &(&str, &str)| (format!("{OWN_PREFIX}/{name}"), value.to_string());
-        let (service, annotations) =
-            (ObjectName::new("shop", "web"), annotations.iter().map(with_prefix).collect());
-        let settings = Settings { source, ..Settings::default() };
+    fn read(
+        annotations: &[(&str, &str)],
+        source: Source,
+    ) -> (Option<(String, u64)>, Vec<&'static str>) {
+        let with_prefix =
+            |(name, value): &(&str, &str)| (format!("{OWN_PREFIX}/{name}"), value.to_string());
+        let (service, annotations) = (
+            ObjectName::new("shop", "web"),
+            annotations.iter().map(with_prefix).collect(),
+        );
+        let settings = Settings {
+            source,
+            ..Settings::default()
+        };
         let (check, problems) = health_check(&service, &annotations, &settings);
         let check = check.map(|(path, interval)| (path.to_string(), interval.as_secs()));
-        (check, problems.iter().map(|problem| problem.reason.as_str()).collect())
+        (
+            check,
+            problems
+                .iter()
+                .map(|problem| problem.reason.as_str())
+                .collect(),
+        )
     }
 
     #[test]
@@ -108,15 +151,26 @@ mod tests {
             (&[][..], None, &[][..]),
             (&[path], checked(10), &[]),
             (&[path, interval], checked(3), &[]),
-            (&[path, (INTERVAL, "0")], checked(10), &["InvalidAnnotation"]),
+            (
+                &[path, (INTERVAL, "0")],
+                checked(10),
+                &["InvalidAnnotation"],
+            ),
             (&[interval], None, &["UnsupportedAnnotation"]),
             (&[(PATH, "healthz")], None, &["InvalidAnnotation"]),
             (&[(PATH, "/a b")], None, &["InvalidAnnotation"]),
             (&[(PATH, "")], None, &["InvalidAnnotation"]),
         ] {
-            assert_eq!(read(annotations, Source::Directory), (check, problems.to_vec()), "{annotations:?}");
+            assert_eq!(
+                read(annotations, Source::Directory),
+                (check, problems.to_vec()),
+                "{annotations:?}"
+            );
         }
-        assert_eq!(read(&[path, interval], Source::Kubernetes), (None, vec!["UnsupportedAnnotation"; 2]));
+        assert_eq!(
+            read(&[path, interval], Source::Kubernetes),
+            (None, vec!["UnsupportedAnnotation"; 2])
+        );
         assert_eq!(read(&[], Source::Kubernetes), (None, vec![]));
     }
 }

@@ -10,24 +10,36 @@ use portcullis_tokens::claims::ClaimName;
 
 use super::readers::{NETWORKS, NETWORKS_EXAMPLE, SWITCH, whole};
 use super::row::{
-    Access, Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
+    Access, Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader,
+    annotations,
 };
 
-const LIMIT: Reader<u32> =
-    Reader { expects: "a number, or `0` for no limit", read: |value| whole(value.text) };
+const LIMIT: Reader<u32> = Reader {
+    expects: "a number, or `0` for no limit",
+    read: |value| whole(value.text),
+};
 
-const FACTOR: Reader<u32> = Reader { expects: "a number", read: |value| whole(value.text) };
+const FACTOR: Reader<u32> = Reader {
+    expects: "a number",
+    read: |value| whole(value.text),
+};
 
 const WINDOW: Reader<Duration> = Reader {
     expects: "a duration of at least one second, such as `10s`, `1m` or `24h`",
-    read: |value| Duration::read(value.text, Unit::Time).filter(|it| it.as_secs() > 0).ok_or(Invalid::Value),
+    read: |value| {
+        Duration::read(value.text, Unit::Time)
+            .filter(|it| it.as_secs() > 0)
+            .ok_or(Invalid::Value)
+    },
 };
 
 const KEY: Reader<LimitKey> = Reader {
     expects: "text with variables of the request such as `$remote_addr` or `$http_NAME`, or one of `identity:claim:NAME`, \
               `identity:login`, `identity:api-key`, `identity:user` and `identity:certificate`",
     read: |value| match value.text.split_once(':') {
-        Some((start, name)) if start.eq_ignore_ascii_case("identity") => identity(name).ok_or(Invalid::Value),
+        Some((start, name)) if start.eq_ignore_ascii_case("identity") => {
+            identity(name).ok_or(Invalid::Value)
+        }
         _ if ["$remote_addr", "${remote_addr}", "$binary_remote_addr"].contains(&value.text) => {
             Ok(LimitKey::Address)
         }

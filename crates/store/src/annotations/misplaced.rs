@@ -20,56 +20,97 @@ const MAX_REPORTED: usize = 20;
 
 /// Restrictions of other controllers, with the annotation that does the same.
 const OF_OTHERS: [(&str, &str); 7] = [
-    ("alb.ingress.kubernetes.io/inbound-cidrs", "whitelist-source-range"),
+    (
+        "alb.ingress.kubernetes.io/inbound-cidrs",
+        "whitelist-source-range",
+    ),
     ("haproxy.org/allow-list", "whitelist-source-range"),
     ("haproxy.org/blacklist", "denylist-source-range"),
     ("haproxy.org/deny-list", "denylist-source-range"),
     ("haproxy.org/whitelist", "whitelist-source-range"),
-    ("k8s.apisix.apache.org/blocklist-source-range", "denylist-source-range"),
+    (
+        "k8s.apisix.apache.org/blocklist-source-range",
+        "denylist-source-range",
+    ),
     ("nginx.org/basic-auth-secret", "auth-secret"),
 ];
 
 /// Annotations of other controllers that can restrict access, and have no single counterpart.
-const WITHOUT_COUNTERPART: [&str; 3] =
-    ["konghq.com/plugins", "nginx.com/jwt-key", "traefik.ingress.kubernetes.io/router.middlewares"];
+const WITHOUT_COUNTERPART: [&str; 3] = [
+    "konghq.com/plugins",
+    "nginx.com/jwt-key",
+    "traefik.ingress.kubernetes.io/router.middlewares",
+];
 
 /// For an Ingress or a route. Omits the keys that `is_reported` accepts, and a restriction that is also set correctly:
 /// charts write the annotations of several controllers.
-pub(super) fn wrong_prefix(annotated: Annotated<'_>, is_reported: impl Fn(&str) -> bool) -> Vec<Diagnostic> {
-    let Annotated { object, annotations, prefix } = annotated;
+pub(super) fn wrong_prefix(
+    annotated: Annotated<'_>,
+    is_reported: impl Fn(&str) -> bool,
+) -> Vec<Diagnostic> {
+    let Annotated {
+        object,
+        annotations,
+        prefix,
+    } = annotated;
     let is_unread = |key: &str| spelling::read_name(key, prefix).is_none() && !is_reported(key);
     let unread = guards(annotations, prefix, is_unread).filter(|(_, name)| !annotated.is_set(name));
-    let renamed = unread
-        .take(MAX_REPORTED)
-        .map(|(key, name)| warning(object, field_of_key(key), &format!("rename it to {prefix}/{name}")));
+    let renamed = unread.take(MAX_REPORTED).map(|(key, name)| {
+        warning(
+            object,
+            field_of_key(key),
+            &format!("rename it to {prefix}/{name}"),
+        )
+    });
     let is_open = |key: &&str| annotations.contains_key(*key) && !annotated.has_guard();
     let advice = "if it restricts access, set annotations that do the same";
     let replaced = WITHOUT_COUNTERPART.into_iter().filter(is_open);
-    renamed.chain(replaced.map(|key| warning(object, field_of_key(key), advice))).collect()
+    renamed
+        .chain(replaced.map(|key| warning(object, field_of_key(key), advice)))
+        .collect()
 }
 
 /// The API server accepts most annotations as labels too.
 pub(crate) fn among_labels(object: &ObjectRef, labels: &Map) -> impl Iterator<Item = Diagnostic> {
     let is_annotation = |key: &&String| {
-        is_for_routes(key) || spelling::read_name(key, NGINX_PREFIX).is_some() && spelling::may_restrict(key)
+        is_for_routes(key)
+            || spelling::read_name(key, NGINX_PREFIX).is_some() && spelling::may_restrict(key)
     };
-    labels.keys().filter(is_annotation).take(MAX_REPORTED).map(|key| {
-        let (field, message) = (
-            format!("metadata.labels[{}]", Short(key)),
-            "a label has no effect: move it to metadata.annotations",
-        );
-        Diagnostic::new(Severity::Warning, object.clone(), field, Reason::MisplacedAnnotation, message)
-    })
+    labels
+        .keys()
+        .filter(is_annotation)
+        .take(MAX_REPORTED)
+        .map(|key| {
+            let (field, message) = (
+                format!("metadata.labels[{}]", Short(key)),
+                "a label has no effect: move it to metadata.annotations",
+            );
+            Diagnostic::new(
+                Severity::Warning,
+                object.clone(),
+                field,
+                Reason::MisplacedAnnotation,
+                message,
+            )
+        })
 }
 
 /// Also reports annotations that restrict nothing.
 pub fn on_service(service: &ObjectName, annotations: &Map, labels: &Map) -> Vec<Diagnostic> {
     let object = ObjectRef::new(Kind::Service, service);
     let mut found = wrong_object(&object, annotations, labels);
-    let others = annotations.keys().filter(|key| spelling::guard(key, NGINX_PREFIX).is_none());
+    let others = annotations
+        .keys()
+        .filter(|key| spelling::guard(key, NGINX_PREFIX).is_none());
     let others = others.filter_map(|key| {
         let (reason, message) = other_on_service(key)?;
-        Some(Diagnostic::new(Severity::Warning, object.clone(), field_of_key(key), reason, message))
+        Some(Diagnostic::new(
+            Severity::Warning,
+            object.clone(),
+            field_of_key(key),
+            reason,
+            message,
+        ))
     });
     found.extend(others.take(MAX_REPORTED));
     found
@@ -80,16 +121,24 @@ pub(crate) fn in_infrastructure(gateway: &ObjectRef, annotations: &Map) -> Vec<D
     let is_ours = |key: &str| spelling::read_name(key, NGINX_PREFIX).is_some();
     let field = |key| field_of_key(key).replacen("metadata", "spec.infrastructure", 1);
     let misplaced = guards(annotations, NGINX_PREFIX, is_ours).take(MAX_REPORTED);
-    misplaced.map(|(key, name)| belongs_on_route(gateway, field(key), name)).collect()
+    misplaced
+        .map(|(key, name)| belongs_on_route(gateway, field(key), name))
+        .collect()
 }
 
 /// For objects whose annotations never restrict access.
 pub(crate) fn wrong_object(object: &ObjectRef, annotations: &Map, labels: &Map) -> Vec<Diagnostic> {
     let misplaced = guards(annotations, NGINX_PREFIX, |_| true).take(MAX_REPORTED);
     let misplaced = misplaced.map(|(key, name)| belongs_on_route(object, field_of_key(key), name));
-    let of_lists = annotations.keys().filter(|key| crl_urls::is_meant(key)).take(MAX_REPORTED);
+    let of_lists = annotations
+        .keys()
+        .filter(|key| crl_urls::is_meant(key))
+        .take(MAX_REPORTED);
     let of_lists = of_lists.map(|key| warning(object, field_of_key(key), crl_urls::MISPLACED));
-    misplaced.chain(of_lists).chain(among_labels(object, labels)).collect()
+    misplaced
+        .chain(of_lists)
+        .chain(among_labels(object, labels))
+        .collect()
 }
 
 /// Whether `key` is an annotation of Ingresses and routes, with its prefix.
@@ -101,13 +150,18 @@ fn is_for_routes(key: &str) -> bool {
 fn other_on_service(key: &str) -> Option<(Reason, String)> {
     let (prefix, name) = key.split_once('/').unwrap_or(("", key));
     if is_for_routes(key) {
-        let message = "the annotation has no effect on a Service: move it to the Ingress or HTTPRoute";
+        let message =
+            "the annotation has no effect on a Service: move it to the Ingress or HTTPRoute";
         return Some((Reason::MisplacedAnnotation, message.to_owned()));
     }
     let meant = nearest(name, service_rows().map(|row| row.name))?;
-    let is_wrong = (prefix, name) != (OWN_PREFIX, meant) && spelling::is_meant_as_prefix(prefix, OWN_PREFIX);
+    let is_wrong =
+        (prefix, name) != (OWN_PREFIX, meant) && spelling::is_meant_as_prefix(prefix, OWN_PREFIX);
     is_wrong.then(|| {
-        (Reason::UnknownAnnotation, format!("unknown annotation: did you mean {OWN_PREFIX}/{meant}?"))
+        (
+            Reason::UnknownAnnotation,
+            format!("unknown annotation: did you mean {OWN_PREFIX}/{meant}?"),
+        )
     })
 }
 
@@ -118,17 +172,32 @@ fn guards<'a>(
     selected: impl Fn(&str) -> bool,
 ) -> impl Iterator<Item = (&'a str, &'static str)> {
     let is_off = |value: &str| matches!(value.trim(), "" | "0" | "false" | "none" | "off");
-    let given = annotations.iter().filter(move |(key, value)| !is_off(value) && selected(key));
+    let given = annotations
+        .iter()
+        .filter(move |(key, value)| !is_off(value) && selected(key));
     given.filter_map(move |(key, _)| {
-        let of_other = || OF_OTHERS.iter().find(|(known, _)| known == key).map(|(_, name)| *name);
-        Some((key.as_str(), spelling::guard(key, prefix).map(|row| row.name).or_else(of_other)?))
+        let of_other = || {
+            OF_OTHERS
+                .iter()
+                .find(|(known, _)| known == key)
+                .map(|(_, name)| *name)
+        };
+        Some((
+            key.as_str(),
+            spelling::guard(key, prefix)
+                .map(|row| row.name)
+                .or_else(of_other)?,
+        ))
     })
 }
 
 fn belongs_on_route(object: &ObjectRef, field: String, name: &str) -> Diagnostic {
-    let mut advice =
-        format!("set {OWN_PREFIX}/{name} on the Ingress or HTTPRoute instead of the {}", object.kind);
-    let is_for_gateways = row_named(name).is_some_and(|row| of_gateway::role(row) == OnGateway::Guard);
+    let mut advice = format!(
+        "set {OWN_PREFIX}/{name} on the Ingress or HTTPRoute instead of the {}",
+        object.kind
+    );
+    let is_for_gateways =
+        row_named(name).is_some_and(|row| of_gateway::role(row) == OnGateway::Guard);
     if object.kind == Kind::Gateway && is_for_gateways && field.starts_with("metadata") {
         advice += &format!(", or add {APPLY_TO_ROUTES}: \"true\"");
     }
@@ -136,8 +205,15 @@ fn belongs_on_route(object: &ObjectRef, field: String, name: &str) -> Diagnostic
 }
 
 fn warning(object: &ObjectRef, field: String, advice: &str) -> Diagnostic {
-    let message = format!("The annotation is not read, so requests are served without it: {advice}.");
-    Diagnostic::new(Severity::Warning, object.clone(), field, Reason::MisplacedAnnotation, message)
+    let message =
+        format!("The annotation is not read, so requests are served without it: {advice}.");
+    Diagnostic::new(
+        Severity::Warning,
+        object.clone(),
+        field,
+        Reason::MisplacedAnnotation,
+        message,
+    )
 }
 
 #[cfg(test)]
@@ -147,8 +223,19 @@ mod tests {
 
     fn reported(annotations: &[(&str, &str)], prefix: &str) -> usize {
         let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));
-        let annotations = annotations.iter().map(|&(key, value)| (key.into(), value.into())).collect();
-        wrong_prefix(Annotated { object: &object, annotations: &annotations, prefix }, |_| false).len()
+        let annotations = annotations
+            .iter()
+            .map(|&(key, value)| (key.into(), value.into()))
+            .collect();
+        wrong_prefix(
+            Annotated {
+                object: &object,
+                annotations: &annotations,
+                prefix,
+            },
+            |_| false,
+        )
+        .len()
     }
 
     #[test]
@@ -174,16 +261,35 @@ mod tests {
         ] {
             assert_eq!(reported(&[(key, "x")], NGINX_PREFIX), 1, "{key}");
         }
-        assert_eq!(reported(&[("nginx.ingress.kubernetes.io/auth-url", "x")], "edge.example"), 1);
+        assert_eq!(
+            reported(
+                &[("nginx.ingress.kubernetes.io/auth-url", "x")],
+                "edge.example"
+            ),
+            1
+        );
     }
 
     #[test]
     fn accepts_what_is_read_or_restricts_nothing() {
         for annotations in [
-            &[("portcullis.dev/auth-url", "x"), ("nginx.ingress.kubernetes.io/auth-type", "x")][..],
-            &[("haproxy.org/allow-list", "x"), ("portcullis.dev/allowlist-source-range", "x")],
-            &[("alb.ingress.kubernetes.io/auth-type", "none"), ("auth-url", "")],
-            &[("ingress.kubernetes.io/rewrite-target", "/"), ("a.example/oauth-url", "x"), ("author", "x")],
+            &[
+                ("portcullis.dev/auth-url", "x"),
+                ("nginx.ingress.kubernetes.io/auth-type", "x"),
+            ][..],
+            &[
+                ("haproxy.org/allow-list", "x"),
+                ("portcullis.dev/allowlist-source-range", "x"),
+            ],
+            &[
+                ("alb.ingress.kubernetes.io/auth-type", "none"),
+                ("auth-url", ""),
+            ],
+            &[
+                ("ingress.kubernetes.io/rewrite-target", "/"),
+                ("a.example/oauth-url", "x"),
+                ("author", "x"),
+            ],
         ] {
             assert_eq!(reported(annotations, NGINX_PREFIX), 0, "{annotations:?}");
         }

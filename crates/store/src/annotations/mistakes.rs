@@ -28,10 +28,17 @@ impl<'a> Annotated<'a> {
     /// Whether the annotation or its synonym has a value.
     pub fn is_set(self, name: &str) -> bool {
         const ALLOWLISTS: [&str; 2] = ["allowlist-source-range", "whitelist-source-range"];
-        let names = if ALLOWLISTS.contains(&name) { &ALLOWLISTS[..] } else { &[name] };
+        let names = if ALLOWLISTS.contains(&name) {
+            &ALLOWLISTS[..]
+        } else {
+            &[name]
+        };
         names.iter().filter_map(|name| row_named(name)).any(|row| {
             let text = |prefix| self.annotations.get(&format!("{prefix}/{}", row.name));
-            [self.prefix, OWN_PREFIX].into_iter().filter_map(text).any(|text| row.is_set_by(text))
+            [self.prefix, OWN_PREFIX]
+                .into_iter()
+                .filter_map(text)
+                .any(|text| row.is_set_by(text))
         })
     }
 
@@ -40,7 +47,13 @@ impl<'a> Annotated<'a> {
     }
 
     pub fn warning(self, key: &str, reason: Reason, message: String) -> Diagnostic {
-        Diagnostic::new(Severity::Warning, self.object.clone(), field_of_key(key), reason, message)
+        Diagnostic::new(
+            Severity::Warning,
+            self.object.clone(),
+            field_of_key(key),
+            reason,
+            message,
+        )
     }
 
     /// The keys that close the routes. One with a wrong prefix does not if it is empty or also set correctly: charts
@@ -48,7 +61,8 @@ impl<'a> Annotated<'a> {
     pub fn near_misses(self) -> BTreeMap<&'a str, NearMiss> {
         let closing = self.annotations.iter().filter_map(|(key, text)| {
             let miss = spelling::near_miss(key, self.prefix)?;
-            let is_redundant = || text.is_empty() || miss.meant.is_some_and(|name| self.is_set(name));
+            let is_redundant =
+                || text.is_empty() || miss.meant.is_some_and(|name| self.is_set(name));
             (spelling::read_name(key, self.prefix).is_some() || !is_redundant())
                 .then_some((key.as_str(), miss))
         });
@@ -60,15 +74,26 @@ impl<'a> Annotated<'a> {
         let report = |(key, miss): (&&str, &NearMiss)| {
             let advice = match miss.meant {
                 Some(name) => format!("did you mean {OWN_PREFIX}/{name}?"),
-                None => format!("use one of the names {} in docs/annotations.md.", miss.family.pattern),
+                None => format!(
+                    "use one of the names {} in docs/annotations.md.",
+                    miss.family.pattern
+                ),
             };
             let unknown = format!("unknown annotation {}: {advice}", quoted(key));
             if is_canary {
-                let message = format!("{unknown} Access rules belong on the main Ingress of a canary.");
+                let message =
+                    format!("{unknown} Access rules belong on the main Ingress of a canary.");
                 return self.warning(key, Reason::UnknownAnnotation, message);
             }
-            let error = self.warning(key, Reason::InvalidAnnotation, format!("{unknown} {CLOSES}."));
-            Diagnostic { severity: Severity::Error, ..error }
+            let error = self.warning(
+                key,
+                Reason::InvalidAnnotation,
+                format!("{unknown} {CLOSES}."),
+            );
+            Diagnostic {
+                severity: Severity::Error,
+                ..error
+            }
         };
         misses.iter().take(MAX_SUGGESTIONS).map(report).collect()
     }
@@ -78,8 +103,9 @@ impl<'a> Annotated<'a> {
         let restricts = |row: &Annotation| {
             row.is_guard() || row.access.is_some() && matches!(row.on_invalid, OnInvalid::Closes)
         };
-        let empty =
-            self.rows().filter(move |(_, row, is_set)| !is_set && restricts(row) && !self.is_set(row.name));
+        let empty = self
+            .rows()
+            .filter(move |(_, row, is_set)| !is_set && restricts(row) && !self.is_set(row.name));
         empty.map(move |(key, row, _)| {
             let message = format!(
                 "The value is empty, so the default applies ({}): set it, or remove the annotation.",
@@ -91,16 +117,21 @@ impl<'a> Annotated<'a> {
 
     /// Annotations that lack the one that they belong to.
     pub fn incomplete(self) -> impl Iterator<Item = Diagnostic> {
-        self.rows().filter(|(.., is_set)| *is_set).filter_map(move |(key, row, _)| {
-            let Access::OptionOf(guards) = row.access? else { return None };
-            if guards.iter().any(|name| self.is_set(name)) {
-                return None;
-            }
-            let (option, guards) = (row.name, guards.join(" or "));
-            let message =
-                format!("{option} has no effect without {guards}: set that, or remove the annotation.");
-            Some(self.warning(key, Reason::IncompleteAnnotation, message))
-        })
+        self.rows()
+            .filter(|(.., is_set)| *is_set)
+            .filter_map(move |(key, row, _)| {
+                let Access::OptionOf(guards) = row.access? else {
+                    return None;
+                };
+                if guards.iter().any(|name| self.is_set(name)) {
+                    return None;
+                }
+                let (option, guards) = (row.name, guards.join(" or "));
+                let message = format!(
+                    "{option} has no effect without {guards}: set that, or remove the annotation."
+                );
+                Some(self.warning(key, Reason::IncompleteAnnotation, message))
+            })
     }
 }
 

@@ -11,9 +11,18 @@ use crate::near_misses::words::nearest;
 /// Without it, the annotations of a Gateway have no effect.
 pub const APPLY_TO_ROUTES: &str = "portcullis.dev/apply-to-routes";
 
-const GUARDS: [&str; 6] =
-    ["Access control", "Tokens", "Login", "API keys", "External authentication", "Rate limits"];
-const DEFAULTS: [&str; 2] = ["Cross-origin requests", "Load balancing and session affinity"];
+const GUARDS: [&str; 6] = [
+    "Access control",
+    "Tokens",
+    "Login",
+    "API keys",
+    "External authentication",
+    "Rate limits",
+];
+const DEFAULTS: [&str; 2] = [
+    "Cross-origin requests",
+    "Load balancing and session affinity",
+];
 const FURTHER_DEFAULTS: [&str; 16] = [
     "custom-headers",
     "enable-access-log",
@@ -44,7 +53,9 @@ pub enum OnGateway {
 
 pub fn role(row: &Annotation) -> OnGateway {
     let is_in = |topics: &[&str]| {
-        TOPICS.iter().any(|(topic, rows)| topics.contains(topic) && rows.iter().any(|it| it.name == row.name))
+        TOPICS.iter().any(|(topic, rows)| {
+            topics.contains(topic) && rows.iter().any(|it| it.name == row.name)
+        })
     };
     match row.name {
         "auth-snippet" | "enable-global-auth" | "guard-path-variants" => OnGateway::Unsupported,
@@ -68,45 +79,84 @@ pub struct Selected {
 /// `None` unless [`APPLY_TO_ROUTES`] is set, or meant.
 pub fn select(gateway: &ObjectRef, annotations: &BTreeMap<String, String>) -> Option<Selected> {
     let misspelled = || annotations.iter().find(|(key, _)| resembles_switch(key));
-    let (switch, value) = annotations.get_key_value(APPLY_TO_ROUTES).or_else(misspelled)?;
+    let (switch, value) = annotations
+        .get_key_value(APPLY_TO_ROUTES)
+        .or_else(misspelled)?;
     let mut selected = Selected::default();
     let report = |severity, key: &str, reason, message: String| {
-        Diagnostic::new(severity, gateway.clone(), field_of_key(key), reason, message)
+        Diagnostic::new(
+            severity,
+            gateway.clone(),
+            field_of_key(key),
+            reason,
+            message,
+        )
     };
     let mistake = match readers::boolean(value.trim()) {
         Ok(false) => return None,
-        _ if switch != APPLY_TO_ROUTES => Some(format!("Unknown annotation: rename it to {APPLY_TO_ROUTES}")),
+        _ if switch != APPLY_TO_ROUTES => Some(format!(
+            "Unknown annotation: rename it to {APPLY_TO_ROUTES}"
+        )),
         Ok(true) => None,
-        Err(_) => {
-            Some(format!("apply-to-routes must be `true` or `false`; {} is invalid", quoted(value.trim())))
-        }
+        Err(_) => Some(format!(
+            "apply-to-routes must be `true` or `false`; {} is invalid",
+            quoted(value.trim())
+        )),
     };
     if let Some(mistake) = mistake {
         let message = format!("{mistake}. {CLOSES}.");
-        selected.diagnostics.push(report(Severity::Error, switch, Reason::InvalidAnnotation, message));
+        selected.diagnostics.push(report(
+            Severity::Error,
+            switch,
+            Reason::InvalidAnnotation,
+            message,
+        ));
         selected.refusal = Some("apply-to-routes");
     }
     for (key, text) in annotations.iter().filter(|(key, _)| *key != switch) {
-        let row =
-            key.split_once('/').filter(|(prefix, _)| *prefix == OWN_PREFIX).and_then(|(_, it)| row_named(it));
+        let row = key
+            .split_once('/')
+            .filter(|(prefix, _)| *prefix == OWN_PREFIX)
+            .and_then(|(_, it)| row_named(it));
         if let Some(meant) = mistaken_guard(key, text).filter(|_| row.is_none()) {
-            let message = format!("Unknown annotation: rename it to {OWN_PREFIX}/{meant}. {CLOSES}.");
-            selected.diagnostics.push(report(Severity::Error, key, Reason::InvalidAnnotation, message));
+            let message =
+                format!("Unknown annotation: rename it to {OWN_PREFIX}/{meant}. {CLOSES}.");
+            selected.diagnostics.push(report(
+                Severity::Error,
+                key,
+                Reason::InvalidAnnotation,
+                message,
+            ));
             selected.refusal = selected.refusal.or(Some(meant));
             continue;
         }
-        match row.filter(|row| row.is_set_by(text)).map(|row| (row, role(row))) {
+        match row
+            .filter(|row| row.is_set_by(text))
+            .map(|row| (row, role(row)))
+        {
             Some((row, OnGateway::Unsupported)) => {
                 let closes = row.is_guard() || !matches!(row.on_invalid, OnInvalid::Ignored);
-                let (severity, consequence) =
-                    if closes { (Severity::Error, CLOSES) } else { (Severity::Warning, "It has no effect") };
-                let message =
-                    format!("A Gateway cannot have {}: set it on the routes. {consequence}.", row.name);
-                selected.diagnostics.push(report(severity, key, Reason::UnsupportedAnnotation, message));
+                let (severity, consequence) = if closes {
+                    (Severity::Error, CLOSES)
+                } else {
+                    (Severity::Warning, "It has no effect")
+                };
+                let message = format!(
+                    "A Gateway cannot have {}: set it on the routes. {consequence}.",
+                    row.name
+                );
+                selected.diagnostics.push(report(
+                    severity,
+                    key,
+                    Reason::UnsupportedAnnotation,
+                    message,
+                ));
                 selected.refusal = selected.refusal.or(closes.then_some(row.name));
                 continue;
             }
-            Some((row, OnGateway::Default)) => selected.defaults.push((row.name, text.trim().into())),
+            Some((row, OnGateway::Default)) => {
+                selected.defaults.push((row.name, text.trim().into()))
+            }
             Some((_, OnGateway::Guard)) | None => {}
         }
         selected.annotations.insert(key.clone(), text.clone());
@@ -117,12 +167,15 @@ pub fn select(gateway: &ObjectRef, annotations: &BTreeMap<String, String>) -> Op
 /// Unlike an Ingress, a Gateway with the switch was written for Portcullis, so every near miss is a mistake.
 fn mistaken_guard(key: &str, text: &str) -> Option<&'static str> {
     let is_ours = spelling::is_meant_as_prefix(spelling::split(key, NGINX_PREFIX).0, NGINX_PREFIX);
-    spelling::guard(key, NGINX_PREFIX).filter(|row| is_ours && row.is_set_by(text)).map(|row| row.name)
+    spelling::guard(key, NGINX_PREFIX)
+        .filter(|row| is_ours && row.is_set_by(text))
+        .map(|row| row.name)
 }
 
 fn resembles_switch(key: &str) -> bool {
     let (prefix, name) = spelling::split(key, NGINX_PREFIX);
-    spelling::is_meant_as_prefix(prefix, NGINX_PREFIX) && nearest(name, ["apply-to-routes"]).is_some()
+    spelling::is_meant_as_prefix(prefix, NGINX_PREFIX)
+        && nearest(name, ["apply-to-routes"]).is_some()
 }
 
 #[cfg(test)]
@@ -131,7 +184,16 @@ mod tests {
 
     #[test]
     fn the_lists_name_existing_topics_and_rows() {
-        assert!(GUARDS.iter().chain(&DEFAULTS).all(|name| TOPICS.iter().any(|(topic, _)| topic == name)));
-        assert!(FURTHER_DEFAULTS.iter().all(|name| row_named(name).is_some_and(|row| !row.is_guard())));
+        assert!(
+            GUARDS
+                .iter()
+                .chain(&DEFAULTS)
+                .all(|name| TOPICS.iter().any(|(topic, _)| topic == name))
+        );
+        assert!(
+            FURTHER_DEFAULTS
+                .iter()
+                .all(|name| row_named(name).is_some_and(|row| !row.is_guard()))
+        );
     }
 }

@@ -29,7 +29,11 @@ const OWN_SECRET: Reader<ObjectName> = Reader {
 const SCOPES: Reader<Box<str>> = Reader {
     expects: "scopes, separated by spaces or commas, with at most 1,024 characters",
     read: |value| {
-        let is_valid = |scope: &str| scope.bytes().all(|it| it.is_ascii_graphic() && !b"\"\\".contains(&it));
+        let is_valid = |scope: &str| {
+            scope
+                .bytes()
+                .all(|it| it.is_ascii_graphic() && !b"\"\\".contains(&it))
+        };
         let mut scopes: Vec<_> = entries(value.text)?.chain(["openid"]).collect();
         if value.text.len() > 1024 || !scopes.iter().copied().all(is_valid) {
             return Err(Invalid::Value);
@@ -43,19 +47,29 @@ const SCOPES: Reader<Box<str>> = Reader {
 const LIFETIME: Reader<Duration> = Reader {
     expects: "a duration such as `30m`, `12h` or `7d`, from a minute to a year",
     read: |value| {
-        Duration::read(value.text, Unit::None).filter(|it| it.as_secs() >= 60).ok_or(Invalid::Value)
+        Duration::read(value.text, Unit::None)
+            .filter(|it| it.as_secs() >= 60)
+            .ok_or(Invalid::Value)
     },
 };
 
 const CLAIM: Reader<ClaimName> = Reader {
     expects: "the name of a claim, such as `groups` or `realm_access.roles`",
     // A switch would be taken for the name of a claim that no user has.
-    read: |value| ClaimName::parse(value.text).filter(|_| boolean(value.text).is_err()).ok_or(Invalid::Value),
+    read: |value| {
+        ClaimName::parse(value.text)
+            .filter(|_| boolean(value.text).is_err())
+            .ok_or(Invalid::Value)
+    },
 };
 
 const INTERVAL: Reader<Duration> = Reader {
     expects: "a duration such as `5m` or `1h`, of at least two seconds",
-    read: |value| Duration::read(value.text, Unit::None).filter(|it| it.as_secs() >= 2).ok_or(Invalid::Value),
+    read: |value| {
+        Duration::read(value.text, Unit::None)
+            .filter(|it| it.as_secs() >= 2)
+            .ok_or(Invalid::Value)
+    },
 };
 
 const TOKEN_FIELD: Reader<HeaderName> = Reader {
@@ -63,7 +77,11 @@ const TOKEN_FIELD: Reader<HeaderName> = Reader {
     read: |value| {
         let name = identity_field(value.text)?;
         let is_taken = name == "cookie" || USER_FIELDS.contains(&name);
-        if is_taken || boolean(value.text).is_ok() { Err(Invalid::Value) } else { Ok(name) }
+        if is_taken || boolean(value.text).is_ok() {
+            Err(Invalid::Value)
+        } else {
+            Ok(name)
+        }
     },
 };
 
@@ -87,19 +105,35 @@ const PARAMETERS: Reader<Box<str>> = Reader {
               without the parameters that the gateway sets",
     read: |value| {
         let is_name = |name: &str| {
-            let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
+            let is_plain = name
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
             is_plain && !name.is_empty() && !OWN_PARAMETERS.contains(&name)
         };
         let is_valid = value.text.len() <= 1024
-            && value.text.bytes().all(|it| it.is_ascii_graphic() && it != b'#')
-            && value.text.split('&').all(|pair| pair.split_once('=').is_some_and(|(name, _)| is_name(name)));
-        if is_valid { Ok(value.text.into()) } else { Err(Invalid::Value) }
+            && value
+                .text
+                .bytes()
+                .all(|it| it.is_ascii_graphic() && it != b'#')
+            && value
+                .text
+                .split('&')
+                .all(|pair| pair.split_once('=').is_some_and(|(name, _)| is_name(name)));
+        if is_valid {
+            Ok(value.text.into())
+        } else {
+            Err(Invalid::Value)
+        }
     },
 };
 
 const PAGE: Reader<Box<str>> = Reader {
     expects: "an `https` or `http` URL",
-    read: |value| HttpUrl::parse_trusted(value.text).map(|_| value.text.into()).or(Err(Invalid::Value)),
+    read: |value| {
+        HttpUrl::parse_trusted(value.text)
+            .map(|_| value.text.into())
+            .or(Err(Invalid::Value))
+    },
 };
 
 pub const ROWS: &[Annotation] = annotations! {

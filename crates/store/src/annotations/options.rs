@@ -26,7 +26,11 @@ impl AnnotationOptions {
     }
 
     pub fn with_prefix(prefix: &str) -> Self {
-        Self { prefix: prefix.into(), allows_other_namespaces: false, limits: AuthorLimits::default() }
+        Self {
+            prefix: prefix.into(),
+            allows_other_namespaces: false,
+            limits: AuthorLimits::default(),
+        }
     }
 }
 

@@ -59,8 +59,7 @@ pub fn field_value(value: &str) -> Result<&str, Invalid> {
 
 /// Valid name of a header or cookie (RFC 9110, section 5.6.2).
 pub fn token(value: &str) -> Result<&str, Invalid> {
-    let fits =
-        |byte| matches!(byte, b'!' | b'#'..=b'\'' | b'*' | b'+' | b'-' | b'.' | b'^'..=b'`' | b'|' | b'~');
+    let fits = |byte| matches!(byte, b'!' | b'#'..=b'\'' | b'*' | b'+' | b'-' | b'.' | b'^'..=b'`' | b'|' | b'~');
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || fits(byte);
     if !value.is_empty() && value.len() <= 128 && value.bytes().all(fits) {
         Ok(value)
@@ -98,19 +97,36 @@ pub fn size(value: &str) -> Result<u64, Invalid> {
         "g" | "G" => 1 << 30,
         _ => return Err(Invalid::Value),
     };
-    let number = digits(value.strip_suffix(unit).unwrap_or(value))?.parse::<u64>().ok();
-    number.and_then(|number| number.checked_mul(factor)).ok_or(Invalid::Value)
+    let number = digits(value.strip_suffix(unit).unwrap_or(value))?
+        .parse::<u64>()
+        .ok();
+    number
+        .and_then(|number| number.checked_mul(factor))
+        .ok_or(Invalid::Value)
 }
 
-pub const SWITCH: Reader<bool> = Reader { expects: "`true` or `false`", read: |value| boolean(value.text) };
+pub const SWITCH: Reader<bool> = Reader {
+    expects: "`true` or `false`",
+    read: |value| boolean(value.text),
+};
 
-pub const COUNT: Reader<usize> = Reader { expects: "a whole number from 1", read: |value| count(value.text) };
+pub const COUNT: Reader<usize> = Reader {
+    expects: "a whole number from 1",
+    read: |value| count(value.text),
+};
 
-pub const WHOLE: Reader<u32> = Reader { expects: "a whole number", read: |value| whole(value.text) };
+pub const WHOLE: Reader<u32> = Reader {
+    expects: "a whole number",
+    read: |value| whole(value.text),
+};
 
 pub const ON_OFF: Reader<bool> = Reader {
     expects: "`on` or `off`",
-    read: |value| OnOff::read(value.text, Unit::None).map(|it| it.0).ok_or(Invalid::Value),
+    read: |value| {
+        OnOff::read(value.text, Unit::None)
+            .map(|it| it.0)
+            .ok_or(Invalid::Value)
+    },
 };
 
 pub const TEXT: Reader<RequestText> = Reader {
@@ -128,9 +144,16 @@ pub const ROUTE_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
     expects: "the name of a Secret in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \
               `allow-cross-namespace-resources`",
     read: |value| {
-        let secret = named_object(&value.owner.namespace, value.text, value.allows_other_namespaces);
-        let reference =
-            |name: &ObjectName| Reference { kind: Kind::Secret, name: name.clone(), used_for: Use::Routes };
+        let secret = named_object(
+            &value.owner.namespace,
+            value.text,
+            value.allows_other_namespaces,
+        );
+        let reference = |name: &ObjectName| Reference {
+            kind: Kind::Secret,
+            name: name.clone(),
+            used_for: Use::Routes,
+        };
         value.references.extend(secret.as_ref().ok().map(reference));
         Ok(secret)
     },
@@ -140,9 +163,17 @@ pub const CONFIG_MAP: Reader<ObjectName> = Reader {
     expects: "the name of a ConfigMap in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \
               `allow-cross-namespace-resources`",
     read: |value| {
-        let name = named_object(&value.owner.namespace, value.text, value.allows_other_namespaces)
-            .map_err(|_| Invalid::Value)?;
-        value.references.push(Reference { kind: Kind::ConfigMap, name: name.clone(), used_for: Use::Routes });
+        let name = named_object(
+            &value.owner.namespace,
+            value.text,
+            value.allows_other_namespaces,
+        )
+        .map_err(|_| Invalid::Value)?;
+        value.references.push(Reference {
+            kind: Kind::ConfigMap,
+            name: name.clone(),
+            used_for: Use::Routes,
+        });
         Ok(name)
     },
 };
@@ -156,7 +187,9 @@ pub const NETWORKS_EXAMPLE: &str = "10.0.0.0/8, 192.0.2.7";
 /// Splits a list at commas and whitespace. Fails if it has no entries: an empty list of networks would allow every
 /// client.
 pub fn entries(value: &str) -> Result<impl Iterator<Item = &str> + Clone, Invalid> {
-    let entries = value.split([',', ' ', '\t', '\r', '\n']).filter(|entry| !entry.is_empty());
+    let entries = value
+        .split([',', ' ', '\t', '\r', '\n'])
+        .filter(|entry| !entry.is_empty());
     if entries.clone().next().is_none() {
         return Err(Invalid::Value);
     }
@@ -164,7 +197,9 @@ pub fn entries(value: &str) -> Result<impl Iterator<Item = &str> + Clone, Invali
 }
 
 fn networks(value: &str) -> Result<Vec<IpNet>, Invalid> {
-    let networks: Option<_> = entries(value)?.map(|entry| IpNet::read(entry, Unit::None)).collect();
+    let networks: Option<_> = entries(value)?
+        .map(|entry| IpNet::read(entry, Unit::None))
+        .collect();
     networks.ok_or(Invalid::Value)
 }
 
@@ -173,7 +208,10 @@ pub fn origins(value: &str) -> Result<Origins, Invalid> {
     if entries.clone().any(|entry| entry == "*") {
         return Ok(Origins::Any);
     }
-    let patterns: Option<_> = entries.by_ref().map(OriginPattern::parse).collect::<Option<Vec<_>>>();
+    let patterns: Option<_> = entries
+        .by_ref()
+        .map(OriginPattern::parse)
+        .collect::<Option<Vec<_>>>();
     Ok(Origins::These(patterns.ok_or(Invalid::Value)?.into()))
 }
 
@@ -186,7 +224,9 @@ pub fn tokens(value: &str) -> Result<HeaderValue, Invalid> {
 /// Each route and each request fills in the URL, and a variable can be as long as the request's target.
 pub fn location(value: &str, own: &[Box<str>]) -> Result<Location, Invalid> {
     if value.len() > 8192 || value.matches('$').count() > 16 {
-        return Err(Invalid::Refused("a URL can have at most 8,192 characters and 16 variables"));
+        return Err(Invalid::Refused(
+            "a URL can have at most 8,192 characters and 16 variables",
+        ));
     }
     Location::parse_with_own(value, own).map_err(|error| match error {
         LocationError::Malformed => Invalid::Value,
@@ -196,10 +236,18 @@ pub fn location(value: &str, own: &[Box<str>]) -> Result<Location, Invalid> {
 
 /// Accepts no variables.
 pub fn path(value: &str) -> Result<Location, Invalid> {
-    if value.starts_with('/') && !value.contains('$') { location(value, &[]) } else { Err(Invalid::Value) }
+    if value.starts_with('/') && !value.contains('$') {
+        location(value, &[])
+    } else {
+        Err(Invalid::Value)
+    }
 }
 
 /// Rejects signs, which `parse` would accept.
 fn digits(value: &str) -> Result<&str, Invalid> {
-    if value.bytes().all(|byte| byte.is_ascii_digit()) { Ok(value) } else { Err(Invalid::Value) }
+    if value.bytes().all(|byte| byte.is_ascii_digit()) {
+        Ok(value)
+    } else {
+        Err(Invalid::Value)
+    }
 }

@@ -11,8 +11,10 @@ const LOCATION: Reader<Location> = Reader {
     read: |value| readers::location(&value.with_own_names(), value.variables),
 };
 
-const PATH: Reader<Location> =
-    Reader { expects: "a path without variables", read: |value| readers::path(value.text) };
+const PATH: Reader<Location> = Reader {
+    expects: "a path without variables",
+    read: |value| readers::path(value.text),
+};
 
 /// Statuses for which clients follow `Location` (RFC 9110, section 15.4).
 const STATUS: Reader<StatusCode> = Reader {

@@ -10,29 +10,45 @@ const PAIR: &str = "`off`, or the old and the new value, separated by a space";
 const DOMAIN: Reader<Option<Replacement>> = Reader {
     expects: PAIR,
     read: |value| {
-        unless_off(value.text, |text| Replacement::parse(ResponsePart::CookieDomain, text, value.variables))
+        unless_off(value.text, |text| {
+            Replacement::parse(ResponsePart::CookieDomain, text, value.variables)
+        })
     },
 };
 
 const PATH: Reader<Option<Replacement>> = Reader {
     expects: PAIR,
     read: |value| {
-        unless_off(value.text, |text| Replacement::parse(ResponsePart::CookiePath, text, value.variables))
+        unless_off(value.text, |text| {
+            Replacement::parse(ResponsePart::CookiePath, text, value.variables)
+        })
     },
 };
 
 const FROM: Reader<Option<Search>> = Reader {
     expects: "`off`, the start of a URL, or `~` and a regular expression",
-    read: |value| unless_off(value.text, |text| Search::parse(ResponsePart::Redirect, text, value.variables)),
+    read: |value| {
+        unless_off(value.text, |text| {
+            Search::parse(ResponsePart::Redirect, text, value.variables)
+        })
+    },
 };
 
 const TO: Reader<Option<RequestText>> = Reader {
     expects: "`off`, or a text with the variables of `auth-cache-key` and `$1` to `$9`",
-    read: |value| unless_off(value.text, |text| RequestText::parse_in_snippet(text, value.variables).ok()),
+    read: |value| {
+        unless_off(value.text, |text| {
+            RequestText::parse_in_snippet(text, value.variables).ok()
+        })
+    },
 };
 
 fn unless_off<T>(text: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Option<T>, Invalid> {
-    if is_off(text) { Ok(None) } else { parse(text).map(Some).ok_or(Invalid::Value) }
+    if is_off(text) {
+        Ok(None)
+    } else {
+        parse(text).map(Some).ok_or(Invalid::Value)
+    }
 }
 
 pub const ROWS: &[Annotation] = annotations! {

@@ -23,7 +23,10 @@ const TARGET: Reader<RewriteTarget> = Reader {
     expects: "a path or URL, optionally with `$1` to `$9` for groups",
     read: |value| match UrlTarget::parse(value.text, value.variables) {
         Some(url) => Ok(RewriteTarget::Url(url?)),
-        None => Ok(RewriteTarget::Path(PathTarget::parse_with_own(value.text, value.variables)?)),
+        None => Ok(RewriteTarget::Path(PathTarget::parse_with_own(
+            value.text,
+            value.variables,
+        )?)),
     },
 };
 
@@ -40,11 +43,17 @@ enum VirtualHost {
 const HOST: Reader<VirtualHost> = Reader {
     expects: "a host name, optionally with a port",
     read: |value| {
-        let is_assigned = value.variables.iter().any(|name| value.text.contains(&format!("${name}")));
+        let is_assigned = value
+            .variables
+            .iter()
+            .any(|name| value.text.contains(&format!("${name}")));
         match BackendHost::parse(value.text) {
             Ok(host) if !is_assigned => Ok(VirtualHost::OfRule(host)),
             Err(BackendHostError::Malformed) => Err(Invalid::Value),
-            _ => Ok(VirtualHost::OfRequest(RequestText::parse_with_own(value.text, value.variables)?)),
+            _ => Ok(VirtualHost::OfRequest(RequestText::parse_with_own(
+                value.text,
+                value.variables,
+            )?)),
         }
     },
 };
@@ -57,7 +66,12 @@ const ALIASES: Reader<Vec<HostPattern>> = Reader {
     expects: "at most 20,000 host names or wildcards, separated by commas",
     read: |value| {
         let mut hosts = Vec::new();
-        for name in value.text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        for name in value
+            .text
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+        {
             if name.starts_with('~') {
                 // All are in one message.
                 if value.without_effect.len() < MAX_REPORTED {
@@ -74,7 +88,11 @@ const ALIASES: Reader<Vec<HostPattern>> = Reader {
         }
         hosts.sort_unstable();
         hosts.dedup();
-        if hosts.len() > MAX_ALIASES { Err(Invalid::Value) } else { Ok(hosts) }
+        if hosts.len() > MAX_ALIASES {
+            Err(Invalid::Value)
+        } else {
+            Ok(hosts)
+        }
     },
 };
 

@@ -68,7 +68,10 @@ pub enum OnInvalid {
     /// The annotation restricts access, so the routes of the object respond with 503.
     Closes,
     /// `apply` sets a restrictive value.
-    Narrows { apply: fn(&mut Stated), consequence: &'static str },
+    Narrows {
+        apply: fn(&mut Stated),
+        consequence: &'static str,
+    },
 }
 
 /// Consequence of an invalid value for [`OnInvalid::Closes`].
@@ -161,7 +164,11 @@ impl Annotation {
 
     /// Whether `text` counts as a value. Whitespace does if an invalid value restricts access.
     pub(super) fn is_set_by(&self, text: &str) -> bool {
-        let text = if let OnInvalid::Ignored = self.on_invalid { text.trim() } else { text };
+        let text = if let OnInvalid::Ignored = self.on_invalid {
+            text.trim()
+        } else {
+            text
+        };
         !text.is_empty()
     }
 
@@ -173,11 +180,17 @@ impl Annotation {
             OnInvalid::Narrows { consequence, .. } => consequence.to_owned(),
         };
         if let Invalid::Snippet(_) = invalid {
-            return format!("{} must be {}; {invalid}. {consequence}.", self.name, self.expects);
+            return format!(
+                "{} must be {}; {invalid}. {consequence}.",
+                self.name, self.expects
+            );
         }
         let (name, text) = (self.name, value.text);
-        let complaint =
-            format!("{name} must be {}; {} is {invalid}. {consequence}.", self.expects, quoted(text));
+        let complaint = format!(
+            "{name} must be {}; {} is {invalid}. {consequence}.",
+            self.expects,
+            quoted(text)
+        );
         // Only the start of the value is quoted.
         let variables = matches!(invalid, Invalid::Value | Invalid::Unsupported).then(|| {
             places::rejected(
@@ -194,7 +207,11 @@ impl Annotation {
     }
 
     fn handling(&self, invalid: &Invalid) -> OnInvalid {
-        if let Invalid::Refused(_) = invalid { OnInvalid::Closes } else { self.on_invalid }
+        if let Invalid::Refused(_) = invalid {
+            OnInvalid::Closes
+        } else {
+            self.on_invalid
+        }
     }
 
     /// Applies the consequence of an invalid value.

@@ -18,17 +18,29 @@ pub(super) struct ServiceAnnotation {
 
 impl ServiceAnnotation {
     pub fn find<'a>(&self, annotations: &'a BTreeMap<String, String>) -> Option<&'a str> {
-        Some(annotations.get(&format!("{OWN_PREFIX}/{}", self.name))?.trim())
+        Some(
+            annotations
+                .get(&format!("{OWN_PREFIX}/{}", self.name))?
+                .trim(),
+        )
     }
 
     /// The message about an invalid value.
     pub fn invalid(&self, value: &str, consequence: &str) -> String {
-        format!("{} must be {}; {} is invalid. {consequence}.", self.name, self.expects, quoted(value))
+        format!(
+            "{} must be {}; {} is invalid. {consequence}.",
+            self.name,
+            self.expects,
+            quoted(value)
+        )
     }
 
     /// The message about the annotation on an Ingress.
     pub fn misplaced(&self) -> String {
-        format!("{0} has no effect on an Ingress: set {OWN_PREFIX}/{0} on the Service.", self.name)
+        format!(
+            "{0} has no effect on an Ingress: set {OWN_PREFIX}/{0} on the Service.",
+            self.name
+        )
     }
 }
 
@@ -40,5 +52,11 @@ pub(super) fn problem(
     message: String,
 ) -> Diagnostic {
     let field = field_of_key(&format!("{OWN_PREFIX}/{name}"));
-    Diagnostic::new(severity, ObjectRef::new(Kind::Service, service), field, reason, message)
+    Diagnostic::new(
+        severity,
+        ObjectRef::new(Kind::Service, service),
+        field,
+        reason,
+        message,
+    )
 }

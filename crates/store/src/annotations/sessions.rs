@@ -10,7 +10,13 @@ use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
 
 const COOKIE: Reader<()> = Reader {
     expects: "`cookie`",
-    read: |value| if value.text == "cookie" { Ok(()) } else { Err(Invalid::Value) },
+    read: |value| {
+        if value.text == "cookie" {
+            Ok(())
+        } else {
+            Err(Invalid::Value)
+        }
+    },
 };
 
 const ALGORITHM: Reader<LoadBalance> = Reader {
@@ -51,7 +57,9 @@ const SAME_SITE: Reader<SameSite> = Reader {
     expects: "`None`, `Lax` or `Strict`",
     read: |value| {
         let mut known = [SameSite::None, SameSite::Lax, SameSite::Strict].into_iter();
-        known.find(|known| known.as_str().eq_ignore_ascii_case(value.text)).ok_or(Invalid::Value)
+        known
+            .find(|known| known.as_str().eq_ignore_ascii_case(value.text))
+            .ok_or(Invalid::Value)
     },
 };
 

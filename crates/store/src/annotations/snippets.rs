@@ -25,19 +25,35 @@ const EXPECTS: &str = "a list of supported nginx directives";
 /// With the name of its object.
 type Owned = (Snippet, ObjectName);
 
-const OF_SERVER: Reader<Owned> = Reader { expects: EXPECTS, read: |value| parse(value, Context::Server) };
-const OF_ROUTE: Reader<Owned> = Reader { expects: EXPECTS, read: |value| parse(value, Context::Route) };
-const OF_LOGIN: Reader<Owned> = Reader { expects: EXPECTS, read: |value| parse(value, Context::Login) };
+const OF_SERVER: Reader<Owned> = Reader {
+    expects: EXPECTS,
+    read: |value| parse(value, Context::Server),
+};
+const OF_ROUTE: Reader<Owned> = Reader {
+    expects: EXPECTS,
+    read: |value| parse(value, Context::Route),
+};
+const OF_LOGIN: Reader<Owned> = Reader {
+    expects: EXPECTS,
+    read: |value| parse(value, Context::Login),
+};
 
 fn parse(value: &mut AnnotationValue<'_>, context: Context) -> Result<Owned, Invalid> {
-    let origin = Origin::Annotation { namespace: &value.owner.namespace, variables: value.variables };
+    let origin = Origin::Annotation {
+        namespace: &value.owner.namespace,
+        variables: value.variables,
+    };
     let snippet = Snippet::parse(value.text, context, origin)?;
     value.without_effect.extend(snippet.gaps.sentences());
     if !snippet.left_out.is_empty() {
         let names = snippet.left_out.join(", ");
-        value.without_effect.push(format!("These directives are not supported and have no effect: {names}."));
+        value.without_effect.push(format!(
+            "These directives are not supported and have no effect: {names}."
+        ));
         value.without_effect.extend(
-            names.contains("proxy_cache").then(|| "For a cache, see docs/companions.md#a-cache.".into()),
+            names
+                .contains("proxy_cache")
+                .then(|| "For a cache, see docs/companions.md#a-cache.".into()),
         );
     }
     Ok((snippet, value.owner.clone()))
@@ -45,7 +61,11 @@ fn parse(value: &mut AnnotationValue<'_>, context: Context) -> Result<Owned, Inv
 
 /// The variables that an annotation assigns, if it is a snippet.
 pub(super) fn variables_of(name: &str, text: &str) -> Vec<Box<str>> {
-    if ROWS.iter().any(|row| row.name == name) { Snippet::variables_in(text) } else { Vec::new() }
+    if ROWS.iter().any(|row| row.name == name) {
+        Snippet::variables_in(text)
+    } else {
+        Vec::new()
+    }
 }
 
 /// The variables that the annotations of an object read and do not assign.
@@ -63,17 +83,33 @@ pub(crate) fn foreign_variables(
     annotations: &BTreeMap<String, String>,
     limit: usize,
 ) -> Option<ForeignVariables> {
-    let all = annotations.iter().filter_map(|(key, text)| Some((key.split_once('/')?.1, text)));
-    let has_field_map = all.clone().any(|(name, _)| name == "auth-proxy-set-headers");
+    let all = annotations
+        .iter()
+        .filter_map(|(key, text)| Some((key.split_once('/')?.1, text)));
+    let has_field_map = all
+        .clone()
+        .any(|(name, _)| name == "auth-proxy-set-headers");
     let takes_variables =
         |name| Place::of_annotation(name).is_some() || ROWS.iter().any(|row| row.name == name);
     let texts = all.filter(|(name, text)| text.contains('$') && takes_variables(*name));
-    let unknown = texts.clone().flat_map(|(_, text)| unknown_variables(text, &[]));
-    let read: BTreeSet<Box<str>> = unknown.map(|name| name.to_ascii_lowercase().into()).collect();
-    let assigned = texts.take_while(|_| !read.is_empty()).flat_map(|(name, text)| variables_of(name, text));
-    let own: BTreeSet<Box<str>> = assigned.map(|name| name.to_ascii_lowercase().into()).collect();
+    let unknown = texts
+        .clone()
+        .flat_map(|(_, text)| unknown_variables(text, &[]));
+    let read: BTreeSet<Box<str>> = unknown
+        .map(|name| name.to_ascii_lowercase().into())
+        .collect();
+    let assigned = texts
+        .take_while(|_| !read.is_empty())
+        .flat_map(|(name, text)| variables_of(name, text));
+    let own: BTreeSet<Box<str>> = assigned
+        .map(|name| name.to_ascii_lowercase().into())
+        .collect();
     let names: BTreeSet<_> = read.difference(&own).take(limit).cloned().collect();
-    (has_field_map || !names.is_empty()).then_some(ForeignVariables { names, own, has_field_map })
+    (has_field_map || !names.is_empty()).then_some(ForeignVariables {
+        names,
+        own,
+        has_field_map,
+    })
 }
 
 /// The snippet may protect the routes of other objects on the hosts.
@@ -87,9 +123,15 @@ const CLOSES_HOSTS: OnInvalid = OnInvalid::Narrows {
 
 /// Applies the directives that stand for annotations. As there, an invalid list of versions or suites is ignored.
 fn apply_annotations((snippet, owner): &Owned, has_grpc: bool, stated: &mut Stated) {
-    for (name, text) in snippet.annotations.iter().chain(snippet.grpc_annotations.iter().filter(|_| has_grpc))
+    for (name, text) in snippet
+        .annotations
+        .iter()
+        .chain(snippet.grpc_annotations.iter().filter(|_| has_grpc))
     {
-        let row = backend_tls::ROWS.iter().chain(client_certificates::ROWS).find(|row| row.name == *name);
+        let row = backend_tls::ROWS
+            .iter()
+            .chain(client_certificates::ROWS)
+            .find(|row| row.name == *name);
         _ = row.map(|row| (row.apply)(&mut AnnotationValue::new(text, owner), stated));
     }
 }
@@ -98,12 +140,25 @@ fn note(annotation: &'static str, (snippet, owner): &Owned, stated: &mut Stated)
     stated.route.snippet_annotation = Some(annotation);
     let passed = |ServicePort { service, port }: &ServicePort| PassedService {
         annotation,
-        backend: ServiceBackend { service: service.clone(), port: ServicePortRef::Number(*port) },
+        backend: ServiceBackend {
+            service: service.clone(),
+            port: ServicePortRef::Number(*port),
+        },
         is_foreign: service.namespace != owner.namespace,
     };
-    stated.route.zones.extend(snippet.zones.iter().map(|zone| (annotation, zone.clone())));
-    stated.route.pages.extend(snippet.missing_pages().map(|name| (annotation, name.into())));
-    stated.route.passed.extend(snippet.services.iter().map(passed));
+    stated
+        .route
+        .zones
+        .extend(snippet.zones.iter().map(|zone| (annotation, zone.clone())));
+    stated.route.pages.extend(
+        snippet
+            .missing_pages()
+            .map(|name| (annotation, name.into())),
+    );
+    stated
+        .route
+        .passed
+        .extend(snippet.services.iter().map(passed));
 }
 
 /// The location of each route has its own limits and timeouts, so those of a server only reach its own locations.
@@ -113,12 +168,19 @@ fn for_server(stated: &mut Stated, owned: Owned) {
     // Other Ingresses of the host can have gRPC backends.
     apply_annotations(&owned, true, &mut inherited);
     if let Some(tls) = inherited.route.backend.tls {
-        stated.route.backend.tls = Some(tls.inherited_by(stated.route.backend.tls.as_deref()).into());
+        stated.route.backend.tls =
+            Some(tls.inherited_by(stated.route.backend.tls.as_deref()).into());
         stated.host.backend_tls = Some(tls);
     }
-    let (own, inherited) = (&mut stated.host.client_certificates, inherited.host.client_certificates);
+    let (own, inherited) = (
+        &mut stated.host.client_certificates,
+        inherited.host.client_certificates,
+    );
     own.needs_no_ca = own.verify.is_none() && inherited.verify == Some(VerifyClient::OptionalNoCa);
-    (own.verify, own.depth) = (own.verify.or(inherited.verify), own.depth.or(inherited.depth));
+    (own.verify, own.depth) = (
+        own.verify.or(inherited.verify),
+        own.depth.or(inherited.depth),
+    );
     stated.host.snippet = Some(owned.0.into());
 }
 
@@ -126,7 +188,10 @@ fn for_route(stated: &mut Stated, owned: Owned) {
     note("configuration-snippet", &owned, stated);
     apply_annotations(&owned, stated.route.backend.protocol().is_http2(), stated);
     let (options, policy) = (owned.0.proxy, &mut stated.route.policy);
-    policy.max_body = options.max_body.map(|size| (size > 0).then_some(size)).or(policy.max_body);
+    policy.max_body = options
+        .max_body
+        .map(|size| (size > 0).then_some(size))
+        .or(policy.max_body);
     policy.connect_timeout = options.connect_timeout.or(policy.connect_timeout);
     policy.read_timeout = options.read_timeout.or(policy.read_timeout);
     policy.send_timeout = options.send_timeout.or(policy.send_timeout);

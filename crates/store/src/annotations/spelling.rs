@@ -22,14 +22,29 @@ pub(super) struct Family {
 }
 
 const FAMILIES: [Family; 4] = [
-    Family { stem: "apikey", pattern: "api-key-*" },
-    Family { stem: "fixedresponse", pattern: "fixed-response-*" },
-    Family { stem: "jwt", pattern: "jwt-*" },
-    Family { stem: "oidc", pattern: "oidc-*" },
+    Family {
+        stem: "apikey",
+        pattern: "api-key-*",
+    },
+    Family {
+        stem: "fixedresponse",
+        pattern: "fixed-response-*",
+    },
+    Family {
+        stem: "jwt",
+        pattern: "jwt-*",
+    },
+    Family {
+        stem: "oidc",
+        pattern: "oidc-*",
+    },
 ];
 
 /// Any other guard, under a prefix that resembles [`OWN_PREFIX`].
-const OWN: Family = Family { stem: "", pattern: "portcullis.dev/*" };
+const OWN: Family = Family {
+    stem: "",
+    pattern: "portcullis.dev/*",
+};
 
 struct Candidate {
     letters: String,
@@ -41,20 +56,31 @@ struct Candidate {
 static CANDIDATES: LazyLock<Vec<Candidate>> = LazyLock::new(|| {
     let candidate = |row: &'static Annotation| {
         let letters = letters(row.name);
-        let family = FAMILIES.into_iter().find(|family| letters.starts_with(family.stem));
-        (row.is_guard() || family.is_some()).then_some(Candidate { letters, row, family })
+        let family = FAMILIES
+            .into_iter()
+            .find(|family| letters.starts_with(family.stem));
+        (row.is_guard() || family.is_some()).then_some(Candidate {
+            letters,
+            row,
+            family,
+        })
     };
     rows().filter_map(candidate).collect()
 });
 
 /// Letters in lower case, and digits.
 fn letters(name: &str) -> String {
-    name.chars().filter(char::is_ascii_alphanumeric).map(|it| it.to_ascii_lowercase()).collect()
+    name.chars()
+        .filter(char::is_ascii_alphanumeric)
+        .map(|it| it.to_ascii_lowercase())
+        .collect()
 }
 
 /// The name in a key that has `prefix` or [`OWN_PREFIX`].
 pub(super) fn read_name<'a>(key: &'a str, prefix: &str) -> Option<&'a str> {
-    key.split_once('/').filter(|(given, _)| *given == prefix || *given == OWN_PREFIX).map(|(_, name)| name)
+    key.split_once('/')
+        .filter(|(given, _)| *given == prefix || *given == OWN_PREFIX)
+        .map(|(_, name)| name)
 }
 
 /// Prefix and name, even if the slash between them is missing.
@@ -65,7 +91,11 @@ pub(super) fn split<'a>(key: &'a str, prefix: &str) -> (&'a str, &'a str) {
         start.eq_ignore_ascii_case(known).then_some((start, name))
     };
     key.rsplit_once('/')
-        .or_else(|| [prefix, OWN_PREFIX, NGINX_PREFIX].into_iter().find_map(without_slash))
+        .or_else(|| {
+            [prefix, OWN_PREFIX, NGINX_PREFIX]
+                .into_iter()
+                .find_map(without_slash)
+        })
         .or_else(|| key.rsplit_once('.'))
         .unwrap_or(("", key))
 }
@@ -77,18 +107,26 @@ pub(super) fn is_meant_as_prefix(given: &str, prefix: &str) -> bool {
     // Many controllers have a prefix of this form.
     if let Some(controller) = given.strip_suffix(".ingress.kubernetes.io") {
         return given == prefix
-            || ["nginx", "portcullis"].iter().any(|it| controller.contains(it) || resembles(controller, it));
+            || ["nginx", "portcullis"]
+                .iter()
+                .any(|it| controller.contains(it) || resembles(controller, it));
     }
     matches!(&*given, "" | "nginx" | "ingress.kubernetes.io")
         || names_portcullis(&given)
-        || given.contains("nginx") && ["ingress", "kubernetes", "k8s"].iter().any(|it| given.contains(it))
+        || given.contains("nginx")
+            && ["ingress", "kubernetes", "k8s"]
+                .iter()
+                .any(|it| given.contains(it))
         || nearest(&given, [prefix, NGINX_PREFIX]).is_some()
 }
 
 fn names_portcullis(given: &str) -> bool {
     given.starts_with("portcullis")
         || nearest(given, [OWN_PREFIX]).is_some()
-        || given.split('.').next().is_some_and(|label| nearest(label, ["portcullis"]).is_some())
+        || given
+            .split('.')
+            .next()
+            .is_some_and(|label| nearest(label, ["portcullis"]).is_some())
 }
 
 /// The less the prefix resembles one of the gateway, the more the name must.
@@ -104,7 +142,9 @@ fn candidate(key: &str, prefix: &str) -> Option<&'static Candidate> {
     if max_edits == 0 {
         return CANDIDATES.iter().find(|it| it.letters == name);
     }
-    let similar = CANDIDATES.iter().filter(|it| it.letters.len().abs_diff(name.len()) <= max_edits);
+    let similar = CANDIDATES
+        .iter()
+        .filter(|it| it.letters.len().abs_diff(name.len()) <= max_edits);
     let rated = similar.map(|it| (strsim::osa_distance(&name, &it.letters), it));
     let near = rated.filter(|(edits, it)| *edits <= max_edits.min(it.letters.len() / 4));
     near.min_by_key(|(edits, _)| *edits).map(|(_, it)| it)
@@ -112,7 +152,9 @@ fn candidate(key: &str, prefix: &str) -> Option<&'static Candidate> {
 
 /// The guard that `key` names or misspells, under any prefix.
 pub(super) fn guard(key: &str, prefix: &str) -> Option<&'static Annotation> {
-    candidate(key, prefix).map(|it| it.row).filter(|row| row.is_guard())
+    candidate(key, prefix)
+        .map(|it| it.row)
+        .filter(|row| row.is_guard())
 }
 
 /// A key that closes the routes of its object.
@@ -128,14 +170,22 @@ pub(super) fn near_miss(key: &str, prefix: &str) -> Option<NearMiss> {
     let of_row = || {
         let Candidate { row, family, .. } = candidate(key, prefix)?;
         let family = family.or_else(|| names_portcullis(split(key, prefix).0).then_some(OWN))?;
-        Some(NearMiss { family, meant: Some(row.name) })
+        Some(NearMiss {
+            family,
+            meant: Some(row.name),
+        })
     };
     match read_name(key, prefix) {
         Some(name) if KNOWN.contains_key(name) => None,
         Some(name) => of_row().or_else(|| {
             let name = letters(name);
-            let family = FAMILIES.into_iter().find(|family| name.contains(family.stem))?;
-            Some(NearMiss { family, meant: None })
+            let family = FAMILIES
+                .into_iter()
+                .find(|family| name.contains(family.stem))?;
+            Some(NearMiss {
+                family,
+                meant: None,
+            })
         }),
         None => of_row().filter(|_| is_meant_as_prefix(split(key, prefix).0, prefix)),
     }

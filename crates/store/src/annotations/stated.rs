@@ -50,9 +50,12 @@ pub struct Stated {
 impl Stated {
     /// Returns the role of the object and its effects on routes and hosts. `hosts` are those in its rules.
     pub fn finish(mut self, hosts: &[&HostPattern]) -> (Role, Effects, HostEffects) {
-        self.route
-            .pages
-            .retain(|(_, name)| self.host.snippet.as_ref().is_none_or(|it| it.page(name).is_none()));
+        self.route.pages.retain(|(_, name)| {
+            self.host
+                .snippet
+                .as_ref()
+                .is_none_or(|it| it.page(name).is_none())
+        });
         let effects = Effects {
             redirect: self.redirects.of_all(),
             response: self.response.finish(),
@@ -60,8 +63,10 @@ impl Stated {
             password: self.auth.finish(),
             login: self.login.finish(),
             limits: Limits::new(&self.limits),
-            lacks_rate_window: self.limits.global.requests > Some(0) && self.limits.global.window.is_none(),
-            lacks_global_rate: self.limits.global.requests.is_none() && self.limits.global.window.is_some(),
+            lacks_rate_window: self.limits.global.requests > Some(0)
+                && self.limits.global.window.is_none(),
+            lacks_global_rate: self.limits.global.requests.is_none()
+                && self.limits.global.window.is_some(),
             cors: self.cors.finish(),
             hash_by: self.sessions.hashing(),
             affinity: self.sessions.finish(),
@@ -72,7 +77,11 @@ impl Stated {
             ciphers: Some(self.ciphers).filter(|ciphers| *ciphers != CipherPreference::default()),
             passthrough: self.is_passed_through.then_some(self.passthrough),
             app_root: self.redirects.of_root(),
-            redirected: if self.redirects.from_to_www { www_partners(hosts) } else { Box::default() },
+            redirected: if self.redirects.from_to_www {
+                www_partners(hosts)
+            } else {
+                Box::default()
+            },
             ..self.host
         };
         (self.canary.finish(), effects, host_effects)
@@ -86,5 +95,9 @@ fn www_partners(hosts: &[&HostPattern]) -> Box<[HostPattern]> {
         HostPattern::Exact(name) => name.with_or_without_www().map(HostPattern::Exact),
         HostPattern::Wildcard(_) | HostPattern::Any => None,
     };
-    hosts.iter().filter_map(partner).filter(|partner| !known.contains(partner)).collect()
+    hosts
+        .iter()
+        .filter_map(partner)
+        .filter(|partner| !known.contains(partner))
+        .collect()
 }

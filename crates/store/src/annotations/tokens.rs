@@ -29,9 +29,13 @@ const MAX_ISSUERS: usize = 8;
 pub(super) const ISSUER: Reader<(Box<str>, Arc<str>)> = Reader {
     expects: "the value of the claim `iss`, usually an `https` URL",
     read: |value| {
-        let is_valid =
-            (1..=1024).contains(&value.text.len()) && value.text.bytes().all(|it| it.is_ascii_graphic());
-        if is_valid { Ok((value.text.into(), value.owner.namespace.clone())) } else { Err(Invalid::Value) }
+        let is_valid = (1..=1024).contains(&value.text.len())
+            && value.text.bytes().all(|it| it.is_ascii_graphic());
+        if is_valid {
+            Ok((value.text.into(), value.owner.namespace.clone()))
+        } else {
+            Err(Invalid::Value)
+        }
     },
 };
 
@@ -40,7 +44,9 @@ const AUDIENCES: Reader<Audiences> = Reader {
     read: |value| match entries(value.text)?.collect::<Vec<_>>().as_slice() {
         ["*"] => Ok(Audiences::Any),
         listed if listed.contains(&"*") || listed.len() > MAX_ENTRIES => Err(Invalid::Value),
-        listed => Ok(Audiences::OneOf(listed.iter().copied().map(Into::into).collect())),
+        listed => Ok(Audiences::OneOf(
+            listed.iter().copied().map(Into::into).collect(),
+        )),
     },
 };
 
@@ -63,21 +69,38 @@ pub(super) const CLAIM_HEADERS: Reader<Box<[(HeaderName, ClaimName)]>> = Reader 
               those for framing and the connection",
     read: |value| {
         let mut fields: Vec<(HeaderName, _)> = Vec::new();
-        for entry in value.text.split([',', '\n']).map(str::trim).filter(|entry| !entry.is_empty()) {
+        for entry in value
+            .text
+            .split([',', '\n'])
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+        {
             let (name, claim) = entry.split_once(':').ok_or(Invalid::Value)?;
             let name = identity_field(name.trim_end())?;
             if fields.len() == MAX_ENTRIES || fields.iter().any(|(other, _)| *other == name) {
                 return Err(Invalid::Value);
             }
-            fields.push((name, ClaimName::parse(claim.trim_start()).ok_or(Invalid::Value)?));
+            fields.push((
+                name,
+                ClaimName::parse(claim.trim_start()).ok_or(Invalid::Value)?,
+            ));
         }
-        if fields.is_empty() { Err(Invalid::Value) } else { Ok(fields.into()) }
+        if fields.is_empty() {
+            Err(Invalid::Value)
+        } else {
+            Ok(fields.into())
+        }
     },
 };
 
 const SOURCE: Reader<TokenSource> = Reader {
     expects: "`bearer`, `header NAME` or `cookie NAME`",
-    read: |value| match value.text.split_ascii_whitespace().collect::<Vec<_>>().as_slice() {
+    read: |value| match value
+        .text
+        .split_ascii_whitespace()
+        .collect::<Vec<_>>()
+        .as_slice()
+    {
         ["bearer"] => Ok(TokenSource::Bearer),
         ["header", name] => Ok(TokenSource::Field(identity_field(name)?, "".into())),
         ["cookie", name] => Ok(TokenSource::Cookie(token(name)?.into())),
@@ -101,7 +124,10 @@ const ISSUERS: Reader<Vec<StatedIssuer>> = Reader {
         if !(1..=MAX_ISSUERS).contains(&entries.len()) {
             return Err(Invalid::Value);
         }
-        entries.iter().map(|entry| listed_issuer(entry, value)).collect()
+        entries
+            .iter()
+            .map(|entry| listed_issuer(entry, value))
+            .collect()
     },
 };
 
@@ -124,7 +150,9 @@ fn listed_issuer(
             Listed::Text(text) => text.clone(),
             Listed::Number(number) => number.to_string(),
             // An item must not become several.
-            Listed::Items(items) if key == "audiences" && items.iter().any(|it| it.contains([',', ' '])) => {
+            Listed::Items(items)
+                if key == "audiences" && items.iter().any(|it| it.contains([',', ' '])) =>
+            {
                 return Err(Invalid::Value);
             }
             Listed::Items(items) if matches!(key.as_str(), "audiences" | "required-claims") => {
@@ -135,14 +163,19 @@ fn listed_issuer(
         if matches!(key.as_str(), "issuers" | "source" | "claim-headers") {
             return Err(Invalid::Value);
         }
-        let row = ROWS.iter().find(|row| row.name.strip_prefix("jwt-") == Some(key)).ok_or(Invalid::Value)?;
+        let row = ROWS
+            .iter()
+            .find(|row| row.name.strip_prefix("jwt-") == Some(key))
+            .ok_or(Invalid::Value)?;
         let mut value = AnnotationValue::new(text.trim(), list.owner);
         value.allows_other_namespaces = list.allows_other_namespaces;
         (row.apply)(&mut value, &mut stated)?;
         list.references.append(&mut value.references);
     }
     let issuer = stated.route.token.map(|token| token.single);
-    issuer.filter(|it| !it.provider.issuer.is_empty() && it.audiences.is_some()).ok_or(Invalid::Value)
+    issuer
+        .filter(|it| !it.provider.issuer.is_empty() && it.audiences.is_some())
+        .ok_or(Invalid::Value)
 }
 
 pub const ROWS: &[Annotation] = annotations! {

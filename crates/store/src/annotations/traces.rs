@@ -5,8 +5,10 @@ use portcullis_settings::traces::SpanName;
 use super::readers::SWITCH;
 use super::row::{Annotation, OnInvalid::Ignored, Reader, annotations};
 
-const NAME: Reader<SpanName> =
-    Reader { expects: SpanName::EXPECTED, read: |value| Ok(SpanName::new(value.text)?) };
+const NAME: Reader<SpanName> = Reader {
+    expects: SpanName::EXPECTED,
+    read: |value| Ok(SpanName::new(value.text)?),
+};
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Records [traces](tracing.md) of requests. Requires the setting `otlp-collector-host`.

@@ -31,7 +31,9 @@ impl Treatment {
             )),
             // The value is the default behavior.
             Self::Unsupported | Self::Detection
-                if ["false", "off"].iter().any(|off| value.eq_ignore_ascii_case(off)) =>
+                if ["false", "off"]
+                    .iter()
+                    .any(|off| value.eq_ignore_ascii_case(off)) =>
             {
                 None
             }

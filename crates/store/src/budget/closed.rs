@@ -24,7 +24,11 @@ const MAX_REDIRECTED: usize = 1000;
 
 pub(super) fn ingress(set: &RouteSet) -> RouteSet {
     let effects = effects();
-    let rule = |rule: &Rule| Rule { answer: RuleAction::Refuse, effects: effects.clone(), ..rule.clone() };
+    let rule = |rule: &Rule| Rule {
+        answer: RuleAction::Refuse,
+        effects: effects.clone(),
+        ..rule.clone()
+    };
     let host = |rules: &HostRules| HostRules {
         host: rules.host.clone(),
         written_at: rules.written_at,
@@ -34,7 +38,11 @@ pub(super) fn ingress(set: &RouteSet) -> RouteSet {
     // The requests of a canary stay with the main Ingress, under the same protection.
     let (role, hosts, default): (_, Few<_>, _) = match set.role {
         Role::Canary(_) => (Role::Canary(Arc::default()), Few::default(), None),
-        _ => (set.role.clone(), set.hosts.iter().map(host).collect(), set.default.as_deref().map(rule)),
+        _ => (
+            set.role.clone(),
+            set.hosts.iter().map(host).collect(),
+            set.default.as_deref().map(rule),
+        ),
     };
     RouteSet {
         owner: set.owner.clone(),
@@ -59,22 +67,26 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
         matches: rule.matches.iter().map(widened).collect(),
         ..GatewayRule::default()
     };
-    let annotated = route.annotated.as_deref().map(ingress).unwrap_or_else(|| RouteSet {
-        owner: route.owner.clone(),
-        class: Class::None,
-        role: Role::Main,
-        hosts: Few::default(),
-        default: None,
-        index: RuleIndex::default(),
-        effects: effects(),
-        host_effects: Arc::default(),
-        guards: Box::default(),
-        tls: Default::default(),
-        references: Few::default(),
-        diagnostics: Box::default(),
-        own_annotations: Box::default(),
-        patterns: PathPatterns::default(),
-    });
+    let annotated = route
+        .annotated
+        .as_deref()
+        .map(ingress)
+        .unwrap_or_else(|| RouteSet {
+            owner: route.owner.clone(),
+            class: Class::None,
+            role: Role::Main,
+            hosts: Few::default(),
+            default: None,
+            index: RuleIndex::default(),
+            effects: effects(),
+            host_effects: Arc::default(),
+            guards: Box::default(),
+            tls: Default::default(),
+            references: Few::default(),
+            diagnostics: Box::default(),
+            own_annotations: Box::default(),
+            patterns: PathPatterns::default(),
+        });
     GatewayRoute {
         owner: route.owner.clone(),
         generation: route.generation,
@@ -92,31 +104,61 @@ pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
         return ingress(old);
     }
     let (new, old) = (ingress(new), ingress(old));
-    let mut hosts: BTreeMap<_, _> = new.hosts.iter().map(|rules| (&rules.host, rules.clone())).collect();
+    let mut hosts: BTreeMap<_, _> = new
+        .hosts
+        .iter()
+        .map(|rules| (&rules.host, rules.clone()))
+        .collect();
     for earlier in &old.hosts {
-        let rules = hosts.entry(&earlier.host).or_insert_with(|| earlier.clone());
-        let known: HashSet<_> = rules.rules.iter().map(|rule| (&rule.path, rule.path_type)).collect();
-        let missing = earlier.rules.iter().filter(|rule| !known.contains(&(&rule.path, rule.path_type)));
+        let rules = hosts
+            .entry(&earlier.host)
+            .or_insert_with(|| earlier.clone());
+        let known: HashSet<_> = rules
+            .rules
+            .iter()
+            .map(|rule| (&rule.path, rule.path_type))
+            .collect();
+        let missing = earlier
+            .rules
+            .iter()
+            .filter(|rule| !known.contains(&(&rule.path, rule.path_type)));
         rules.rules = rules.rules.iter().chain(missing).cloned().collect();
     }
     // Builds the index and the patterns again.
     ingress(&RouteSet {
         hosts: hosts.into_values().collect(),
         default: new.default.clone().or(old.default.clone()),
-        tls: if new.tls.is_empty() { old.tls.clone() } else { new.tls.clone() },
+        tls: if new.tls.is_empty() {
+            old.tls.clone()
+        } else {
+            new.tls.clone()
+        },
         ..with_host_effects_of(&new, &old)
     })
 }
 
 /// Closes the requests of two versions of a route.
 pub(super) fn both_routes(new: &GatewayRoute, old: &GatewayRoute) -> GatewayRoute {
-    let has_common_guard = old.annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
-    let guarded = old.rules.iter().filter(|rule| has_common_guard || rule.filters.guard.is_some());
+    let has_common_guard = old
+        .annotated
+        .as_ref()
+        .is_some_and(|set| !set.guards.is_empty());
+    let guarded = old
+        .rules
+        .iter()
+        .filter(|rule| has_common_guard || rule.filters.guard.is_some());
     let hosts = union(new.hostnames(), old.hostnames());
-    let added = old.parents.iter().filter(|parent| !new.parents.contains(parent));
+    let added = old
+        .parents
+        .iter()
+        .filter(|parent| !new.parents.contains(parent));
     let mut both = route(&GatewayRoute {
         parents: new.parents.iter().chain(added).cloned().collect(),
-        hosts: if new.hosts.is_empty() && old.hosts.is_empty() { Box::default() } else { hosts },
+        hosts: if new.hosts.is_empty() && old.hosts.is_empty() {
+            Box::default()
+        } else {
+            hosts
+        },
         rules: new.rules.iter().chain(guarded).cloned().collect(),
         ..new.clone()
     });
@@ -132,29 +174,52 @@ fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
     let requires_certificates = own.client_certificates.secret.is_some();
     let host_effects = HostEffects {
         refusal: own.refusal.or(earlier.refusal),
-        client_certificates: if requires_certificates { own } else { earlier }.client_certificates.clone(),
-        paths: if own.paths == earlier.paths { own.paths } else { PathSyntax::Unreadable },
+        client_certificates: if requires_certificates { own } else { earlier }
+            .client_certificates
+            .clone(),
+        paths: if own.paths == earlier.paths {
+            own.paths
+        } else {
+            PathSyntax::Unreadable
+        },
         aliases: union(&own.aliases, &earlier.aliases),
         ..own.clone()
     };
     let references = union(&new.references, &old.references).into_vec().into();
-    RouteSet { host_effects: host_effects.into(), references, ..new.clone() }
+    RouteSet {
+        host_effects: host_effects.into(),
+        references,
+        ..new.clone()
+    }
 }
 
 /// Sorted.
 fn union<T: Clone + Ord>(one: &[T], other: &[T]) -> Box<[T]> {
-    one.iter().chain(other).collect::<BTreeSet<_>>().into_iter().cloned().collect()
+    one.iter()
+        .chain(other)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .cloned()
+        .collect()
 }
 
 /// For a route whose matches are too many to be closed one by one.
 pub fn all_paths(refused: &GatewayRoute) -> GatewayRoute {
-    let rule =
-        GatewayRule { matches: [RuleMatch::new(PathMatch::Prefix, "/")].into(), ..GatewayRule::default() };
-    GatewayRoute { rules: [rule].into(), ..route(refused) }
+    let rule = GatewayRule {
+        matches: [RuleMatch::new(PathMatch::Prefix, "/")].into(),
+        ..GatewayRule::default()
+    };
+    GatewayRoute {
+        rules: [rule].into(),
+        ..route(refused)
+    }
 }
 
 fn effects() -> Arc<Effects> {
-    Arc::new(Effects { refusal: Some(Cause::Object), ..Effects::default() })
+    Arc::new(Effects {
+        refusal: Some(Cause::Object),
+        ..Effects::default()
+    })
 }
 
 /// Keeps what the paths of other objects on the hosts rely on.
@@ -166,10 +231,18 @@ fn host_effects(set: &RouteSet) -> HostEffects {
     {
         client_certificates.subject = Some(Err(RegexError::TooLarge(MAX_SUBJECT_SIZE)));
     }
-    let is_rewritten = |rule: &Rule| rewriting.target.as_ref().is_some_and(|it| it.as_str() != &*rule.path);
+    let is_rewritten = |rule: &Rule| {
+        rewriting
+            .target
+            .as_ref()
+            .is_some_and(|it| it.as_str() != &*rule.path)
+    };
     let makes_patterns = rewriting.redirect.is_some() || set.rules().any(is_rewritten);
     HostEffects {
-        refusal: host.refusal.or(host.snippet.as_ref().map(|_| Cause::Annotation("server-snippet"))),
+        refusal: host.refusal.or(host
+            .snippet
+            .as_ref()
+            .map(|_| Cause::Annotation("server-snippet"))),
         snippet: None,
         variables: Box::default(),
         backend_tls: None,
@@ -177,18 +250,36 @@ fn host_effects(set: &RouteSet) -> HostEffects {
         ciphers: host.ciphers.clone(),
         passthrough: None,
         app_root: None,
-        paths: if makes_patterns { PathSyntax::Patterns } else { host.paths },
+        paths: if makes_patterns {
+            PathSyntax::Patterns
+        } else {
+            host.paths
+        },
         aliases: host.aliases.clone(),
-        redirected: host.redirected.iter().take(MAX_REDIRECTED).cloned().collect(),
+        redirected: host
+            .redirected
+            .iter()
+            .take(MAX_REDIRECTED)
+            .cloned()
+            .collect(),
         prefers_gateway_api: host.prefers_gateway_api,
     }
 }
 
 fn widened(matched: &RuleMatch) -> RuleMatch {
     let mut wider = matched.clone();
-    wider.pattern = matched.pattern.as_ref().map(|pattern| pattern.widened().into());
-    let (headers, query) = (wider.conditions.headers.iter_mut(), wider.conditions.query.iter_mut());
-    for value in headers.map(|(_, value)| value).chain(query.map(|(_, value)| value)) {
+    wider.pattern = matched
+        .pattern
+        .as_ref()
+        .map(|pattern| pattern.widened().into());
+    let (headers, query) = (
+        wider.conditions.headers.iter_mut(),
+        wider.conditions.query.iter_mut(),
+    );
+    for value in headers
+        .map(|(_, value)| value)
+        .chain(query.map(|(_, value)| value))
+    {
         if matches!(value, ValueMatch::Pattern(_)) {
             *value = ValueMatch::Any;
         }

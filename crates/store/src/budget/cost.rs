@@ -29,7 +29,12 @@ pub struct Limit {
 }
 
 impl Measure {
-    const ALL: [Self; 4] = [Self::PatternText, Self::PatternMemory, Self::Routes, Self::ServicePorts];
+    const ALL: [Self; 4] = [
+        Self::PatternText,
+        Self::PatternMemory,
+        Self::Routes,
+        Self::ServicePorts,
+    ];
 
     pub const fn limit(self) -> Limit {
         match self {
@@ -71,8 +76,15 @@ impl Measure {
 impl Limit {
     fn refusal(&self, subject: &str, limit: usize) -> Refusal {
         let (number, unit) = (limit / self.unit.0, self.unit.1);
-        let message = format!("{subject} exceeds the limit of {number} {unit}. {}", self.repair);
-        Refusal { reason: Reason::OverBudget, field: self.field, message }
+        let message = format!(
+            "{subject} exceeds the limit of {number} {unit}. {}",
+            self.repair
+        );
+        Refusal {
+            reason: Reason::OverBudget,
+            field: self.field,
+            message,
+        }
     }
 }
 
@@ -82,8 +94,12 @@ pub(crate) struct Cost([usize; Measure::ALL.len()]);
 
 impl Cost {
     pub fn check_object(self) -> Result<(), Refusal> {
-        let excess = Measure::ALL.into_iter().find(|measure| self[*measure] > measure.limit().object);
-        excess.map(Measure::limit).map_or(Ok(()), |limit| Err(limit.refusal("The object", limit.object)))
+        let excess = Measure::ALL
+            .into_iter()
+            .find(|measure| self[*measure] > measure.limit().object);
+        excess.map(Measure::limit).map_or(Ok(()), |limit| {
+            Err(limit.refusal("The object", limit.object))
+        })
     }
 
     pub fn check_namespace(self) -> Result<(), Refusal> {
@@ -96,7 +112,11 @@ impl Cost {
 
     fn check_sum(self, subject: &str, scale: impl Fn(usize) -> usize) -> Result<(), Refusal> {
         for (measure, limit) in Measure::ALL.map(|measure| (measure, measure.limit())) {
-            if let Some(amount) = limit.namespace.map(&scale).filter(|amount| self[measure] > *amount) {
+            if let Some(amount) = limit
+                .namespace
+                .map(&scale)
+                .filter(|amount| self[measure] > *amount)
+            {
                 return Err(limit.refusal(subject, amount));
             }
         }
@@ -110,7 +130,9 @@ impl Cost {
 
     /// Whether any amount is greater.
     pub fn exceeds(self, other: Self) -> bool {
-        Measure::ALL.into_iter().any(|measure| self[measure] > other[measure])
+        Measure::ALL
+            .into_iter()
+            .any(|measure| self[measure] > other[measure])
     }
 
     /// This sum, with `new` in place of its part `old`.

@@ -39,7 +39,10 @@ impl FileBudget {
 impl SharedFile {
     /// The routes of both versions.
     pub(crate) fn routes(&self) -> impl Iterator<Item = &ObjectKey> {
-        self.former.iter().chain(&self.objects).filter(|(kind, _)| kind.is_route())
+        self.former
+            .iter()
+            .chain(&self.objects)
+            .filter(|(kind, _)| kind.is_route())
     }
 
     /// For a file that had the `former` objects. `None` if the budget of a namespace covers both versions.
@@ -49,7 +52,11 @@ impl SharedFile {
         bytes: usize,
     ) -> Option<Self> {
         let (former, objects) = (sharing(former), sharing(objects));
-        (!former.is_empty() || !objects.is_empty()).then_some(Self { former, objects, bytes })
+        (!former.is_empty() || !objects.is_empty()).then_some(Self {
+            former,
+            objects,
+            bytes,
+        })
     }
 }
 
@@ -57,7 +64,11 @@ fn sharing<'a>(all: impl Iterator<Item = &'a ObjectKey> + Clone) -> Vec<ObjectKe
     let keys = all.filter(|(kind, _)| *kind == Kind::Ingress || kind.is_route());
     let first = keys.clone().next().map(|(_, name)| &name.namespace);
     let is_shared = keys.clone().any(|(_, name)| Some(&name.namespace) != first);
-    if is_shared { keys.cloned().collect() } else { Vec::new() }
+    if is_shared {
+        keys.cloned().collect()
+    } else {
+        Vec::new()
+    }
 }
 
 #[derive(Default)]
@@ -76,25 +87,34 @@ struct Account {
 
 impl Files {
     /// `in_use` is the cost of an object. Returns the namespaces whose room may have changed.
-    pub fn set(&mut self, file: SharedFile, in_use: impl Fn(&ObjectKey) -> Cost) -> BTreeSet<Arc<str>> {
+    pub fn set(
+        &mut self,
+        file: SharedFile,
+        in_use: impl Fn(&ObjectKey) -> Cost,
+    ) -> BTreeSet<Arc<str>> {
         let affected = || file.former.iter().chain(&file.objects);
         for key in affected() {
             self.replace(key, in_use(key), Cost::default());
             self.forget(key);
         }
         self.last_number += 1;
-        let budget =
-            FileBudget { number: self.last_number, budgets: file.bytes.div_ceil(BYTES_PER_BUDGET).max(1) };
+        let budget = FileBudget {
+            number: self.last_number,
+            budgets: file.bytes.div_ceil(BYTES_PER_BUDGET).max(1),
+        };
         for key in &file.objects {
             if self.numbers.insert(key.clone(), self.last_number).is_some() {
                 continue;
             }
-            let account = self.accounts.entry(self.last_number).or_insert_with(|| Account {
-                budget,
-                total: Cost::default(),
-                objects: 0,
-                namespaces: BTreeSet::new(),
-            });
+            let account = self
+                .accounts
+                .entry(self.last_number)
+                .or_insert_with(|| Account {
+                    budget,
+                    total: Cost::default(),
+                    objects: 0,
+                    namespaces: BTreeSet::new(),
+                });
             account.objects += 1;
             account.namespaces.insert(key.1.namespace.clone());
             self.replace(key, Cost::default(), in_use(key));
@@ -104,8 +124,12 @@ impl Files {
 
     /// For an object that costs nothing any more.
     pub fn forget(&mut self, key: &ObjectKey) {
-        let Some(number) = self.numbers.remove(key) else { return };
-        let Some(account) = self.accounts.get_mut(&number) else { return };
+        let Some(number) = self.numbers.remove(key) else {
+            return;
+        };
+        let Some(account) = self.accounts.get_mut(&number) else {
+            return;
+        };
         account.objects -= 1;
         if account.objects == 0 {
             self.accounts.remove(&number);
@@ -113,14 +137,19 @@ impl Files {
     }
 
     pub fn replace(&mut self, key: &ObjectKey, old: Cost, new: Cost) {
-        if let Some(account) = self.numbers.get(key).and_then(|number| self.accounts.get_mut(number)) {
+        if let Some(account) = self
+            .numbers
+            .get(key)
+            .and_then(|number| self.accounts.get_mut(number))
+        {
             account.total = account.total.replacing(old, new);
         }
     }
 
     pub fn check(&self, key: &ObjectKey, old: Cost, new: Cost) -> Result<(), Refusal> {
-        self.account(key)
-            .map_or(Ok(()), |account| account.total.replacing(old, new).check_file(account.budget))
+        self.account(key).map_or(Ok(()), |account| {
+            account.total.replacing(old, new).check_file(account.budget)
+        })
     }
 
     pub fn budget(&self, key: &ObjectKey) -> Option<FileBudget> {
@@ -129,7 +158,9 @@ impl Files {
 
     /// The namespaces of the file of an object.
     pub fn namespaces(&self, key: &ObjectKey) -> impl Iterator<Item = &Arc<str>> + use<'_> {
-        self.account(key).into_iter().flat_map(|account| &account.namespaces)
+        self.account(key)
+            .into_iter()
+            .flat_map(|account| &account.namespaces)
     }
 
     fn account(&self, key: &ObjectKey) -> Option<&Account> {

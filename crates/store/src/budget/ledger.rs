@@ -66,22 +66,31 @@ impl Ledger {
 
     /// Whether a new version needs more than the one in use.
     pub(super) fn needs_room(&self, key: &ObjectKey, cost: Cost) -> bool {
-        let in_use = self.accounts.get(&key.1.namespace).map(|account| account.cost_of(key));
+        let in_use = self
+            .accounts
+            .get(&key.1.namespace)
+            .map(|account| account.cost_of(key));
         cost.of_namespace().exceeds(in_use.unwrap_or_default())
     }
 
     /// Whether the namespace and the file of an object have room for a new version.
     pub(super) fn check_room(&self, key: &ObjectKey, cost: Cost) -> Result<(), Refusal> {
         let account = self.accounts.get(&key.1.namespace);
-        let (total, old) = account.map(|it| (it.total, it.cost_of(key))).unwrap_or_default();
+        let (total, old) = account
+            .map(|it| (it.total, it.cost_of(key)))
+            .unwrap_or_default();
         total.replacing(old, cost).check_namespace()?;
         self.files.check(key, old, cost)
     }
 
     pub fn set_file(&mut self, file: SharedFile) {
         let accounts = &self.accounts;
-        let in_use =
-            |key: &ObjectKey| accounts.get(&key.1.namespace).map(|it| it.cost_of(key)).unwrap_or_default();
+        let in_use = |key: &ObjectKey| {
+            accounts
+                .get(&key.1.namespace)
+                .map(|it| it.cost_of(key))
+                .unwrap_or_default()
+        };
         self.unsettled.extend(self.files.set(file, in_use));
     }
 
@@ -103,7 +112,11 @@ impl Ledger {
             return;
         }
         let account = self.accounts.entry(namespace.clone()).or_default();
-        let old = if is_free { account.in_use.remove(key) } else { account.in_use.insert(key.clone(), cost) };
+        let old = if is_free {
+            account.in_use.remove(key)
+        } else {
+            account.in_use.insert(key.clone(), cost)
+        };
         let old = old.unwrap_or_default();
         account.total = account.total.replacing(old, cost);
         if account.in_use.is_empty() && account.waiting.is_empty() {
@@ -111,7 +124,8 @@ impl Ledger {
         }
         self.files.replace(key, old, cost);
         if old.exceeds(cost) {
-            self.unsettled.extend(self.files.namespaces(key).chain([namespace]).cloned());
+            self.unsettled
+                .extend(self.files.namespaces(key).chain([namespace]).cloned());
         }
     }
 
@@ -119,25 +133,48 @@ impl Ledger {
         let key = version.key();
         self.unsettled.insert(key.1.namespace.clone());
         let account = self.accounts.entry(key.1.namespace.clone()).or_default();
-        account.waiting.insert(key, Waiting { version, cost, is_refused: false });
+        account.waiting.insert(
+            key,
+            Waiting {
+                version,
+                cost,
+                is_refused: false,
+            },
+        );
     }
 
     pub(super) fn take_waiting(&mut self, key: &ObjectKey) -> Option<(Version, Cost)> {
-        let waiting = self.accounts.get_mut(&key.1.namespace)?.waiting.remove(key)?;
+        let waiting = self
+            .accounts
+            .get_mut(&key.1.namespace)?
+            .waiting
+            .remove(key)?;
         Some((waiting.version, waiting.cost))
     }
 
     /// Returns the waiting version once.
     pub(super) fn newly_refused(&mut self, key: &ObjectKey) -> Option<Version> {
-        let waiting = self.accounts.get_mut(&key.1.namespace)?.waiting.get_mut(key)?;
+        let waiting = self
+            .accounts
+            .get_mut(&key.1.namespace)?
+            .waiting
+            .get_mut(key)?;
         (!std::mem::replace(&mut waiting.is_refused, true)).then(|| waiting.version.clone())
     }
 
     /// The waiting versions of one namespace, the oldest first.
     pub(super) fn next_unsettled(&mut self) -> Option<Vec<(ObjectKey, Cost)>> {
         let account = self.accounts.get(&self.unsettled.pop_first()?);
-        let mut waiting: Vec<_> = account.into_iter().flat_map(|account| &account.waiting).collect();
+        let mut waiting: Vec<_> = account
+            .into_iter()
+            .flat_map(|account| &account.waiting)
+            .collect();
         waiting.sort_by_key(|(key, it)| (it.version.owner().age_order(), key.0));
-        Some(waiting.into_iter().map(|(key, it)| (key.clone(), it.cost)).collect())
+        Some(
+            waiting
+                .into_iter()
+                .map(|(key, it)| (key.clone(), it.cost))
+                .collect(),
+        )
     }
 }

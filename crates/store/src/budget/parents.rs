@@ -15,7 +15,9 @@ type Listeners = Box<[Arc<ListenerSpec>]>;
 impl Store {
     pub(crate) fn put_parent(&mut self, new: Object) {
         let key = (new.kind(), new.metadata().name.clone());
-        let old = self.parent(&key).filter(|_| !self.ledger.stand_ins.contains(&key));
+        let old = self
+            .parent(&key)
+            .filter(|_| !self.ledger.stand_ins.contains(&key));
         self.ledger.stand_ins.remove(&key);
         if let Some(old) = old {
             self.compare_guards(&key, &outline(&old), &outline(&new));
@@ -26,9 +28,15 @@ impl Store {
     /// Keeps the last good version, and closes the listeners for which `refused` has a guard that it lacks.
     pub(super) fn close_parent(&mut self, mut refused: Object) {
         let key = (refused.kind(), refused.metadata().name.clone());
-        let Some(mut old) = self.parent(&key).filter(|_| !self.ledger.stand_ins.contains(&key)) else {
+        let Some(mut old) = self
+            .parent(&key)
+            .filter(|_| !self.ledger.stand_ins.contains(&key))
+        else {
             if let Some(listeners) = listeners_mut(&mut refused) {
-                *listeners = listeners.iter().map(|listener| closed(listener).into()).collect();
+                *listeners = listeners
+                    .iter()
+                    .map(|listener| closed(listener).into())
+                    .collect();
             }
             close_all_if_guarded(&mut refused, None);
             self.ledger.stand_ins.insert(key);
@@ -37,12 +45,16 @@ impl Store {
         let ((known, old_frontend), (named, frontend)) = (parts(&old), parts(&refused));
         let mut listeners = known.to_vec();
         for listener in named.iter().take(MAX_LISTENERS) {
-            let is_same = |it: &Arc<ListenerSpec>| (&it.host, it.port) == (&listener.host, listener.port);
+            let is_same =
+                |it: &Arc<ListenerSpec>| (&it.host, it.port) == (&listener.host, listener.port);
             let before = Protection::of_listeners(
                 known.iter().filter(|it| is_same(it)).map(Arc::as_ref),
                 old_frontend,
             );
-            if Protection::of_listeners([&**listener].into_iter(), frontend).beyond(&before).is_none() {
+            if Protection::of_listeners([&**listener].into_iter(), frontend)
+                .beyond(&before)
+                .is_none()
+            {
                 continue;
             }
             let is_name_taken = listeners.iter().any(|it| it.name == listener.name);
@@ -55,22 +67,36 @@ impl Store {
                     } else {
                         listener.name.clone()
                     };
-                    listeners.push(ListenerSpec { name, ..closed(listener) }.into());
+                    listeners.push(
+                        ListenerSpec {
+                            name,
+                            ..closed(listener)
+                        }
+                        .into(),
+                    );
                 }
                 None => {}
             }
         }
         let has_changed = *listeners != *known;
         if close_all_if_guarded(&mut old, Some(&refused)) || has_changed {
-            listeners_mut(&mut old).into_iter().for_each(|all| *all = listeners.clone().into());
+            listeners_mut(&mut old)
+                .into_iter()
+                .for_each(|all| *all = listeners.clone().into());
             self.gateways.put(old, &mut self.changes);
         }
     }
 
     pub(super) fn parent(&self, (kind, name): &ObjectKey) -> Option<Object> {
         match kind {
-            Kind::Gateway => self.gateways.gateway(name).map(|it| Object::Gateway(Box::new((**it).clone()))),
-            _ => self.gateways.listener_set(name).map(|it| Object::ListenerSet((**it).clone())),
+            Kind::Gateway => self
+                .gateways
+                .gateway(name)
+                .map(|it| Object::Gateway(Box::new((**it).clone()))),
+            _ => self
+                .gateways
+                .listener_set(name)
+                .map(|it| Object::ListenerSet((**it).clone())),
         }
     }
 }
@@ -89,17 +115,26 @@ fn close_all_if_guarded(served: &mut Object, refused: Option<&Object>) -> bool {
         None => !guards(served).is_empty(),
     };
     match served {
-        Object::Gateway(gateway) if lacks_guard => gateway.not_understood.replace(INVALID.into()).is_none(),
+        Object::Gateway(gateway) if lacks_guard => {
+            gateway.not_understood.replace(INVALID.into()).is_none()
+        }
         _ => false,
     }
 }
 
 fn annotated(object: &Object) -> Option<&RouteSet> {
-    if let Object::Gateway(gateway) = object { gateway.annotated().map(Arc::as_ref) } else { None }
+    if let Object::Gateway(gateway) = object {
+        gateway.annotated().map(Arc::as_ref)
+    } else {
+        None
+    }
 }
 
 fn closed(listener: &ListenerSpec) -> ListenerSpec {
-    ListenerSpec { not_understood: Some(INVALID.into()), ..listener.clone() }
+    ListenerSpec {
+        not_understood: Some(INVALID.into()),
+        ..listener.clone()
+    }
 }
 
 pub(super) fn outline(object: &Object) -> Protection<'_> {

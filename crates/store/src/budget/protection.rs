@@ -35,7 +35,12 @@ pub(super) struct Protection<'a> {
 enum Place<'a> {
     Host(&'a HostPattern),
     Parent(ObjectKey, Option<&'a str>, Option<u16>),
-    Path { host: Option<&'a HostPattern>, path: &'a str, is_exact: bool, conditions: u64 },
+    Path {
+        host: Option<&'a HostPattern>,
+        path: &'a str,
+        is_exact: bool,
+        conditions: u64,
+    },
     Listener(&'a HostPattern, u16),
 }
 
@@ -47,32 +52,62 @@ impl<'a> Protection<'a> {
         let mut places: Vec<_> = set.host_effects.aliases.iter().map(Place::Host).collect();
         for rules in set.hosts.iter().filter(|rules| !is_unknown(&rules.host)) {
             places.push(Place::Host(&rules.host));
-            places.extend(rules.rules.iter().chain(set.default.as_deref()).map(|rule| Place::Path {
-                host: Some(&rules.host),
-                path: as_compared(&rule.path, rule.path_type == PathType::Prefix),
-                is_exact: rule.path_type == PathType::Exact,
-                conditions: 0,
-            }));
+            places.extend(
+                rules
+                    .rules
+                    .iter()
+                    .chain(set.default.as_deref())
+                    .map(|rule| Place::Path {
+                        host: Some(&rules.host),
+                        path: as_compared(&rule.path, rule.path_type == PathType::Prefix),
+                        is_exact: rule.path_type == PathType::Exact,
+                        conditions: 0,
+                    }),
+            );
         }
-        Self { common: set.guards.to_vec(), places, ..Self::default() }
+        Self {
+            common: set.guards.to_vec(),
+            places,
+            ..Self::default()
+        }
     }
 
     pub fn of_route(route: &'a GatewayRoute) -> Self {
-        let common = route.annotated.as_ref().map(|set| set.guards.to_vec()).unwrap_or_default();
-        let mut all = Self { common, ..Self::default() };
+        let common = route
+            .annotated
+            .as_ref()
+            .map(|set| set.guards.to_vec())
+            .unwrap_or_default();
+        let mut all = Self {
+            common,
+            ..Self::default()
+        };
         for rule in &route.rules {
             let places = rule.matches.iter().map(Place::of_match);
             all.single.extend(
-                rule.filters.guard.into_iter().flat_map(|guard| places.clone().map(move |it| (guard, it))),
+                rule.filters
+                    .guard
+                    .into_iter()
+                    .flat_map(|guard| places.clone().map(move |it| (guard, it))),
             );
             if !all.common.is_empty() {
                 all.places.extend(places);
             }
         }
         if !all.is_empty() {
-            all.places.extend(route.hostnames().iter().filter(|host| !is_unknown(host)).map(Place::Host));
+            all.places.extend(
+                route
+                    .hostnames()
+                    .iter()
+                    .filter(|host| !is_unknown(host))
+                    .map(Place::Host),
+            );
             all.places.extend(route.parents.iter().filter_map(|parent| {
-                Some(Place::Parent(route.parent_key(parent)?, parent.section.as_deref(), parent.port))
+                Some(Place::Parent(
+                    route.parent_key(parent)?,
+                    parent.section.as_deref(),
+                    parent.port,
+                ))
             }));
         }
         all
@@ -85,22 +120,38 @@ impl<'a> Protection<'a> {
     ) -> Self {
         let mut single = Vec::new();
         for listener in listeners {
-            let filters = listener.filters.iter().map(|it| NamedGuard::external_auth(&it.backend.name.name));
+            let filters = listener
+                .filters
+                .iter()
+                .map(|it| NamedGuard::external_auth(&it.backend.name.name));
             let validation = frontend.and_then(|it| it.of_port(listener.port));
-            let certificates =
-                validation.filter(|it| !it.is_optional && listener.protocol == "HTTPS").map(|it| {
-                    let names = Vec::from_iter(it.authorities.iter().map(|authority| &authority.name));
-                    NamedGuard { name: "spec.tls.frontend", digest: id(names) }
+            let certificates = validation
+                .filter(|it| !it.is_optional && listener.protocol == "HTTPS")
+                .map(|it| {
+                    let names =
+                        Vec::from_iter(it.authorities.iter().map(|authority| &authority.name));
+                    NamedGuard {
+                        name: "spec.tls.frontend",
+                        digest: id(names),
+                    }
                 });
             let place = Place::Listener(&listener.host, listener.port);
-            single.extend(filters.chain(certificates).map(|guard| (guard, place.clone())));
+            single.extend(
+                filters
+                    .chain(certificates)
+                    .map(|guard| (guard, place.clone())),
+            );
         }
-        Self { single, ..Self::default() }
+        Self {
+            single,
+            ..Self::default()
+        }
     }
 
     /// Adds the annotations of a Gateway, which cover all its listeners.
     pub fn with_annotations(mut self, annotated: Option<&RouteSet>) -> Self {
-        self.common.extend(annotated.iter().flat_map(|set| &set.guards));
+        self.common
+            .extend(annotated.iter().flat_map(|set| &set.guards));
         self
     }
 
@@ -110,14 +161,20 @@ impl<'a> Protection<'a> {
 
     /// The protected paths, with their hosts.
     pub fn paths(&self) -> impl Iterator<Item = (&'a HostPattern, &'a str)> {
-        let of_route =
-            self.places.iter().find_map(|it| if let Place::Host(host) = it { Some(*host) } else { None });
-        self.places.iter().chain(self.single.iter().map(|(_, place)| place)).filter_map(move |place| {
-            match place {
+        let of_route = self.places.iter().find_map(|it| {
+            if let Place::Host(host) = it {
+                Some(*host)
+            } else {
+                None
+            }
+        });
+        self.places
+            .iter()
+            .chain(self.single.iter().map(|(_, place)| place))
+            .filter_map(move |place| match place {
                 Place::Path { host, path, .. } => Some((host.or(of_route)?, *path)),
                 Place::Host(_) | Place::Parent(..) | Place::Listener(..) => None,
-            }
-        })
+            })
     }
 
     /// Leaves out the values of guards, and the annotations whose name is not `wanted`.
@@ -128,19 +185,28 @@ impl<'a> Protection<'a> {
             .chain(self.single.iter_mut().map(|(guard, _)| guard))
             .for_each(|it| it.digest = 0);
         if self.common.is_empty() {
-            self.places.retain(|place| !matches!(place, Place::Path { .. }));
+            self.places
+                .retain(|place| !matches!(place, Place::Path { .. }));
         }
         self
     }
 
     /// A rule that is cut off or loses its values is still valid, and admits more users.
     pub fn with_claims(mut self, effects: &Effects) -> Self {
-        let of_token = effects.token.iter().flat_map(|token| token.issuers()).map(|(it, _)| &it.required);
+        let of_token = effects
+            .token
+            .iter()
+            .flat_map(|token| token.issuers())
+            .map(|(it, _)| &it.required);
         let rules = of_token.chain(effects.oidc.as_ref().and_then(|oidc| oidc.rules.as_ref()));
-        for rule in rules.flat_map(|rules| &rules.0).filter(|_| !self.common.is_empty()) {
+        for rule in rules
+            .flat_map(|rules| &rules.0)
+            .filter(|_| !self.common.is_empty())
+        {
             let name = quoted(&rule.name.to_string());
-            self.claims
-                .extend((!rule.any_of.is_empty()).then(|| format!("required values of the claim {name}")));
+            self.claims.extend(
+                (!rule.any_of.is_empty()).then(|| format!("required values of the claim {name}")),
+            );
             self.claims.push(format!("a rule for the claim {name}"));
         }
         self
@@ -148,7 +214,9 @@ impl<'a> Protection<'a> {
 
     /// Describes the first guard that `other` lacks, or lacks in some place.
     pub fn beyond(&self, other: &Self) -> Option<String> {
-        self.differences(other, 1, |_| false).pop().map(|it| it.description)
+        self.differences(other, 1, |_| false)
+            .pop()
+            .map(|it| it.description)
     }
 
     /// The first `limit` guards that the next version lacks. A path that it replaces with a shorter prefix keeps its
@@ -160,7 +228,9 @@ impl<'a> Protection<'a> {
         let (before, after): (HashSet<_>, HashSet<_>) =
             (self.places.iter().collect(), next.places.iter().collect());
         self.differences(next, limit, |place| {
-            place.prefixes().any(|it| after.contains(&it) && !before.contains(&it))
+            place
+                .prefixes()
+                .any(|it| after.contains(&it) && !before.contains(&it))
         })
     }
 
@@ -170,7 +240,11 @@ impl<'a> Protection<'a> {
         limit: usize,
         is_kept: impl Fn(&Place<'a>) -> bool,
     ) -> Vec<Difference> {
-        let Some(first) = self.common.first().or(self.single.first().map(|(guard, _)| guard)) else {
+        let Some(first) = self
+            .common
+            .first()
+            .or(self.single.first().map(|(guard, _)| guard))
+        else {
             return Vec::new();
         };
         let single: HashSet<_> = other.single.iter().cloned().collect();
@@ -180,21 +254,34 @@ impl<'a> Protection<'a> {
             id,
             is_place: true,
         };
-        let of_common = self.common.iter().filter(|guard| !other.common.iter().any(|it| it.is_like(guard)));
+        let of_common = self
+            .common
+            .iter()
+            .filter(|guard| !other.common.iter().any(|it| it.is_like(guard)));
         let of_single = self.single.iter().filter(|(guard, place)| {
-            !single.contains(&(*guard, place.clone())) && !single.contains(&(*guard, place.widened()))
+            !single.contains(&(*guard, place.clone()))
+                && !single.contains(&(*guard, place.widened()))
         });
         let of_places = self
             .places
             .iter()
             .filter(|it| !places.contains(it) && !places.contains(&it.widened()) && !is_kept(it));
         of_common
-            .map(|guard| Difference { description: guard.name.into(), id: id(guard.kind()), is_place: false })
-            .chain(self.claims.iter().filter(|it| !other.claims.contains(it)).map(|it| Difference {
-                description: it.clone(),
-                id: id(it),
+            .map(|guard| Difference {
+                description: guard.name.into(),
+                id: id(guard.kind()),
                 is_place: false,
-            }))
+            })
+            .chain(
+                self.claims
+                    .iter()
+                    .filter(|it| !other.claims.contains(it))
+                    .map(|it| Difference {
+                        description: it.clone(),
+                        id: id(it),
+                        is_place: false,
+                    }),
+            )
             .chain(of_single.map(|pair| at(&pair.0, &pair.1, id(pair))))
             .chain(of_places.map(|place| at(first, place, id(place))))
             .take(limit)
@@ -229,7 +316,9 @@ fn id(value: impl Hash) -> u64 {
 
 /// A prefix matches the same requests with and without a final slash.
 fn as_compared(path: &str, is_prefix: bool) -> &str {
-    path.strip_suffix('/').filter(|bare| is_prefix && !bare.is_empty()).unwrap_or(path)
+    path.strip_suffix('/')
+        .filter(|bare| is_prefix && !bare.is_empty())
+        .unwrap_or(path)
 }
 
 pub(super) fn is_unknown(host: &HostPattern) -> bool {
@@ -239,23 +328,50 @@ pub(super) fn is_unknown(host: &HostPattern) -> bool {
 impl<'a> Place<'a> {
     /// A stand-in has invalid expressions, with parentheses at the end of paths.
     fn of_match(matched: &'a RuleMatch) -> Self {
-        let text =
-            |value: &'a ValueMatch| if let ValueMatch::Exact(text) = value { Some(text) } else { None };
+        let text = |value: &'a ValueMatch| {
+            if let ValueMatch::Exact(text) = value {
+                Some(text)
+            } else {
+                None
+            }
+        };
         let (conditions, mut hasher) = (&matched.conditions, DefaultHasher::new());
         conditions.method.hash(&mut hasher);
-        conditions.headers.iter().for_each(|(name, value)| (name, text(value)).hash(&mut hasher));
-        conditions.query.iter().for_each(|(name, value)| (name, text(value)).hash(&mut hasher));
-        let path = as_compared(matched.path.trim_end_matches('('), matched.kind == PathMatch::Prefix);
+        conditions
+            .headers
+            .iter()
+            .for_each(|(name, value)| (name, text(value)).hash(&mut hasher));
+        conditions
+            .query
+            .iter()
+            .for_each(|(name, value)| (name, text(value)).hash(&mut hasher));
+        let path = as_compared(
+            matched.path.trim_end_matches('('),
+            matched.kind == PathMatch::Prefix,
+        );
         let is_exact = matched.kind == PathMatch::Exact;
-        Self::Path { host: None, path, is_exact, conditions: hasher.finish() }
+        Self::Path {
+            host: None,
+            path,
+            is_exact,
+            conditions: hasher.finish(),
+        }
     }
 
     /// A place that includes this one.
     fn widened(&self) -> Self {
         match self.clone() {
-            Self::Path { host, path, conditions, .. } => {
-                Self::Path { host, path, is_exact: false, conditions }
-            }
+            Self::Path {
+                host,
+                path,
+                conditions,
+                ..
+            } => Self::Path {
+                host,
+                path,
+                is_exact: false,
+                conditions,
+            },
             Self::Parent(key, ..) => Self::Parent(key, None, None),
             other => other,
         }
@@ -264,7 +380,15 @@ impl<'a> Place<'a> {
     /// The shorter prefixes of a path.
     fn prefixes(&self) -> impl Iterator<Item = Self> {
         let shorter = |place: &Self| {
-            let Self::Path { host, path, conditions, .. } = *place else { return None };
+            let Self::Path {
+                host,
+                path,
+                conditions,
+                ..
+            } = *place
+            else {
+                return None;
+            };
             let (parent, _) = path.rsplit_once('/').filter(|_| path != "/")?;
             Some(Self::Path {
                 host,
@@ -283,10 +407,18 @@ impl fmt::Display for Place<'_> {
             Self::Host(HostPattern::Any) => f.write_str("all hosts"),
             Self::Host(host) => write!(f, "host {host}"),
             Self::Parent((kind, name), ..) => write!(f, "{kind} {}", quoted(&name.to_string())),
-            Self::Path { host: None | Some(HostPattern::Any), path, .. } => {
+            Self::Path {
+                host: None | Some(HostPattern::Any),
+                path,
+                ..
+            } => {
                 write!(f, "path {}", quoted(path))
             }
-            Self::Path { host: Some(host), path, .. } => write!(f, "path {} of host {host}", quoted(path)),
+            Self::Path {
+                host: Some(host),
+                path,
+                ..
+            } => write!(f, "path {} of host {host}", quoted(path)),
             Self::Listener(host, port) => write!(f, "{} on port {port}", Self::Host(host)),
         }
     }

@@ -35,7 +35,11 @@ pub struct SavedRemovals {
 impl Store {
     /// The warning about the guard that an object lost last.
     pub fn removed_guard(&self, key: &ObjectKey) -> Option<Diagnostic> {
-        let guards = self.ledger.removed_guards.get(key).filter(|_| self.ledger.refusal(key).is_none())?;
+        let guards = self
+            .ledger
+            .removed_guards
+            .get(key)
+            .filter(|_| self.ledger.refusal(key).is_none())?;
         let message = format!(
             "An earlier version had {}, and this one does not, so these requests may be served without it. If that is \
              not intended, restore it. Otherwise the warning ends after 24 hours.",
@@ -55,7 +59,8 @@ impl Store {
         let mut changed = Vec::new();
         self.ledger.removed_guards.retain(|key, guards| {
             let count = guards.len();
-            guards.retain_mut(|guard| now.saturating_sub(*guard.since.get_or_insert(now)) < DURATION);
+            guards
+                .retain_mut(|guard| now.saturating_sub(*guard.since.get_or_insert(now)) < DURATION);
             changed.extend((guards.len() < count).then(|| key.clone()));
             !guards.is_empty()
         });
@@ -75,9 +80,18 @@ impl Store {
 
     /// Must be called after the objects are listed.
     pub fn restore_removed_guards(&mut self, saved: Vec<SavedRemovals>) {
-        for SavedRemovals { kind, namespace, name, mut guards } in saved {
+        for SavedRemovals {
+            kind,
+            namespace,
+            name,
+            mut guards,
+        } in saved
+        {
             let key = (kind, ObjectName::new(namespace, name));
-            let of_parent = || self.parent(&key).map(|it| super::parents::outline(&it).ids());
+            let of_parent = || {
+                self.parent(&key)
+                    .map(|it| super::parents::outline(&it).ids())
+            };
             let present = match kind {
                 Kind::Gateway | Kind::ListenerSet => of_parent(),
                 _ => self.version(&key).map(|it| it.restrictions().ids()),
@@ -89,8 +103,18 @@ impl Store {
         }
     }
 
-    pub(super) fn compare_guards(&mut self, key: &ObjectKey, old: &Protection<'_>, new: &Protection<'_>) {
-        let mut known = self.ledger.removed_guards.get(key).cloned().unwrap_or_default();
+    pub(super) fn compare_guards(
+        &mut self,
+        key: &ObjectKey,
+        old: &Protection<'_>,
+        new: &Protection<'_>,
+    ) {
+        let mut known = self
+            .ledger
+            .removed_guards
+            .get(key)
+            .cloned()
+            .unwrap_or_default();
         let (count, mut lost) = (known.len(), old.removed_by(new, MAX_REMEMBERED));
         if count > 0 {
             let present = new.ids();
@@ -98,8 +122,11 @@ impl Store {
         }
         // The repair of a typo removes the misspelled host or path.
         lost.retain(|it| !(it.is_place && known.len() < count));
-        let lost =
-            lost.into_iter().map(|it| RemovedGuard { description: it.description, id: it.id, since: None });
+        let lost = lost.into_iter().map(|it| RemovedGuard {
+            description: it.description,
+            id: it.id,
+            since: None,
+        });
         self.set_removed_guards(key, lost.chain(known).take(MAX_REMEMBERED).collect());
     }
 

@@ -31,29 +31,59 @@ impl Rule {
 impl GatewayRoute {
     /// The number of routes that it counts as, for one hostname on one listener.
     pub fn weight(&self) -> usize {
-        self.rules.iter().map(rule_weight).fold(0, usize::saturating_add)
+        self.rules
+            .iter()
+            .map(rule_weight)
+            .fold(0, usize::saturating_add)
     }
 }
 
 fn rule_weight(rule: &GatewayRule) -> usize {
     // A split has a route of its own, besides one for each backend.
-    let routes = if rule.backends.len() > 1 { 1 + rule.backends.len() } else { 1 };
-    let of_backends: usize = rule.backends.iter().map(|backend| copied_size(&backend.filters)).sum();
+    let routes = if rule.backends.len() > 1 {
+        1 + rule.backends.len()
+    } else {
+        1
+    };
+    let of_backends: usize = rule
+        .backends
+        .iter()
+        .map(|backend| copied_size(&backend.filters))
+        .sum();
     let bytes = |matched| routes * (match_size(matched) + copied_size(&rule.filters)) + of_backends;
     // Header rules are shared, except that each backend with its own has a copy of those of the rule.
-    let with_headers = rule.backends.iter().filter(|backend| backend.filters.headers.is_some()).count();
-    let of_matches = rule.matches.iter().map(|matched| routes + bytes(matched) / BYTES_PER_ROUTE);
-    of_matches.fold(with_headers * (rule.filters.size / BYTES_PER_ROUTE), usize::saturating_add)
+    let with_headers = rule
+        .backends
+        .iter()
+        .filter(|backend| backend.filters.headers.is_some())
+        .count();
+    let of_matches = rule
+        .matches
+        .iter()
+        .map(|matched| routes + bytes(matched) / BYTES_PER_ROUTE);
+    of_matches.fold(
+        with_headers * (rule.filters.size / BYTES_PER_ROUTE),
+        usize::saturating_add,
+    )
 }
 
 fn copied_size(filters: &Filters) -> usize {
-    let is_shared = filters.mirrors.is_empty() && filters.redirect.is_none() && filters.path.is_none();
+    let is_shared =
+        filters.mirrors.is_empty() && filters.redirect.is_none() && filters.path.is_none();
     if is_shared { 0 } else { filters.size }
 }
 
 fn match_size(matched: &RuleMatch) -> usize {
-    let headers = matched.conditions.headers.iter().map(|(_, value)| (0, value));
-    let query = matched.conditions.query.iter().map(|(name, value)| (name.len(), value));
+    let headers = matched
+        .conditions
+        .headers
+        .iter()
+        .map(|(_, value)| (0, value));
+    let query = matched
+        .conditions
+        .query
+        .iter()
+        .map(|(name, value)| (name.len(), value));
     let size = |(name, value): (usize, &ValueMatch)| match value {
         ValueMatch::Exact(text) => BYTES_PER_FIELD + name + text.len(),
         _ => BYTES_PER_FIELD + name,
@@ -63,10 +93,17 @@ fn match_size(matched: &RuleMatch) -> usize {
 
 /// The routes of the aliases, and of the hosts that are redirected or have no paths.
 pub(super) fn copies_of_ingress(set: &RouteSet) -> usize {
-    let rules = set.named_hosts().next().map_or(&[][..], |host| set.rules_of(host));
+    let rules = set
+        .named_hosts()
+        .next()
+        .map_or(&[][..], |host| set.rules_of(host));
     let aliases = set.host_effects.aliases.len();
-    let others =
-        set.hosts.iter().filter(|host| host.rules.is_empty()).count() + set.host_effects.redirected.len();
+    let others = set
+        .hosts
+        .iter()
+        .filter(|host| host.rules.is_empty())
+        .count()
+        + set.host_effects.redirected.len();
     match charged(aliases * rules.iter().map(Rule::weight).sum::<usize>().max(1) + others) {
         0 => 0,
         copies => copies + HOST_WEIGHT * (aliases + others),
@@ -75,8 +112,18 @@ pub(super) fn copies_of_ingress(set: &RouteSet) -> usize {
 
 /// The routes beyond one for each match and hostname.
 pub(super) fn copies_of_route(route: &GatewayRoute) -> usize {
-    let written = route.hosts.len() + route.rules.iter().map(|rule| rule.matches.len()).sum::<usize>();
-    charged(route.weight().saturating_mul(route.hosts.len().max(1)).saturating_sub(written))
+    let written = route.hosts.len()
+        + route
+            .rules
+            .iter()
+            .map(|rule| rule.matches.len())
+            .sum::<usize>();
+    charged(
+        route
+            .weight()
+            .saturating_mul(route.hosts.len().max(1))
+            .saturating_sub(written),
+    )
 }
 
 fn charged(copies: usize) -> usize {
@@ -88,5 +135,9 @@ pub(super) fn ports_per_service<'a>(
     backends: impl Iterator<Item = (&'a ObjectName, ServicePortRef)>,
 ) -> usize {
     let distinct = Vec::from_iter(backends.collect::<BTreeSet<_>>());
-    distinct.chunk_by(|(one, _), (other, _)| one == other).map(<[_]>::len).max().unwrap_or(0)
+    distinct
+        .chunk_by(|(one, _), (other, _)| one == other)
+        .map(<[_]>::len)
+        .max()
+        .unwrap_or(0)
 }

@@ -48,17 +48,24 @@ impl Version {
             Self::Ingress(set) => {
                 visit_annotations(set, &mut add);
                 cost[Measure::Routes] = routes::copies_of_ingress(set);
-                cost[Measure::ServicePorts] =
-                    routes::ports_per_service(set.backends().map(|it| (&it.service, it.port.clone())));
+                cost[Measure::ServicePorts] = routes::ports_per_service(
+                    set.backends().map(|it| (&it.service, it.port.clone())),
+                );
                 parse_paths(Arc::make_mut(set), &mut cost);
             }
             Self::Route(route) => {
-                route.annotated.iter().for_each(|set| visit_annotations(set, &mut add));
-                visit_matches(route, &mut |regex| cost[Measure::PatternMemory] += regex.size());
+                route
+                    .annotated
+                    .iter()
+                    .for_each(|set| visit_annotations(set, &mut add));
+                visit_matches(route, &mut |regex| {
+                    cost[Measure::PatternMemory] += regex.size()
+                });
                 cost[Measure::PatternText] += route.pattern_text;
                 cost[Measure::Routes] = routes::copies_of_route(route);
-                let ports =
-                    route.backends().filter_map(|it| Some((&it.name, ServicePortRef::Number(it.port?))));
+                let ports = route
+                    .backends()
+                    .filter_map(|it| Some((&it.name, ServicePortRef::Number(it.port?))));
                 cost[Measure::ServicePorts] = routes::ports_per_service(ports);
             }
         }
@@ -76,7 +83,10 @@ impl Version {
                 }
             }
             Self::Route(route) => {
-                route.annotated.iter().for_each(|set| visit_annotations(set, &mut BoundedRegex::compile));
+                route
+                    .annotated
+                    .iter()
+                    .for_each(|set| visit_annotations(set, &mut BoundedRegex::compile));
                 visit_matches(route, &mut BoundedRegex::compile);
             }
         }
@@ -91,7 +101,11 @@ impl Version {
 
     /// The first few.
     pub(super) fn guarded_paths(&self) -> Vec<GuardedPath> {
-        self.restrictions().paths().take(16).map(|(host, path)| (host.clone(), path.into())).collect()
+        self.restrictions()
+            .paths()
+            .take(16)
+            .map(|(host, path)| (host.clone(), path.into()))
+            .collect()
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -111,7 +125,9 @@ impl Version {
             (Self::Ingress(new), Self::Ingress(old)) => {
                 Self::Ingress(closed::both_ingresses(new, old).into())
             }
-            (Self::Route(new), Self::Route(old)) => Self::Route(closed::both_routes(new, old).into()),
+            (Self::Route(new), Self::Route(old)) => {
+                Self::Route(closed::both_routes(new, old).into())
+            }
             _ => self.closed(),
         }
     }
@@ -169,9 +185,11 @@ impl Version {
             };
             snippet.is_some_and(|snippet| snippet.is_passive())
         };
-        let outline =
-            self.protection().outline(|name| guard_annotations::named(name).is_some() && !is_passive(name));
-        set.iter().fold(outline, |outline, set| outline.with_claims(&set.effects))
+        let outline = self
+            .protection()
+            .outline(|name| guard_annotations::named(name).is_some() && !is_passive(name));
+        set.iter()
+            .fold(outline, |outline, set| outline.with_claims(&set.effects))
     }
 
     fn protection(&self) -> Protection<'_> {
@@ -185,7 +203,10 @@ impl Version {
 /// Each text counts once, on however many hosts it is.
 fn parse_paths(set: &mut RouteSet, cost: &mut Cost) {
     let texts = set.automaton_paths();
-    cost[Measure::PatternText] += texts.iter().map(|text| PathPattern::parsed_length(text)).sum::<usize>();
+    cost[Measure::PatternText] += texts
+        .iter()
+        .map(|text| PathPattern::parsed_length(text))
+        .sum::<usize>();
     let mut patterns = Vec::new();
     for text in texts {
         if cost.check_object().is_err() {
@@ -208,12 +229,17 @@ fn visit_annotations<'a>(set: &'a RouteSet, visit: &mut impl FnMut(&'a BoundedRe
         .chain(&host.snippet)
         .chain(of_login)
         .for_each(|snippet| snippet.visit_patterns(visit));
-    effects.replacements.iter().filter_map(|(_, it)| it.as_ref()?.pattern()).for_each(&mut *visit);
+    effects
+        .replacements
+        .iter()
+        .filter_map(|(_, it)| it.as_ref()?.pattern())
+        .for_each(&mut *visit);
     if let Some(Ok(subject)) = &host.client_certificates.subject {
         visit(subject);
     }
     if let Role::Canary(rules) = &set.role
-        && let Some(HeaderValues::Matching(pattern)) = rules.header.as_ref().map(|header| &header.values)
+        && let Some(HeaderValues::Matching(pattern)) =
+            rules.header.as_ref().map(|header| &header.values)
     {
         visit(pattern);
     }
@@ -221,9 +247,19 @@ fn visit_annotations<'a>(set: &'a RouteSet, visit: &mut impl FnMut(&'a BoundedRe
 
 fn visit_matches(route: &GatewayRoute, visit: &mut impl FnMut(&BoundedRegex)) {
     for matched in route.rules.iter().flat_map(|rule| &rule.matches) {
-        matched.pattern.iter().filter_map(|pattern| pattern.regex()).for_each(&mut *visit);
-        let (headers, query) = (matched.conditions.headers.iter(), matched.conditions.query.iter());
-        for value in headers.map(|(_, value)| value).chain(query.map(|(_, value)| value)) {
+        matched
+            .pattern
+            .iter()
+            .filter_map(|pattern| pattern.regex())
+            .for_each(&mut *visit);
+        let (headers, query) = (
+            matched.conditions.headers.iter(),
+            matched.conditions.query.iter(),
+        );
+        for value in headers
+            .map(|(_, value)| value)
+            .chain(query.map(|(_, value)| value))
+        {
             if let ValueMatch::Pattern(pattern) = value {
                 visit(pattern);
             }

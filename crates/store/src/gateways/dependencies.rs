@@ -24,9 +24,11 @@ pub fn named_objects(object: &Object) -> Option<BTreeSet<ObjectKey>> {
         Object::ListenerSet(set) => set.dependencies(),
         Object::BackendTlsPolicy(policy) => policy.dependencies(),
         Object::GatewayRoute(object) => object.route.dependencies(),
-        Object::RequestAuthentication(object) => {
-            object.ca_secret().map(|name| (Kind::Secret, name)).into_iter().collect()
-        }
+        Object::RequestAuthentication(object) => object
+            .ca_secret()
+            .map(|name| (Kind::Secret, name))
+            .into_iter()
+            .collect(),
         _ => return None,
     };
     named.retain(|(kind, _)| matches!(kind, Kind::Secret | Kind::ConfigMap));
@@ -35,53 +37,96 @@ pub fn named_objects(object: &Object) -> Option<BTreeSet<ObjectKey>> {
 
 /// Key for all ReferenceGrants in the namespace of `object`.
 pub(super) fn grants_beside(object: &ObjectName) -> ObjectKey {
-    (Kind::ReferenceGrant, ObjectName::new(object.namespace.clone(), ""))
+    (
+        Kind::ReferenceGrant,
+        ObjectName::new(object.namespace.clone(), ""),
+    )
 }
 
 fn namespace_of(object: &ObjectName) -> ObjectKey {
-    (Kind::Namespace, ObjectName::new("", object.namespace.clone()))
+    (
+        Kind::Namespace,
+        ObjectName::new("", object.namespace.clone()),
+    )
 }
 
 /// Adds the ReferenceGrants for targets in other namespaces.
-fn with_grants(owner: &ObjectName, targets: impl Iterator<Item = ObjectKey>) -> BTreeSet<ObjectKey> {
-    let grants = |target: &ObjectName| (target.namespace != owner.namespace).then(|| grants_beside(target));
-    targets.flat_map(|target| grants(&target.1).into_iter().chain([target])).collect()
+fn with_grants(
+    owner: &ObjectName,
+    targets: impl Iterator<Item = ObjectKey>,
+) -> BTreeSet<ObjectKey> {
+    let grants =
+        |target: &ObjectName| (target.namespace != owner.namespace).then(|| grants_beside(target));
+    targets
+        .flat_map(|target| grants(&target.1).into_iter().chain([target]))
+        .collect()
 }
 
 fn targets_of(listeners: &[Arc<ListenerSpec>]) -> impl Iterator<Item = ObjectKey> {
-    let secrets = listeners.iter().flat_map(|it| it.certificates()).map(|it| (Kind::Secret, it.name.clone()));
+    let secrets = listeners
+        .iter()
+        .flat_map(|it| it.certificates())
+        .map(|it| (Kind::Secret, it.name.clone()));
     let filters = listeners.iter().flat_map(|it| &it.filters);
     secrets.chain(filters.map(|filter| (Kind::Service, filter.backend.name.clone())))
 }
 
 /// The Services of the filters of listeners.
 pub(super) fn clusters_of_listeners(listeners: &[Arc<ListenerSpec>]) -> BTreeSet<ClusterKey> {
-    listeners.iter().flat_map(|it| &it.filters).filter_map(|filter| filter.backend.cluster(false)).collect()
+    listeners
+        .iter()
+        .flat_map(|it| &it.filters)
+        .filter_map(|filter| filter.backend.cluster(false))
+        .collect()
 }
 
 pub(super) fn references_of(annotated: Option<&Arc<RouteSet>>) -> impl Iterator<Item = ObjectKey> {
-    annotated.into_iter().flat_map(|set| &set.references).map(|it| (it.kind, it.name.clone()))
+    annotated
+        .into_iter()
+        .flat_map(|set| &set.references)
+        .map(|it| (it.kind, it.name.clone()))
 }
 
 /// Those of its listeners and of its annotations.
 pub(super) fn clusters_of_gateway(gateway: &Gateway) -> BTreeSet<ClusterKey> {
     let mut all = clusters_of_listeners(&gateway.listeners);
-    all.extend(gateway.annotated().into_iter().flat_map(|set| clusters_of_annotations(&set.effects)));
+    all.extend(
+        gateway
+            .annotated()
+            .into_iter()
+            .flat_map(|set| clusters_of_annotations(&set.effects)),
+    );
     all
 }
 
 fn clusters_of_annotations(effects: &Effects) -> impl Iterator<Item = ClusterKey> {
-    let others = effects.other_services().map(|(_, backend)| backend.cluster(false));
-    others.chain(effects.backend.fallback.as_ref().map(ClusterKey::default_of))
+    let others = effects
+        .other_services()
+        .map(|(_, backend)| backend.cluster(false));
+    others.chain(
+        effects
+            .backend
+            .fallback
+            .as_ref()
+            .map(ClusterKey::default_of),
+    )
 }
 
 impl Dependent for Gateway {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
-        let client = self.client_certificate.iter().map(|secret| (Kind::Secret, secret.name.clone()));
-        let authorities = self.frontend.all().flat_map(|validation| &validation.authorities);
+        let client = self
+            .client_certificate
+            .iter()
+            .map(|secret| (Kind::Secret, secret.name.clone()));
+        let authorities = self
+            .frontend
+            .all()
+            .flat_map(|validation| &validation.authorities);
         let authorities = authorities.map(|it| (it.authority_kind(), it.name.clone()));
-        let mut all =
-            with_grants(&self.metadata.name, targets_of(&self.listeners).chain(client).chain(authorities));
+        let mut all = with_grants(
+            &self.metadata.name,
+            targets_of(&self.listeners).chain(client).chain(authorities),
+        );
         all.extend(references_of(self.annotated()));
         all
     }
@@ -90,28 +135,46 @@ impl Dependent for Gateway {
 impl Dependent for ListenerSet {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
         let mut all = with_grants(&self.metadata.name, targets_of(&self.listeners));
-        all.extend([namespace_of(&self.metadata.name), (Kind::Gateway, self.parent.name.clone())]);
+        all.extend([
+            namespace_of(&self.metadata.name),
+            (Kind::Gateway, self.parent.name.clone()),
+        ]);
         all
     }
 }
 
 impl Dependent for BackendTlsPolicy {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
-        let services = self.services().map(|target| (Kind::Service, target.object.name.clone()));
-        services.chain(self.authorities.iter().map(|it| (it.authority_kind(), it.name.clone()))).collect()
+        let services = self
+            .services()
+            .map(|target| (Kind::Service, target.object.name.clone()));
+        services
+            .chain(
+                self.authorities
+                    .iter()
+                    .map(|it| (it.authority_kind(), it.name.clone())),
+            )
+            .collect()
     }
 }
 
 impl Dependent for GatewayRoute {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
-        let backends = |kind| self.backends().map(move |backend| (kind, backend.name.clone()));
+        let backends = |kind| {
+            self.backends()
+                .map(move |backend| (kind, backend.name.clone()))
+        };
         let mut all = with_grants(&self.owner.name, backends(Kind::Service));
         if self.owner.kind == Kind::UdpRoute {
             // UDP endpoints are compiled with the route. The key stands for all slices of the Service.
             all.extend(backends(Kind::EndpointSlice));
         }
         all.extend(references_of(self.annotated.as_ref()));
-        all.extend(self.parents.iter().filter_map(|parent| self.parent_key(parent)));
+        all.extend(
+            self.parents
+                .iter()
+                .filter_map(|parent| self.parent_key(parent)),
+        );
         all.insert(namespace_of(&self.owner.name));
         all
     }
@@ -122,6 +185,10 @@ pub(super) fn clusters_of(route: &GatewayRoute) -> BTreeSet<ClusterKey> {
     if route.owner.kind == Kind::UdpRoute {
         return BTreeSet::new();
     }
-    let of_rules = route.backends().filter_map(|backend| route.cluster(backend));
-    of_rules.chain(clusters_of_annotations(route.effects())).collect()
+    let of_rules = route
+        .backends()
+        .filter_map(|backend| route.cluster(backend));
+    of_rules
+        .chain(clusters_of_annotations(route.effects()))
+        .collect()
 }

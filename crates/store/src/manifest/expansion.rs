@@ -33,7 +33,10 @@ impl Expansion {
     /// Options for parsing the next `text` of the file. Its growth counts even if it is invalid.
     pub fn options(&self, text: &[u8]) -> Options {
         // An escape such as `\L` takes two bytes and stands for three.
-        let written = Size { values: written_values(text), bytes: 2 * text.len() };
+        let written = Size {
+            values: written_values(text),
+            bytes: 2 * text.len(),
+        };
         let (total, before) = (self.0.clone(), self.0.get());
         let mut options = portcullis_settings::yaml::options();
         let budget = options.budget.get_or_insert_default();
@@ -44,8 +47,11 @@ impl Expansion {
         budget.max_recorded_anchor_bytes = budget.max_total_scalar_bytes;
         // The number of values limits these.
         (budget.max_events, budget.max_documents) = (usize::MAX, usize::MAX);
-        (budget.max_aliases, budget.max_anchors, budget.max_merge_keys) =
-            (usize::MAX, usize::MAX, usize::MAX);
+        (
+            budget.max_aliases,
+            budget.max_anchors,
+            budget.max_merge_keys,
+        ) = (usize::MAX, usize::MAX, usize::MAX);
         options.alias_limits.max_total_replayed_events = usize::MAX;
         options.with_budget_report(move |report| {
             let values = report.nodes.max(report.recorded_anchor_events / 2);
@@ -73,14 +79,20 @@ mod tests {
     use crate::manifest::documents;
 
     fn problems(text: &str) -> Vec<Option<&'static str>> {
-        documents(text).map(|document| document.content.err().map(|error| error.problem)).collect()
+        documents(text)
+            .map(|document| document.content.err().map(|error| error.problem))
+            .collect()
     }
 
     #[test]
     fn thousands_of_hosts_share_their_paths() {
-        let path = "{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}";
+        let path =
+            "{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}";
         let uses = "- {host: a.test, http: *paths}\n".repeat(3_000);
-        assert_eq!(problems(&format!("- http: &paths {{paths: [{path}]}}\n{uses}")), [None]);
+        assert_eq!(
+            problems(&format!("- http: &paths {{paths: [{path}]}}\n{uses}")),
+            [None]
+        );
     }
 
     #[test]
@@ -95,19 +107,29 @@ mod tests {
 
     #[test]
     fn long_values_make_no_room_for_aliases() {
-        let text =
-            format!("- {}\n- &a [{}]\n{}", "x".repeat(100_000), "x,".repeat(500), "- *a\n".repeat(510));
+        let text = format!(
+            "- {}\n- &a [{}]\n{}",
+            "x".repeat(100_000),
+            "x,".repeat(500),
+            "- *a\n".repeat(510)
+        );
         assert_eq!(problems(&text), [Some(super::TOO_LARGE)]);
     }
 
     #[test]
     fn the_content_of_anchors_is_limited() {
-        assert_eq!(problems(&format!("&a [{}]", "x,".repeat(50_001))), [Some(super::LARGE_ANCHORS)]);
+        assert_eq!(
+            problems(&format!("&a [{}]", "x,".repeat(50_001))),
+            [Some(super::LARGE_ANCHORS)]
+        );
     }
 
     #[test]
     fn nesting_is_limited() {
         let nested = |depth| problems(&format!("{}a{}", "[".repeat(depth), "]".repeat(depth)));
-        assert_eq!((nested(60), nested(65)), (vec![None], vec![Some(super::TOO_DEEP)]));
+        assert_eq!(
+            (nested(60), nested(65)),
+            (vec![None], vec![Some(super::TOO_DEEP)])
+        );
     }
 }

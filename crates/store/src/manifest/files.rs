@@ -14,7 +14,8 @@ pub const MAX_FILE_SIZE: u64 = 8 << 20;
 
 /// Hidden files include swap files of editors and the internal folders of mounted volumes.
 pub fn is_hidden(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+    path.file_name()
+        .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
 /// The files below some roots. Symbolic links are followed, and each folder is read once, if possible without a link.
@@ -53,7 +54,9 @@ impl Listing {
     }
 
     pub fn manifests(&self) -> impl Iterator<Item = &PathBuf> {
-        self.files.iter().filter(|path| has_manifest_extension(path))
+        self.files
+            .iter()
+            .filter(|path| has_manifest_extension(path))
     }
 
     /// Returns the entries of a folder.
@@ -75,8 +78,9 @@ impl Listing {
                 "the folder is more than {MAX_DEPTH} levels below the root"
             )));
         }
-        let mut entries =
-            fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+        let mut entries = fs::read_dir(path)?
+            .map(|entry| Ok(entry?.path()))
+            .collect::<io::Result<Vec<_>>>()?;
         entries.retain(|path| !is_hidden(path));
         entries.sort();
         Ok(entries)

@@ -2,15 +2,23 @@
 
 /// Typical results of copying and typing. The parser reports them in their own line or in one next to it.
 pub fn mistake_near(chunk: &str, reported: u64) -> Option<(u64, &'static str)> {
-    let near = (1..=reported + 1).zip(chunk.lines()).skip_while(|(number, _)| number + 1 < reported);
+    let near = (1..=reported + 1)
+        .zip(chunk.lines())
+        .skip_while(|(number, _)| number + 1 < reported);
     // These only look wrong, unless the parser fails in their vicinity.
-    let doubtful = near.clone().filter_map(|(number, line)| Some((number, doubtful(line)?)));
-    near.filter_map(|(number, line)| Some((number, invisible(line)?))).chain(doubtful).next()
+    let doubtful = near
+        .clone()
+        .filter_map(|(number, line)| Some((number, doubtful(line)?)));
+    near.filter_map(|(number, line)| Some((number, invisible(line)?)))
+        .chain(doubtful)
+        .next()
 }
 
 fn invisible(line: &str) -> Option<&'static str> {
     match line.trim_start_matches(' ') {
-        line if line.starts_with('\t') => Some("the line is indented with a tab: YAML requires spaces"),
+        line if line.starts_with('\t') => {
+            Some("the line is indented with a tab: YAML requires spaces")
+        }
         line if line.starts_with('\u{a0}') || line.contains(":\u{a0}") => {
             Some("the line has a no-break space (U+00A0): replace it with a space")
         }
@@ -21,7 +29,10 @@ fn invisible(line: &str) -> Option<&'static str> {
 
 fn doubtful(line: &str) -> Option<&'static str> {
     let text = line.trim();
-    let is_rule = text.chars().all(|it| matches!(it, '-' | '\u{2013}' | '\u{2014}')) && text.len() > 1;
+    let is_rule = text
+        .chars()
+        .all(|it| matches!(it, '-' | '\u{2013}' | '\u{2014}'))
+        && text.len() > 1;
     let lacks_space = |(key, value): (&str, &str)| {
         key.starts_with(char::is_alphabetic)
             && !key.contains(' ')
@@ -31,7 +42,11 @@ fn doubtful(line: &str) -> Option<&'static str> {
         Some("documents are separated by exactly --- at the start of a line: correct the line")
     } else if text.starts_with("{{") || text.contains(": {{") {
         Some("the line is part of a template: render it first, for example with helm template")
-    } else if text.trim_start_matches("- ").split_once(':').is_some_and(lacks_space) {
+    } else if text
+        .trim_start_matches("- ")
+        .split_once(':')
+        .is_some_and(lacks_space)
+    {
         Some("a key needs a space after its colon: add one")
     } else {
         None
@@ -40,7 +55,17 @@ fn doubtful(line: &str) -> Option<&'static str> {
 
 /// The start of a second object in one document.
 pub fn missing_separator(chunk: &str) -> Option<(u64, &'static str)> {
-    let repeated = |key: &str| (1_u64..).zip(chunk.lines()).filter(|(_, line)| line.starts_with(key)).nth(1);
-    let (line, _) = repeated("apiVersion:").zip(repeated("kind:")).map(|(one, other)| one.min(other))?;
-    Some((line, "another object starts here: put a line with --- before it"))
+    let repeated = |key: &str| {
+        (1_u64..)
+            .zip(chunk.lines())
+            .filter(|(_, line)| line.starts_with(key))
+            .nth(1)
+    };
+    let (line, _) = repeated("apiVersion:")
+        .zip(repeated("kind:"))
+        .map(|(one, other)| one.min(other))?;
+    Some((
+        line,
+        "another object starts here: put a line with --- before it",
+    ))
 }

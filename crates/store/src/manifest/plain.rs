@@ -18,19 +18,27 @@ const MAX_ENTRIES: usize = 64;
 /// YAML limits keys to 1,024 characters.
 const MAX_KEY: usize = 512;
 /// Words that are not strings in some version of YAML, in any case.
-const RESERVED: [&str; 12] =
-    ["true", "false", "yes", "no", "on", "off", "y", "n", "null", "nan", "inf", "infinity"];
+const RESERVED: [&str; 12] = [
+    "true", "false", "yes", "no", "on", "off", "y", "n", "null", "nan", "inf", "infinity",
+];
 
 type Entries<'a> = Vec<(Cow<'a, str>, Element<'a>)>;
 
 /// `text` is one document.
 pub(super) fn parse(text: &str) -> Option<Element<'_>> {
     // Without an early exit, the loop is vectorized.
-    if !text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~' | b'\n')) {
+    if !text.bytes().fold(true, |is_plain, byte| {
+        is_plain & matches!(byte, b' '..=b'~' | b'\n')
+    }) {
         return None;
     }
     let start = if text.starts_with("---\n") { 4 } else { 0 };
-    let mut parser = Parser { text, at: start, line_start: start, values: 1 };
+    let mut parser = Parser {
+        text,
+        at: start,
+        line_start: start,
+        values: 1,
+    };
     parser.skip_blank();
     let document = parser.mapping(0)?;
     // Denser documents count against the limit for the growth of their file.
@@ -81,7 +89,11 @@ impl<'a> Parser<'a> {
             let start = self.at;
             self.skip_spaces();
             if self.peek() == Some(b'#') && (self.at > start || self.at == self.line_start) {
-                self.at += self.rest().iter().take_while(|byte| **byte != b'\n').count();
+                self.at += self
+                    .rest()
+                    .iter()
+                    .take_while(|byte| **byte != b'\n')
+                    .count();
             }
             if !self.eat(b'\n') {
                 return self.line_start != line || self.peek().is_none();
@@ -118,7 +130,11 @@ impl<'a> Parser<'a> {
             let start = self.at;
             let is_mapping = self.scalar().is_some() && self.peek() == Some(b':');
             self.at = start;
-            items.push(if is_mapping { self.mapping(depth + 1)? } else { self.rest_of_line(depth)? });
+            items.push(if is_mapping {
+                self.mapping(depth + 1)?
+            } else {
+                self.rest_of_line(depth)?
+            });
         }
         (self.column() <= column).then_some(Element::List(items))
     }
@@ -130,7 +146,9 @@ impl<'a> Parser<'a> {
     /// A new key for `entries`, with its colon.
     fn key(&mut self, entries: &Entries<'a>) -> Option<Cow<'a, str>> {
         self.values += 2;
-        let Element::String(key) = self.scalar()? else { return None };
+        let Element::String(key) = self.scalar()? else {
+            return None;
+        };
         let is_new = entries.len() < MAX_ENTRIES && entries.iter().all(|(other, _)| *other != key);
         let has_colon = self.eat(b':') && matches!(self.peek(), None | Some(b' ' | b'\n'));
         (is_new && has_colon && key.len() <= MAX_KEY && key != "<<").then_some(key)
@@ -174,12 +192,19 @@ impl<'a> Parser<'a> {
     fn scalar(&mut self) -> Option<Element<'a>> {
         let (start, rest) = (self.at, self.rest());
         if let [quote @ (b'"' | b'\''), inner @ ..] = rest {
-            let length = inner.iter().position(|byte| byte == quote || matches!(byte, b'\\' | b'\n'))?;
+            let length = inner
+                .iter()
+                .position(|byte| byte == quote || matches!(byte, b'\\' | b'\n'))?;
             self.at += 1 + length;
             let text = self.text.get(start + 1..self.at)?;
-            return self.eat(*quote).then_some(Element::String(Cow::Borrowed(text)));
+            return self
+                .eat(*quote)
+                .then_some(Element::String(Cow::Borrowed(text)));
         }
-        let length = rest.iter().take_while(|byte| IS_IN_WORD[usize::from(**byte)]).count();
+        let length = rest
+            .iter()
+            .take_while(|byte| IS_IN_WORD[usize::from(**byte)])
+            .count();
         let word = self.text.get(start..start + length)?;
         let word = word.strip_suffix(':').unwrap_or(word);
         self.at += word.len();
@@ -190,8 +215,8 @@ impl<'a> Parser<'a> {
 const IS_IN_WORD: [bool; 256] = {
     let (mut table, mut byte) = ([false; 256], 0_u8);
     while byte < 128 {
-        table[byte as usize] =
-            byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'/' | b'+' | b'=' | b':');
+        table[byte as usize] = byte.is_ascii_alphanumeric()
+            || matches!(byte, b'-' | b'_' | b'.' | b'/' | b'+' | b'=' | b':');
         byte += 1;
     }
     table
@@ -208,7 +233,9 @@ fn resolve(word: &str) -> Option<Element<'_>> {
         // No number has two dots; addresses and host names do.
         [b'0'..=b'9', ..] if word.matches('.').nth(1).is_some() => true,
         [b'1'..=b'9', ..] => return word.parse().ok().map(Element::Integer),
-        [b'a'..=b'z' | b'A'..=b'Z' | b'/', ..] => !RESERVED.iter().any(|it| it.eq_ignore_ascii_case(word)),
+        [b'a'..=b'z' | b'A'..=b'Z' | b'/', ..] => {
+            !RESERVED.iter().any(|it| it.eq_ignore_ascii_case(word))
+        }
         _ => false,
     };
     is_string.then_some(Element::String(Cow::Borrowed(word)))

@@ -16,27 +16,48 @@ const OF_OTHERS: [(&str, &str); 4] = [
 
 /// Kinds with their preferred API version.
 fn kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let versioned = Kind::with_api().filter_map(|kind| Some((kind.as_str(), *kind.api_versions().first()?)));
+    let versioned =
+        Kind::with_api().filter_map(|kind| Some((kind.as_str(), *kind.api_versions().first()?)));
     versioned.chain([("Endpoints", "v1")])
 }
 
 /// The message about a kind that is not read, if its author probably expects that it is.
 pub fn intended_kind(api_version: &str, kind: &str) -> Option<String> {
-    let ignored = || format!("kind {} with apiVersion {} is not read", quoted(kind), quoted(api_version));
-    if OF_OTHERS.iter().any(|(group, start)| api_version.starts_with(group) && kind.starts_with(start)) {
-        return Some(format!("{}: it belongs to another gateway, so write an Ingress or a route", ignored()));
+    let ignored = || {
+        format!(
+            "kind {} with apiVersion {} is not read",
+            quoted(kind),
+            quoted(api_version)
+        )
+    };
+    if OF_OTHERS
+        .iter()
+        .any(|(group, start)| api_version.starts_with(group) && kind.starts_with(start))
+    {
+        return Some(format!(
+            "{}: it belongs to another gateway, so write an Ingress or a route",
+            ignored()
+        ));
     }
     if !kind.is_ascii() {
         return Some(format!("{}: retype the kind with ASCII letters", ignored()));
     }
-    let of_plural = Kind::with_api().find(|it| it.plural().eq_ignore_ascii_case(kind)).map(Kind::as_str);
+    let of_plural = Kind::with_api()
+        .find(|it| it.plural().eq_ignore_ascii_case(kind))
+        .map(Kind::as_str);
     let meant = of_plural.or_else(|| nearest(kind, kinds().map(|(name, _)| name)))?;
     let (_, version) = kinds().find(|(name, _)| *name == meant)?;
     // Other projects have kinds with the same names, in groups of their own domains.
     let given = group(api_version);
-    let is_ours =
-        !given.contains('.') || given.ends_with("k8s.io") || nearest(given, [group(version)]).is_some();
-    is_ours.then(|| format!("{}: did you mean kind {meant} with apiVersion {version}?", ignored()))
+    let is_ours = !given.contains('.')
+        || given.ends_with("k8s.io")
+        || nearest(given, [group(version)]).is_some();
+    is_ours.then(|| {
+        format!(
+            "{}: did you mean kind {meant} with apiVersion {version}?",
+            ignored()
+        )
+    })
 }
 
 fn group(api_version: &str) -> &str {
@@ -46,10 +67,16 @@ fn group(api_version: &str) -> &str {
 /// The message about a mapping that lacks `apiVersion` or `kind`.
 pub fn untyped(document: &Element<'_>) -> String {
     if let Element::Map(entries) = document {
-        for meant in ["apiVersion", "kind"].into_iter().filter(|key| document.get(key).is_none()) {
+        for meant in ["apiVersion", "kind"]
+            .into_iter()
+            .filter(|key| document.get(key).is_none())
+        {
             let is_misspelled = |key: &str| key != meant && nearest(key, [meant]).is_some();
             if let Some((key, _)) = entries.iter().find(|(key, _)| is_misspelled(key)) {
-                return format!("the document has no {meant}: correct the field {}", quoted(key));
+                return format!(
+                    "the document has no {meant}: correct the field {}",
+                    quoted(key)
+                );
             }
         }
         if !entries.is_empty() && entries.iter().all(|(key, _)| schema::field(key).is_some()) {
@@ -61,7 +88,9 @@ pub fn untyped(document: &Element<'_>) -> String {
     match (document.get_str("apiVersion"), document.get_str("kind")) {
         (Some(_), _) => "the document has no kind: add one, such as kind: Ingress".into(),
         (None, Some(kind)) => match kinds().find(|(name, _)| *name == kind) {
-            Some((_, version)) => format!("the document has no apiVersion: add apiVersion: {version}"),
+            Some((_, version)) => {
+                format!("the document has no apiVersion: add apiVersion: {version}")
+            }
             None => "the document has no apiVersion: add that of its kind".into(),
         },
         (None, None) => {

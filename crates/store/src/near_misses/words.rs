@@ -6,9 +6,19 @@ use portcullis_base::diagnostics::quoted;
 pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // Limits the time for very long words.
     let given = (given.len() <= 64).then(|| given.to_ascii_lowercase())?;
-    let rated = known.into_iter().filter(|word| word.len().abs_diff(given.len()) <= word.len() / 4);
-    let rated = rated.map(|word| (strsim::osa_distance(&given, &word.to_ascii_lowercase()), word));
-    rated.filter(|(distance, word)| *distance <= word.len() / 4).min().map(|(_, word)| word)
+    let rated = known
+        .into_iter()
+        .filter(|word| word.len().abs_diff(given.len()) <= word.len() / 4);
+    let rated = rated.map(|word| {
+        (
+            strsim::osa_distance(&given, &word.to_ascii_lowercase()),
+            word,
+        )
+    });
+    rated
+        .filter(|(distance, word)| *distance <= word.len() / 4)
+        .min()
+        .map(|(_, word)| word)
 }
 
 /// What to do about the unknown field `key`, beside which `known` are allowed.
@@ -20,10 +30,14 @@ pub fn field_advice(key: &str, known: &[&str]) -> Option<String> {
         "serviceName" | "servicePort" => {
             return Some("write service: { name: NAME, port: { number: PORT } } instead".into());
         }
-        "backend" if known.contains(&"defaultBackend") => "in a path, or is called defaultBackend here",
+        "backend" if known.contains(&"defaultBackend") => {
+            "in a path, or is called defaultBackend here"
+        }
         "annotations" | "labels" | "namespace" => "under metadata",
         "spec" | "data" | "stringData" => "at the top level",
-        "rules" | "tls" | "ingressClassName" | "defaultBackend" | "externalName" => "directly under spec",
+        "rules" | "tls" | "ingressClassName" | "defaultBackend" | "externalName" => {
+            "directly under spec"
+        }
         "http" | "host" => "in an item of spec.rules",
         "paths" => "under http",
         "path" | "pathType" | "backend" => "in an item of http.paths",
@@ -60,15 +74,30 @@ mod tests {
 
     #[test]
     fn patterns_get_the_prefix_that_they_stand_for() {
-        for path in
-            ["/api/*", "/api*", "/api/.*", "/api/(.*)", "/api(/|$)(.*)", "/api/{id}", "/api/:id", "/api$"]
-        {
-            assert!(literal_path(path, "").unwrap().contains("prefix \"/api\" "), "{path}");
+        for path in [
+            "/api/*",
+            "/api*",
+            "/api/.*",
+            "/api/(.*)",
+            "/api(/|$)(.*)",
+            "/api/{id}",
+            "/api/:id",
+            "/api$",
+        ] {
+            assert!(
+                literal_path(path, "").unwrap().contains("prefix \"/api\" "),
+                "{path}"
+            );
         }
         assert!(literal_path("/*", "").unwrap().contains("prefix \"/\" "));
-        for path in
-            ["/", "/wiki/Rust_(language)", "/odata/$metadata", "/v1/jobs:cancel", "/c++", "/.well-known"]
-        {
+        for path in [
+            "/",
+            "/wiki/Rust_(language)",
+            "/odata/$metadata",
+            "/v1/jobs:cancel",
+            "/c++",
+            "/.well-known",
+        ] {
             assert_eq!(literal_path(path, ""), None, "{path}");
         }
     }

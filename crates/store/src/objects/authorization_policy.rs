@@ -121,11 +121,19 @@ const FROM: Side = Side {
     term: "source",
     fields: &[
         ("principals", "notPrincipals", Attribute::Principal),
-        ("requestPrincipals", "notRequestPrincipals", Attribute::TokenPrincipal),
+        (
+            "requestPrincipals",
+            "notRequestPrincipals",
+            Attribute::TokenPrincipal,
+        ),
         ("namespaces", "notNamespaces", Attribute::Namespace),
         ("ipBlocks", "notIpBlocks", Attribute::SourceIp),
         ("remoteIpBlocks", "notRemoteIpBlocks", Attribute::RemoteIp),
-        ("serviceAccounts", "notServiceAccounts", Attribute::ServiceAccount),
+        (
+            "serviceAccounts",
+            "notServiceAccounts",
+            Attribute::ServiceAccount,
+        ),
         ("trustDomains", "notTrustDomains", Attribute::TrustDomain),
     ],
 };
@@ -164,12 +172,31 @@ fn attribute_of_key(key: &str) -> Option<Attribute> {
 
 impl Decode for AuthorizationPolicy {
     /// `None` if the selector is invalid.
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         diagnostics.be_strict();
         let spec = object.member("spec");
         let selector = selector::decode(&spec, diagnostics)?;
-        spec.only(&["selector", "targetRef", "targetRefs", "action", "provider", "rules"], diagnostics);
-        let targets = decode_targets(&spec, &metadata.name.namespace, !selector.is_empty(), diagnostics);
+        spec.only(
+            &[
+                "selector",
+                "targetRef",
+                "targetRefs",
+                "action",
+                "provider",
+                "rules",
+            ],
+            diagnostics,
+        );
+        let targets = decode_targets(
+            &spec,
+            &metadata.name.namespace,
+            !selector.is_empty(),
+            diagnostics,
+        );
         let action = PolicyAction::decode(&spec, diagnostics);
         let namespace = &metadata.name.namespace;
         let mut rules = spec.list_of("rules", diagnostics, |rule, diagnostics| {
@@ -184,7 +211,15 @@ impl Decode for AuthorizationPolicy {
         if refused {
             rules.clear();
         }
-        Some(Self { metadata, selector, action, rules, targets, dry_run, refused })
+        Some(Self {
+            metadata,
+            selector,
+            action,
+            rules,
+            targets,
+            dry_run,
+            refused,
+        })
     }
 }
 
@@ -196,8 +231,15 @@ pub(super) fn decode_targets(
 ) -> Option<Vec<Referent>> {
     let (one, several) = (spec.get("targetRef"), spec.get("targetRefs"));
     let has_one = one.is_some();
-    let has_several = several.as_ref().is_some_and(|list| list.items(diagnostics).len() > 0);
-    if [is_selected, has_one, has_several].into_iter().filter(|is_given| *is_given).count() > 1 {
+    let has_several = several
+        .as_ref()
+        .is_some_and(|list| list.items(diagnostics).len() > 0);
+    if [is_selected, has_one, has_several]
+        .into_iter()
+        .filter(|is_given| *is_given)
+        .count()
+        > 1
+    {
         let message = "only one of selector, targetRef and targetRefs is allowed";
         diagnostics.error(spec, Reason::ConflictingTargets, message);
     }
@@ -207,21 +249,30 @@ pub(super) fn decode_targets(
     };
     match one {
         Some(one) => Some(decode(&one, diagnostics).into_iter().collect()),
-        None => several.filter(|_| has_several).map(|list| list.list(diagnostics, decode)),
+        None => several
+            .filter(|_| has_several)
+            .map(|list| list.list(diagnostics, decode)),
     }
 }
 
 impl PolicyAction {
     fn decode(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
         let field = spec.member("action");
-        let text = if field.is_null() { None } else { field.some_text(diagnostics) };
+        let text = if field.is_null() {
+            None
+        } else {
+            field.some_text(diagnostics)
+        };
         let action = match text {
             None | Some("ALLOW") => Self::Allow,
             Some("DENY") => Self::Deny,
             Some("AUDIT") => Self::Audit,
             Some("CUSTOM") => Self::Custom,
             Some(other) => {
-                let message = format!("{} is not one of ALLOW, DENY, AUDIT and CUSTOM", quoted(other));
+                let message = format!(
+                    "{} is not one of ALLOW, DENY, AUDIT and CUSTOM",
+                    quoted(other)
+                );
                 diagnostics.error(&field, Reason::InvalidAction, message);
                 // A misspelt DENY must not become ALLOW.
                 Self::Deny
@@ -270,10 +321,18 @@ impl PolicyRule {
 }
 
 impl Side {
-    fn decode(&self, rule: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Vec<Term> {
-        let Some(field) = rule.get(self.list) else { return Vec::new() };
-        let terms = field
-            .list(diagnostics, |entry, diagnostics| Some(self.decode_term(entry, namespace, diagnostics)));
+    fn decode(
+        &self,
+        rule: &Field<'_>,
+        namespace: &str,
+        diagnostics: &mut Diagnostics,
+    ) -> Vec<Term> {
+        let Some(field) = rule.get(self.list) else {
+            return Vec::new();
+        };
+        let terms = field.list(diagnostics, |entry, diagnostics| {
+            Some(self.decode_term(entry, namespace, diagnostics))
+        });
         if terms.is_empty() {
             let message = format!("the list must have at least one {}", self.term);
             diagnostics.error(&field, Reason::EmptyList, message);
@@ -281,16 +340,26 @@ impl Side {
         terms
     }
 
-    fn decode_term(&self, entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Term {
+    fn decode_term(
+        &self,
+        entry: &Field<'_>,
+        namespace: &str,
+        diagnostics: &mut Diagnostics,
+    ) -> Term {
         entry.only(&[self.term], diagnostics);
         let field = entry.member(self.term);
-        let names: Vec<_> = self.fields.iter().flat_map(|(name, not_name, _)| [*name, *not_name]).collect();
+        let names: Vec<_> = self
+            .fields
+            .iter()
+            .flat_map(|(name, not_name, _)| [*name, *not_name])
+            .collect();
         field.only(&names, diagnostics);
         let mut term = Term::new();
         for &(positive, negative, attribute) in self.fields {
             for (negated, name) in [(false, positive), (true, negative)] {
-                let values =
-                    field.get(name).and_then(|it| attribute.decode(&it, name, namespace, diagnostics));
+                let values = field
+                    .get(name)
+                    .and_then(|it| attribute.decode(&it, name, namespace, diagnostics));
                 term.extend(values.map(|values| Clause { negated, values }));
             }
         }
@@ -299,9 +368,13 @@ impl Side {
             diagnostics.error(&field, Reason::EmptyMatch, message);
         }
         let is_named = |clause: &Clause| {
-            matches!(clause.values, ClauseValues::Namespaces(_) | ClauseValues::Principals(_))
+            matches!(
+                clause.values,
+                ClauseValues::Namespaces(_) | ClauseValues::Principals(_)
+            )
         };
-        let is_account = |clause: &Clause| matches!(clause.values, ClauseValues::ServiceAccounts(_));
+        let is_account =
+            |clause: &Clause| matches!(clause.values, ClauseValues::ServiceAccounts(_));
         if term.iter().any(is_account) && term.iter().any(is_named) {
             let message = "serviceAccounts cannot be combined with namespaces or principals";
             diagnostics.error(&field, Reason::ConflictingFields, message);
@@ -313,19 +386,33 @@ impl Side {
 fn decode_when(entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Term {
     entry.only(&["key", "values", "notValues"], diagnostics);
     let field = entry.member("key");
-    let key = if field.is_null() { None } else { field.some_text(diagnostics) };
+    let key = if field.is_null() {
+        None
+    } else {
+        field.some_text(diagnostics)
+    };
     let key = key.unwrap_or_default();
     let Some(attribute) = attribute_of_key(key) else {
-        diagnostics.error(&field, Reason::UnknownKey, format!("unknown condition {}", quoted(key)));
+        diagnostics.error(
+            &field,
+            Reason::UnknownKey,
+            format!("unknown condition {}", quoted(key)),
+        );
         return Term::new();
     };
     let mut term = Term::new();
     for (negated, name) in [(false, "values"), (true, "notValues")] {
-        let values = entry.get(name).and_then(|it| attribute.decode(&it, key, namespace, diagnostics));
+        let values = entry
+            .get(name)
+            .and_then(|it| attribute.decode(&it, key, namespace, diagnostics));
         term.extend(values.map(|values| Clause { negated, values }));
     }
     if term.is_empty() {
-        diagnostics.error(&field, Reason::EmptyMatch, format!("{} needs values or notValues", quoted(key)));
+        diagnostics.error(
+            &field,
+            Reason::EmptyMatch,
+            format!("{} needs values or notValues", quoted(key)),
+        );
     }
     term
 }
@@ -348,18 +435,27 @@ impl Attribute {
             Self::SourceIp => {
                 ClauseValues::SourceIps(values(field, diagnostics, Reason::InvalidAddress, network))
             }
-            Self::DestinationIp => {
-                ClauseValues::DestinationIps(values(field, diagnostics, Reason::InvalidAddress, network))
-            }
-            Self::DestinationPort => {
-                ClauseValues::DestinationPorts(values(field, diagnostics, Reason::InvalidPort, port))
-            }
+            Self::DestinationIp => ClauseValues::DestinationIps(values(
+                field,
+                diagnostics,
+                Reason::InvalidAddress,
+                network,
+            )),
+            Self::DestinationPort => ClauseValues::DestinationPorts(values(
+                field,
+                diagnostics,
+                Reason::InvalidPort,
+                port,
+            )),
             Self::Namespace => {
                 ClauseValues::Namespaces(values(field, diagnostics, Reason::InvalidValue, text))
             }
-            Self::Principal => {
-                ClauseValues::Principals(values(field, diagnostics, Reason::InvalidPrincipal, principal))
-            }
+            Self::Principal => ClauseValues::Principals(values(
+                field,
+                diagnostics,
+                Reason::InvalidPrincipal,
+                principal,
+            )),
             Self::ServiceAccount => ClauseValues::ServiceAccounts(values(
                 field,
                 diagnostics,
@@ -380,7 +476,8 @@ impl Attribute {
                 let texts = values(field, diagnostics, Reason::InvalidValue, text);
                 ClauseValues::Http(
                     name.into(),
-                    self.http_values(name, texts).unwrap_or(HttpValues::Unsupported),
+                    self.http_values(name, texts)
+                        .unwrap_or(HttpValues::Unsupported),
                 )
             }
         })
@@ -388,7 +485,8 @@ impl Attribute {
 
     /// `None` if a waypoint cannot evaluate the attribute or one of its values.
     fn http_values(self, name: &str, texts: Vec<String>) -> Option<HttpValues> {
-        let is_path = |text: &String| !text.contains(['{', '}']) || PathTemplate::parse(text).is_some();
+        let is_path =
+            |text: &String| !text.contains(['{', '}']) || PathTemplate::parse(text).is_some();
         Some(match self {
             Self::Host => HttpValues::Hosts(texts),
             Self::Method => HttpValues::Methods(texts),
@@ -398,9 +496,12 @@ impl Attribute {
                 ":method" => HttpValues::Methods(texts),
                 header => HttpValues::Header(header.parse().ok()?, texts),
             },
-            Self::RemoteIp => {
-                HttpValues::RemoteIps(texts.iter().map(|text| network(text).ok()).collect::<Option<_>>()?)
-            }
+            Self::RemoteIp => HttpValues::RemoteIps(
+                texts
+                    .iter()
+                    .map(|text| network(text).ok())
+                    .collect::<Option<_>>()?,
+            ),
             Self::TokenPrincipal => HttpValues::TokenPrincipals(texts),
             Self::Claim => HttpValues::Claim(claim_path(name)?, texts),
             _ => return None,
@@ -436,7 +537,9 @@ fn values<T>(
 /// An IP address, or a CIDR block with any host bits.
 fn network(text: &str) -> Result<IpNet, &'static str> {
     let address = text.parse::<IpAddr>().map(IpNet::from);
-    text.parse().or(address).map_err(|_| "is not an IP address or CIDR block")
+    text.parse()
+        .or(address)
+        .map_err(|_| "is not an IP address or CIDR block")
 }
 
 fn port(text: &str) -> Result<u16, &'static str> {
@@ -444,13 +547,21 @@ fn port(text: &str) -> Result<u16, &'static str> {
 }
 
 fn principal(text: &str) -> Result<String, &'static str> {
-    if text.contains("spiffe://") { Err("would never match: remove 'spiffe://'") } else { Ok(text.into()) }
+    if text.contains("spiffe://") {
+        Err("would never match: remove 'spiffe://'")
+    } else {
+        Ok(text.into())
+    }
 }
 
 /// `NAMESPACE/NAME`, or `NAME` in the namespace of the policy.
 fn service_account(text: &str, namespace: &str) -> Result<(String, String), &'static str> {
     let (namespace, name) = text.split_once('/').unwrap_or((namespace, text));
-    if name.is_empty() || namespace.contains('*') || name.contains(['/', '*']) || text.starts_with('/') {
+    if name.is_empty()
+        || namespace.contains('*')
+        || name.contains(['/', '*'])
+        || text.starts_with('/')
+    {
         Err("is not of the form NAME or NAMESPACE/NAME")
     } else {
         Ok((namespace.into(), name.into()))

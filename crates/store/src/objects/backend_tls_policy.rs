@@ -32,35 +32,56 @@ pub struct PolicyTarget {
 impl BackendTlsPolicy {
     /// Targets are local: a policy never applies to another namespace.
     pub fn services(&self) -> impl Iterator<Item = &PolicyTarget> {
-        let is_local = |target: &&PolicyTarget| target.object.name.namespace == self.metadata.name.namespace;
-        self.targets.iter().filter(is_local).filter(|target| target.object.is(Kind::Service))
+        let is_local =
+            |target: &&PolicyTarget| target.object.name.namespace == self.metadata.name.namespace;
+        self.targets
+            .iter()
+            .filter(is_local)
+            .filter(|target| target.object.is(Kind::Service))
     }
 }
 
 impl Decode for BackendTlsPolicy {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let spec = object.member("spec");
         let namespace = metadata.name.namespace.clone();
         let targets = spec.list_of("targetRefs", diagnostics, |item, diagnostics| {
             let object = decode_referent(item, "Service", &namespace, diagnostics)?;
             let section = item.text_of("sectionName", diagnostics);
-            Some(PolicyTarget { object, section: section.map(str::to_owned) })
+            Some(PolicyTarget {
+                object,
+                section: section.map(str::to_owned),
+            })
         });
         let validation = spec.member("validation");
-        let authorities = validation.list_of("caCertificateRefs", diagnostics, |item, diagnostics| {
-            decode_authority(item, &namespace, diagnostics)
-        });
+        let authorities =
+            validation.list_of("caCertificateRefs", diagnostics, |item, diagnostics| {
+                decode_authority(item, &namespace, diagnostics)
+            });
         let names = validation.list_of("subjectAltNames", diagnostics, |item, diagnostics| {
             let is_uri = item.text_of("type", diagnostics) == Some("URI");
-            let value = item.member(if is_uri { "uri" } else { "hostname" }).some_text(diagnostics)?;
-            Some(if is_uri { ExpectedName::Uri(value.into()) } else { ExpectedName::Host(value.into()) })
+            let value = item
+                .member(if is_uri { "uri" } else { "hostname" })
+                .some_text(diagnostics)?;
+            Some(if is_uri {
+                ExpectedName::Uri(value.into())
+            } else {
+                ExpectedName::Host(value.into())
+            })
         });
         let known = validation.text_of("wellKnownCACertificates", diagnostics);
         Some(Self {
             generation: super::gateway::generation(object),
             metadata,
             targets,
-            host: validation.member("hostname").some_text(diagnostics)?.to_owned(),
+            host: validation
+                .member("hostname")
+                .some_text(diagnostics)?
+                .to_owned(),
             authorities,
             uses_public_roots: known == Some("System"),
             names,

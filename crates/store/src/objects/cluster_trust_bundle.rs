@@ -9,10 +9,21 @@ pub struct ClusterTrustBundle {
 }
 
 impl Decode for ClusterTrustBundle {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let spec = object.member("spec");
-        let certificates = spec.member("trustBundle").some_text(diagnostics).unwrap_or_default().to_owned();
-        Some(Self { metadata, certificates })
+        let certificates = spec
+            .member("trustBundle")
+            .some_text(diagnostics)
+            .unwrap_or_default()
+            .to_owned();
+        Some(Self {
+            metadata,
+            certificates,
+        })
     }
 }
 

@@ -11,7 +11,14 @@ pub struct ConfigMap {
 }
 
 impl Decode for ConfigMap {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
-        Some(Self { metadata, data: decode_map(object, "data", diagnostics) })
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        Some(Self {
+            metadata,
+            data: decode_map(object, "data", diagnostics),
+        })
     }
 }

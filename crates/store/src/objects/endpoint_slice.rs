@@ -37,7 +37,11 @@ pub struct SliceEndpoint {
 
 impl Decode for EndpointSlice {
     /// Accepts all IP addresses. `compile` checks whether they are allowed, which depends on the source.
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         if let Some(field) = object.get("addressType")
             && !matches!(field.text(diagnostics)?, "IPv4" | "IPv6")
         {
@@ -52,7 +56,12 @@ impl Decode for EndpointSlice {
         }
         let ports = object.list_of("ports", diagnostics, EndpointPort::decode);
         let endpoints = object.list_of("endpoints", diagnostics, SliceEndpoint::decode);
-        Some(Self { metadata, service, ports, endpoints })
+        Some(Self {
+            metadata,
+            service,
+            ports,
+            endpoints,
+        })
     }
 }
 
@@ -77,14 +86,20 @@ impl EndpointPort {
 
 impl SliceEndpoint {
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
-        let addresses =
-            item.list_of("addresses", diagnostics, |field, diagnostics| field.address(diagnostics));
+        let addresses = item.list_of("addresses", diagnostics, |field, diagnostics| {
+            field.address(diagnostics)
+        });
         if addresses.is_empty() {
-            diagnostics.warning(item, Reason::NoAddress, "the endpoint has no valid address and is ignored");
+            diagnostics.warning(
+                item,
+                Reason::NoAddress,
+                "the endpoint has no valid address and is ignored",
+            );
             return None;
         }
         let conditions = item.get("conditions");
-        let condition = |key, diagnostics: &mut Diagnostics| conditions.as_ref()?.get(key)?.bool(diagnostics);
+        let condition =
+            |key, diagnostics: &mut Diagnostics| conditions.as_ref()?.get(key)?.bool(diagnostics);
         let ready = condition("ready", diagnostics).unwrap_or(true);
         let hints = item.member("hints");
         let zone = |hint: &Field<'_>, diagnostics: &mut Diagnostics| {

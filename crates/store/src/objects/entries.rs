@@ -10,9 +10,13 @@ pub const MAX_PARENTS: usize = 256;
 
 /// The message about an object whose lists are too long to be decoded.
 pub fn excess(kind: Kind, object: &Element<'_>) -> Option<String> {
-    let spec = object.get("spec").filter(|_| kind == Kind::Ingress || kind.is_route())?;
+    let spec = object
+        .get("spec")
+        .filter(|_| kind == Kind::Ingress || kind.is_route())?;
     if spec.items_at(["parentRefs"]).len() > MAX_PARENTS {
-        return Some(format!("the route exceeds the limit of {MAX_PARENTS} parentRefs: split it"));
+        return Some(format!(
+            "the route exceeds the limit of {MAX_PARENTS} parentRefs: split it"
+        ));
     }
     let entries = entries(spec);
     let limit = (entries > MAX_ENTRIES).then(|| MAX_ENTRIES * spec.size().div_ceil(BYTES))?;
@@ -23,9 +27,10 @@ pub fn excess(kind: Kind, object: &Element<'_>) -> Option<String> {
 /// The items of all lists, except strings.
 fn entries(element: &Element<'_>) -> usize {
     match element {
-        Element::List(items) => {
-            items.iter().map(|item| usize::from(!matches!(item, Element::String(_))) + entries(item)).sum()
-        }
+        Element::List(items) => items
+            .iter()
+            .map(|item| usize::from(!matches!(item, Element::String(_))) + entries(item))
+            .sum(),
         Element::Map(fields) => fields.iter().map(|(_, value)| entries(value)).sum(),
         _ => 0,
     }

@@ -30,16 +30,29 @@ enum Step<'a> {
 
 impl<'a> Field<'a> {
     pub fn root(element: &'a Element<'a>) -> Self {
-        Self { element, step: Step::Root, parent: None }
+        Self {
+            element,
+            step: Step::Root,
+            parent: None,
+        }
     }
 
     /// `None` if the value is missing or null.
     pub fn get(&'a self, key: &'a str) -> Option<Field<'a>> {
-        self.element.get(key).map(|element| Field { element, step: Step::Key(key), parent: Some(self) })
+        self.element.get(key).map(|element| Field {
+            element,
+            step: Step::Key(key),
+            parent: Some(self),
+        })
     }
 
     /// As [`get`](Self::get), and reports a missing value with `message`.
-    pub fn require(&'a self, key: &'a str, message: &str, diagnostics: &mut Diagnostics) -> Option<Self> {
+    pub fn require(
+        &'a self,
+        key: &'a str,
+        message: &str,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let field = self.get(key);
         if field.is_none() {
             diagnostics.error(self, Reason::MissingField, message);
@@ -50,7 +63,11 @@ impl<'a> Field<'a> {
     /// Null if the value is missing. For diagnostics about a missing field.
     pub fn member(&'a self, key: &'a str) -> Field<'a> {
         const MISSING: &Element<'static> = &Element::Null;
-        Field { element: self.element.get(key).unwrap_or(MISSING), step: Step::Key(key), parent: Some(self) }
+        Field {
+            element: self.element.get(key).unwrap_or(MISSING),
+            step: Step::Key(key),
+            parent: Some(self),
+        }
     }
 
     /// For fields with several allowed types.
@@ -74,7 +91,16 @@ impl<'a> Field<'a> {
         };
         entries
             .iter()
-            .map(|(key, element)| (&**key, Field { element, step: Step::Key(key), parent: Some(self) }))
+            .map(|(key, element)| {
+                (
+                    &**key,
+                    Field {
+                        element,
+                        step: Step::Key(key),
+                        parent: Some(self),
+                    },
+                )
+            })
             .filter(move |(_, field)| with_null || *field.element != Element::Null)
     }
 
@@ -124,7 +150,8 @@ impl<'a> Field<'a> {
         diagnostics: &mut Diagnostics,
         decode: impl Fn(&Field<'_>, &mut Diagnostics) -> Option<T>,
     ) -> Vec<T> {
-        self.get(key).map_or_else(Vec::new, |list| list.list(diagnostics, decode))
+        self.get(key)
+            .map_or_else(Vec::new, |list| list.list(diagnostics, decode))
     }
 
     /// As [`text`](Self::text) for the member `key`, which may be missing.
@@ -168,7 +195,11 @@ impl<'a> Field<'a> {
     pub fn address(&self, diagnostics: &mut Diagnostics) -> Option<IpAddr> {
         let text = self.text(diagnostics)?;
         let report = |_| {
-            diagnostics.error(self, Reason::InvalidAddress, format!("{} is not an IP address", quoted(text)))
+            diagnostics.error(
+                self,
+                Reason::InvalidAddress,
+                format!("{} is not an IP address", quoted(text)),
+            )
         };
         text.parse().map_err(report).ok()
     }
@@ -225,14 +256,16 @@ impl<'a> Field<'a> {
     pub fn only(&'a self, known: &[&str], diagnostics: &mut Diagnostics) {
         for (key, field) in self.entries(diagnostics) {
             if !known.contains(&key) {
-                let advice =
-                    (!diagnostics.is_strict && diagnostics.has_room()).then(|| field_advice(key, known));
+                let advice = (!diagnostics.is_strict && diagnostics.has_room())
+                    .then(|| field_advice(key, known));
                 let known = known.join(", ");
                 if diagnostics.is_strict {
                     let message = format!("unknown field; expected one of {known}");
                     diagnostics.error(&field, Reason::UnknownField, message)
                 } else {
-                    let advice = advice.flatten().unwrap_or_else(|| format!("expected one of {known}"));
+                    let advice = advice
+                        .flatten()
+                        .unwrap_or_else(|| format!("expected one of {known}"));
                     let message = format!("unknown field, which is ignored; {advice}");
                     diagnostics.warning(&field, Reason::UnknownField, message)
                 }
@@ -252,7 +285,9 @@ impl fmt::Display for Field<'_> {
             Step::Item(at) => write!(f, "[{at}]"),
             Step::Key(key) if key.contains('/') => write!(f, "[{}]", Short(key)),
             Step::Key(key) => {
-                let root = self.parent.is_none_or(|parent| matches!(parent.step, Step::Root));
+                let root = self
+                    .parent
+                    .is_none_or(|parent| matches!(parent.step, Step::Root));
                 write!(f, "{}{}", if root { "" } else { "." }, Short(key))
             }
         }
@@ -307,28 +342,45 @@ impl Diagnostics {
     /// Adds to the last error that the whole object is unusable.
     pub(super) fn object_stays(&mut self) {
         let about = self.object.as_ref();
-        let last =
-            self.list.last_mut().filter(|it| it.severity == Severity::Error && it.object.as_ref() == about);
+        let last = self
+            .list
+            .last_mut()
+            .filter(|it| it.severity == Severity::Error && it.object.as_ref() == about);
         if let Some(last) = last {
-            last.message.push_str("; the last valid version of the object stays in use, if there is one");
-            if about.is_some_and(|it| matches!(it.kind, Kind::Ingress | Kind::HttpRoute | Kind::GrpcRoute)) {
-                last.message.push_str(". Otherwise the paths that it names get 503");
+            last.message
+                .push_str("; the last valid version of the object stays in use, if there is one");
+            if about.is_some_and(|it| {
+                matches!(it.kind, Kind::Ingress | Kind::HttpRoute | Kind::GrpcRoute)
+            }) {
+                last.message
+                    .push_str(". Otherwise the paths that it names get 503");
             }
         }
     }
 
     fn wrong_type(&mut self, field: &Field<'_>, expected: &str) {
         let advice = match (field.element, expected) {
-            (Element::String(text), _) if expected.starts_with("a number") && text.parse::<u16>().is_ok() => {
+            (Element::String(text), _)
+                if expected.starts_with("a number") && text.parse::<u16>().is_ok() =>
+            {
                 ": remove the quotes"
             }
             (Element::Bool(_) | Element::Number(_), "a string") => ": put the value in quotes",
-            (Element::Map(_) | Element::String(_), "a list") => ": start each item with a dash and a space",
+            (Element::Map(_) | Element::String(_), "a list") => {
+                ": start each item with a dash and a space"
+            }
             (Element::List(_), "a mapping") => ": remove the dashes in front of its entries",
             _ => "",
         };
-        let message = format!("expected {expected}, found {}{advice}", field.element.shape());
-        let reason = if self.is_strict { Reason::InvalidValue } else { Reason::WrongType };
+        let message = format!(
+            "expected {expected}, found {}{advice}",
+            field.element.shape()
+        );
+        let reason = if self.is_strict {
+            Reason::InvalidValue
+        } else {
+            Reason::WrongType
+        };
         self.error(field, reason, message);
     }
 
@@ -341,7 +393,14 @@ impl Diagnostics {
         if self.has_room() {
             let object = self.object.clone();
             let field = field.to_string();
-            self.list.push(Diagnostic { severity, file: None, object, field, reason, message });
+            self.list.push(Diagnostic {
+                severity,
+                file: None,
+                object,
+                field,
+                reason,
+                message,
+            });
         }
     }
 

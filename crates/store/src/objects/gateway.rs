@@ -67,16 +67,35 @@ pub struct ForRoutes {
 
 impl ForRoutes {
     fn read(metadata: &Metadata) -> Option<Self> {
-        let owner = Owner { kind: Kind::Gateway, name: metadata.name.clone(), created: metadata.created };
+        let owner = Owner {
+            kind: Kind::Gateway,
+            name: metadata.name.clone(),
+            created: metadata.created,
+        };
         let selected = of_gateway::select(&owner.object(), &metadata.annotations)?;
-        let metadata = Metadata { annotations: selected.annotations, ..metadata.clone() };
+        let metadata = Metadata {
+            annotations: selected.annotations,
+            ..metadata.clone()
+        };
         let mut set = annotated::read_all(&owner, &metadata);
         if let Some(name) = selected.refusal {
             Arc::make_mut(&mut set.effects).refusal = Some(Cause::Annotation(name));
-            set.guards = set.guards.iter().copied().chain([NamedGuard { name, digest: 0 }]).collect();
+            set.guards = set
+                .guards
+                .iter()
+                .copied()
+                .chain([NamedGuard { name, digest: 0 }])
+                .collect();
         }
-        set.diagnostics = selected.diagnostics.into_iter().chain(set.diagnostics).collect();
-        Some(Self { annotated: set.into(), defaults: selected.defaults.into() })
+        set.diagnostics = selected
+            .diagnostics
+            .into_iter()
+            .chain(set.diagnostics)
+            .collect();
+        Some(Self {
+            annotated: set.into(),
+            defaults: selected.defaults.into(),
+        })
     }
 }
 
@@ -153,9 +172,16 @@ pub(super) fn generation(object: &Field<'_>) -> i64 {
 }
 
 impl Decode for GatewayClass {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let spec = object.member("spec");
-        let controller = spec.member("controllerName").some_text(diagnostics)?.to_owned();
+        let controller = spec
+            .member("controllerName")
+            .some_text(diagnostics)?
+            .to_owned();
         Some(Self {
             metadata,
             generation: generation(object),
@@ -173,29 +199,44 @@ impl Gateway {
     }
 
     pub fn requested_addresses(&self) -> impl Iterator<Item = &str> {
-        self.requested.iter().filter_map(|address| address.value.as_deref())
+        self.requested
+            .iter()
+            .filter_map(|address| address.value.as_deref())
     }
 }
 
 impl Decode for Gateway {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let spec = object.member("spec");
-        let class = spec.member("gatewayClassName").some_text(diagnostics)?.to_owned();
+        let class = spec
+            .member("gatewayClassName")
+            .some_text(diagnostics)?
+            .to_owned();
         let namespace = metadata.name.namespace.clone();
         let listeners = decode_listeners(&spec, &namespace, None, diagnostics);
         let requested = spec.list_of("addresses", diagnostics, |item, diagnostics| {
             let kind = item.text_of("type", diagnostics).unwrap_or("IPAddress");
             let value = item.text_of("value", diagnostics);
             let value = value.filter(|value| !value.is_empty()).map(str::to_owned);
-            Some(RequestedAddress { kind: kind.to_owned(), value })
+            Some(RequestedAddress {
+                kind: kind.to_owned(),
+                value,
+            })
         });
         let status = object.member("status");
-        let assigned = status
-            .list_of("addresses", diagnostics, |item, _| item.element().text_at(["value"])?.parse().ok());
+        let assigned = status.list_of("addresses", diagnostics, |item, _| {
+            item.element().text_at(["value"])?.parse().ok()
+        });
         let infrastructure = spec.member("infrastructure");
         let has_parameters = infrastructure.get("parametersRef").is_some();
         let sets = spec.get("allowedListeners");
-        let sets = sets.map_or(AllowedNamespaces::None, |sets| decode_namespaces(&sets, "None", diagnostics));
+        let sets = sets.map_or(AllowedNamespaces::None, |sets| {
+            decode_namespaces(&sets, "None", diagnostics)
+        });
         let tls = spec.member("tls");
         let backend = tls.member("backend");
         let client_certificate = backend.get("clientCertificateRef");
@@ -220,13 +261,27 @@ impl Decode for Gateway {
 }
 
 impl Decode for ListenerSet {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let spec = object.member("spec");
         let namespace = metadata.name.namespace.clone();
-        let parent = decode_referent(&spec.member("parentRef"), "Gateway", &namespace, diagnostics)?;
+        let parent = decode_referent(
+            &spec.member("parentRef"),
+            "Gateway",
+            &namespace,
+            diagnostics,
+        )?;
         let not_understood = check_object(object, &fields::LISTENER_SET);
         let listeners = decode_listeners(&spec, &namespace, not_understood.as_deref(), diagnostics);
-        Some(Self { metadata, generation: generation(object), parent, listeners })
+        Some(Self {
+            metadata,
+            generation: generation(object),
+            parent,
+            listeners,
+        })
     }
 }
 
@@ -237,14 +292,19 @@ impl ListenerSpec {
 
     /// Whether the gateway provides its certificates, as for a `tls` entry of an Ingress without `secretName`.
     pub fn uses_default_certificate(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.allows_default && tls.certificates.is_empty())
+        self.tls
+            .as_ref()
+            .is_some_and(|tls| tls.allows_default && tls.certificates.is_empty())
     }
 
     fn decode(item: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Option<Self> {
         let name = item.member("name").some_text(diagnostics)?.to_owned();
         let port = item.member("port").port(diagnostics)?;
         let protocol = item.member("protocol").some_text(diagnostics)?.to_owned();
-        let host = match item.get("hostname").filter(|_| !matches!(&*protocol, "TCP" | "UDP")) {
+        let host = match item
+            .get("hostname")
+            .filter(|_| !matches!(&*protocol, "TCP" | "UDP"))
+        {
             Some(field) => decode_host(&field, diagnostics)?,
             None => HostPattern::Any,
         };
@@ -253,15 +313,22 @@ impl ListenerSpec {
             certificates: tls.list_of("certificateRefs", diagnostics, |item, diagnostics| {
                 decode_referent(item, "Secret", namespace, diagnostics)
             }),
-            allows_default: tls.member("options").element().get_str(DEFAULT_CERTIFICATE) == Some("true"),
+            allows_default: tls.member("options").element().get_str(DEFAULT_CERTIFICATE)
+                == Some("true"),
         });
         let allowed = item.member("allowedRoutes");
         let kinds = allowed.list_of("kinds", diagnostics, |item, diagnostics| {
             let group = item.text_of("group", diagnostics).unwrap_or(GROUP);
-            Some((group.to_owned(), item.member("kind").some_text(diagnostics)?.to_owned()))
+            Some((
+                group.to_owned(),
+                item.member("kind").some_text(diagnostics)?.to_owned(),
+            ))
         });
         let namespaces = decode_namespaces(&allowed, "Same", diagnostics);
-        let (filters, phases) = (auth_filter::of_listener(item, namespace), item.member("filters"));
+        let (filters, phases) = (
+            auth_filter::of_listener(item, namespace),
+            item.member("filters"),
+        );
         for filter in phases.member("requests").items(&mut Diagnostics::new()) {
             auth_filter::check_size(&filter, diagnostics);
         }
@@ -286,7 +353,9 @@ fn decode_listeners(
     not_understood: Option<&str>,
     diagnostics: &mut Diagnostics,
 ) -> Box<[Arc<ListenerSpec>]> {
-    let Some(list) = spec.get("listeners") else { return Box::default() };
+    let Some(list) = spec.get("listeners") else {
+        return Box::default();
+    };
     let mut names = BTreeSet::new();
     list.items(diagnostics)
         .filter_map(|item| {
@@ -312,14 +381,23 @@ impl FrontendTls {
     }
 
     /// `None` if an entry has no valid port: ignoring it would allow clients without a certificate.
-    fn decode(frontend: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        frontend: &Field<'_>,
+        namespace: &str,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let validation = |tls: Field<'_>, diagnostics: &mut Diagnostics| {
             let validation = tls.get("validation")?;
-            let authorities = validation.list_of("caCertificateRefs", diagnostics, |item, diagnostics| {
-                decode_authority(item, namespace, diagnostics)
-            });
-            let is_optional = validation.element().text_at(["mode"]) == Some("AllowInsecureFallback");
-            Some(ClientValidation { authorities, is_optional })
+            let authorities =
+                validation.list_of("caCertificateRefs", diagnostics, |item, diagnostics| {
+                    decode_authority(item, namespace, diagnostics)
+                });
+            let is_optional =
+                validation.element().text_at(["mode"]) == Some("AllowInsecureFallback");
+            Some(ClientValidation {
+                authorities,
+                is_optional,
+            })
         };
         let mut per_port = BTreeMap::new();
         if let Some(list) = frontend.get("perPort") {
@@ -330,18 +408,26 @@ impl FrontendTls {
                 );
             }
         }
-        Some(Self { default: validation(frontend.member("default"), diagnostics), per_port })
+        Some(Self {
+            default: validation(frontend.member("default"), diagnostics),
+            per_port,
+        })
     }
 }
 
-fn decode_namespaces(allowed: &Field<'_>, default: &str, diagnostics: &mut Diagnostics) -> AllowedNamespaces {
+fn decode_namespaces(
+    allowed: &Field<'_>,
+    default: &str,
+    diagnostics: &mut Diagnostics,
+) -> AllowedNamespaces {
     let namespaces = allowed.member("namespaces");
     match namespaces.text_of("from", diagnostics).unwrap_or(default) {
         "Same" => AllowedNamespaces::Same,
         "All" => AllowedNamespaces::All,
         "Selector" => {
             let selector = namespaces.get("selector");
-            let selector = selector.and_then(|selector| LabelSelector::decode(&selector, diagnostics));
+            let selector =
+                selector.and_then(|selector| LabelSelector::decode(&selector, diagnostics));
             selector.map_or(AllowedNamespaces::None, AllowedNamespaces::Selected)
         }
         _ => AllowedNamespaces::None,
@@ -354,7 +440,11 @@ pub(super) fn decode_host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> O
     match HostPattern::parse(text) {
         Ok(pattern) => Some(pattern),
         Err(error) => {
-            diagnostics.error(field, Reason::InvalidHost, format!("{}: {error}", super::quoted(text)));
+            diagnostics.error(
+                field,
+                Reason::InvalidHost,
+                format!("{}: {error}", super::quoted(text)),
+            );
             None
         }
     }

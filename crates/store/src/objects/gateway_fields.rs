@@ -55,7 +55,9 @@ pub(super) fn check_object(object: &Field<'_>, spec: &Shape) -> Option<Box<str>>
 
 fn message(problems: &[String]) -> Option<Box<str>> {
     let named = problems.iter().take(MAX_NAMED).map(String::as_str);
-    let all: Vec<_> = named.chain((problems.len() > MAX_NAMED).then_some("and more")).collect();
+    let all: Vec<_> = named
+        .chain((problems.len() > MAX_NAMED).then_some("and more"))
+        .collect();
     (!all.is_empty()).then(|| all.join(", ").into())
 }
 
@@ -75,7 +77,9 @@ fn collect(field: &Field<'_>, shape: &Shape, problems: &mut Vec<String>) {
             true if problems.len() <= MAX_NAMED => problems.push(format!("{it} is null")),
             _ => collect(&it, item, problems),
         }),
-        (Labels, Element::Map(_)) => field.entries(unused).for_each(|(_, it)| collect(&it, &Text, problems)),
+        (Labels, Element::Map(_)) => field
+            .entries(unused)
+            .for_each(|(_, it)| collect(&it, &Text, problems)),
         (Map(known), Element::Map(_)) => {
             for (key, member) in field.entries(unused) {
                 match known.iter().find(|(name, _)| *name == key) {
@@ -109,7 +113,12 @@ fn is_empty(element: &Element<'_>) -> bool {
 }
 
 const TEXTS: Shape = List(&Text);
-const REFERENCE: Shape = Map(&[("group", Text), ("kind", Text), ("name", Text), ("namespace", Text)]);
+const REFERENCE: Shape = Map(&[
+    ("group", Text),
+    ("kind", Text),
+    ("name", Text),
+    ("namespace", Text),
+]);
 
 const NAMESPACES: Shape = Map(&[
     ("from", OneOf(&["All", "Selector", "Same", "None"])),
@@ -117,13 +126,23 @@ const NAMESPACES: Shape = Map(&[
         "selector",
         Map(&[
             ("matchLabels", Labels),
-            ("matchExpressions", List(&Map(&[("key", Text), ("operator", Text), ("values", TEXTS)]))),
+            (
+                "matchExpressions",
+                List(&Map(&[
+                    ("key", Text),
+                    ("operator", Text),
+                    ("values", TEXTS),
+                ])),
+            ),
         ]),
     ),
 ]);
 
-pub(super) const GATEWAY_CLASS: Shape =
-    Map(&[("controllerName", Text), ("description", Harmless), ("parametersRef", Harmless)]);
+pub(super) const GATEWAY_CLASS: Shape = Map(&[
+    ("controllerName", Text),
+    ("description", Harmless),
+    ("parametersRef", Harmless),
+]);
 
 const FRONTEND: Shape = Map(&[(
     "validation",
@@ -134,12 +153,26 @@ const FRONTEND: Shape = Map(&[(
 )]);
 
 pub(super) const GATEWAY: Shape = Map(&[
-    ("addresses", List(&Map(&[("type", Text), ("value", Text), ("routability", Unsupported)]))),
+    (
+        "addresses",
+        List(&Map(&[
+            ("type", Text),
+            ("value", Text),
+            ("routability", Unsupported),
+        ])),
+    ),
     ("allowedListeners", Map(&[("namespaces", NAMESPACES)])),
     // Without it, fewer routes attach.
     ("defaultScope", Harmless),
     ("gatewayClassName", Text),
-    ("infrastructure", Map(&[("annotations", Labels), ("labels", Labels), ("parametersRef", Harmless)])),
+    (
+        "infrastructure",
+        Map(&[
+            ("annotations", Labels),
+            ("labels", Labels),
+            ("parametersRef", Harmless),
+        ]),
+    ),
     ("listeners", Elsewhere),
     (
         "tls",
@@ -149,7 +182,10 @@ pub(super) const GATEWAY: Shape = Map(&[
                 "frontend",
                 Map(&[
                     ("default", FRONTEND),
-                    ("perPort", List(&Map(&[("port", Number), ("tls", FRONTEND)]))),
+                    (
+                        "perPort",
+                        List(&Map(&[("port", Number), ("tls", FRONTEND)])),
+                    ),
                 ]),
             ),
         ]),
@@ -161,7 +197,10 @@ pub(super) const LISTENER_SET: Shape = Map(&[("listeners", Elsewhere), ("parentR
 pub(super) const LISTENER: Shape = Map(&[
     (
         "allowedRoutes",
-        Map(&[("kinds", List(&Map(&[("group", Text), ("kind", Text)]))), ("namespaces", NAMESPACES)]),
+        Map(&[
+            ("kinds", List(&Map(&[("group", Text), ("kind", Text)]))),
+            ("namespaces", NAMESPACES),
+        ]),
     ),
     ("filters", Map(&[("requests", LISTENER_FILTERS)])),
     ("hostname", Text),
@@ -202,7 +241,11 @@ pub(super) const BACKEND_TLS_POLICY: Shape = Map(&[
             ("hostname", Text),
             (
                 "subjectAltNames",
-                List(&Map(&[("type", OneOf(&["Hostname", "URI"])), ("hostname", Text), ("uri", Text)])),
+                List(&Map(&[
+                    ("type", OneOf(&["Hostname", "URI"])),
+                    ("hostname", Text),
+                    ("uri", Text),
+                ])),
             ),
             ("wellKnownCACertificates", OneOf(&["System", ""])),
         ]),
@@ -222,9 +265,11 @@ const PARENTS: Shape = List(&Map(&[
 pub(super) fn route(kind: Kind) -> &'static Shape {
     // Without `useDefaultGateways`, the route attaches to fewer Gateways.
     match kind {
-        Kind::TcpRoute | Kind::UdpRoute => {
-            &Map(&[("parentRefs", PARENTS), ("rules", Elsewhere), ("useDefaultGateways", Harmless)])
-        }
+        Kind::TcpRoute | Kind::UdpRoute => &Map(&[
+            ("parentRefs", PARENTS),
+            ("rules", Elsewhere),
+            ("useDefaultGateways", Harmless),
+        ]),
         _ => &Map(&[
             ("hostnames", TEXTS),
             ("parentRefs", PARENTS),
@@ -267,7 +312,10 @@ const GRPC_RULE: Shape = Map(&[
         "matches",
         List(&Map(&[
             ("headers", VALUE_MATCHES),
-            ("method", Map(&[("method", Text), ("service", Text), ("type", Text)])),
+            (
+                "method",
+                Map(&[("method", Text), ("service", Text), ("type", Text)]),
+            ),
         ])),
     ),
     ("name", Harmless),
@@ -277,7 +325,11 @@ const GRPC_RULE: Shape = Map(&[
 ]);
 
 const VALUE_MATCHES: Shape = List(&Map(&[("name", Text), ("type", Text), ("value", Text)]));
-const RETRY: Shape = Map(&[("attempts", Number), ("backoff", Text), ("codes", List(&Number))]);
+const RETRY: Shape = Map(&[
+    ("attempts", Number),
+    ("backoff", Text),
+    ("codes", List(&Number)),
+]);
 const TIMEOUTS: Shape = Map(&[("backendRequest", Text), ("request", Text)]);
 
 const BACKEND: Shape = Map(&[
@@ -301,21 +353,41 @@ const HTTP_BACKEND: Shape = Map(&[
 
 const HEADERS: Shape = List(&Map(&[("name", Text), ("value", Text)]));
 const HEADER_MODIFIER: Shape = Map(&[("add", HEADERS), ("remove", TEXTS), ("set", HEADERS)]);
-const PATH_MODIFIER: Shape = Map(&[("replaceFullPath", Text), ("replacePrefixMatch", Text), ("type", Text)]);
+const PATH_MODIFIER: Shape = Map(&[
+    ("replaceFullPath", Text),
+    ("replacePrefixMatch", Text),
+    ("type", Text),
+]);
 
 const EXTERNAL_AUTH: Shape = Map(&[
     (
         "backendRef",
-        Map(&[("group", Text), ("kind", Text), ("name", Text), ("namespace", Text), ("port", Number)]),
+        Map(&[
+            ("group", Text),
+            ("kind", Text),
+            ("name", Text),
+            ("namespace", Text),
+            ("port", Number),
+        ]),
     ),
     ("forwardBody", Map(&[("maxSize", Number)])),
     ("grpc", Map(&[("allowedHeaders", TEXTS)])),
-    ("http", Map(&[("allowedHeaders", TEXTS), ("allowedResponseHeaders", TEXTS), ("path", Text)])),
+    (
+        "http",
+        Map(&[
+            ("allowedHeaders", TEXTS),
+            ("allowedResponseHeaders", TEXTS),
+            ("path", Text),
+        ]),
+    ),
     ("protocol", Text),
 ]);
 
-const LISTENER_FILTERS: Shape =
-    List(&Map(&[("extensionRef", Harmless), ("externalAuth", EXTERNAL_AUTH), ("type", Text)]));
+const LISTENER_FILTERS: Shape = List(&Map(&[
+    ("extensionRef", Harmless),
+    ("externalAuth", EXTERNAL_AUTH),
+    ("type", Text),
+]));
 
 const FILTERS: Shape = List(&Map(&[
     (
@@ -337,7 +409,10 @@ const FILTERS: Shape = List(&Map(&[
         "requestMirror",
         Map(&[
             ("backendRef", BACKEND),
-            ("fraction", Map(&[("denominator", Number), ("numerator", Number)])),
+            (
+                "fraction",
+                Map(&[("denominator", Number), ("numerator", Number)]),
+            ),
             ("percent", Number),
         ]),
     ),
@@ -353,5 +428,8 @@ const FILTERS: Shape = List(&Map(&[
     ),
     ("responseHeaderModifier", HEADER_MODIFIER),
     ("type", Text),
-    ("urlRewrite", Map(&[("hostname", Text), ("path", PATH_MODIFIER)])),
+    (
+        "urlRewrite",
+        Map(&[("hostname", Text), ("path", PATH_MODIFIER)]),
+    ),
 ]));

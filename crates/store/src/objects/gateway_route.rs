@@ -54,10 +54,20 @@ impl RouteObject {
         let parents = items(&spec, "parentRefs", diagnostics, decode_parent);
         let patterns = PatternText::default();
         let rule = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
-            Some(decode_rule(kind, item, &metadata.name, &patterns, diagnostics))
+            Some(decode_rule(
+                kind,
+                item,
+                &metadata.name,
+                &patterns,
+                diagnostics,
+            ))
         };
         let mut rules = spec.list_of("rules", diagnostics, rule);
-        let owner = Owner { kind, name: metadata.name.clone(), created: metadata.created };
+        let owner = Owner {
+            kind,
+            name: metadata.name.clone(),
+            created: metadata.created,
+        };
         let annotated = annotated::read(&owner, &metadata);
         let has_guard = annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
         if let Some(problems) = check_object(object, fields::route(kind)) {
@@ -71,15 +81,24 @@ impl RouteObject {
             diagnostics.error(&spec, Reason::UnsupportedValue, message);
             // The requests would otherwise go to a route with a wider hostname.
             if rules.is_empty() {
-                rules.push(GatewayRule { matches: all_paths(), ..GatewayRule::default() });
+                rules.push(GatewayRule {
+                    matches: all_paths(),
+                    ..GatewayRule::default()
+                });
             }
-            rules.iter_mut().for_each(|rule| rule.unsupported = Some(problems.clone()));
+            rules
+                .iter_mut()
+                .for_each(|rule| rule.unsupported = Some(problems.clone()));
         }
         let covered = PatternText::default();
         for (rule, written) in rules.iter_mut().zip(spec.element().items_at(["rules"])) {
             if rule.unsupported.is_some() && (has_guard || rule.filters.guard.is_some()) {
                 let matches = covering::of_rule(kind, written, &covered);
-                rule.matches = if matches.is_empty() { all_paths() } else { matches.into() };
+                rule.matches = if matches.is_empty() {
+                    all_paths()
+                } else {
+                    matches.into()
+                };
             }
         }
         if let Some(field) = spec
@@ -111,7 +130,10 @@ fn items<T>(
 ) -> Vec<T> {
     match spec.get(key) {
         Some(list) if matches!(list.element(), Element::List(_)) => list.list(diagnostics, decode),
-        single => single.and_then(|item| decode(&item, diagnostics)).into_iter().collect(),
+        single => single
+            .and_then(|item| decode(&item, diagnostics))
+            .into_iter()
+            .collect(),
     }
 }
 
@@ -146,28 +168,43 @@ fn decode_rule(
 ) -> GatewayRule {
     let mut rule = GatewayRule::default();
     let listed = item.member("matches");
-    rule.matches =
-        list(&listed).map(|item| matches::decode(kind, &item, patterns, &mut rule.unsupported)).collect();
+    rule.matches = list(&listed)
+        .map(|item| matches::decode(kind, &item, patterns, &mut rule.unsupported))
+        .collect();
     for matched in list(&listed) {
         let path = matched.member("path");
         let text = path
             .element()
             .get_str("value")
             .filter(|_| path.element().get_str("type") != Some("RegularExpression"));
-        if let Some(message) = text.and_then(|text| literal_path(text, "use the type RegularExpression")) {
+        if let Some(message) =
+            text.and_then(|text| literal_path(text, "use the type RegularExpression"))
+        {
             diagnostics.warning(&path, Reason::LiteralPath, message);
         }
     }
     if rule.matches.is_empty() {
         rule.matches = all_paths();
     }
-    let has_pattern = rule.matches.iter().any(|matched| matched.kind == PathMatch::Pattern);
-    let context = FilterContext { namespace: &route.namespace, has_pattern };
+    let has_pattern = rule
+        .matches
+        .iter()
+        .any(|matched| matched.kind == PathMatch::Pattern);
+    let context = FilterContext {
+        namespace: &route.namespace,
+        has_pattern,
+    };
     if let Some(list) = item.get("backendRefs") {
-        rule.backends =
-            list.list(diagnostics, |item, diagnostics| decode_backend(item, context, diagnostics)).into();
+        rule.backends = list
+            .list(diagnostics, |item, diagnostics| {
+                decode_backend(item, context, diagnostics)
+            })
+            .into();
     }
-    let mut filters = Filters { guard: filters::guard_of(item.element()), ..Filters::default() };
+    let mut filters = Filters {
+        guard: filters::guard_of(item.element()),
+        ..Filters::default()
+    };
     match decode_filters(item, context, &mut filters).and_then(|()| attempts::decode(item)) {
         Ok(attempts) => rule.attempts = attempts,
         Err(unsupported) => rule.unsupported = Some(unsupported),
@@ -175,7 +212,11 @@ fn decode_rule(
     rule.filters = filters.shared();
     rule.unsupported = rule.unsupported.or_else(|| check(item, fields::rule(kind)));
     if let Some(unsupported) = &rule.unsupported {
-        diagnostics.error(item, Reason::UnsupportedValue, format!("{unsupported}; its requests get 500"));
+        diagnostics.error(
+            item,
+            Reason::UnsupportedValue,
+            format!("{unsupported}; its requests get 500"),
+        );
     } else {
         ineffective::report(item, diagnostics);
     }

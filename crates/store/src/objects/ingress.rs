@@ -89,20 +89,43 @@ impl Ingress {
     ///
     /// Invalid hosts in `tls` are kept for the caller to reject: an entry without hosts would mean those of all rules.
     pub fn read(document: &Element<'_>) -> Option<Self> {
-        let (metadata, root) = (Metadata::read(Kind::Ingress, document)?, Field::root(document));
-        let mut ingress = Self::decode_spec(metadata, None, &root.member("spec"), &mut Diagnostics::new());
-        for (entry, written) in ingress.tls.iter_mut().zip(document.items_at(["spec", "tls"])) {
-            let host =
-                |(index, host): (_, &Element<'_>)| Some(TlsHost { index, host: host.text_at([])?.into() });
-            entry.hosts = written.items_at(["hosts"]).iter().enumerate().filter_map(host).collect();
+        let (metadata, root) = (
+            Metadata::read(Kind::Ingress, document)?,
+            Field::root(document),
+        );
+        let mut ingress = Self::decode_spec(
+            metadata,
+            None,
+            &root.member("spec"),
+            &mut Diagnostics::new(),
+        );
+        for (entry, written) in ingress
+            .tls
+            .iter_mut()
+            .zip(document.items_at(["spec", "tls"]))
+        {
+            let host = |(index, host): (_, &Element<'_>)| {
+                Some(TlsHost {
+                    index,
+                    host: host.text_at([])?.into(),
+                })
+            };
+            entry.hosts = written
+                .items_at(["hosts"])
+                .iter()
+                .enumerate()
+                .filter_map(host)
+                .collect();
         }
         Some(ingress)
     }
 
     /// Only the metadata and the class, of an Ingress that is too large to be decoded.
     pub fn without_rules(document: &Element<'_>) -> Option<Self> {
-        let (metadata, class) =
-            (Metadata::read(Kind::Ingress, document)?, document.text_at(["spec", "ingressClassName"]));
+        let (metadata, class) = (
+            Metadata::read(Kind::Ingress, document)?,
+            document.text_at(["spec", "ingressClassName"]),
+        );
         Some(Self {
             metadata,
             class: class.map(Into::into),
@@ -119,25 +142,41 @@ impl Ingress {
         spec: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Self {
-        let default_backend =
-            spec.get("defaultBackend").and_then(|field| IngressBackend::decode(&field, diagnostics));
+        let default_backend = spec
+            .get("defaultBackend")
+            .and_then(|field| IngressBackend::decode(&field, diagnostics));
         let mut tls = Vec::new();
         if let Some(list) = spec.get("tls") {
-            tls = list.list(diagnostics, |item, diagnostics| Some(IngressTls::decode(item, diagnostics)));
+            tls = list.list(diagnostics, |item, diagnostics| {
+                Some(IngressTls::decode(item, diagnostics))
+            });
             if !list.is_list() {
                 tls.push(IngressTls::unusable(0));
             }
         }
         let rules = spec.list_of("rules", diagnostics, IngressRule::decode);
-        Self { metadata, class, default_backend, tls, rules }
+        Self {
+            metadata,
+            class,
+            default_backend,
+            tls,
+            rules,
+        }
     }
 }
 
 impl Decode for Ingress {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let missing = "the Ingress has no spec: check its spelling and indentation";
         let spec = object.require("spec", missing, diagnostics)?;
-        spec.only(&["ingressClassName", "defaultBackend", "tls", "rules"], diagnostics);
+        spec.only(
+            &["ingressClassName", "defaultBackend", "tls", "rules"],
+            diagnostics,
+        );
         let class = match spec.get("ingressClassName") {
             Some(field) => Some(field.text(diagnostics)?.to_owned()),
             None => None,
@@ -168,20 +207,33 @@ impl IngressTls {
         }
         item.only(&["hosts", "secretName"], diagnostics);
         let hosts = item.list_of("hosts", diagnostics, TlsHost::decode);
-        let secret = item.get("secretName").map(|field| TlsSecretName::decode(&field, diagnostics));
-        Self { index: item.index(), hosts, secret: secret.unwrap_or(TlsSecretName::Default) }
+        let secret = item
+            .get("secretName")
+            .map(|field| TlsSecretName::decode(&field, diagnostics));
+        Self {
+            index: item.index(),
+            hosts,
+            secret: secret.unwrap_or(TlsSecretName::Default),
+        }
     }
 
     /// For an unreadable entry. Treated as a missing Secret, so that a host keeps its previous certificate.
     fn unusable(index: usize) -> Self {
-        Self { index, hosts: Vec::new(), secret: TlsSecretName::Unusable }
+        Self {
+            index,
+            hosts: Vec::new(),
+            secret: TlsSecretName::Unusable,
+        }
     }
 }
 
 impl TlsHost {
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
         let host = decode_host(item, diagnostics)?.to_owned();
-        Some(Self { index: item.index(), host })
+        Some(Self {
+            index: item.index(),
+            host,
+        })
     }
 }
 
@@ -218,7 +270,11 @@ impl IngressRule {
             http.only(&["paths"], diagnostics);
             paths = http.list_of("paths", diagnostics, IngressPath::decode);
         }
-        Some(Self { index: item.index(), host, paths })
+        Some(Self {
+            index: item.index(),
+            host,
+            paths,
+        })
     }
 }
 
@@ -236,7 +292,11 @@ fn decode_host<'a>(field: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&
         }
         Err(error) => error.to_string(),
     };
-    diagnostics.error(field, Reason::InvalidHost, format!("{}: {problem}", quoted(host)));
+    diagnostics.error(
+        field,
+        Reason::InvalidHost,
+        format!("{}: {problem}", quoted(host)),
+    );
     None
 }
 
@@ -253,7 +313,11 @@ impl IngressPath {
             Some(field) => {
                 let path = field.text(diagnostics)?;
                 if let Err(problem) = check_path(path, kind) {
-                    diagnostics.error(&field, Reason::InvalidPath, format!("{}: {problem}", quoted(path)));
+                    diagnostics.error(
+                        &field,
+                        Reason::InvalidPath,
+                        format!("{}: {problem}", quoted(path)),
+                    );
                     is_valid = false;
                 }
                 path
@@ -264,8 +328,15 @@ impl IngressPath {
             Some(backend) => IngressBackend::decode(&backend, diagnostics),
             None => Some(IngressBackend::Missing),
         };
-        let backend = backend.filter(|_| is_valid).unwrap_or(IngressBackend::Invalid);
-        Some(Self { index: item.index(), path: path.to_owned(), kind, backend })
+        let backend = backend
+            .filter(|_| is_valid)
+            .unwrap_or(IngressBackend::Invalid);
+        Some(Self {
+            index: item.index(),
+            path: path.to_owned(),
+            kind,
+            backend,
+        })
     }
 }
 
@@ -281,7 +352,10 @@ impl PathType {
             "Prefix" => Some(Self::Prefix),
             "ImplementationSpecific" => Some(Self::ImplementationSpecific),
             other => {
-                let message = format!("{} is not Exact, Prefix or ImplementationSpecific", quoted(other));
+                let message = format!(
+                    "{} is not Exact, Prefix or ImplementationSpecific",
+                    quoted(other)
+                );
                 diagnostics.error(&field, Reason::InvalidPathType, message);
                 None
             }
@@ -329,7 +403,8 @@ impl IngressBackend {
             if field.get("resource").is_some() {
                 return Some(Self::Resource);
             }
-            let message = "the backend has no service: write service: { name: NAME, port: { number: PORT } }";
+            let message =
+                "the backend has no service: write service: { name: NAME, port: { number: PORT } }";
             diagnostics.error(field, Reason::MissingField, message);
             return None;
         };
@@ -345,15 +420,22 @@ impl IngressBackend {
             return None;
         }
         let port = decode_backend_port(&service, diagnostics)?;
-        Some(Self::Service { name: name.to_owned(), port })
+        Some(Self::Service {
+            name: name.to_owned(),
+            port,
+        })
     }
 }
 
-fn decode_backend_port(service: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ServicePortRef> {
+fn decode_backend_port(
+    service: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<ServicePortRef> {
     let missing = "the backend service has no port: add port: { number: PORT } beside its name";
     let port = service.require("port", missing, diagnostics)?;
     if !matches!(port.element(), Element::Map(_)) {
-        let message = "the port must be a mapping: write port: { number: PORT } or port: { name: NAME }";
+        let message =
+            "the port must be a mapping: write port: { number: PORT } or port: { name: NAME }";
         diagnostics.error(&port, Reason::WrongType, message);
         return None;
     }
@@ -361,20 +443,33 @@ fn decode_backend_port(service: &Field<'_>, diagnostics: &mut Diagnostics) -> Op
     if let Some(number) = port.get("number") {
         return number.port(diagnostics).map(ServicePortRef::Number);
     }
-    let name = port.require("name", "the port has neither a number nor a name", diagnostics)?;
+    let name = port.require(
+        "name",
+        "the port has neither a number nor a name",
+        diagnostics,
+    )?;
     decode_port_ref(&name, diagnostics)
 }
 
 /// A port number, or a name of 1 to 63 letters, digits and `-`.
-pub(super) fn decode_port_ref(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ServicePortRef> {
+pub(super) fn decode_port_ref(
+    field: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<ServicePortRef> {
     if field.is_number() {
         return field.port(diagnostics).map(ServicePortRef::Number);
     }
     let name = field.text(diagnostics)?;
     let valid = (1..=63).contains(&name.len())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     if !valid {
-        diagnostics.error(field, Reason::InvalidPort, format!("{} is not a valid port name", quoted(name)));
+        diagnostics.error(
+            field,
+            Reason::InvalidPort,
+            format!("{} is not a valid port name", quoted(name)),
+        );
         return None;
     }
     Some(ServicePortRef::Name(name.to_owned()))

@@ -12,15 +12,26 @@ pub struct IngressClass {
 }
 
 impl Decode for IngressClass {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let spec = object.get("spec");
         let Some(field) = spec.as_ref().and_then(|spec| spec.get("controller")) else {
             diagnostics.error(object, Reason::MissingField, "spec.controller is missing");
             return None;
         };
         let controller = field.text(diagnostics)?.to_owned();
-        let default = metadata.annotations.get(DEFAULT_CLASS).is_some_and(|value| value == "true");
-        Some(Self { metadata, controller, default })
+        let default = metadata
+            .annotations
+            .get(DEFAULT_CLASS)
+            .is_some_and(|value| value == "true");
+        Some(Self {
+            metadata,
+            controller,
+            default,
+        })
     }
 }
 

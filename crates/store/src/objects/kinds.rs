@@ -2,7 +2,9 @@
 
 use portcullis_base::diagnostics::{Reason, quoted};
 
-use super::{Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries, near_misses};
+use super::{
+    Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries, near_misses,
+};
 
 /// Result of decoding one document.
 pub enum Decoded {
@@ -40,26 +42,34 @@ impl Object {
     ) -> Decoded {
         let root = Field::root(element);
         let Some(kind) = Kind::with_api().find(|known| known.as_str() == kind) else {
-            return Decoded::Unknown(Unknown { api_version: api_version.into(), kind: kind.into() });
+            return Decoded::Unknown(Unknown {
+                api_version: api_version.into(),
+                kind: kind.into(),
+            });
         };
         let versions = kind.api_versions();
         let known = versions.first().copied().unwrap_or_default();
         if !versions.contains(&api_version) {
             return if group(known) == group(api_version) || kind == Kind::Ingress {
                 // In an unsupported version, only the name is read.
-                let name =
-                    Metadata::decode(kind, namespace, &root, &mut Diagnostics::new()).map(|it| it.name);
+                let name = Metadata::decode(kind, namespace, &root, &mut Diagnostics::new())
+                    .map(|it| it.name);
                 if let Some(name) = &name {
                     diagnostics.enter(kind, name);
                 }
-                let message =
-                    format!("unsupported API version {} of {kind}: use {known}", quoted(api_version));
+                let message = format!(
+                    "unsupported API version {} of {kind}: use {known}",
+                    quoted(api_version)
+                );
                 let field = root.get("apiVersion").unwrap_or(root);
                 diagnostics.error(&field, Reason::UnsupportedVersion, message);
                 unusable(kind, name, diagnostics)
             } else {
                 // Another API with a kind of the same name, such as Knative's Service.
-                Decoded::Unknown(Unknown { api_version: api_version.into(), kind: kind.to_string() })
+                Decoded::Unknown(Unknown {
+                    api_version: api_version.into(),
+                    kind: kind.to_string(),
+                })
             };
         }
         let Some(metadata) = Metadata::decode(kind, namespace, &root, diagnostics) else {

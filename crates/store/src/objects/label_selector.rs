@@ -37,12 +37,20 @@ impl LabelSelector {
                 expressions.push(Expression::decode(&item, diagnostics)?);
             }
         }
-        Some(Self { labels, expressions })
+        Some(Self {
+            labels,
+            expressions,
+        })
     }
 
     pub fn selects(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
-            && self.expressions.iter().all(|expression| expression.holds(labels))
+        self.labels
+            .iter()
+            .all(|(key, value)| labels.get(key) == Some(value))
+            && self
+                .expressions
+                .iter()
+                .all(|expression| expression.holds(labels))
     }
 }
 
@@ -60,9 +68,14 @@ impl Expression {
                 return None;
             }
         };
-        let values = item
-            .list_of("values", diagnostics, |item, diagnostics| item.text(diagnostics).map(str::to_owned));
-        Some(Self { key: item.member("key").some_text(diagnostics)?.to_owned(), operator, values })
+        let values = item.list_of("values", diagnostics, |item, diagnostics| {
+            item.text(diagnostics).map(str::to_owned)
+        });
+        Some(Self {
+            key: item.member("key").some_text(diagnostics)?.to_owned(),
+            operator,
+            values,
+        })
     }
 
     fn holds(&self, labels: &BTreeMap<String, String>) -> bool {

@@ -18,12 +18,22 @@ const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 impl Metadata {
     /// Without age, labels and annotations.
     pub fn named(name: ObjectName) -> Self {
-        Self { name, created: None, labels: BTreeMap::new(), annotations: BTreeMap::new() }
+        Self {
+            name,
+            created: None,
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
+        }
     }
 
     /// Decodes without diagnostics.
     pub(super) fn read(kind: Kind, document: &Element<'_>) -> Option<Self> {
-        Self::decode(kind, "default", &Field::root(document), &mut Diagnostics::new())
+        Self::decode(
+            kind,
+            "default",
+            &Field::root(document),
+            &mut Diagnostics::new(),
+        )
     }
 
     /// `None` without a valid name. `default_namespace` is used for objects without a namespace.
@@ -34,14 +44,20 @@ impl Metadata {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let Some(metadata) = object.get("metadata") else {
-            diagnostics.error(object, Reason::MissingField, format!("the {kind} has no metadata.name"));
+            diagnostics.error(
+                object,
+                Reason::MissingField,
+                format!("the {kind} has no metadata.name"),
+            );
             return None;
         };
         let name = decode_name(kind, default_namespace, &metadata, diagnostics)?;
         diagnostics.enter(kind, &name);
         Some(Self {
             name,
-            created: metadata.get("creationTimestamp").and_then(|field| decode_time(&field, diagnostics)),
+            created: metadata
+                .get("creationTimestamp")
+                .and_then(|field| decode_time(&field, diagnostics)),
             labels: decode_map(&metadata, "labels", diagnostics),
             // kubectl stores a copy of a Secret in an annotation, including the private key.
             annotations: match kind {
@@ -60,10 +76,15 @@ impl Metadata {
 /// The only annotations of a Secret that are read.
 fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<String, String> {
     let mut read = BTreeMap::new();
-    let Some(all) = metadata.get("annotations") else { return read };
+    let Some(all) = metadata.get("annotations") else {
+        return read;
+    };
     for (key, field) in all.entries(&mut Diagnostics::new()) {
         if crl_urls::is_meant(key) {
-            read.insert(key.to_owned(), field.text(diagnostics).unwrap_or_default().to_owned());
+            read.insert(
+                key.to_owned(),
+                field.text(diagnostics).unwrap_or_default().to_owned(),
+            );
         } else if key != ACCEPT {
             if nearest(key, [ACCEPT]).is_some() {
                 let message = format!("unknown annotation: did you mean {ACCEPT}?");
@@ -71,7 +92,11 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
             }
         } else if let Some(serial) = field.text(diagnostics) {
             if Serial::parse(serial).is_none() {
-                diagnostics.warning(&field, Reason::InvalidValue, format!("expected {}", Serial::EXPECTED));
+                diagnostics.warning(
+                    &field,
+                    Reason::InvalidValue,
+                    format!("expected {}", Serial::EXPECTED),
+                );
             }
             read.insert(key.to_owned(), serial.to_owned());
         }
@@ -86,15 +111,24 @@ fn decode_name(
     diagnostics: &mut Diagnostics,
 ) -> Option<ObjectName> {
     let Some(field) = metadata.get("name") else {
-        diagnostics.error(metadata, Reason::MissingField, format!("the {kind} has no metadata.name"));
+        diagnostics.error(
+            metadata,
+            Reason::MissingField,
+            format!("the {kind} has no metadata.name"),
+        );
         return None;
     };
     let name = field.text(diagnostics)?;
-    let is_name =
-        if kind == Kind::ClusterTrustBundle { super::cluster_trust_bundle::is_name } else { is_subdomain };
+    let is_name = if kind == Kind::ClusterTrustBundle {
+        super::cluster_trust_bundle::is_name
+    } else {
+        is_subdomain
+    };
     if !is_name(name) {
-        let message =
-            format!("the name {} of the {kind} is not a lower-case RFC 1123 subdomain", quoted(name));
+        let message = format!(
+            "the name {} of the {kind} is not a lower-case RFC 1123 subdomain",
+            quoted(name)
+        );
         diagnostics.error(&field, Reason::InvalidName, message);
         return None;
     }
@@ -109,8 +143,10 @@ fn decode_name(
         "" => named(default_namespace),
         namespace if is_label(namespace) => named(namespace),
         namespace => {
-            let message =
-                format!("the namespace {} of {kind} {name} is not an RFC 1123 label", quoted(namespace));
+            let message = format!(
+                "the namespace {} of {kind} {name} is not an RFC 1123 label",
+                quoted(namespace)
+            );
             diagnostics.error(&field, Reason::InvalidName, message);
             None
         }
@@ -118,7 +154,10 @@ fn decode_name(
 }
 
 /// Whether the annotations cannot be told apart, so that any restriction could be lost. Reports that.
-pub(super) fn has_unreadable_annotations(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
+pub(super) fn has_unreadable_annotations(
+    object: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> bool {
     let metadata = object.member("metadata");
     if has_stray_guard(object, diagnostics) || has_stray_guard(&metadata, diagnostics) {
         return true;
@@ -129,10 +168,15 @@ pub(super) fn has_unreadable_annotations(object: &Field<'_>, diagnostics: &mut D
         // `decode_map` has reported the type.
         other => return *other != Element::Null,
     };
-    let joined = entries.iter().find(|(key, value)| *value == Element::Null && key.contains(':'));
+    let joined = entries
+        .iter()
+        .find(|(key, value)| *value == Element::Null && key.contains(':'));
     joined
         .inspect(|(key, _)| {
-            let message = format!("{} is a name without a value: put a space after its colon", quoted(key));
+            let message = format!(
+                "{} is a name without a value: put a space after its colon",
+                quoted(key)
+            );
             diagnostics.error(&annotations, Reason::InvalidName, message);
         })
         .is_some()
@@ -140,8 +184,10 @@ pub(super) fn has_unreadable_annotations(object: &Field<'_>, diagnostics: &mut D
 
 /// Whether a guard is outside of `metadata.annotations` because of a typo or a wrong indentation. Reports that.
 fn has_stray_guard(parent: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
-    let is_guard =
-        |key: &str| key.split_once('/').is_some_and(|(_, name)| guard_annotations::named(name).is_some());
+    let is_guard = |key: &str| {
+        key.split_once('/')
+            .is_some_and(|(_, name)| guard_annotations::named(name).is_some())
+    };
     let is_top = parent.get("metadata").is_some();
     let mut entries = parent.entries(&mut Diagnostics::new());
     let stray = entries.find(|(key, field)| match field.element() {
@@ -152,15 +198,18 @@ fn has_stray_guard(parent: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
         }
         _ => is_guard(key),
     });
-    let message =
-        "access rules are only read in metadata.annotations: correct the spelling or the indentation";
-    stray.inspect(|(_, field)| diagnostics.error(field, Reason::UnknownField, message)).is_some()
+    let message = "access rules are only read in metadata.annotations: correct the spelling or the indentation";
+    stray
+        .inspect(|(_, field)| diagnostics.error(field, Reason::UnknownField, message))
+        .is_some()
 }
 
 /// Values that are no strings. Lists and mappings become JSON text, which is an invalid value: a restriction then closes
 /// what it covers. A restriction or status without quotes is kept, because ignoring it would expose the backend. Null is
 /// empty, as for the API server.
-fn structured_annotations<'a>(metadata: &Field<'a>) -> impl Iterator<Item = (String, String)> + use<'a> {
+fn structured_annotations<'a>(
+    metadata: &Field<'a>,
+) -> impl Iterator<Item = (String, String)> + use<'a> {
     let entries = match metadata.element().get("annotations") {
         Some(Element::Map(entries)) => &entries[..],
         _ => &[],
@@ -170,7 +219,9 @@ fn structured_annotations<'a>(metadata: &Field<'a>) -> impl Iterator<Item = (Str
             Element::String(_) => return None,
             Element::Null => String::new(),
             Element::List(_) | Element::Map(_) => serde_json::to_string(value).ok()?,
-            _ => serde_json::to_string(value).ok().filter(|_| may_restrict(key))?,
+            _ => serde_json::to_string(value)
+                .ok()
+                .filter(|_| may_restrict(key))?,
         };
         Some((key.to_string(), text))
     })

@@ -13,7 +13,10 @@ pub struct Namespace {
 impl Namespace {
     /// A namespace of which only the name is known.
     pub fn named(name: &str) -> Self {
-        Self { metadata: Metadata::named(ObjectName::new("", name)), terminating: false }
+        Self {
+            metadata: Metadata::named(ObjectName::new("", name)),
+            terminating: false,
+        }
     }
 
     pub fn name(&self) -> &str {

@@ -37,9 +37,16 @@ fn misspelled<'a>(
     found: &mut Diagnostics,
 ) {
     let entries = mapping.entries(&mut Diagnostics::new());
-    for (key, field) in entries.filter(|(key, _)| known.clone().all(|it| it != *key)).take(MAX_UNKNOWN) {
+    for (key, field) in entries
+        .filter(|(key, _)| known.clone().all(|it| it != *key))
+        .take(MAX_UNKNOWN)
+    {
         if let Some(advice) = field_advice(key, &known.clone().collect::<Vec<_>>()) {
-            found.warning(&field, Reason::UnknownField, format!("unknown field, which is ignored; {advice}"));
+            found.warning(
+                &field,
+                Reason::UnknownField,
+                format!("unknown field, which is ignored; {advice}"),
+            );
         }
     }
 }
@@ -49,7 +56,14 @@ const MAX_UNKNOWN: usize = 20;
 
 /// The top level, which has the fields `own`, and the metadata.
 fn outline(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
-    misspelled(root, ["apiVersion", "kind", "metadata"].iter().chain(own).copied(), found);
+    misspelled(
+        root,
+        ["apiVersion", "kind", "metadata"]
+            .iter()
+            .chain(own)
+            .copied(),
+        found,
+    );
     misspelled(&root.member("metadata"), METADATA.split(' '), found);
 }
 
@@ -77,12 +91,20 @@ fn service(root: &Field<'_>, found: &mut Diagnostics) {
     }
     let ports = spec.member("ports");
     for port in ports.items(&mut Diagnostics::new()) {
-        misspelled(&port, "name port targetPort protocol appProtocol nodePort".split(' '), found);
-        if let Some(protocol) =
-            port.element().get_str("protocol").filter(|it| !["TCP", "UDP", "SCTP"].contains(it))
+        misspelled(
+            &port,
+            "name port targetPort protocol appProtocol nodePort".split(' '),
+            found,
+        );
+        if let Some(protocol) = port
+            .element()
+            .get_str("protocol")
+            .filter(|it| !["TCP", "UDP", "SCTP"].contains(it))
         {
-            let message =
-                format!("the port is ignored: the protocol must be TCP or UDP, not {}", quoted(protocol));
+            let message = format!(
+                "the port is ignored: the protocol must be TCP or UDP, not {}",
+                quoted(protocol)
+            );
             found.warning(&port.member("protocol"), Reason::InvalidValue, message);
         }
     }
@@ -96,12 +118,19 @@ fn secret(root: &Field<'_>, found: &mut Diagnostics) {
             "LS0tLS1CRUdJT",
             "the value is PEM in base64, but stringData takes plain text: move it to data",
         ),
-        ("data", "TFMwdExTMUNSVWRKV", "the value is PEM that was encoded in base64 twice: decode it once"),
+        (
+            "data",
+            "TFMwdExTMUNSVWRKV",
+            "the value is PEM that was encoded in base64 twice: decode it once",
+        ),
     ];
     outline(root, &["type", "data", "stringData", "immutable"], found);
     for (map, start, message) in ENCODED {
         let map = root.member(map);
-        for field in ["tls.crt", "tls.key", "ca.crt", "ca.crl"].into_iter().filter_map(|key| map.get(key)) {
+        for field in ["tls.crt", "tls.key", "ca.crt", "ca.crl"]
+            .into_iter()
+            .filter_map(|key| map.get(key))
+        {
             if matches!(field.element(), Element::String(text) if text.starts_with(start)) {
                 found.warning(&field, Reason::EncodedTwice, message);
             }

@@ -29,18 +29,35 @@ pub enum MtlsMode {
 
 impl Decode for PeerAuthentication {
     /// `None` if the selector is invalid.
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         diagnostics.be_strict();
         let spec = object.member("spec");
         let selector = selector::decode(&spec, diagnostics)?;
         spec.only(&["selector", "mtls", "portLevelMtls"], diagnostics);
         let mode = MtlsMode::decode(&spec.member("mtls"), diagnostics);
-        let ports =
-            spec.get("portLevelMtls").map(|ports| decode_ports(&ports, !selector.is_empty(), diagnostics));
+        let ports = spec
+            .get("portLevelMtls")
+            .map(|ports| decode_ports(&ports, !selector.is_empty(), diagnostics));
         Some(if diagnostics.is_refused() {
-            Self { metadata, selector, mode: MtlsMode::Strict, ports: BTreeMap::new(), refused: true }
+            Self {
+                metadata,
+                selector,
+                mode: MtlsMode::Strict,
+                ports: BTreeMap::new(),
+                refused: true,
+            }
         } else {
-            Self { metadata, selector, mode, ports: ports.unwrap_or_default(), refused: false }
+            Self {
+                metadata,
+                selector,
+                mode,
+                ports: ports.unwrap_or_default(),
+                refused: false,
+            }
         })
     }
 }
@@ -48,15 +65,19 @@ impl Decode for PeerAuthentication {
 impl MtlsMode {
     fn decode(mtls: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
         mtls.only(&["mode"], diagnostics);
-        let Some(field) = mtls.get("mode") else { return Self::Unset };
+        let Some(field) = mtls.get("mode") else {
+            return Self::Unset;
+        };
         match field.some_text(diagnostics) {
             None | Some("UNSET") => Self::Unset,
             Some("DISABLE") => Self::Disable,
             Some("PERMISSIVE") => Self::Permissive,
             Some("STRICT") => Self::Strict,
             Some(other) => {
-                let message =
-                    format!("{} is not one of UNSET, DISABLE, PERMISSIVE and STRICT", quoted(other));
+                let message = format!(
+                    "{} is not one of UNSET, DISABLE, PERMISSIVE and STRICT",
+                    quoted(other)
+                );
                 diagnostics.error(&field, Reason::InvalidMode, message);
                 Self::Unset
             }
@@ -88,7 +109,11 @@ fn decode_ports(
         }
     }
     if is_empty {
-        diagnostics.error(field, Reason::InvalidPort, "portLevelMtls must have at least one port");
+        diagnostics.error(
+            field,
+            Reason::InvalidPort,
+            "portLevelMtls must have at least one port",
+        );
     }
     ports
 }

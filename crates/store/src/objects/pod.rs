@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 
 use super::field::Short;
-use super::{Decode, Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, ready_policy};
+use super::{
+    Decode, Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, ready_policy,
+};
 
 /// Pod annotation with references to `Authorization` documents.
 const LISTED_POLICIES: &str = "portcullis.dev/authorization-policies";
@@ -34,20 +36,31 @@ pub struct Pod {
 impl Pod {
     /// Decodes without diagnostics. `None` without a valid name.
     pub fn read(document: &Element<'_>) -> Option<Self> {
-        Self::decode(Metadata::read(Kind::Pod, document)?, &Field::root(document), &mut Diagnostics::new())
+        Self::decode(
+            Metadata::read(Kind::Pod, document)?,
+            &Field::root(document),
+            &mut Diagnostics::new(),
+        )
     }
 
     /// Reads the references to policies. Call this only for files of the gateway's operator: in a cluster, everyone
     /// who can annotate a pod could choose its policies. An invalid reference is reported and kept as a missing
     /// policy, which denies connections.
     pub fn read_listed(&mut self, pod: &Element<'_>, diagnostics: &mut Diagnostics) {
-        let annotations = pod.get("metadata").and_then(|metadata| metadata.get("annotations"));
-        let Some(value) = annotations.and_then(|annotations| annotations.get(LISTED_POLICIES)) else {
+        let annotations = pod
+            .get("metadata")
+            .and_then(|metadata| metadata.get("annotations"));
+        let Some(value) = annotations.and_then(|annotations| annotations.get(LISTED_POLICIES))
+        else {
             return;
         };
         let (mut faults, mut seen) = (Vec::new(), BTreeSet::new());
         let entries = match value {
-            Element::String(text) => text.split(',').map(str::trim).filter(|key| !key.is_empty()).collect(),
+            Element::String(text) => text
+                .split(',')
+                .map(str::trim)
+                .filter(|key| !key.is_empty())
+                .collect(),
             other => vec![other.shape()],
         };
         for entry in entries {
@@ -81,8 +94,15 @@ impl Pod {
 }
 
 impl Decode for Pod {
-    fn decode(mut metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
-        let redirected = metadata.annotations.get("ambient.istio.io/redirection").map(String::as_str);
+    fn decode(
+        mut metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let redirected = metadata
+            .annotations
+            .get("ambient.istio.io/redirection")
+            .map(String::as_str);
         let has_tunnel = |values: &BTreeMap<String, String>| {
             let protocols = values.get("networking.istio.io/tunnel");
             protocols.is_some_and(|list| list.split(',').any(|protocol| protocol.trim() == "http"))
@@ -94,9 +114,16 @@ impl Decode for Pod {
         metadata.annotations.clear();
         let mut addresses = Vec::new();
         if let Some(status) = object.get("status")
-            && !matches!(status.text_of("phase", diagnostics), Some("Succeeded" | "Failed"))
+            && !matches!(
+                status.text_of("phase", diagnostics),
+                Some("Succeeded" | "Failed")
+            )
         {
-            addresses.extend(status.get("podIP").and_then(|field| decode_address(&field, diagnostics)));
+            addresses.extend(
+                status
+                    .get("podIP")
+                    .and_then(|field| decode_address(&field, diagnostics)),
+            );
             addresses.extend(status.list_of("podIPs", diagnostics, |item, diagnostics| {
                 decode_address(&item.get("ip")?, diagnostics)
             }));
@@ -104,8 +131,13 @@ impl Decode for Pod {
         let mut seen = BTreeSet::new();
         addresses.retain(|address| seen.insert(*address));
         let spec = object.member("spec");
-        let account = spec.text_of("serviceAccountName", diagnostics).filter(|name| !name.is_empty());
-        let host_network = spec.get("hostNetwork").and_then(|field| field.bool(diagnostics)).unwrap_or(false);
+        let account = spec
+            .text_of("serviceAccountName", diagnostics)
+            .filter(|name| !name.is_empty());
+        let host_network = spec
+            .get("hostNetwork")
+            .and_then(|field| field.bool(diagnostics))
+            .unwrap_or(false);
         let service_account = account.unwrap_or("default").into();
         let text = |keys| object.element().text_at::<2>(keys).unwrap_or_default();
         Some(Self {
@@ -145,8 +177,14 @@ mod tests {
         };
         let name = "networking.istio.io/tunnel";
         assert!(hbone(json!({ "name": "a", "labels": { name: "http" } })));
-        assert!(hbone(json!({ "name": "a", "annotations": { name: "http,quic" } })));
-        assert!(hbone(json!({ "name": "a", "annotations": { name: "quic, http" } })));
-        assert!(!hbone(json!({ "name": "a", "annotations": { name: "https,none" } })));
+        assert!(hbone(
+            json!({ "name": "a", "annotations": { name: "http,quic" } })
+        ));
+        assert!(hbone(
+            json!({ "name": "a", "annotations": { name: "quic, http" } })
+        ));
+        assert!(!hbone(
+            json!({ "name": "a", "annotations": { name: "https,none" } })
+        ));
     }
 }

@@ -14,7 +14,9 @@ use portcullis_snapshot::policies::Authorization;
 use serde_saphyr::SerializeError;
 
 /// YAML documents with sorted keys, separated by `---`.
-pub fn to_yaml<'a>(policies: impl IntoIterator<Item = &'a Authorization>) -> Result<String, SerializeError> {
+pub fn to_yaml<'a>(
+    policies: impl IntoIterator<Item = &'a Authorization>,
+) -> Result<String, SerializeError> {
     // Block scalars would wrap long values.
     let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
     let print = |policy| serde_saphyr::to_string_with_options(&to_value(policy), options.clone());

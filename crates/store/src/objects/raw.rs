@@ -94,15 +94,21 @@ impl RawSecret {
         let (root, mut found) = (Field::root(document), Diagnostics::new());
         found.be_strict();
         let values = decode_values(&root, &mut found).into_iter();
-        let data = values.map(|(key, value)| (key, SecretBytes(value))).collect();
+        let data = values
+            .map(|(key, value)| (key, SecretBytes(value)))
+            .collect();
         if let Some(first) = found.into_list().first() {
             return Err(format!("{} is not base64", first.field));
         }
         let owners = document.items_at(["metadata", "ownerReferences"]).iter();
-        let owner =
-            owners.filter(|owner| owner.get_str("kind") == Some("ServiceAccount")).find_map(|owner| {
+        let owner = owners
+            .filter(|owner| owner.get_str("kind") == Some("ServiceAccount"))
+            .find_map(|owner| {
                 let uid = owner.get_str("uid").unwrap_or_default().to_owned();
-                Some(Account { name: ObjectName::new(name.namespace.clone(), owner.get_str("name")?), uid })
+                Some(Account {
+                    name: ObjectName::new(name.namespace.clone(), owner.get_str("name")?),
+                    uid,
+                })
             });
         Ok(Self {
             name,
@@ -133,7 +139,12 @@ pub struct RawConfigMap {
 impl RawConfigMap {
     pub fn decode(name: ObjectName, document: &Element<'_>, version: ResourceVersion) -> Self {
         let data = decode_map(&Field::root(document), "data", &mut Diagnostics::new());
-        Self { name, labels: metadata_map(document, "labels"), data, version: Some(version) }
+        Self {
+            name,
+            labels: metadata_map(document, "labels"),
+            data,
+            version: Some(version),
+        }
     }
 }
 
@@ -147,7 +158,11 @@ pub struct Account {
 
 /// The `labels` or `annotations` of an object, without invalid entries.
 pub fn metadata_map(document: &Element<'_>, key: &str) -> BTreeMap<String, String> {
-    decode_map(&Field::root(document).member("metadata"), key, &mut Diagnostics::new())
+    decode_map(
+        &Field::root(document).member("metadata"),
+        key,
+        &mut Diagnostics::new(),
+    )
 }
 
 #[cfg(test)]
@@ -165,7 +180,10 @@ mod tests {
             )
         };
         let secret = decode(r#"{"key": "a2\nV5", "empty": null}"#).unwrap();
-        assert_eq!(secret.data, [("key".into(), "key".into()), ("empty".into(), "".into())].into());
+        assert_eq!(
+            secret.data,
+            [("key".into(), "key".into()), ("empty".into(), "".into())].into()
+        );
         for invalid in [r#"{"key": "secret!"}"#, r#"{"key": 1234}"#] {
             assert_eq!(decode(invalid).unwrap_err(), "data.key is not base64");
         }

@@ -22,7 +22,9 @@ impl ReadyPolicy {
     pub fn is_meant(element: &Element<'_>) -> bool {
         let kind = match element.get("kind") {
             Some(kind) => *kind == Element::String("Authorization".into()),
-            None => ["name", "scope", "groups"].iter().any(|field| element.get(field).is_some()),
+            None => ["name", "scope", "groups"]
+                .iter()
+                .any(|field| element.get(field).is_some()),
         };
         kind && element.get("apiVersion").is_none()
     }
@@ -45,7 +47,11 @@ impl ReadyPolicy {
         let error = match policy_document::decode(element) {
             Ok(policy) => {
                 let policy = Arc::new(Authorization { name, ..policy });
-                return Some(Object::ReadyPolicy(Self { metadata, policy, refused: false }));
+                return Some(Object::ReadyPolicy(Self {
+                    metadata,
+                    policy,
+                    refused: false,
+                }));
             }
             Err(error) => error,
         };
@@ -53,11 +59,19 @@ impl ReadyPolicy {
             let object = ObjectRef::new(Kind::Authorization, &name);
             Diagnostic::new(Severity::Error, object, field, reason, message)
         };
-        let mut found = vec![report(error.field, Reason::InvalidAuthorization, error.problem)];
+        let mut found = vec![report(
+            error.field,
+            Reason::InvalidAuthorization,
+            error.problem,
+        )];
         let object = match reach(element) {
             Some((scope, dry_run)) => {
                 let policy = Arc::new(Authorization::closed(name.clone(), scope, dry_run));
-                Object::ReadyPolicy(Self { metadata, policy, refused: true })
+                Object::ReadyPolicy(Self {
+                    metadata,
+                    policy,
+                    refused: true,
+                })
             }
             None => {
                 let message = "the scope is invalid, so the policy is ignored".to_owned();
@@ -90,13 +104,17 @@ fn name_of(element: &Element<'_>) -> Result<ObjectName, (&'static str, String)> 
     match namespace {
         "" => Ok(ObjectName::new("default", name)),
         label if is_label(label) => Ok(ObjectName::new(label, name)),
-        other => Err(("namespace", format!("{} is not an RFC 1123 label", quoted(other)))),
+        other => Err((
+            "namespace",
+            format!("{} is not an RFC 1123 label", quoted(other)),
+        )),
     }
 }
 
 /// Like names of Kubernetes objects, but with underscores, which the names of converted policies have.
 pub fn is_name(name: &str) -> bool {
-    let known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
+    let known =
+        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
     (1..=MAX_NAME_LENGTH).contains(&name.len()) && name.bytes().all(known)
 }
 

@@ -41,7 +41,11 @@ pub struct Referent {
 
 impl Referent {
     pub fn secret(name: ObjectName) -> Self {
-        Self { group: "".into(), kind: Kind::Secret.as_str().into(), name }
+        Self {
+            group: "".into(),
+            kind: Kind::Secret.as_str().into(),
+            name,
+        }
     }
 
     /// Whether the object is of this kind in the core API group.
@@ -83,14 +87,28 @@ pub(super) fn decode_referent(
     };
     let name = item.member("name").some_text(diagnostics)?;
     let namespace = text("namespace", namespace, diagnostics);
-    let (group, kind) = (text("group", "", diagnostics), text("kind", kind, diagnostics));
-    Some(Referent { group, kind, name: ObjectName::new(shared_name(&namespace), shared_name(name)) })
+    let (group, kind) = (
+        text("group", "", diagnostics),
+        text("kind", kind, diagnostics),
+    );
+    Some(Referent {
+        group,
+        kind,
+        name: ObjectName::new(shared_name(&namespace), shared_name(name)),
+    })
 }
 
 /// `None` if there are `problems` in `field`, which could narrow what it permits.
-fn understood(field: &Field<'_>, problems: Option<Box<str>>, diagnostics: &mut Diagnostics) -> Option<()> {
-    let Some(problems) = problems else { return Some(()) };
-    let message = format!("{problems}; this permits nothing until the field is corrected or removed");
+fn understood(
+    field: &Field<'_>,
+    problems: Option<Box<str>>,
+    diagnostics: &mut Diagnostics,
+) -> Option<()> {
+    let Some(problems) = problems else {
+        return Some(());
+    };
+    let message =
+        format!("{problems}; this permits nothing until the field is corrected or removed");
     diagnostics.error(field, Reason::UnsupportedValue, message);
     None
 }
@@ -100,7 +118,9 @@ impl ReferenceGrant {
     pub fn permits(&self, from: &Referrer, to: &Referent) -> bool {
         let lists = |name: Option<&str>| {
             let wanted = (&*to.group, &*to.kind, name);
-            self.to.binary_search_by(|it| (&*it.group, &*it.kind, it.name.as_deref()).cmp(&wanted)).is_ok()
+            self.to
+                .binary_search_by(|it| (&*it.group, &*it.kind, it.name.as_deref()).cmp(&wanted))
+                .is_ok()
         };
         self.metadata.name.namespace == to.name.namespace
             && self.from.binary_search(from).is_ok()
@@ -109,10 +129,18 @@ impl ReferenceGrant {
 }
 
 impl Decode for ReferenceGrant {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let spec = object.member("spec");
         if understood(&spec, check_object(object, &REFERENCE_GRANT), diagnostics).is_none() {
-            return Some(Self { metadata, from: Vec::new(), to: Vec::new() });
+            return Some(Self {
+                metadata,
+                from: Vec::new(),
+                to: Vec::new(),
+            });
         }
         let mut from = spec.list_of("from", diagnostics, |item, diagnostics| {
             understood(item, check(item, &GRANT_FROM), diagnostics)?;
@@ -127,11 +155,17 @@ impl Decode for ReferenceGrant {
             understood(item, check(item, &GRANT_TO), diagnostics)?;
             let group = item.text_of("group", diagnostics).unwrap_or_default();
             let name = match item.get("name") {
-                Some(name) => Some(name.text(diagnostics)?.to_owned()).filter(|name| !name.is_empty()),
+                Some(name) => {
+                    Some(name.text(diagnostics)?.to_owned()).filter(|name| !name.is_empty())
+                }
                 None => None,
             };
             let kind = item.member("kind").some_text(diagnostics)?.to_owned();
-            Some(Target { group: group.to_owned(), kind, name })
+            Some(Target {
+                group: group.to_owned(),
+                kind,
+                name,
+            })
         });
         from.sort();
         to.sort();

@@ -54,21 +54,42 @@ impl RequestAuthentication {
 }
 
 impl Decode for RequestAuthentication {
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         diagnostics.be_strict();
         let spec = object.member("spec");
-        let targets =
-            decode_targets(&spec, &metadata.name.namespace, spec.get("selector").is_some(), diagnostics);
-        spec.only(&["selector", "targetRef", "targetRefs", "jwtRules"], diagnostics);
-        let rules = list(&spec.member("jwtRules"), usize::MAX, diagnostics, |rule, diagnostics| {
-            targets.as_ref()?;
-            rule.only(&RULE_FIELDS, diagnostics);
-            provider(rule, &metadata, diagnostics).zip(Some(usage(rule, diagnostics)))
-        });
-        for key in
-            metadata.annotations.keys().filter(|key| *key != CA_SECRET && nearest(key, [CA_SECRET]).is_some())
+        let targets = decode_targets(
+            &spec,
+            &metadata.name.namespace,
+            spec.get("selector").is_some(),
+            diagnostics,
+        );
+        spec.only(
+            &["selector", "targetRef", "targetRefs", "jwtRules"],
+            diagnostics,
+        );
+        let rules = list(
+            &spec.member("jwtRules"),
+            usize::MAX,
+            diagnostics,
+            |rule, diagnostics| {
+                targets.as_ref()?;
+                rule.only(&RULE_FIELDS, diagnostics);
+                provider(rule, &metadata, diagnostics).zip(Some(usage(rule, diagnostics)))
+            },
+        );
+        for key in metadata
+            .annotations
+            .keys()
+            .filter(|key| *key != CA_SECRET && nearest(key, [CA_SECRET]).is_some())
         {
-            let message = format!("unknown annotation {}: did you mean {CA_SECRET}?", quoted(key));
+            let message = format!(
+                "unknown annotation {}: did you mean {CA_SECRET}?",
+                quoted(key)
+            );
             diagnostics.error(
                 &object.member("metadata").member("annotations"),
                 Reason::UnknownAnnotation,
@@ -77,17 +98,37 @@ impl Decode for RequestAuthentication {
         }
         let refused = diagnostics.is_refused();
         let rules = if refused { Vec::new() } else { rules };
-        Some(Self { metadata, targets: targets.unwrap_or_default(), rules, refused })
+        Some(Self {
+            metadata,
+            targets: targets.unwrap_or_default(),
+            rules,
+            refused,
+        })
     }
 }
 
-fn provider(rule: &Field<'_>, metadata: &Metadata, diagnostics: &mut Diagnostics) -> Option<StatedProvider> {
+fn provider(
+    rule: &Field<'_>,
+    metadata: &Metadata,
+    diagnostics: &mut Diagnostics,
+) -> Option<StatedProvider> {
     let field = rule.member("issuer");
     let issuer = optional_text(&field, diagnostics).unwrap_or_default();
-    let (inline, url) = (rule.member("jwks"), rule.get("jwksUri").unwrap_or_else(|| rule.member("jwks_uri")));
-    let keys = match (optional_text(&inline, diagnostics), optional_text(&url, diagnostics)) {
+    let (inline, url) = (
+        rule.member("jwks"),
+        rule.get("jwksUri")
+            .unwrap_or_else(|| rule.member("jwks_uri")),
+    );
+    let keys = match (
+        optional_text(&inline, diagnostics),
+        optional_text(&url, diagnostics),
+    ) {
         (None, None) if issuer.is_empty() => {
-            diagnostics.error(&field, Reason::InvalidValue, "issuer is required without jwksUri and jwks");
+            diagnostics.error(
+                &field,
+                Reason::InvalidValue,
+                "issuer is required without jwksUri and jwks",
+            );
             return None;
         }
         (None, None) => Ok(KeySource::Discovery),
@@ -97,7 +138,9 @@ fn provider(rule: &Field<'_>, metadata: &Metadata, diagnostics: &mut Diagnostics
             .map_err(|it| it.to_string()),
         (Some(_), Some(_)) => Err("only one of jwks and jwksUri is allowed".into()),
     };
-    let keys = keys.map_err(|message| diagnostics.error(&inline, Reason::InvalidValue, message)).ok()?;
+    let keys = keys
+        .map_err(|message| diagnostics.error(&inline, Reason::InvalidValue, message))
+        .ok()?;
     Some(StatedProvider {
         issuer: issuer.into(),
         keys,
@@ -107,12 +150,18 @@ fn provider(rule: &Field<'_>, metadata: &Metadata, diagnostics: &mut Diagnostics
 }
 
 fn ca_secret(metadata: &Metadata) -> Option<Result<ObjectName, SecretNameError>> {
-    metadata.annotations.get(CA_SECRET).map(|name| named_object(&metadata.name.namespace, name, false))
+    metadata
+        .annotations
+        .get(CA_SECRET)
+        .map(|name| named_object(&metadata.name.namespace, name, false))
 }
 
 /// Istio compares audiences without `http://`, `https://` and a final slash.
 fn spellings(audience: &str) -> impl Iterator<Item = Box<str>> {
-    let bare = audience.strip_prefix("https://").or(audience.strip_prefix("http://")).unwrap_or(audience);
+    let bare = audience
+        .strip_prefix("https://")
+        .or(audience.strip_prefix("http://"))
+        .unwrap_or(audience);
     let bare = bare.strip_suffix('/').unwrap_or(bare);
     ["", "http://", "https://"]
         .into_iter()
@@ -125,22 +174,45 @@ fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
             it.some_text(found).map(Box::<str>::from)
         })
     };
-    let mut sources = list(&rule.member("fromHeaders"), MAX_ENTRIES, diagnostics, |entry, diagnostics| {
-        entry.only(&["name", "prefix"], diagnostics);
-        let prefix = optional_text(&entry.member("prefix"), diagnostics).unwrap_or_default().into();
-        Some(TokenSource::Field(header(&entry.member("name"), diagnostics)?, prefix))
-    });
-    sources.extend(texts("fromCookies", diagnostics).into_iter().map(TokenSource::Cookie));
+    let mut sources = list(
+        &rule.member("fromHeaders"),
+        MAX_ENTRIES,
+        diagnostics,
+        |entry, diagnostics| {
+            entry.only(&["name", "prefix"], diagnostics);
+            let prefix = optional_text(&entry.member("prefix"), diagnostics)
+                .unwrap_or_default()
+                .into();
+            Some(TokenSource::Field(
+                header(&entry.member("name"), diagnostics)?,
+                prefix,
+            ))
+        },
+    );
+    sources.extend(
+        texts("fromCookies", diagnostics)
+            .into_iter()
+            .map(TokenSource::Cookie),
+    );
     let mut parameters = texts("fromParams", diagnostics);
     if sources.is_empty() && parameters.is_empty() {
         (sources, parameters) = (vec![TokenSource::Bearer], vec![ACCESS_TOKEN.into()]);
     }
-    let fields =
-        list(&rule.member("outputClaimToHeaders"), MAX_ENTRIES, diagnostics, |entry, diagnostics| {
+    let fields = list(
+        &rule.member("outputClaimToHeaders"),
+        MAX_ENTRIES,
+        diagnostics,
+        |entry, diagnostics| {
             entry.only(&["header", "claim"], diagnostics);
-            let claim = parsed(&entry.member("claim"), "the name of a claim", diagnostics, ClaimName::parse);
+            let claim = parsed(
+                &entry.member("claim"),
+                "the name of a claim",
+                diagnostics,
+                ClaimName::parse,
+            );
             header(&entry.member("header"), diagnostics).zip(claim)
-        });
+        },
+    );
     let audiences = texts("audiences", diagnostics);
     let word_lists = texts("spaceDelimitedClaims", diagnostics);
     TokenUsage {
@@ -151,10 +223,18 @@ fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
         },
         sources: sources.into(),
         parameters: parameters.into(),
-        is_forwarded: rule.get("forwardOriginalToken").and_then(|it| it.bool(diagnostics)) == Some(true),
-        payload_field: rule.get("outputPayloadToHeader").and_then(|it| header(&it, diagnostics)),
+        is_forwarded: rule
+            .get("forwardOriginalToken")
+            .and_then(|it| it.bool(diagnostics))
+            == Some(true),
+        payload_field: rule
+            .get("outputPayloadToHeader")
+            .and_then(|it| header(&it, diagnostics)),
         fields: fields.into(),
-        word_lists: word_lists.into_iter().chain(["scope".into(), "permission".into()]).collect(),
+        word_lists: word_lists
+            .into_iter()
+            .chain(["scope".into(), "permission".into()])
+            .collect(),
     }
 }
 
@@ -164,20 +244,37 @@ fn list<T>(
     diagnostics: &mut Diagnostics,
     decode: impl Fn(&Field<'_>, &mut Diagnostics) -> Option<T>,
 ) -> Vec<T> {
-    let entries = if field.is_null() { Vec::new() } else { field.list(diagnostics, decode) };
+    let entries = if field.is_null() {
+        Vec::new()
+    } else {
+        field.list(diagnostics, decode)
+    };
     if entries.len() > limit {
-        diagnostics.error(field, Reason::InvalidValue, format!("the list can have at most {limit} entries"));
+        diagnostics.error(
+            field,
+            Reason::InvalidValue,
+            format!("the list can have at most {limit} entries"),
+        );
     }
     entries
 }
 
 fn optional_text(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    if field.is_null() { None } else { field.text(diagnostics).filter(|it| !it.is_empty()).map(Into::into) }
+    if field.is_null() {
+        None
+    } else {
+        field
+            .text(diagnostics)
+            .filter(|it| !it.is_empty())
+            .map(Into::into)
+    }
 }
 
 fn header(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<HeaderName> {
     let expected = "the name of a header other than Host and those for framing and the connection";
-    parsed(field, expected, diagnostics, |name| identity_field(name).ok())
+    parsed(field, expected, diagnostics, |name| {
+        identity_field(name).ok()
+    })
 }
 
 fn parsed<T>(
@@ -189,7 +286,11 @@ fn parsed<T>(
     let text = optional_text(field, diagnostics).unwrap_or_default();
     let value = parse(&text);
     if value.is_none() {
-        diagnostics.error(field, Reason::InvalidValue, format!("{} is not {expected}", quoted(&text)));
+        diagnostics.error(
+            field,
+            Reason::InvalidValue,
+            format!("{} is not {expected}", quoted(&text)),
+        );
     }
     value
 }

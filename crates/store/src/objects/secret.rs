@@ -88,7 +88,10 @@ pub struct PairFields {
 
 impl Default for PairFields {
     fn default() -> Self {
-        Self { certificate: "data.tls.crt", key: "data.tls.key" }
+        Self {
+            certificate: "data.tls.crt",
+            key: "data.tls.key",
+        }
     }
 }
 
@@ -108,18 +111,37 @@ struct Entry {
     string_data: &'static str,
 }
 
-const TLS_CERTIFICATE: Entry =
-    Entry { key: "tls.crt", data: "data.tls.crt", string_data: "stringData.tls.crt" };
-const TLS_KEY: Entry = Entry { key: "tls.key", data: "data.tls.key", string_data: "stringData.tls.key" };
-const WORKLOAD_CERTIFICATE: Entry =
-    Entry { key: "cert-chain.pem", data: "data.cert-chain.pem", string_data: "stringData.cert-chain.pem" };
-const WORKLOAD_KEY: Entry = Entry { key: "key.pem", data: "data.key.pem", string_data: "stringData.key.pem" };
+const TLS_CERTIFICATE: Entry = Entry {
+    key: "tls.crt",
+    data: "data.tls.crt",
+    string_data: "stringData.tls.crt",
+};
+const TLS_KEY: Entry = Entry {
+    key: "tls.key",
+    data: "data.tls.key",
+    string_data: "stringData.tls.key",
+};
+const WORKLOAD_CERTIFICATE: Entry = Entry {
+    key: "cert-chain.pem",
+    data: "data.cert-chain.pem",
+    string_data: "stringData.cert-chain.pem",
+};
+const WORKLOAD_KEY: Entry = Entry {
+    key: "key.pem",
+    data: "data.key.pem",
+    string_data: "stringData.key.pem",
+};
 
 impl Entry {
     /// The path for diagnostics: where the key is, or where it would be added.
     fn field(&self, object: &Field<'_>) -> &'static str {
-        let has = |map: &str| object.get(map).is_some_and(|map| map.get(self.key).is_some());
-        if has("stringData") || (object.get("data").is_none() && object.get("stringData").is_some()) {
+        let has = |map: &str| {
+            object
+                .get(map)
+                .is_some_and(|map| map.get(self.key).is_some())
+        };
+        if has("stringData") || (object.get("data").is_none() && object.get("stringData").is_some())
+        {
             self.string_data
         } else {
             self.data
@@ -181,19 +203,30 @@ impl Secret {
             None => Vec::new(),
             Some(Err(error)) => {
                 let field = self.fields.of(error.part());
-                vec![diagnostic(Severity::Error, field, error.reason(), error.to_string())]
+                vec![diagnostic(
+                    Severity::Error,
+                    field,
+                    error.reason(),
+                    error.to_string(),
+                )]
             }
             Some(Ok(pair)) => {
                 // One file may have both; in a Secret, a key in `tls.crt` is a mistake. Files of the mesh have no
                 // namespace.
-                let is_file = self.origin == SecretOrigin::PemPair || self.metadata.name.namespace.is_empty();
+                let is_file =
+                    self.origin == SecretOrigin::PemPair || self.metadata.name.namespace.is_empty();
                 let is_expected = |warning: &&KeyPairWarning| {
                     is_file && matches!(warning, KeyPairWarning::KeyAmongCertificates { .. })
                 };
                 let warnings = pair.warnings.iter().filter(|warning| !is_expected(warning));
                 warnings
                     .map(|it| {
-                        diagnostic(Severity::Warning, self.fields.of(it.part()), it.reason(), it.to_string())
+                        diagnostic(
+                            Severity::Warning,
+                            self.fields.of(it.part()),
+                            it.reason(),
+                            it.to_string(),
+                        )
                     })
                     .collect()
             }
@@ -203,7 +236,11 @@ impl Secret {
 
 impl Decode for Secret {
     /// `stringData` takes precedence over `data`, as in the Kubernetes API. An invalid pair is kept as its error.
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let kind = decode_type(object, diagnostics);
         let mut value = |key| decode_value(object, key, diagnostics);
         let tls = (value(TLS_CERTIFICATE.key), value(TLS_KEY.key));
@@ -211,22 +248,29 @@ impl Decode for Secret {
         // A CA has a chain without a key, or both fields are empty.
         let whole = workload.0.is_some() && workload.1.as_ref().is_some_and(|key| !key.is_empty());
         let (pair, fields) = match tls {
-            (None, None) if whole || kind == KEY_AND_CERTIFICATE => {
-                (decode_pair(workload), fields(&WORKLOAD_CERTIFICATE, &WORKLOAD_KEY, object))
-            }
+            (None, None) if whole || kind == KEY_AND_CERTIFICATE => (
+                decode_pair(workload),
+                fields(&WORKLOAD_CERTIFICATE, &WORKLOAD_KEY, object),
+            ),
             tls => (decode_pair(tls), fields(&TLS_CERTIFICATE, &TLS_KEY, object)),
         };
         let (ca, list) = (value("ca.crt"), value("ca.crl"));
         let pair = pair.map(|pair| pair.map(|pair| with_issuers(pair, ca.as_deref())));
-        let client_ca = ca.as_deref().map(|ca| ClientCa::new(ca, list.as_deref().map(Vec::as_slice)));
+        let client_ca = ca
+            .as_deref()
+            .map(|ca| ClientCa::new(ca, list.as_deref().map(Vec::as_slice)));
         // With a certificate in `tls.crt`, `ca.crt` is only its issuer.
         let roots = value("root-cert.pem").or_else(|| ca.filter(|_| pair.is_none()));
         let authorities = roots.map(|roots| {
             let lists = value("ca-crl.pem").or(list).unwrap_or_default();
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into();
-            Arc::new(Authorities { roots: text(&roots), revocations: text(&lists) })
+            Arc::new(Authorities {
+                roots: text(&roots),
+                revocations: text(&lists),
+            })
         });
-        let ticket_keys = (kind == TICKET_KEYS_TYPE).then(|| decode_ticket_keys(object, diagnostics));
+        let ticket_keys =
+            (kind == TICKET_KEYS_TYPE).then(|| decode_ticket_keys(object, diagnostics));
         let users = if pair.is_none() && ticket_keys.is_none() {
             Some(Arc::new(decode_users(object, diagnostics)))
         } else {
@@ -263,7 +307,10 @@ impl fmt::Debug for Secret {
 }
 
 fn fields(certificate: &Entry, key: &Entry, object: &Field<'_>) -> PairFields {
-    PairFields { certificate: certificate.field(object), key: key.field(object) }
+    PairFields {
+        certificate: certificate.field(object),
+        key: key.field(object),
+    }
 }
 
 /// Parses all values as ticket keys, in descending order of their names: names that start with a date sort the newest
@@ -271,7 +318,8 @@ fn fields(certificate: &Entry, key: &Entry, object: &Field<'_>) -> PairFields {
 fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> SharedKeys {
     let names = decode_keys(object, diagnostics);
     if names.len() > MAX_TICKET_KEYS {
-        let message = format!("too many keys: only the {MAX_TICKET_KEYS} whose names sort last are used");
+        let message =
+            format!("too many keys: only the {MAX_TICKET_KEYS} whose names sort last are used");
         diagnostics.warning(object, Reason::TooManyTicketKeys, message);
     }
     let mut keys = Vec::new();
@@ -280,7 +328,9 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
         match TicketKey::parse(&value) {
             Ok(key) => keys.push(Arc::new(key)),
             Err(error) => {
-                let maps = ["stringData", "data"].into_iter().filter_map(|map| object.get(map));
+                let maps = ["stringData", "data"]
+                    .into_iter()
+                    .filter_map(|map| object.get(map));
                 for map in maps {
                     if let Some(field) = map.get(name) {
                         diagnostics.error(&field, Reason::InvalidTicketKey, error.to_string());
@@ -295,35 +345,59 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
 
 /// Collects values that are password hashes or could be API keys. Others are ignored, because most Secrets have another purpose.
 fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
-    let file = decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
+    let file =
+        decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
     let (values, mut users) = (decode_values(object, diagnostics), Users::default());
     for (name, hash) in &values {
         users.add(name.as_bytes(), hash);
     }
-    let api_keys = ApiKeys::new(values.iter().map(|(name, key)| (name.as_str(), key.as_slice())));
+    let api_keys = ApiKeys::new(
+        values
+            .iter()
+            .map(|(name, key)| (name.as_str(), key.as_slice())),
+    );
     let oidc_client = oidc::decode(|key| decode_value(object, key, diagnostics));
-    let key_set =
-        KEY_SET_KEYS.iter().find_map(|key| Some(KeySet::from_json(values.get(*key)?).map(Arc::new)));
-    UserLists { key_set, oidc_client, file, map: Some(Arc::new(users)), api_keys: api_keys.into() }
+    let key_set = KEY_SET_KEYS
+        .iter()
+        .find_map(|key| Some(KeySet::from_json(values.get(*key)?).map(Arc::new)));
+    UserLists {
+        key_set,
+        oidc_client,
+        file,
+        map: Some(Arc::new(users)),
+        api_keys: api_keys.into(),
+    }
 }
 
 /// A value that was written with `echo` ends with a line break, which is not part of it.
 fn decode_account(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Arc<Account>> {
     let mut line = |key| {
         let mut value = decode_value(object, key, diagnostics)?;
-        while value.pop_if(|byte| matches!(*byte, b'\r' | b'\n')).is_some() {}
+        while value
+            .pop_if(|byte| matches!(*byte, b'\r' | b'\n'))
+            .is_some()
+        {}
         (!value.is_empty()).then_some(value)
     };
-    Some(Arc::new(Account { password: line("password")?, username: line("username") }))
+    Some(Arc::new(Account {
+        password: line("password")?,
+        username: line("username"),
+    }))
 }
 
 pub(super) fn decode_type(object: &Field<'_>, diagnostics: &mut Diagnostics) -> String {
-    object.text_of("type", diagnostics).unwrap_or("Opaque").to_owned()
+    object
+        .text_of("type", diagnostics)
+        .unwrap_or("Opaque")
+        .to_owned()
 }
 
 fn decode_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
-    for map in ["data", "stringData"].into_iter().filter_map(|map| object.get(map)) {
+    for map in ["data", "stringData"]
+        .into_iter()
+        .filter_map(|map| object.get(map))
+    {
         keys.extend(map.entries(diagnostics).map(|(key, _)| key.to_owned()));
     }
     keys
@@ -336,22 +410,32 @@ fn decode_pair(
     (certificates, key): (Option<Bytes>, Option<Bytes>),
 ) -> Option<Result<Arc<KeyPair>, KeyPairError>> {
     let half = certificates.is_some() || key.is_some();
-    half.then(|| KeyPair::parse(&certificates.unwrap_or_default(), &key.unwrap_or_default()).map(Arc::new))
+    half.then(|| {
+        KeyPair::parse(&certificates.unwrap_or_default(), &key.unwrap_or_default()).map(Arc::new)
+    })
 }
 
 /// Completes the chain from `ca.crt`.
 fn with_issuers(pair: Arc<KeyPair>, ca: Option<&Vec<u8>>) -> Arc<KeyPair> {
-    let known = ca.filter(|_| !pair.lineage.is_complete).map(|ca| CaCertificate::all_of(ca));
-    known.and_then(|known| pair.completed(&known)).map_or(pair, Arc::new)
+    let known = ca
+        .filter(|_| !pair.lineage.is_complete)
+        .map(|ca| CaCertificate::all_of(ca));
+    known
+        .and_then(|known| pair.completed(&known))
+        .map_or(pair, Arc::new)
 }
 
 /// An invalid value counts as empty, so that the certificate is reported as invalid, not as missing.
 fn decode_value(object: &Field<'_>, key: &str, diagnostics: &mut Diagnostics) -> Option<Bytes> {
-    MAPS.into_iter().find_map(|(map, decode)| Some(decode(&object.get(map)?.get(key)?, diagnostics)))
+    MAPS.into_iter()
+        .find_map(|(map, decode)| Some(decode(&object.get(map)?.get(key)?, diagnostics)))
 }
 
 /// Like [`decode_value`] for all keys, without a search for each.
-pub(super) fn decode_values(object: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<String, Bytes> {
+pub(super) fn decode_values(
+    object: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> BTreeMap<String, Bytes> {
     let mut values = BTreeMap::new();
     for (map, decode) in MAPS.into_iter().rev() {
         let Some(map) = object.get(map) else { continue };
@@ -373,7 +457,13 @@ type Decoder = fn(&Field<'_>, &mut Diagnostics) -> Bytes;
 const MAPS: [(&str, Decoder); 2] = [("stringData", decode_text), ("data", decode_data)];
 
 fn decode_text(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Bytes {
-    Zeroizing::new(field.text(diagnostics).unwrap_or_default().as_bytes().to_vec())
+    Zeroizing::new(
+        field
+            .text(diagnostics)
+            .unwrap_or_default()
+            .as_bytes()
+            .to_vec(),
+    )
 }
 
 fn decode_data(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Bytes {

@@ -8,13 +8,19 @@ use portcullis_base::diagnostics::Reason;
 
 /// Labels in `selector.matchLabels`; empty if the policy applies to all workloads. `None` if it is invalid: then the
 /// workloads are unknown, and denying all connections in the namespace would be too much.
-pub(super) fn decode(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<BTreeMap<String, String>> {
+pub(super) fn decode(
+    spec: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<BTreeMap<String, String>> {
     let is_readable = spec.is_null() || spec.is_mapping(diagnostics);
     let mut labels = BTreeMap::new();
     if let Some(selector) = spec.get("selector") {
         selector.only(&["matchLabels"], diagnostics);
         labels = decode_map(&selector, "matchLabels", diagnostics);
-        if labels.iter().any(|(key, value)| key.is_empty() || key.contains('*') || value.contains('*')) {
+        if labels
+            .iter()
+            .any(|(key, value)| key.is_empty() || key.contains('*') || value.contains('*'))
+        {
             let field = selector.member("matchLabels");
             let message = "labels must have a key, and wildcards are not allowed";
             diagnostics.error(&field, Reason::InvalidSelector, message);

@@ -41,20 +41,41 @@ pub struct ServicePort {
 
 impl Decode for Service {
     /// Ignores invalid ports.
-    fn decode(metadata: Metadata, object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+    fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         let Some(spec) = object.get("spec") else {
             let message = "the Service has no spec and therefore no ports";
             diagnostics.warning(object, Reason::MissingField, message);
             let (kind, addresses, ports) = (ServiceKind::Cluster, Vec::new(), Vec::new());
-            return Some(Self { metadata, kind, addresses, external: Vec::new(), ports });
+            return Some(Self {
+                metadata,
+                kind,
+                addresses,
+                external: Vec::new(),
+                ports,
+            });
         };
         let kind = match spec.text_of("type", diagnostics) {
-            Some("ExternalName") => ServiceKind::ExternalName(decode_external_name(&spec, diagnostics)?),
+            Some("ExternalName") => {
+                ServiceKind::ExternalName(decode_external_name(&spec, diagnostics)?)
+            }
             _ => ServiceKind::Cluster,
         };
         let ports = spec.list_of("ports", diagnostics, ServicePort::decode);
-        let (addresses, external) = (decode_addresses(&spec, diagnostics), decode_external(object));
-        Some(Self { metadata, kind, addresses, external, ports })
+        let (addresses, external) = (
+            decode_addresses(&spec, diagnostics),
+            decode_external(object),
+        );
+        Some(Self {
+            metadata,
+            kind,
+            addresses,
+            external,
+            ports,
+        })
     }
 }
 
@@ -62,7 +83,9 @@ impl Decode for Service {
 fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAddr> {
     let (mut addresses, mut seen) = (Vec::new(), BTreeSet::new());
     let mut read = |field: &Field<'_>, diagnostics: &mut Diagnostics| {
-        let address = field.text(diagnostics).and_then(|text| text.parse::<IpAddr>().ok());
+        let address = field
+            .text(diagnostics)
+            .and_then(|text| text.parse::<IpAddr>().ok());
         let address = address.map(|address| address.to_canonical());
         addresses.extend(address.filter(|address| seen.insert(*address)));
     };
@@ -81,9 +104,13 @@ fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAd
 fn decode_external(service: &Field<'_>) -> Vec<IpAddr> {
     let ignored = &mut Diagnostics::new();
     let (spec, status) = (service.member("spec"), service.member("status"));
-    let mut external = spec.list_of("externalIPs", ignored, |item, ignored| item.address(ignored));
+    let mut external = spec.list_of("externalIPs", ignored, |item, ignored| {
+        item.address(ignored)
+    });
     let balancer = status.member("loadBalancer");
-    external.extend(balancer.list_of("ingress", ignored, |item, ignored| item.get("ip")?.address(ignored)));
+    external.extend(balancer.list_of("ingress", ignored, |item, ignored| {
+        item.get("ip")?.address(ignored)
+    }));
     external
 }
 
@@ -92,8 +119,13 @@ fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Opti
     let field = spec.require("externalName", missing, diagnostics)?;
     let name = field.text(diagnostics)?;
     if let Some(path) = socket_path(name) {
-        let report =
-            |error| diagnostics.error(&field, Reason::InvalidHost, format!("{}: {error}", quoted(name)));
+        let report = |error| {
+            diagnostics.error(
+                &field,
+                Reason::InvalidHost,
+                format!("{}: {error}", quoted(name)),
+            )
+        };
         return path.map_err(report).ok().map(|_| name.to_owned());
     }
     match canonical_host(name) {
@@ -102,7 +134,9 @@ fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Opti
         _ if name.parse::<IpAddr>().is_ok() => Some(name.to_owned()),
         _ => {
             let advice = match name {
-                _ if name.starts_with('/') => ": for a Unix socket, write unix: in front of the path",
+                _ if name.starts_with('/') => {
+                    ": for a Unix socket, write unix: in front of the path"
+                }
                 _ if name.contains([':', '/']) => {
                     ": write only the host here, and the port in the backend of the rule"
                 }
@@ -116,7 +150,10 @@ fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Opti
 }
 
 /// The protocol of a port; `None` for one that is not served.
-pub(super) fn decode_protocol(port: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<PortProtocol> {
+pub(super) fn decode_protocol(
+    port: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<PortProtocol> {
     match port.text_of("protocol", diagnostics) {
         None | Some("TCP") => Some(PortProtocol::Tcp),
         Some("UDP") => Some(PortProtocol::Udp),
@@ -132,13 +169,21 @@ impl ServicePort {
             name: optional_text(item, "name", diagnostics),
             port: port.port(diagnostics)?,
             protocol,
-            target: item.get("targetPort").and_then(|field| decode_port_ref(&field, diagnostics)),
+            target: item
+                .get("targetPort")
+                .and_then(|field| decode_port_ref(&field, diagnostics)),
             app_protocol: optional_text(item, "appProtocol", diagnostics),
         })
     }
 }
 
 /// An empty text counts as missing.
-pub(super) fn optional_text(port: &Field<'_>, key: &str, diagnostics: &mut Diagnostics) -> Option<String> {
-    port.text_of(key, diagnostics).filter(|text| !text.is_empty()).map(str::to_owned)
+pub(super) fn optional_text(
+    port: &Field<'_>,
+    key: &str,
+    diagnostics: &mut Diagnostics,
+) -> Option<String> {
+    port.text_of(key, diagnostics)
+        .filter(|text| !text.is_empty())
+        .map(str::to_owned)
 }

@@ -13,13 +13,16 @@ fn decode(value: &Value) -> (Option<Object>, Vec<String>) {
     let element = Element::deserialize(value).unwrap();
     let mut diagnostics = Diagnostics::new();
     let text = |key| element.get_str(key).unwrap_or_default();
-    let object = match Object::decode(text("apiVersion"), text("kind"), &element, &mut diagnostics) {
+    let object = match Object::decode(text("apiVersion"), text("kind"), &element, &mut diagnostics)
+    {
         Decoded::Object(object) => Some(object),
         Decoded::Unusable(..) => None,
         Decoded::Unknown(unknown) => panic!("{unknown:?}"),
     };
-    let diagnostics =
-        diagnostics.into_list().into_iter().map(|it| format!("{} {}", it.reason.as_str(), it.field));
+    let diagnostics = diagnostics
+        .into_list()
+        .into_iter()
+        .map(|it| format!("{} {}", it.reason.as_str(), it.field));
     (object, diagnostics.collect())
 }
 
@@ -56,18 +59,50 @@ fn metadata() {
     let metadata = object.metadata();
     assert_eq!(metadata.name, ObjectName::new("default", "a.b-1"));
     assert_eq!(metadata.created, Some(1_709_208_000));
-    assert_eq!((&*metadata.labels["team"], &*metadata.annotations["x/y"]), ("web", "z"));
+    assert_eq!(
+        (&*metadata.labels["team"], &*metadata.annotations["x/y"]),
+        ("web", "z")
+    );
 
-    let named = |metadata| decode(&config_map(metadata)).0.map(|it| it.metadata().name.to_string());
-    assert_eq!(named(json!({"name": "a", "namespace": "n", "creationTimestamp": null})), Some("n/a".into()));
-    assert_eq!(named(json!({"name": "a", "namespace": ""})), Some("default/a".into()));
-    for name in ["", "A", "a/b", "-a", "a-", "a..b", "a\nb", "../a", &"a".repeat(254)] {
-        assert_eq!(decode(&config_map(json!({"name": name}))).1, ["InvalidName metadata.name"], "{name}");
+    let named = |metadata| {
+        decode(&config_map(metadata))
+            .0
+            .map(|it| it.metadata().name.to_string())
+    };
+    assert_eq!(
+        named(json!({"name": "a", "namespace": "n", "creationTimestamp": null})),
+        Some("n/a".into())
+    );
+    assert_eq!(
+        named(json!({"name": "a", "namespace": ""})),
+        Some("default/a".into())
+    );
+    for name in [
+        "",
+        "A",
+        "a/b",
+        "-a",
+        "a-",
+        "a..b",
+        "a\nb",
+        "../a",
+        &"a".repeat(254),
+    ] {
+        assert_eq!(
+            decode(&config_map(json!({"name": name}))).1,
+            ["InvalidName metadata.name"],
+            "{name}"
+        );
     }
     for namespace in ["A", "a.b", "a/b", &"a".repeat(64)] {
-        let (object, diagnostics) = decode(&config_map(json!({"name": "a", "namespace": namespace})));
+        let (object, diagnostics) =
+            decode(&config_map(json!({"name": "a", "namespace": namespace})));
         assert!(object.is_none());
-        assert_eq!(diagnostics, ["InvalidName metadata.namespace"], "{namespace}");
+        assert_eq!(
+            diagnostics,
+            ["InvalidName metadata.namespace"],
+            "{namespace}"
+        );
     }
 }
 
@@ -84,9 +119,18 @@ fn invalid_metadata_does_not_invalidate_the_object() {
     ];
     assert_eq!(diagnostics, expected);
     assert_eq!(object.unwrap().metadata().annotations.len(), 1);
-    for metadata in [json!(null), json!("x"), json!([]), json!({"name": 7}), json!({"name": null})] {
+    for metadata in [
+        json!(null),
+        json!("x"),
+        json!([]),
+        json!({"name": 7}),
+        json!({"name": null}),
+    ] {
         let (object, diagnostics) = decode(&config_map(metadata));
-        assert!(object.is_none() && diagnostics.len() == 1, "{diagnostics:?}");
+        assert!(
+            object.is_none() && diagnostics.len() == 1,
+            "{diagnostics:?}"
+        );
     }
 }
 
@@ -101,11 +145,23 @@ fn unsupported_versions_are_reported_and_other_groups_ignored() {
         }
     };
     assert_eq!(decode("v1", "LimitRange"), "unknown");
-    assert_eq!(decode("security.istio.io/v1beta1", "PeerAuthentication"), "MissingField");
-    assert_eq!(decode("security.istio.io/v1alpha1", "PeerAuthentication"), "UnsupportedVersion");
+    assert_eq!(
+        decode("security.istio.io/v1beta1", "PeerAuthentication"),
+        "MissingField"
+    );
+    assert_eq!(
+        decode("security.istio.io/v1alpha1", "PeerAuthentication"),
+        "UnsupportedVersion"
+    );
     assert_eq!(decode("serving.knative.dev/v1", "Service"), "unknown");
-    assert_eq!(decode("extensions/v1beta1", "Ingress"), "UnsupportedVersion");
-    assert_eq!(decode("discovery.k8s.io/v1beta1", "EndpointSlice"), "UnsupportedVersion");
+    assert_eq!(
+        decode("extensions/v1beta1", "Ingress"),
+        "UnsupportedVersion"
+    );
+    assert_eq!(
+        decode("discovery.k8s.io/v1beta1", "EndpointSlice"),
+        "UnsupportedVersion"
+    );
     assert_eq!(decode("v1", "Service"), "MissingField");
 }
 
@@ -116,9 +172,10 @@ fn invalid_objects_are_identified_by_name() {
         let text = |key| element.get_str(key).unwrap_or_default();
         let mut diagnostics = Diagnostics::new();
         match Object::decode(text("apiVersion"), text("kind"), &element, &mut diagnostics) {
-            Decoded::Unusable(kind, name) => {
-                (name.map(|name| ObjectRef::new(kind, &name)), diagnostics.into_list())
-            }
+            Decoded::Unusable(kind, name) => (
+                name.map(|name| ObjectRef::new(kind, &name)),
+                diagnostics.into_list(),
+            ),
             _ => panic!("{value} can be used"),
         }
     };
@@ -128,11 +185,23 @@ fn invalid_objects_are_identified_by_name() {
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "FQDN",
         "metadata": {"name": "web", "namespace": "shop"},
     });
-    for (value, field) in [(beta, "apiVersion"), (ingress(json!(null)), ""), (slice, "addressType")] {
+    for (value, field) in [
+        (beta, "apiVersion"),
+        (ingress(json!(null)), ""),
+        (slice, "addressType"),
+    ] {
         let (object, diagnostics) = decode(value);
-        let [diagnostic] = &diagnostics[..] else { panic!("{diagnostics:?}") };
-        assert_eq!((diagnostic.object.as_ref(), &*diagnostic.field), (object.as_ref(), field));
-        assert_eq!(object.map(|it| it.to_string().ends_with(" shop/web")), Some(true));
+        let [diagnostic] = &diagnostics[..] else {
+            panic!("{diagnostics:?}")
+        };
+        assert_eq!(
+            (diagnostic.object.as_ref(), &*diagnostic.field),
+            (object.as_ref(), field)
+        );
+        assert_eq!(
+            object.map(|it| it.to_string().ends_with(" shop/web")),
+            Some(true)
+        );
         assert!(
             diagnostic
                 .message
@@ -141,7 +210,10 @@ fn invalid_objects_are_identified_by_name() {
     }
     let (object, diagnostics) =
         decode(json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": 7}}));
-    assert!(object.is_none() && !diagnostics[0].message.contains("stays"), "{diagnostics:?}");
+    assert!(
+        object.is_none() && !diagnostics[0].message.contains("stays"),
+        "{diagnostics:?}"
+    );
 }
 
 #[test]
@@ -159,26 +231,56 @@ fn an_ingress() {
             {"host": "", "http": null},
         ],
     })));
-    let Object::Ingress(ingress) = object else { panic!() };
-    let web = IngressBackend::Service { name: "web".into(), port: ServicePortRef::Number(80) };
-    let path = |index, path: &str, kind| IngressPath { index, path: path.into(), kind, backend: web.clone() };
-    let fallback =
-        IngressBackend::Service { name: "fallback".into(), port: ServicePortRef::Name("http".into()) };
+    let Object::Ingress(ingress) = object else {
+        panic!()
+    };
+    let web = IngressBackend::Service {
+        name: "web".into(),
+        port: ServicePortRef::Number(80),
+    };
+    let path = |index, path: &str, kind| IngressPath {
+        index,
+        path: path.into(),
+        kind,
+        backend: web.clone(),
+    };
+    let fallback = IngressBackend::Service {
+        name: "fallback".into(),
+        port: ServicePortRef::Name("http".into()),
+    };
     assert_eq!(ingress.class.as_deref(), Some("portcullis"));
     assert_eq!(ingress.default_backend, Some(fallback));
     let tls = [
         IngressTls {
             index: 0,
-            hosts: vec![TlsHost { index: 0, host: "*.a.test".into() }],
+            hosts: vec![TlsHost {
+                index: 0,
+                host: "*.a.test".into(),
+            }],
             secret: TlsSecretName::Named("tls".into()),
         },
-        IngressTls { index: 1, hosts: Vec::new(), secret: TlsSecretName::Default },
+        IngressTls {
+            index: 1,
+            hosts: Vec::new(),
+            secret: TlsSecretName::Default,
+        },
     ];
     assert_eq!(ingress.tls, tls);
-    let paths = vec![path(0, "/x", PathType::Exact), path(1, "", PathType::Prefix)];
+    let paths = vec![
+        path(0, "/x", PathType::Exact),
+        path(1, "", PathType::Prefix),
+    ];
     let rules = [
-        IngressRule { index: 0, host: Some("a.test".into()), paths },
-        IngressRule { index: 1, host: Some("".into()), paths: Vec::new() },
+        IngressRule {
+            index: 0,
+            host: Some("a.test".into()),
+            paths,
+        },
+        IngressRule {
+            index: 1,
+            host: Some("".into()),
+            paths: Vec::new(),
+        },
     ];
     assert_eq!(ingress.rules, rules);
 }
@@ -215,8 +317,15 @@ fn invalid_parts_of_an_ingress_are_ignored() {
         .iter()
         .partition(|path| matches!(path.backend, IngressBackend::Service { .. }));
     assert_eq!((valid.len(), invalid.len()), (1, 12), "{invalid:?}");
-    let hosts = vec![TlsHost { index: 0, host: "good.test".into() }];
-    let unusable = |index, hosts| IngressTls { index, hosts, secret: TlsSecretName::Unusable };
+    let hosts = vec![TlsHost {
+        index: 0,
+        host: "good.test".into(),
+    }];
+    let unusable = |index, hosts| IngressTls {
+        index,
+        hosts,
+        secret: TlsSecretName::Unusable,
+    };
     assert_eq!(ingress.tls, [unusable(0, hosts), unusable(1, Vec::new())]);
     insta::assert_debug_snapshot!(diagnostics);
 }
@@ -228,8 +337,15 @@ fn an_ingress_without_valid_rules_does_not_match_all_hosts() {
         "rules": [{"host": "bad host"}],
     }));
     assert!(ingress.is_none());
-    assert_eq!(diagnostics, ["InvalidHost spec.rules[0].host", "NoUsableRule spec.rules"]);
-    for spec in [json!({}), json!({"rules": []}), json!({"rules": null, "tls": [{"secretName": "tls"}]})] {
+    assert_eq!(
+        diagnostics,
+        ["InvalidHost spec.rules[0].host", "NoUsableRule spec.rules"]
+    );
+    for spec in [
+        json!({}),
+        json!({"rules": []}),
+        json!({"rules": null, "tls": [{"secretName": "tls"}]}),
+    ] {
         let (ingress, diagnostics) = decode_ingress(spec);
         assert!(ingress.is_none());
         assert_eq!(diagnostics, ["EmptyIngress spec"]);
@@ -239,64 +355,109 @@ fn an_ingress_without_valid_rules_does_not_match_all_hosts() {
 #[test]
 fn an_invalid_secret_name_does_not_request_the_default_certificate() {
     let secrets = |tls: Value| {
-        let (ingress, diagnostics) = decode_ingress(json!({"rules": [{"host": "a.test"}], "tls": tls}));
-        let secrets: Vec<_> = ingress.unwrap().tls.into_iter().map(|entry| entry.secret).collect();
+        let (ingress, diagnostics) =
+            decode_ingress(json!({"rules": [{"host": "a.test"}], "tls": tls}));
+        let secrets: Vec<_> = ingress
+            .unwrap()
+            .tls
+            .into_iter()
+            .map(|entry| entry.secret)
+            .collect();
         (secrets, diagnostics.len())
     };
     let named = TlsSecretName::Named("tls".into());
     assert_eq!(secrets(json!([{"secretName": "tls"}])), (vec![named], 0));
-    for none in [json!([{}]), json!([{"secretName": ""}]), json!([{"secretName": null}])] {
-        assert_eq!(secrets(none.clone()), (vec![TlsSecretName::Default], 0), "{none}");
+    for none in [
+        json!([{}]),
+        json!([{"secretName": ""}]),
+        json!([{"secretName": null}]),
+    ] {
+        assert_eq!(
+            secrets(none.clone()),
+            (vec![TlsSecretName::Default], 0),
+            "{none}"
+        );
     }
-    for bad in [json!([{"secretName": "certs/tls"}]), json!([{"secretName": 7}]), json!([7]), json!({"a": 1})]
-    {
-        assert_eq!(secrets(bad.clone()), (vec![TlsSecretName::Unusable], 1), "{bad}");
+    for bad in [
+        json!([{"secretName": "certs/tls"}]),
+        json!([{"secretName": 7}]),
+        json!([7]),
+        json!({"a": 1}),
+    ] {
+        assert_eq!(
+            secrets(bad.clone()),
+            (vec![TlsSecretName::Unusable], 1),
+            "{bad}"
+        );
     }
 }
 
 #[test]
 fn valid_items_keep_their_index() {
-    let path = |path: &str| json!({"path": path, "pathType": "Prefix", "backend": {"resource": {}}});
+    let path =
+        |path: &str| json!({"path": path, "pathType": "Prefix", "backend": {"resource": {}}});
     let rule = |host: &str| json!({"host": host, "http": {"paths": [7, path("/")]}});
     let hosts = ["*.*.com", "a:80", "10.0.0.1:1", "ünï.com", "a.test"];
     let (ingress, _) = decode_ingress(json!({
         "tls": [7, {"hosts": hosts, "secretName": "tls"}], "rules": hosts.map(rule),
     }));
     let ingress = ingress.unwrap();
-    let [rule] = &ingress.rules[..] else { panic!("{ingress:?}") };
+    let [rule] = &ingress.rules[..] else {
+        panic!("{ingress:?}")
+    };
     assert_eq!((rule.index, rule.paths[0].index), (4, 1));
-    assert_eq!((ingress.tls[1].index, ingress.tls[1].hosts[0].index), (1, 4));
+    assert_eq!(
+        (ingress.tls[1].index, ingress.tls[1].hosts[0].index),
+        (1, 4)
+    );
 }
 
 #[test]
 fn messages_are_short_and_escaped() {
     let hostile = format!("{}\u{1b}[31m\r\n", "x".repeat(1 << 20));
-    let element =
-        ingress(json!({"rules": [{"host": hostile}, {"host": "\u{1b}[31m\r\n"}], hostile.clone(): 1}));
+    let element = ingress(
+        json!({"rules": [{"host": hostile}, {"host": "\u{1b}[31m\r\n"}], hostile.clone(): 1}),
+    );
     let element = Element::deserialize(&element).unwrap();
     let mut diagnostics = Diagnostics::new();
-    Object::decode("networking.k8s.io/v1", "Ingress", &element, &mut diagnostics);
+    Object::decode(
+        "networking.k8s.io/v1",
+        "Ingress",
+        &element,
+        &mut diagnostics,
+    );
     for diagnostic in diagnostics.into_list() {
         let text = diagnostic.to_string();
-        assert!(text.len() < 400 && !text.contains(['\u{1b}', '\r', '\n']), "{text}");
+        assert!(
+            text.len() < 400 && !text.contains(['\u{1b}', '\r', '\n']),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn services() {
     let service = |spec: Value| {
-        decode(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}))
+        decode(
+            &json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}),
+        )
     };
     let (object, diagnostics) = service(json!({"clusterIP": "None", "ports": [
         {"port": 80}, {"name": "h", "port": 81, "targetPort": "web", "appProtocol": "kubernetes.io/h2c"},
         {"port": 53, "protocol": "UDP"}, {"port": 9, "protocol": "SCTP"}, {"port": 70000}, {"name": "none"}, {"port": 82, "targetPort": 8082},
     ]}));
-    let Some(Object::Service(it)) = object else { panic!() };
+    let Some(Object::Service(it)) = object else {
+        panic!()
+    };
     assert_eq!(it.kind, ServiceKind::Cluster);
     let port = |name: Option<&str>, port, target| ServicePort {
         name: name.map(Into::into),
         port,
-        protocol: if port == 53 { PortProtocol::Udp } else { PortProtocol::Tcp },
+        protocol: if port == 53 {
+            PortProtocol::Udp
+        } else {
+            PortProtocol::Tcp
+        },
         target,
         app_protocol: name.map(|_| "kubernetes.io/h2c".into()),
     };
@@ -307,14 +468,32 @@ fn services() {
         port(None, 82, Some(ServicePortRef::Number(8082))),
     ];
     assert_eq!(it.ports, expected);
-    assert_eq!(diagnostics, ["InvalidPort spec.ports[4].port", "MissingField spec.ports[5]"]);
+    assert_eq!(
+        diagnostics,
+        [
+            "InvalidPort spec.ports[4].port",
+            "MissingField spec.ports[5]"
+        ]
+    );
 
-    for (name, expected) in [("Example.TEST.", "example.test"), ("127.0.0.1", "127.0.0.1"), ("::1", "::1")] {
+    for (name, expected) in [
+        ("Example.TEST.", "example.test"),
+        ("127.0.0.1", "127.0.0.1"),
+        ("::1", "::1"),
+    ] {
         let (object, diagnostics) = service(json!({"type": "ExternalName", "externalName": name}));
-        let Some(Object::Service(it)) = object else { panic!("{diagnostics:?}") };
+        let Some(Object::Service(it)) = object else {
+            panic!("{diagnostics:?}")
+        };
         assert_eq!(it.kind, ServiceKind::ExternalName(expected.into()));
     }
-    for name in [json!("a b"), json!("a.test:80"), json!(""), json!(7), json!(null)] {
+    for name in [
+        json!("a b"),
+        json!("a.test:80"),
+        json!(""),
+        json!(7),
+        json!(null),
+    ] {
         let (object, diagnostics) = service(json!({"type": "ExternalName", "externalName": name}));
         assert!(object.is_none() && diagnostics.len() == 1, "{name}");
     }
@@ -347,14 +526,36 @@ fn endpoint_slices() {
     assert_eq!(it.service.as_deref(), Some("web"));
     assert_eq!(
         it.ports[0],
-        EndpointPort { name: None, port: Some(8080), protocol: PortProtocol::Tcp, app_protocol: None }
+        EndpointPort {
+            name: None,
+            port: Some(8080),
+            protocol: PortProtocol::Tcp,
+            app_protocol: None
+        }
     );
     assert_eq!((it.ports.len(), it.ports[1].port), (3, None));
     assert_eq!(it.ports[2].protocol, PortProtocol::Udp);
-    let states: Vec<_> = it.endpoints.iter().map(|e| (e.ready, e.serving, e.terminating)).collect();
-    assert_eq!(states, [(true, true, false), (false, false, true), (true, false, false)]);
+    let states: Vec<_> = it
+        .endpoints
+        .iter()
+        .map(|e| (e.ready, e.serving, e.terminating))
+        .collect();
+    assert_eq!(
+        states,
+        [
+            (true, true, false),
+            (false, false, true),
+            (true, false, false)
+        ]
+    );
     assert_eq!(it.endpoints[0].addresses.len(), 2);
-    assert_eq!(diagnostics, ["InvalidAddress endpoints[0].addresses[1]", "NoAddress endpoints[3]"]);
+    assert_eq!(
+        diagnostics,
+        [
+            "InvalidAddress endpoints[0].addresses[1]",
+            "NoAddress endpoints[3]"
+        ]
+    );
 
     let (it, _) = slice("IPv6", json!([{"addresses": ["::1", "fe80::1"]}]));
     assert_eq!(it.unwrap().endpoints[0].addresses.len(), 2);
@@ -372,11 +573,20 @@ fn classes() {
                 "annotations": {"ingressclass.kubernetes.io/is-default-class": annotation}},
             "spec": {"controller": "portcullis.dev/ingress-controller"},
         }));
-        let Object::IngressClass(class) = object else { panic!() };
+        let Object::IngressClass(class) = object else {
+            panic!()
+        };
         (class.metadata.name, class.controller, class.default)
     };
     let name = ObjectName::new("", "x");
-    assert_eq!(class(None), (name.clone(), "portcullis.dev/ingress-controller".into(), false));
+    assert_eq!(
+        class(None),
+        (
+            name.clone(),
+            "portcullis.dev/ingress-controller".into(),
+            false
+        )
+    );
     assert!(class(Some("true")).2);
     let (object, diagnostics) = decode(
         &json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": "x"}}),
@@ -387,7 +597,10 @@ fn classes() {
 
 fn secret(fields: Value) -> (Secret, Vec<String>) {
     let mut value = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "tls"}});
-    value.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    value
+        .as_object_mut()
+        .unwrap()
+        .extend(fields.as_object().unwrap().clone());
     match decode(&value) {
         (Some(Object::Secret(secret)), diagnostics) => (secret, diagnostics),
         (_, diagnostics) => panic!("{diagnostics:?}"),
@@ -405,7 +618,9 @@ fn secrets() {
     let wrapped = base64(&certificate)
         .as_bytes()
         .chunks(76)
-        .fold(String::new(), |text, line| text + std::str::from_utf8(line).unwrap() + "\r\n");
+        .fold(String::new(), |text, line| {
+            text + std::str::from_utf8(line).unwrap() + "\r\n"
+        });
     let data = json!({"type": "Opaque", "data": {"tls.crt": wrapped, "tls.key": base64(&key)}});
     let (it, diagnostics) = secret(data.clone());
     assert_eq!(diagnostics, [""; 0]);
@@ -422,7 +637,8 @@ fn secrets() {
     let (it, diagnostics) = secret(json!({"stringData": {"tls.crt": certificate}}));
     assert!(it.pair.unwrap().is_err());
     assert_eq!(diagnostics, ["KeyMissing stringData.tls.key"]);
-    let (_, diagnostics) = secret(json!({"data": {"tls.key": base64(&key)}, "stringData": {"tls.crt": "x"}}));
+    let (_, diagnostics) =
+        secret(json!({"data": {"tls.key": base64(&key)}, "stringData": {"tls.crt": "x"}}));
     assert_eq!(diagnostics, ["CertificateMissing stringData.tls.crt"]);
 
     let (it, diagnostics) = secret(json!({"data": {"ca.crt": "AAAA"}}));
@@ -449,16 +665,27 @@ fn secret_data_is_neither_kept_nor_printed() {
     let (object, _) = decode(&value);
     let object = object.unwrap();
     assert!(object.metadata().annotations.is_empty());
-    let Object::Secret(secret) = object.clone() else { panic!() };
-    for shown in [format!("{secret:?}"), format!("{object:?}"), format!("{:?}", Event::Apply(object))] {
-        assert!(!shown.contains("CANARY") && shown.contains("tls"), "{shown}");
+    let Object::Secret(secret) = object.clone() else {
+        panic!()
+    };
+    for shown in [
+        format!("{secret:?}"),
+        format!("{object:?}"),
+        format!("{:?}", Event::Apply(object)),
+    ] {
+        assert!(
+            !shown.contains("CANARY") && shown.contains("tls"),
+            "{shown}"
+        );
     }
 }
 
 #[test]
 fn workload_secrets_of_citadel_are_read() {
     let authority = portcullis_certs::testing::certificates::Authority::new("mesh");
-    let pem = authority.workload("spiffe://cluster.local/ns/shop/sa/web").issue();
+    let pem = authority
+        .workload("spiffe://cluster.local/ns/shop/sa/web")
+        .issue();
     let layout = |key: &str| {
         secret(json!({"type": "istio.io/key-and-cert", "stringData": {
             "cert-chain.pem": pem.certificates_pem(), "key.pem": key, "root-cert.pem": authority.pem(),
@@ -469,14 +696,16 @@ fn workload_secrets_of_citadel_are_read() {
     assert!(diagnostics.is_empty(), "{diagnostics:?}");
     assert!(matches!(whole.pair, Some(Ok(_))));
     let authorities = whole.authorities.unwrap();
-    assert_eq!((&*authorities.roots, &*authorities.revocations), (authority.pem().as_str(), "a list"));
+    assert_eq!(
+        (&*authorities.roots, &*authorities.revocations),
+        (authority.pem().as_str(), "a list")
+    );
     let (_, diagnostics) = layout("nothing");
     assert!(
         diagnostics[0].ends_with("stringData.key.pem"),
         "the diagnostic names the actual field: {diagnostics:?}"
     );
-    let of_ca =
-        json!({"cert-chain.pem": authority.pem(), "ca-cert.pem": authority.pem(), "ca-key.pem": "a key"});
+    let of_ca = json!({"cert-chain.pem": authority.pem(), "ca-cert.pem": authority.pem(), "ca-key.pem": "a key"});
     let (of_ca, diagnostics) = secret(json!({"type": "istio.io/ca-root", "stringData": of_ca}));
     assert!(
         of_ca.pair.is_none() && diagnostics.is_empty(),
@@ -487,7 +716,10 @@ fn workload_secrets_of_citadel_are_read() {
     assert_eq!(&*roots.authorities.unwrap().roots, "roots");
     let tls = json!({"tls.crt": pem.certificates_pem(), "tls.key": pem.key_pem, "ca.crt": authority.pem()});
     let (tls, _) = secret(json!({"stringData": tls}));
-    assert!(tls.pair.is_some() && tls.authorities.is_none(), "the field is not required there");
+    assert!(
+        tls.pair.is_some() && tls.authorities.is_none(),
+        "the field is not required there"
+    );
 }
 
 #[test]
@@ -501,9 +733,16 @@ fn pods_have_addresses_and_identities() {
         }
     };
     assert_eq!(pod(json!({"name": "a"}), json!({})), (false, false));
-    assert_eq!(pod(json!({"name": "a"}), json!({"hostNetwork": true})), (true, false));
-    let redirected = json!({"name": "a", "annotations": {"ambient.istio.io/redirection": "enabled"}});
-    assert_eq!(pod(redirected, json!({"hostNetwork": false})), (false, true));
+    assert_eq!(
+        pod(json!({"name": "a"}), json!({"hostNetwork": true})),
+        (true, false)
+    );
+    let redirected =
+        json!({"name": "a", "annotations": {"ambient.istio.io/redirection": "enabled"}});
+    assert_eq!(
+        pod(redirected, json!({"hostNetwork": false})),
+        (false, true)
+    );
     let by_itself = json!({"name": "a", "labels": {"networking.istio.io/tunnel": "http"}});
     assert_eq!(pod(by_itself, json!({})), (false, true));
     let off = json!({"name": "a", "annotations": {"ambient.istio.io/redirection": "disabled"}});
@@ -513,10 +752,13 @@ fn pods_have_addresses_and_identities() {
 #[test]
 fn services_have_cluster_ips() {
     let addresses = |spec: Value| {
-        let object =
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec});
+        let object = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec});
         match fine(&object) {
-            Object::Service(service) => service.addresses.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            Object::Service(service) => service
+                .addresses
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>(),
             other => panic!("{other:?}"),
         }
     };

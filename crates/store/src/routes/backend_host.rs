@@ -39,7 +39,11 @@ pub enum BackendHostError {
 impl BackendHost {
     pub fn parse(text: &str) -> Result<Self, BackendHostError> {
         let mut parts = text.split('$');
-        let mut pieces: Vec<_> = parts.next().into_iter().map(|text| Piece::Text(text.into())).collect();
+        let mut pieces: Vec<_> = parts
+            .next()
+            .into_iter()
+            .map(|text| Piece::Text(text.into()))
+            .collect();
         for part in parts {
             let end = part.find(|char: char| !char.is_ascii_alphanumeric() && char != '_');
             let (name, rest) = part.split_at(end.unwrap_or(part.len()));
@@ -48,8 +52,13 @@ impl BackendHost {
             pieces.extend([Piece::Variable(*variable), Piece::Text(rest.into())]);
         }
         let host = Self(pieces.into());
-        let example = ServiceBackend { service: ObjectName::new("b", "a"), port: ServicePortRef::Number(1) };
-        host.fill(&example).map(|_| host).ok_or(BackendHostError::Malformed)
+        let example = ServiceBackend {
+            service: ObjectName::new("b", "a"),
+            port: ServicePortRef::Number(1),
+        };
+        host.fill(&example)
+            .map(|_| host)
+            .ok_or(BackendHostError::Malformed)
     }
 
     /// Returns `None` if the result is not a valid host, or if the template needs a port number but the port is set
@@ -68,7 +77,9 @@ impl BackendHost {
                 Piece::Variable(Variable::Port) => host.push_str(&port?.to_string()),
             }
         }
-        canonical_host(&host).ok().and_then(|_| HeaderValue::from_str(&host).ok())
+        canonical_host(&host)
+            .ok()
+            .and_then(|_| HeaderValue::from_str(&host).ok())
     }
 
     pub fn of(&self, answer: &RuleAction) -> Option<HeaderValue> {

@@ -236,8 +236,16 @@ impl StatedTls {
                 depth: own.depth.or(self.depth),
                 name: own.name.or_else(|| self.name.clone()),
                 hides_name: own.hides_name || self.hides_name,
-                versions: if own.versions.is_empty() { self.versions.clone() } else { own.versions },
-                ciphers: if own.ciphers.is_empty() { self.ciphers.clone() } else { own.ciphers },
+                versions: if own.versions.is_empty() {
+                    self.versions.clone()
+                } else {
+                    own.versions
+                },
+                ciphers: if own.ciphers.is_empty() {
+                    self.ciphers.clone()
+                } else {
+                    own.ciphers
+                },
             },
         }
     }
@@ -318,10 +326,13 @@ impl ClientCertificates {
     /// Returns an annotation that restricts access but has no effect without the Secret.
     pub fn protection(&self) -> Option<&'static str> {
         match self {
-            Self { subject: Some(_), .. } => Some("auth-tls-match-cn"),
-            Self { verify: Some(verify), .. } if *verify != VerifyClient::Off => {
-                Some("auth-tls-verify-client")
-            }
+            Self {
+                subject: Some(_), ..
+            } => Some("auth-tls-match-cn"),
+            Self {
+                verify: Some(verify),
+                ..
+            } if *verify != VerifyClient::Off => Some("auth-tls-verify-client"),
             _ => None,
         }
     }
@@ -387,7 +398,9 @@ impl RouteDefaults {
             download_after: 0,
             policy: RoutePolicy {
                 max_body: None,
-                buffers_body: settings.proxy_request_buffering.is_some_and(|stated| stated.0),
+                buffers_body: settings
+                    .proxy_request_buffering
+                    .is_some_and(|stated| stated.0),
                 buffers_response: settings.proxy_buffering.0,
                 ..RoutePolicy::new(settings)
             },
@@ -399,7 +412,11 @@ impl RouteDefaults {
 }
 
 fn error_statuses(settings: &Settings) -> Box<[StatusCode]> {
-    settings.custom_http_errors.iter().filter_map(|status| StatusCode::from_u16(*status).ok()).collect()
+    settings
+        .custom_http_errors
+        .iter()
+        .filter_map(|status| StatusCode::from_u16(*status).ok())
+        .collect()
 }
 
 impl Effects {
@@ -418,27 +435,43 @@ impl Effects {
     /// Services for external authentication, mirroring and snippets, each with the annotation that names it.
     pub fn other_services(&self) -> impl Iterator<Item = (&'static str, &ServiceBackend)> {
         let login = self.login.as_ref().map(|login| ("auth-url", &login.server));
-        let mirror = self.mirror.as_ref().map(|mirror| ("mirror-target", &mirror.server));
+        let mirror = self
+            .mirror
+            .as_ref()
+            .map(|mirror| ("mirror-target", &mirror.server));
         let named = login
             .into_iter()
             .chain(mirror)
             .filter_map(|(name, server)| Some((name, server.service.as_ref()?)));
-        named.chain(self.passed.iter().map(|passed| (passed.annotation, &passed.backend)))
+        named.chain(
+            self.passed
+                .iter()
+                .map(|passed| (passed.annotation, &passed.backend)),
+        )
     }
 
     /// The options of a route with the defaults of its Gateway. `own` are the names of its annotations.
     #[must_use]
     pub fn under(&self, gateway: &Arc<Self>, own: &[&str]) -> Self {
-        let mut all = Self { gateway: Some(gateway.clone()), ..self.clone() };
+        let mut all = Self {
+            gateway: Some(gateway.clone()),
+            ..self.clone()
+        };
         // The Gateway's `satisfy` is about its own guards.
-        all.policy = StatedPolicy { satisfy: self.policy.satisfy, ..self.policy.or(&gateway.policy) };
+        all.policy = StatedPolicy {
+            satisfy: self.policy.satisfy,
+            ..self.policy.or(&gateway.policy)
+        };
         if self.https == HttpsEffects::default() {
             all.https = gateway.https.clone();
         }
         if !own.contains(&"enable-cors") {
             all.cors = gateway.cors.clone();
         }
-        if !["affinity", "load-balance", "upstream-hash-by"].iter().any(|name| own.contains(name)) {
+        if !["affinity", "load-balance", "upstream-hash-by"]
+            .iter()
+            .any(|name| own.contains(name))
+        {
             (all.affinity, all.hash_by) = (gateway.affinity.clone(), gateway.hash_by.clone());
         }
         all.downloads.rate = self.downloads.rate.or(gateway.downloads.rate);
@@ -446,16 +479,27 @@ impl Effects {
         if let Some(defaults) = &gateway.backend.retries {
             let retries = all.backend.retries();
             retries.causes = retries.causes.take().or_else(|| defaults.causes.clone());
-            (retries.tries, retries.timeout) =
-                (retries.tries.or(defaults.tries), retries.timeout.or(defaults.timeout));
+            (retries.tries, retries.timeout) = (
+                retries.tries.or(defaults.tries),
+                retries.timeout.or(defaults.timeout),
+            );
         }
         all
     }
 
     /// Combines the options with `defaults`. `compile` adds the contents of other objects.
     pub fn over(&self, defaults: &RouteDefaults) -> RoutePolicy {
-        let Self { sources, downloads, snippet, backend, .. } = self;
-        let allowed = sources.allowed.as_ref().unwrap_or(&defaults.allowed_sources);
+        let Self {
+            sources,
+            downloads,
+            snippet,
+            backend,
+            ..
+        } = self;
+        let allowed = sources
+            .allowed
+            .as_ref()
+            .unwrap_or(&defaults.allowed_sources);
         let denied = sources.denied.as_ref().unwrap_or(&defaults.denied_sources);
         RoutePolicy {
             redirect: self.https.over(defaults),
@@ -485,12 +529,23 @@ impl Effects {
 
 /// Returns the default rules, followed by those of the snippet.
 fn header_rules(defaults: &RouteDefaults, effects: &Effects) -> Option<Arc<HeaderRules>> {
-    let is_grpc = matches!(effects.backend.protocol(), BackendProtocol::H2c | BackendProtocol::Grpcs);
+    let is_grpc = matches!(
+        effects.backend.protocol(),
+        BackendProtocol::H2c | BackendProtocol::Grpcs
+    );
     let mut rules = defaults.headers.clone();
-    rules.request.extend(effects.rewriting.variable_host.clone().map(|host| (HOST, host)));
+    rules.request.extend(
+        effects
+            .rewriting
+            .variable_host
+            .clone()
+            .map(|host| (HOST, host)),
+    );
     for snippet in [&defaults.snippet, &effects.snippet].into_iter().flatten() {
         rules.extend(&snippet.headers);
-        rules.request.extend(snippet.grpc_fields.iter().filter(|_| is_grpc).cloned());
+        rules
+            .request
+            .extend(snippet.grpc_fields.iter().filter(|_| is_grpc).cloned());
     }
     for (part, replacement) in &effects.replacements {
         rules.replacements.retain(|default| default.part != *part);
@@ -501,7 +556,9 @@ fn header_rules(defaults: &RouteDefaults, effects: &Effects) -> Option<Arc<Heade
 
 /// The snippets of a route, if they do more than set header fields, or need the groups of its path.
 fn active_snippet(defaults: &RouteDefaults, own: Option<&Arc<Snippet>>) -> Option<Arc<Snippet>> {
-    match [defaults.snippet.as_ref(), own].map(|it| it.filter(|it| !it.is_passive() || it.reads_groups)) {
+    match [defaults.snippet.as_ref(), own]
+        .map(|it| it.filter(|it| !it.is_passive() || it.reads_groups))
+    {
         [Some(setting), Some(own)] => {
             let mut all = Snippet::clone(setting);
             all.extend(own);
@@ -514,7 +571,10 @@ fn active_snippet(defaults: &RouteDefaults, own: Option<&Arc<Snippet>>) -> Optio
 
 impl HttpsEffects {
     fn over(&self, defaults: &RouteDefaults) -> HttpsRedirect {
-        if self.force_redirect.unwrap_or(defaults.force_redirect_to_https) {
+        if self
+            .force_redirect
+            .unwrap_or(defaults.force_redirect_to_https)
+        {
             HttpsRedirect::Always
         } else if self.redirect.unwrap_or(defaults.redirect_to_https) {
             HttpsRedirect::IfTls
@@ -526,7 +586,11 @@ impl HttpsEffects {
 
 impl ErrorEffects {
     /// `own_backend` is only used for statuses that the object itself sets, like in ingress-nginx.
-    fn over(&self, defaults: &RouteDefaults, own_backend: Option<&ObjectName>) -> Option<Arc<ErrorPages>> {
+    fn over(
+        &self,
+        defaults: &RouteDefaults,
+        own_backend: Option<&ObjectName>,
+    ) -> Option<Arc<ErrorPages>> {
         let statuses = self.statuses.as_ref().unwrap_or(&defaults.error_statuses);
         if statuses.is_empty() {
             return None;
@@ -554,7 +618,9 @@ impl BackendEffects {
     /// A backend with mutual TLS never gets unencrypted requests.
     pub fn protocol(&self) -> BackendProtocol {
         match (self.protocol.unwrap_or(BackendProtocol::Http1), self.mtls) {
-            (BackendProtocol::Http1 | BackendProtocol::ClientScheme, true) => BackendProtocol::Https,
+            (BackendProtocol::Http1 | BackendProtocol::ClientScheme, true) => {
+                BackendProtocol::Https
+            }
             (BackendProtocol::H2c, true) => BackendProtocol::Grpcs,
             (protocol, _) => protocol,
         }

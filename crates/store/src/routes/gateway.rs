@@ -56,14 +56,20 @@ impl GatewayRoute {
             (None | Some(GROUP), Some("ListenerSet")) => Kind::ListenerSet,
             _ => return None,
         };
-        let namespace =
-            parent.namespace.as_deref().map_or_else(|| self.owner.name.namespace.clone(), Arc::from);
+        let namespace = parent
+            .namespace
+            .as_deref()
+            .map_or_else(|| self.owner.name.namespace.clone(), Arc::from);
         Some((kind, ObjectName::new(namespace, &*parent.name)))
     }
 
     /// `hosts`, or the pattern for all hosts.
     pub fn hostnames(&self) -> &[HostPattern] {
-        if self.hosts.is_empty() { &[HostPattern::Any] } else { &self.hosts }
+        if self.hosts.is_empty() {
+            &[HostPattern::Any]
+        } else {
+            &self.hosts
+        }
     }
 
     pub fn effects(&self) -> &Arc<Effects> {
@@ -76,13 +82,18 @@ impl GatewayRoute {
     }
 
     pub fn requires_client_certificates(&self) -> bool {
-        let certificates = self.annotated.as_ref().map(|set| &set.host_effects.client_certificates);
+        let certificates = self
+            .annotated
+            .as_ref()
+            .map(|set| &set.host_effects.client_certificates);
         certificates.is_some_and(|it| it.secret.is_some() || it.protection().is_some())
     }
 
     /// The names of its annotations.
     pub fn own_annotations(&self) -> &[&'static str] {
-        self.annotated.as_ref().map_or(&[], |set| &set.own_annotations)
+        self.annotated
+            .as_ref()
+            .map_or(&[], |set| &set.own_annotations)
     }
 
     pub fn http_restriction(&self) -> Option<&'static str> {
@@ -91,15 +102,25 @@ impl GatewayRoute {
 
     /// Whether an annotation or a filter may restrict HTTP requests.
     pub fn restricts_http(&self) -> bool {
-        self.http_restriction().is_some() || self.rules.iter().any(|rule| !rule.filters.auth.is_empty())
+        self.http_restriction().is_some()
+            || self.rules.iter().any(|rule| !rule.filters.auth.is_empty())
     }
 
     /// Backends of all rules, including mirrors and authentication services.
     pub fn backends(&self) -> impl Iterator<Item = &BackendRef> {
         self.rules.iter().flat_map(|rule| {
-            let filters = rule.backends.iter().map(|backend| &backend.filters).chain([&rule.filters]);
-            let mirrors = filters.flat_map(|filters| &filters.mirrors).map(|mirror| &mirror.backend);
-            rule.backends.iter().chain(mirrors).chain(rule.filters.auth.iter().map(|auth| &auth.backend))
+            let filters = rule
+                .backends
+                .iter()
+                .map(|backend| &backend.filters)
+                .chain([&rule.filters]);
+            let mirrors = filters
+                .flat_map(|filters| &filters.mirrors)
+                .map(|mirror| &mirror.backend);
+            rule.backends
+                .iter()
+                .chain(mirrors)
+                .chain(rule.filters.auth.iter().map(|auth| &auth.backend))
         })
     }
 
@@ -113,7 +134,8 @@ impl RouteSet {
     /// For the annotations of a route or Gateway: a guard that can only be enforced for HTTP requests, which is any
     /// except address lists and limits.
     pub fn http_restriction(&self) -> Option<&'static str> {
-        let is_for_connections = |name: &str| name.ends_with("-source-range") || name.contains("limit");
+        let is_for_connections =
+            |name: &str| name.ends_with("-source-range") || name.contains("limit");
         self.own_annotations
             .iter()
             .copied()
@@ -183,22 +205,34 @@ pub struct Specificity(bool, u16, u16);
 
 impl Specificity {
     pub(crate) fn new(has_method: bool, headers: usize, query: usize) -> Self {
-        let [headers, query] = [headers, query].map(|count| u16::try_from(count).unwrap_or(u16::MAX));
+        let [headers, query] =
+            [headers, query].map(|count| u16::try_from(count).unwrap_or(u16::MAX));
         Self(has_method, headers, query)
     }
 
     pub(crate) fn of(conditions: &Conditions) -> Self {
-        Self::new(conditions.method.is_some(), conditions.headers.len(), conditions.query.len())
+        Self::new(
+            conditions.method.is_some(),
+            conditions.headers.len(),
+            conditions.query.len(),
+        )
     }
 }
 
 impl RuleMatch {
     pub fn new(kind: PathMatch, path: &str) -> Self {
-        Self { kind, path: path.into(), pattern: None, conditions: Conditions::default(), written: None }
+        Self {
+            kind,
+            path: path.into(),
+            pattern: None,
+            conditions: Conditions::default(),
+            written: None,
+        }
     }
 
     pub fn specificity(&self) -> Specificity {
-        self.written.unwrap_or_else(|| Specificity::of(&self.conditions))
+        self.written
+            .unwrap_or_else(|| Specificity::of(&self.conditions))
     }
 }
 
@@ -232,7 +266,11 @@ impl Filters {
     /// Most rules and backends have no filters, and share one value.
     pub(crate) fn shared(self) -> Arc<Self> {
         static NONE: LazyLock<Arc<Filters>> = LazyLock::new(Arc::default);
-        if self == **NONE { NONE.clone() } else { self.into() }
+        if self == **NONE {
+            NONE.clone()
+        } else {
+            self.into()
+        }
     }
 }
 
@@ -294,6 +332,10 @@ impl BackendRef {
     /// `None` if it is not a port of a Service.
     pub fn cluster(&self, by_service: bool) -> Option<ClusterKey> {
         let port = ServicePortRef::Number(self.port.filter(|_| self.is_service())?);
-        Some(ClusterKey { service: self.name.clone(), port, by_service })
+        Some(ClusterKey {
+            service: self.name.clone(),
+            port,
+            by_service,
+        })
     }
 }

@@ -19,12 +19,19 @@ impl NamedGuard {
 
     /// The allowlist has two names.
     pub(crate) fn kind(&self) -> &'static str {
-        if self.name == "whitelist-source-range" { "allowlist-source-range" } else { self.name }
+        if self.name == "whitelist-source-range" {
+            "allowlist-source-range"
+        } else {
+            self.name
+        }
     }
 
     /// `service` is the name in its `backendRef`.
     pub fn external_auth(service: &str) -> Self {
-        Self { name: "ExternalAuth", digest: digest(service) }
+        Self {
+            name: "ExternalAuth",
+            digest: digest(service),
+        }
     }
 }
 
@@ -35,6 +42,8 @@ pub fn abbreviated(text: &str) -> String {
 
 /// Ignores white space, which is not read exactly from invalid YAML.
 pub(crate) fn digest(text: &str) -> u64 {
-    let known = text.strip_prefix(ABBREVIATED).and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    let known = text
+        .strip_prefix(ABBREVIATED)
+        .and_then(|digits| u64::from_str_radix(digits, 16).ok());
     known.unwrap_or_else(|| hash(&[&text.split_whitespace().collect::<String>()]))
 }

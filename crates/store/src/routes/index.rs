@@ -18,9 +18,13 @@ type Position = (usize, usize);
 
 impl RuleIndex {
     pub fn new(hosts: &[HostRules], default: Option<&Rule>) -> Self {
-        let positions =
-            hosts.iter().enumerate().flat_map(|(host, it)| (0..it.rules.len()).map(move |rule| (host, rule)));
-        let mut by_backend: Vec<_> = positions.filter(|at| backend_at(hosts, *at).is_some()).collect();
+        let positions = hosts
+            .iter()
+            .enumerate()
+            .flat_map(|(host, it)| (0..it.rules.len()).map(move |rule| (host, rule)));
+        let mut by_backend: Vec<_> = positions
+            .filter(|at| backend_at(hosts, *at).is_some())
+            .collect();
         by_backend.sort_by_key(|at| backend_at(hosts, *at));
         by_backend.dedup_by_key(|at| backend_at(hosts, *at));
         let mut written: Vec<_> = (0..hosts.len()).collect();
@@ -33,12 +37,22 @@ impl RuleIndex {
         }
     }
 
-    pub(super) fn first_to<'a>(&self, hosts: &'a [HostRules], backend: &ServiceBackend) -> Option<&'a Rule> {
-        let found = self.by_backend.binary_search_by_key(&Some(backend), |at| backend_at(hosts, *at)).ok()?;
+    pub(super) fn first_to<'a>(
+        &self,
+        hosts: &'a [HostRules],
+        backend: &ServiceBackend,
+    ) -> Option<&'a Rule> {
+        let found = self
+            .by_backend
+            .binary_search_by_key(&Some(backend), |at| backend_at(hosts, *at))
+            .ok()?;
         rule_at(hosts, *self.by_backend.get(found)?)
     }
 
-    pub(super) fn as_written<'a>(&self, hosts: &'a [HostRules]) -> impl Iterator<Item = &'a HostRules> {
+    pub(super) fn as_written<'a>(
+        &self,
+        hosts: &'a [HostRules],
+    ) -> impl Iterator<Item = &'a HostRules> {
         self.written.iter().filter_map(|at| hosts.get(*at))
     }
 }
@@ -56,7 +70,8 @@ fn backend_at(hosts: &[HostRules], at: Position) -> Option<&ServiceBackend> {
 
 /// Whether the path is that of a single HTTP-01 challenge (RFC 8555, section 8.3).
 pub fn is_challenge(path: &str) -> bool {
-    path.strip_prefix("/.well-known/acme-challenge/").is_some_and(|token| !token.is_empty())
+    path.strip_prefix("/.well-known/acme-challenge/")
+        .is_some_and(|token| !token.is_empty())
 }
 
 /// Whether these are the paths of an ACME solver, which owns no host.

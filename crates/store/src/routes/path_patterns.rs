@@ -17,7 +17,10 @@ pub struct PathPatterns(pub(crate) Box<[(Box<str>, Parsed)]>);
 
 impl PathPatterns {
     pub fn get(&self, text: &str) -> Option<&Parsed> {
-        let at = self.0.binary_search_by(|(known, _)| (**known).cmp(text)).ok()?;
+        let at = self
+            .0
+            .binary_search_by(|(known, _)| (**known).cmp(text))
+            .ok()?;
         self.0.get(at).map(|(_, parsed)| parsed)
     }
 }

@@ -53,7 +53,13 @@ pub fn translate(
     let (mut services, mut diagnostics) = (Vec::new(), Vec::new());
     for (port, service) in data {
         let about = |severity, reason, message: &str| {
-            Diagnostic::new(severity, ObjectRef::new(Kind::ConfigMap, name), field_of(port), reason, message)
+            Diagnostic::new(
+                severity,
+                ObjectRef::new(Kind::ConfigMap, name),
+                field_of(port),
+                reason,
+                message,
+            )
         };
         match StreamService::parse(port, service) {
             Ok(service) => {
@@ -67,7 +73,10 @@ pub fn translate(
                 services.push(service);
             }
             Err(error) => {
-                let message = format!("{} is ignored: {error}.", quoted(&format!("{port}: {service}")));
+                let message = format!(
+                    "{} is ignored: {error}.",
+                    quoted(&format!("{port}: {service}"))
+                );
                 diagnostics.push(about(Severity::Error, Reason::InvalidService, &message));
             }
         }
@@ -90,10 +99,24 @@ pub fn field_of(port: &str) -> String {
 
 impl StreamServices {
     /// The services with this backend, sorted by port.
-    pub fn to<'a>(&'a self, backend: &'a ServiceBackend) -> impl Iterator<Item = &'a StreamService> {
-        let is_before = |at: &usize| self.services.get(*at).is_some_and(|service| service.backend < *backend);
-        let from = self.by_backend.iter().skip(self.by_backend.partition_point(is_before));
-        from.map_while(move |at| self.services.get(*at).filter(|service| service.backend == *backend))
+    pub fn to<'a>(
+        &'a self,
+        backend: &'a ServiceBackend,
+    ) -> impl Iterator<Item = &'a StreamService> {
+        let is_before = |at: &usize| {
+            self.services
+                .get(*at)
+                .is_some_and(|service| service.backend < *backend)
+        };
+        let from = self
+            .by_backend
+            .iter()
+            .skip(self.by_backend.partition_point(is_before));
+        from.map_while(move |at| {
+            self.services
+                .get(*at)
+                .filter(|service| service.backend == *backend)
+        })
     }
 
     /// Returns a diagnostic for `service`.
@@ -105,7 +128,13 @@ impl StreamServices {
         message: String,
     ) -> Diagnostic {
         let object = ObjectRef::new(Kind::ConfigMap, &self.config_map);
-        Diagnostic::new(severity, object, field_of(&service.port.to_string()), reason, message)
+        Diagnostic::new(
+            severity,
+            object,
+            field_of(&service.port.to_string()),
+            reason,
+            message,
+        )
     }
 }
 
@@ -113,23 +142,29 @@ impl StreamService {
     fn parse(port: &str, service: &str) -> Result<Self, LineError> {
         let number = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
         let mut parts = service.trim().split(':');
-        let (name, to, inwards, outwards) = (parts.next(), parts.next(), parts.next(), parts.next());
+        let (name, to, inwards, outwards) =
+            (parts.next(), parts.next(), parts.next(), parts.next());
         let flag = |text: Option<&str>| match text {
             None | Some("") => Ok(false),
             Some(text) if text.eq_ignore_ascii_case("PROXY") => Ok(true),
             Some(_) => Err(LineError::Service),
         };
-        let (namespace, name) = name.and_then(|name| name.split_once('/')).ok_or(LineError::Service)?;
+        let (namespace, name) = name
+            .and_then(|name| name.split_once('/'))
+            .ok_or(LineError::Service)?;
         let to = to.filter(|to| is_subdomain(to)).ok_or(LineError::Service)?;
         if !is_subdomain(namespace) || !is_subdomain(name) || parts.next().is_some() {
             return Err(LineError::Service);
         }
         Ok(Self {
             // Rejects leading zeros, because `022` would be a duplicate of `22`.
-            port: number(port).filter(|number| number.to_string() == port).ok_or(LineError::Port)?,
+            port: number(port)
+                .filter(|number| number.to_string() == port)
+                .ok_or(LineError::Port)?,
             backend: ServiceBackend {
                 service: ObjectName::new(namespace, name),
-                port: number(to).map_or_else(|| ServicePortRef::Name(to.into()), ServicePortRef::Number),
+                port: number(to)
+                    .map_or_else(|| ServicePortRef::Name(to.into()), ServicePortRef::Number),
             },
             reads_header: flag(inwards)?,
             sends_header: flag(outwards)?,
@@ -149,7 +184,10 @@ mod tests {
 
     fn translated(lines: &[(&str, &str)]) -> StreamServices {
         let name = ObjectName::new("ingress", "tcp");
-        let data = lines.iter().map(|(port, service)| ((*port).into(), (*service).into())).collect();
+        let data = lines
+            .iter()
+            .map(|(port, service)| ((*port).into(), (*service).into()))
+            .collect();
         translate(&name, &data, PortProtocol::Tcp)
     }
 
@@ -186,8 +224,14 @@ mod tests {
             served.collect::<Vec<_>>(),
             expected.map(|(port, to, headers)| (port, to.into(), headers))
         );
-        let fields: Vec<_> = found.diagnostics.iter().map(|it| it.field.as_str()).collect();
-        let named = ["0", "022", "1", "2", "3", "4", "5", "6", "7", "70000", "http"];
+        let fields: Vec<_> = found
+            .diagnostics
+            .iter()
+            .map(|it| it.field.as_str())
+            .collect();
+        let named = [
+            "0", "022", "1", "2", "3", "4", "5", "6", "7", "70000", "http",
+        ];
         assert_eq!(fields, named.map(field_of));
     }
 

@@ -30,11 +30,19 @@ impl FromIterator<TlsBinding> for TlsBindings {
         let mut by_host = Vec::with_capacity(entries.iter().map(|entry| entry.hosts.len()).sum());
         for (position, entry) in entries.iter().enumerate() {
             by_host.extend(entry.hosts.iter().map(|host| (host.clone(), position)));
-            by_host.extend(entry.hosts.is_empty().then_some((HostPattern::Any, position)));
+            by_host.extend(
+                entry
+                    .hosts
+                    .is_empty()
+                    .then_some((HostPattern::Any, position)),
+            );
         }
         by_host.sort_unstable();
         by_host.dedup();
-        Self { entries, by_host: by_host.into() }
+        Self {
+            entries,
+            by_host: by_host.into(),
+        }
     }
 }
 
@@ -62,7 +70,10 @@ impl TlsBinding {
 
     /// Whether it applies to `host` without naming it: it has no hosts, or a matching wildcard.
     pub fn implies(&self, host: &HostPattern) -> bool {
-        self.hosts.is_empty() || host.wildcard().is_some_and(|wildcard| self.names(&wildcard))
+        self.hosts.is_empty()
+            || host
+                .wildcard()
+                .is_some_and(|wildcard| self.names(&wildcard))
     }
 }
 

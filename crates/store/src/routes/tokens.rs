@@ -32,7 +32,10 @@ impl StatedToken {
     /// Each with whether it is an entry of `jwt-issuers`.
     pub fn issuers(&self) -> impl Iterator<Item = (&StatedIssuer, bool)> {
         let has_single = self.listed.is_empty() || self.single != StatedIssuer::default();
-        has_single.then_some((&self.single, false)).into_iter().chain(self.listed.iter().map(|it| (it, true)))
+        has_single
+            .then_some((&self.single, false))
+            .into_iter()
+            .chain(self.listed.iter().map(|it| (it, true)))
     }
 }
 

@@ -78,7 +78,13 @@ impl Line<'_> {
         entry: &AccessLogEntry<'_>,
         details: &Details<'_>,
     ) {
-        let target = |part| entry.path.splitn(2, |byte| *byte == b'?').nth(part).unwrap_or_default();
+        let target = |part| {
+            entry
+                .path
+                .splitn(2, |byte| *byte == b'?')
+                .nth(part)
+                .unwrap_or_default()
+        };
         let ingress = || entry.ingress.filter(|it| !it.namespace.is_empty());
         let namespace = || ingress().map_or(&[][..], |it| it.namespace.as_bytes());
         let upstreams = || details.earlier_upstreams.iter().chain(&details.upstream);
@@ -108,7 +114,9 @@ impl Line<'_> {
             Variable::Host => self.text(entry.host),
             Variable::Status => self.literal(entry.status.as_str()),
             Variable::SentBody => digits::number(self.out, entry.bytes),
-            Variable::Sent => digits::number(self.out, entry.bytes.saturating_add(details.response_head)),
+            Variable::Sent => {
+                digits::number(self.out, entry.bytes.saturating_add(details.response_head))
+            }
             Variable::Received => digits::number(self.out, details.received),
             Variable::Duration => digits::seconds(self.out, entry.duration),
             Variable::RequestId => self.text(entry.request_id),
@@ -126,19 +134,24 @@ impl Line<'_> {
                 }
                 _ => self.list(upstreams().filter_map(|it| it.address), digits::socket),
             },
-            Variable::EndpointStatus => {
-                self.list(upstreams().map(|it| it.status.as_u16().into()), digits::number)
-            }
+            Variable::EndpointStatus => self.list(
+                upstreams().map(|it| it.status.as_u16().into()),
+                digits::number,
+            ),
             Variable::EndpointSent => {
                 let earlier = details.earlier_upstreams.iter().map(|_| 0);
-                let last = details.upstream.map(|_| details.original_length.unwrap_or(entry.bytes));
+                let last = details
+                    .upstream
+                    .map(|_| details.original_length.unwrap_or(entry.bytes));
                 self.list(earlier.chain(last), digits::number);
             }
             Variable::EndpointDuration => {
                 self.list(upstreams().filter_map(|it| it.duration), digits::seconds)
             }
             Variable::Backend => {
-                let Some((service, port)) = details.service else { return self.text(b"") };
+                let Some((service, port)) = details.service else {
+                    return self.text(b"");
+                };
                 for part in [namespace(), service.as_bytes()] {
                     self.escape.write(self.out, part);
                     self.out.push(b'-');
@@ -148,9 +161,17 @@ impl Line<'_> {
                 }
             }
             Variable::Namespace => self.text(namespace()),
-            Variable::Ingress => self.text(ingress().map_or(&[], |it: &ObjectName| it.name.as_bytes())),
-            Variable::Service => self.text(details.service.map_or(&[], |(name, _)| name.as_bytes())),
-            Variable::Port => self.port(details.service.map_or(&ServicePortRef::First, |(_, port)| port)),
+            Variable::Ingress => {
+                self.text(ingress().map_or(&[], |it: &ObjectName| it.name.as_bytes()))
+            }
+            Variable::Service => {
+                self.text(details.service.map_or(&[], |(name, _)| name.as_bytes()))
+            }
+            Variable::Port => self.port(
+                details
+                    .service
+                    .map_or(&ServicePortRef::First, |(_, port)| port),
+            ),
             Variable::AlternativeBackend => match details.canary {
                 Some(name) => self.escape.write(self.out, name.as_bytes()),
                 None => self.text(b""),
@@ -168,7 +189,9 @@ impl Line<'_> {
 
     /// Writes one value for each backend.
     fn list<T>(&mut self, mut values: impl Iterator<Item = T>, write: impl Fn(&mut Vec<u8>, T)) {
-        let Some(first) = values.next() else { return self.text(b"") };
+        let Some(first) = values.next() else {
+            return self.text(b"");
+        };
         write(self.out, first);
         for value in values {
             self.literal(" : ");
@@ -214,7 +237,13 @@ mod tests {
 
     fn line(form: &str, escape: Escape, entry: &AccessLogEntry<'_>) -> String {
         let mut out = Vec::new();
-        write(&mut out, &LogLineFormat::read(form, Unit::None).unwrap(), escape, &time(), entry);
+        write(
+            &mut out,
+            &LogLineFormat::read(form, Unit::None).unwrap(),
+            escape,
+            &time(),
+            entry,
+        );
         String::from_utf8(out).unwrap()
     }
 
@@ -262,7 +291,14 @@ mod tests {
 
     #[test]
     fn times_are_in_utc() {
-        let line = line("[$time_local] $time_iso8601 $msec", Escape::Default, &entry());
-        assert_eq!(line, "[22/Dec/2026:05:08:38 +0000] 2026-12-22T05:08:38+00:00 1797916118.012\n");
+        let line = line(
+            "[$time_local] $time_iso8601 $msec",
+            Escape::Default,
+            &entry(),
+        );
+        assert_eq!(
+            line,
+            "[22/Dec/2026:05:08:38 +0000] 2026-12-22T05:08:38+00:00 1797916118.012\n"
+        );
     }
 }

@@ -13,7 +13,11 @@ pub fn number(out: &mut Vec<u8>, number: u64) {
 
 /// The last three digits.
 pub const fn three(number: u32) -> [u8; 3] {
-    [b'0' + (number / 100 % 10) as u8, b'0' + (number / 10 % 10) as u8, b'0' + (number % 10) as u8]
+    [
+        b'0' + (number / 100 % 10) as u8,
+        b'0' + (number / 10 % 10) as u8,
+        b'0' + (number % 10) as u8,
+    ]
 }
 
 /// With three decimals.
@@ -27,7 +31,11 @@ pub fn milliseconds(out: &mut Vec<u8>, duration: Duration) {
 }
 
 /// `STEP` is the last decimal in nanoseconds. Halfway between two steps, the error of `float` decides.
-fn thousandths<const STEP: u64>(out: &mut Vec<u8>, duration: Duration, float: impl FnOnce() -> f64) {
+fn thousandths<const STEP: u64>(
+    out: &mut Vec<u8>,
+    duration: Duration,
+    float: impl FnOnce() -> f64,
+) {
     let nanos = duration.as_nanos() as u64;
     if duration > EXACT || nanos % STEP == STEP / 2 {
         // Writing into a vector cannot fail.

@@ -26,9 +26,17 @@ pub fn is_plain(value: &[u8]) -> bool {
     };
     match value.last_chunk() {
         Some(last) => {
-            value.as_chunks().0.iter().fold(marks(last), |all, it| all | marks(it)) & (ONES << 7) == 0
+            value
+                .as_chunks()
+                .0
+                .iter()
+                .fold(marks(last), |all, it| all | marks(it))
+                & (ONES << 7)
+                == 0
         }
-        None => value.iter().all(|byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\')),
+        None => value
+            .iter()
+            .all(|byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\')),
     }
 }
 
@@ -37,7 +45,9 @@ pub fn text(out: &mut Vec<u8>, value: &[u8]) {
     if is_plain(value) {
         return out.extend_from_slice(value);
     }
-    each_special(out, value, |out, char| out.extend(char.escape_default().map(|it| it as u8)));
+    each_special(out, value, |out, char| {
+        out.extend(char.escape_default().map(|it| it as u8))
+    });
 }
 
 /// For the JSON format, without the quotes. Invalid UTF-8 becomes U+FFFD.
@@ -66,7 +76,11 @@ fn each_special(out: &mut Vec<u8>, value: &[u8], escape: impl Fn(&mut Vec<u8>, c
 
 impl Escape {
     pub(super) fn write(self, out: &mut Vec<u8>, value: &[u8]) {
-        if is_plain(value) { out.extend_from_slice(value) } else { self.write_special(out, value) }
+        if is_plain(value) {
+            out.extend_from_slice(value)
+        } else {
+            self.write_special(out, value)
+        }
     }
 
     #[cold]
@@ -80,7 +94,9 @@ impl Escape {
             let bytes = char.encode_utf8(&mut buffer).as_bytes();
             match (char.is_ascii(), is_unprintable(char)) {
                 (false, false) => out.extend_from_slice(bytes),
-                (false, true) if self == Self::Json => _ = write!(out, "\\u{:04X}", u32::from(char)),
+                (false, true) if self == Self::Json => {
+                    _ = write!(out, "\\u{:04X}", u32::from(char))
+                }
                 _ => bytes.iter().for_each(|byte| self.write_byte(out, *byte)),
             }
         }
@@ -90,7 +106,9 @@ impl Escape {
         match (self, byte) {
             (Self::Json, b'"' | b'\\') => out.extend_from_slice(&[b'\\', byte]),
             (Self::Json, 0..0x20 | 0x7f..) => _ = write!(out, "\\u{byte:04X}"),
-            (Self::Default, b'"' | b'\\') | (_, 0..0x20 | 0x7f..) => _ = write!(out, "\\x{byte:02X}"),
+            (Self::Default, b'"' | b'\\') | (_, 0..0x20 | 0x7f..) => {
+                _ = write!(out, "\\x{byte:02X}")
+            }
             _ => out.push(byte),
         }
     }
@@ -115,7 +133,9 @@ mod tests {
 
     #[test]
     fn the_scan_finds_each_byte_in_each_place() {
-        for (length, byte) in (1..26).flat_map(|length| (0..=255_u8).map(move |byte| (length, byte))) {
+        for (length, byte) in
+            (1..26).flat_map(|length| (0..=255_u8).map(move |byte| (length, byte)))
+        {
             let expected = (0x20..0x7f).contains(&byte) && byte != b'"' && byte != b'\\';
             for (at, other) in (0..length).flat_map(|at| b" !#]~".map(|other| (at, other))) {
                 let mut value = vec![other; length];
@@ -128,13 +148,40 @@ mod tests {
     #[test]
     fn each_format_has_its_notation() {
         for (value, expected) in [
-            (&b"\"\\'"[..], [r#"\"\\'"#, r#"\"\\'"#, r"\x22\x5C'", r#"\"\\'"#, r#""\'"#]),
-            (b"\n\x1b", [r"\n\u{1b}", r"\n\u001b", r"\x0A\x1B", r"\u000A\u001B", r"\x0A\x1B"]),
+            (
+                &b"\"\\'"[..],
+                [r#"\"\\'"#, r#"\"\\'"#, r"\x22\x5C'", r#"\"\\'"#, r#""\'"#],
+            ),
+            (
+                b"\n\x1b",
+                [
+                    r"\n\u{1b}",
+                    r"\n\u001b",
+                    r"\x0A\x1B",
+                    r"\u000A\u001B",
+                    r"\x0A\x1B",
+                ],
+            ),
             (b"\x7f", [r"\u{7f}", r"\u007f", r"\x7F", r"\u007F", r"\x7F"]),
-            ("\u{9b}".as_bytes(), [r"\u{9b}", r"\u009b", r"\xC2\x9B", r"\u009B", r"\xC2\x9B"]),
-            ("\u{202e}".as_bytes(), [r"\u{202e}", r"\u202e", r"\xE2\x80\xAE", r"\u202E", r"\xE2\x80\xAE"]),
+            (
+                "\u{9b}".as_bytes(),
+                [r"\u{9b}", r"\u009b", r"\xC2\x9B", r"\u009B", r"\xC2\x9B"],
+            ),
+            (
+                "\u{202e}".as_bytes(),
+                [
+                    r"\u{202e}",
+                    r"\u202e",
+                    r"\xE2\x80\xAE",
+                    r"\u202E",
+                    r"\xE2\x80\xAE",
+                ],
+            ),
             ("é".as_bytes(), ["é", "é", r"\xC3\xA9", "é", "é"]),
-            (b"\x9b", ["\u{fffd}", "\u{fffd}", r"\x9B", r"\u009B", r"\x9B"]),
+            (
+                b"\x9b",
+                ["\u{fffd}", "\u{fffd}", r"\x9B", r"\u009B", r"\x9B"],
+            ),
         ] {
             assert_eq!(escaped(value), expected);
         }

@@ -17,7 +17,11 @@ pub fn text(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     if escape::is_plain(entry.host) && !entry.host.contains(&b'\'') {
         out.extend_from_slice(entry.host);
     } else {
-        out.extend(String::from_utf8_lossy(entry.host).escape_default().map(|it| it as u8));
+        out.extend(
+            String::from_utf8_lossy(entry.host)
+                .escape_default()
+                .map(|it| it as u8),
+        );
     }
     escape::text(out, entry.path);
     out.push(b' ');
@@ -29,7 +33,11 @@ pub fn text(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     out.push(b' ');
     digits::milliseconds(out, entry.duration);
     out.extend_from_slice(b"ms");
-    let mut line = Optional { out, escape: escape::text, end: b"" };
+    let mut line = Optional {
+        out,
+        escape: escape::text,
+        end: b"",
+    };
     line.object(b" ingress=", entry.ingress);
     line.endpoint(b" upstream=", entry);
     line.value(b" reason=", entry.reason.as_bytes());
@@ -65,15 +73,25 @@ pub fn json(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     out.extend_from_slice(br#","duration":"#);
     // Writing a number into a vector cannot fail.
     _ = serde_json::to_writer(&mut *out, &entry.duration.as_secs_f64());
-    let mut line = Optional { out, escape: escape::json, end: b"\"" };
+    let mut line = Optional {
+        out,
+        escape: escape::json,
+        end: b"\"",
+    };
     line.object(br#","ingress":""#, entry.ingress);
     line.endpoint(br#","upstream":""#, entry);
     line.out.extend_from_slice(br#","request_id":""#);
     escape::json(line.out, entry.request_id);
     line.out.push(b'"');
     line.value(br#","reason":""#, entry.reason.as_bytes());
-    line.value(br#","source_principal":""#, entry.source_principal.as_bytes());
-    line.value(br#","destination_principal":""#, entry.destination_principal.as_bytes());
+    line.value(
+        br#","source_principal":""#,
+        entry.source_principal.as_bytes(),
+    );
+    line.value(
+        br#","destination_principal":""#,
+        entry.destination_principal.as_bytes(),
+    );
     line.object(br#","policy":""#, entry.policy);
     out.extend_from_slice(br#","user_agent":""#);
     escape::json(out, entry.user_agent);
@@ -166,10 +184,22 @@ mod tests {
     #[test]
     fn empty_fields_are_omitted() {
         let (path, request_id, user_agent) = (b"/", b"", b"");
-        let [text, json] =
-            lines(&AccessLogEntry { path, ingress: None, reason: "", request_id, user_agent, ..entry() });
-        assert!(text.ends_with(" \"GET https://example.com/ HTTP/2.0\" 404 12 1.500ms\n"), "{text}");
-        assert!(json.ends_with("\"duration\":0.0015,\"request_id\":\"\",\"user_agent\":\"\"}\n"), "{json}");
+        let [text, json] = lines(&AccessLogEntry {
+            path,
+            ingress: None,
+            reason: "",
+            request_id,
+            user_agent,
+            ..entry()
+        });
+        assert!(
+            text.ends_with(" \"GET https://example.com/ HTTP/2.0\" 404 12 1.500ms\n"),
+            "{text}"
+        );
+        assert!(
+            json.ends_with("\"duration\":0.0015,\"request_id\":\"\",\"user_agent\":\"\"}\n"),
+            "{json}"
+        );
     }
 
     #[test]
@@ -190,7 +220,10 @@ mod tests {
         });
         serde_json::from_str::<serde_json::Value>(&json).unwrap();
         for line in [text, json] {
-            assert!(line.trim_end().chars().all(|it| matches!(it, ' '..='~')), "{line:?}");
+            assert!(
+                line.trim_end().chars().all(|it| matches!(it, ' '..='~')),
+                "{line:?}"
+            );
         }
     }
 }

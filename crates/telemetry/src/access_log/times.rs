@@ -8,7 +8,8 @@ use time::macros::format_description;
 
 use super::digits;
 
-const ISO: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]");
+const ISO: &[BorrowedFormatItem<'_>] =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]");
 const LOCAL: &[BorrowedFormatItem<'_>] =
     format_description!("[day]/[month repr:short]/[year]:[hour]:[minute]:[second] +0000");
 
@@ -29,8 +30,14 @@ impl Time {
 
     #[cold]
     fn format(&mut self, seconds: u64) {
-        let time = seconds.try_into().ok().and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
-        let text = |format| time.and_then(|time| time.format(format).ok()).unwrap_or_default();
+        let time = seconds
+            .try_into()
+            .ok()
+            .and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
+        let text = |format| {
+            time.and_then(|time| time.format(format).ok())
+                .unwrap_or_default()
+        };
         (self.iso, self.local) = (text(ISO), text(LOCAL));
     }
 

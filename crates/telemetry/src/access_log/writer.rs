@@ -22,7 +22,15 @@ pub struct Counts {
 
 /// Each buffer has whole lines. After an error, serving continues, and each further buffer is tried.
 pub fn run(receiver: &Receiver<Vec<u8>>, out: impl Write, write_size: usize, counts: &Counts) {
-    let (mut output, mut is_failing) = (Output { out, write_size, counts, is_within_line: false }, false);
+    let (mut output, mut is_failing) = (
+        Output {
+            out,
+            write_size,
+            counts,
+            is_within_line: false,
+        },
+        false,
+    );
     for text in receiver {
         let mut rest = &text[..];
         let outcome = output.write_lines(&mut rest);
@@ -47,7 +55,9 @@ fn count_lines(text: &[u8]) -> u64 {
 
 /// The lines for one write. During a restart, two generations share the output.
 fn first_lines(text: &[u8], size: usize) -> &[u8] {
-    let Some(start) = text.get(..size) else { return text };
+    let Some(start) = text.get(..size) else {
+        return text;
+    };
     let end = memrchr(b'\n', start).or_else(|| memchr(b'\n', text));
     end.and_then(|end| text.get(..=end)).unwrap_or(text)
 }
@@ -71,7 +81,9 @@ impl<W: Write> Output<'_, W> {
             let count = self.write(first_lines(rest, self.write_size))?;
             let written = rest.split_off(..count).unwrap_or_default();
             self.is_within_line = !written.ends_with(b"\n");
-            self.counts.waiting.fetch_sub(count_lines(written), Ordering::Relaxed);
+            self.counts
+                .waiting
+                .fetch_sub(count_lines(written), Ordering::Relaxed);
         }
         Ok(())
     }
@@ -100,7 +112,8 @@ mod tests {
 
     impl Write for Scripted {
         fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-            self.1.write(&data[..self.0.next().unwrap_or(Ok(data.len()))?])
+            self.1
+                .write(&data[..self.0.next().unwrap_or(Ok(data.len()))?])
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -113,14 +126,29 @@ mod tests {
         let full = Err(ErrorKind::StorageFull);
         for (script, written, lost) in [
             (vec![], "a1\na2\nb1\n", 0),
-            (vec![Ok(1), Err(ErrorKind::WouldBlock), Ok(3), Err(ErrorKind::Interrupted)], "a1\na2\nb1\n", 0),
+            (
+                vec![
+                    Ok(1),
+                    Err(ErrorKind::WouldBlock),
+                    Ok(3),
+                    Err(ErrorKind::Interrupted),
+                ],
+                "a1\na2\nb1\n",
+                0,
+            ),
             (vec![Err(ErrorKind::BrokenPipe); 2], "", 3),
             (vec![Ok(0)], "b1\n", 2),
             (vec![Ok(3), full], "a1\nb1\n", 1),
             (vec![Ok(4), full], "a1\na\nb1\n", 1),
             (vec![Ok(4), full, full], "a1\na", 2),
         ] {
-            let ((sender, receiver), counts) = (channel(), Counts { waiting: 3.into(), ..Counts::default() });
+            let ((sender, receiver), counts) = (
+                channel(),
+                Counts {
+                    waiting: 3.into(),
+                    ..Counts::default()
+                },
+            );
             let mut out = Scripted(script.clone().into_iter(), Vec::new());
             for lines in ["a1\na2\n", "b1\n"] {
                 sender.send(lines.into()).unwrap();
@@ -138,11 +166,21 @@ mod tests {
 
     #[test]
     fn a_write_has_the_lines_that_a_pipe_takes_at_once() {
-        for (lengths, expected) in
-            [(&[10, 20][..], 30), (&[2048, 2048, 1], 4096), (&[2048, 2049], 2048), (&[5000, 1], 5000)]
-        {
-            let text: String = lengths.iter().map(|length| format!("{:>length$}", '\n')).collect();
-            assert_eq!(first_lines(text.as_bytes(), PIPE_BUF).len(), expected, "{lengths:?}");
+        for (lengths, expected) in [
+            (&[10, 20][..], 30),
+            (&[2048, 2048, 1], 4096),
+            (&[2048, 2049], 2048),
+            (&[5000, 1], 5000),
+        ] {
+            let text: String = lengths
+                .iter()
+                .map(|length| format!("{:>length$}", '\n'))
+                .collect();
+            assert_eq!(
+                first_lines(text.as_bytes(), PIPE_BUF).len(),
+                expected,
+                "{lengths:?}"
+            );
         }
     }
 }

@@ -31,7 +31,8 @@ impl Buckets {
     /// `None` without `nginx-metrics`.
     pub fn new(settings: &Settings) -> Option<Arc<Self>> {
         let time = || sorted(&settings.time_buckets, 1e6);
-        let [length, size] = [&settings.length_buckets, &settings.size_buckets].map(|it| sorted(it, 1.0));
+        let [length, size] =
+            [&settings.length_buckets, &settings.size_buckets].map(|it| sorted(it, 1.0));
         settings
             .has_nginx_metrics()
             .then(|| Self([time(), time(), time(), length.clone(), length, size]).into())
@@ -44,7 +45,10 @@ impl Buckets {
     reason = "bounds are not negative, and saturate"
 )]
 fn sorted(bounds: &[Bound], factor: f64) -> Box<[u64]> {
-    let mut bounds: Vec<_> = bounds.iter().map(|bound| (bound.0 * factor).round() as u64).collect();
+    let mut bounds: Vec<_> = bounds
+        .iter()
+        .map(|bound| (bound.0 * factor).round() as u64)
+        .collect();
     bounds.sort_unstable();
     bounds.dedup();
     bounds.truncate(MAX_BOUNDS);
@@ -60,14 +64,21 @@ pub struct Series {
 
 impl Series {
     pub(super) fn new(buckets: &Arc<Buckets>) -> Self {
-        let cells =
-            buckets.0.each_ref().map(|bounds| (0..bounds.len() + 2).map(|_| AtomicU64::new(0)).collect());
-        Self { buckets: buckets.clone(), cells }
+        let cells = buckets
+            .0
+            .each_ref()
+            .map(|bounds| (0..bounds.len() + 2).map(|_| AtomicU64::new(0)).collect());
+        Self {
+            buckets: buckets.clone(),
+            cells,
+        }
     }
 
     pub(super) fn observe(&self, measured: &Measured) {
         for ((bounds, cells), value) in self.buckets.0.iter().zip(&self.cells).zip(measured) {
-            let (Some(value), [sum, counts @ ..]) = (*value, &**cells) else { continue };
+            let (Some(value), [sum, counts @ ..]) = (*value, &**cells) else {
+                continue;
+            };
             sum.fetch_add(value, Ordering::Relaxed);
             counts[bounds.partition_point(|bound| *bound < value)].fetch_add(1, Ordering::Relaxed);
         }
@@ -75,8 +86,14 @@ impl Series {
 
     /// The sum, and the upper bound (`None` for infinity) and cumulative count of each bucket.
     pub fn read(&self, measure: Measure) -> (u64, impl Iterator<Item = (Option<u64>, u64)>) {
-        let bounds = self.buckets.0[measure as usize].iter().copied().map(Some).chain([None]);
-        let mut cells = self.cells[measure as usize].iter().map(|cell| cell.load(Ordering::Relaxed));
+        let bounds = self.buckets.0[measure as usize]
+            .iter()
+            .copied()
+            .map(Some)
+            .chain([None]);
+        let mut cells = self.cells[measure as usize]
+            .iter()
+            .map(|cell| cell.load(Ordering::Relaxed));
         let sum = cells.next().unwrap_or(0);
         let counts = cells.scan(0, |total, count| {
             *total += count;

@@ -30,8 +30,14 @@ pub struct Collector {
 impl Collector {
     /// A call without a reply may be repeated.
     pub async fn export(&mut self, authority: &str, request: &ExportRequest) -> Reply {
-        let reply = timeout(TIMEOUT, self.call(authority, request)).await.context("no response").flatten();
-        reply.unwrap_or_else(|error| Reply::Retry { delay: Duration::ZERO, error: with_causes(&error) })
+        let reply = timeout(TIMEOUT, self.call(authority, request))
+            .await
+            .context("no response")
+            .flatten();
+        reply.unwrap_or_else(|error| Reply::Retry {
+            delay: Duration::ZERO,
+            error: with_causes(&error),
+        })
     }
 
     async fn call(&mut self, authority: &str, message: &ExportRequest) -> anyhow::Result<Reply> {
@@ -43,12 +49,17 @@ impl Collector {
             .header(CONTENT_TYPE, "application/grpc")
             .header(TE, "trailers")
             .body(framed(message)?)?;
-        let response = sender.send_request(request).await.context("the port must accept gRPC without TLS")?;
+        let response = sender
+            .send_request(request)
+            .await
+            .context("the port must accept gRPC without TLS")?;
         let (head, body) = response.into_parts();
         let body = match Limited::new(body, MAX_RESPONSE).collect().await {
             Ok(body) => body,
             Err(error) if error.is::<LengthLimitError>() => {
-                return Ok(Reply::Refused { error: format!("the reply exceeds {MAX_RESPONSE} bytes") });
+                return Ok(Reply::Refused {
+                    error: format!("the reply exceeds {MAX_RESPONSE} bytes"),
+                });
             }
             Err(error) => return Err(anyhow::Error::from_boxed(error)),
         };

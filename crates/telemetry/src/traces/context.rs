@@ -15,12 +15,23 @@ pub struct TraceContext {
 impl TraceContext {
     pub fn parse(header: &[u8]) -> Option<Self> {
         let mut fields = header.split(|byte| *byte == b'-');
-        let mut next = |digits| fields.next().filter(|field| field.len() == digits).and_then(lower_hex);
+        let mut next = |digits| {
+            fields
+                .next()
+                .filter(|field| field.len() == digits)
+                .and_then(lower_hex)
+        };
         let (version, trace_id, span_id, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
         // Later versions may append fields.
-        let is_valid =
-            version != 0xff && (version > 0 || fields.next().is_none()) && trace_id != 0 && span_id != 0;
-        is_valid.then_some(Self { trace_id, span_id: span_id.try_into().ok()?, is_sampled: flags & 1 == 1 })
+        let is_valid = version != 0xff
+            && (version > 0 || fields.next().is_none())
+            && trace_id != 0
+            && span_id != 0;
+        is_valid.then_some(Self {
+            trace_id,
+            span_id: span_id.try_into().ok()?,
+            is_sampled: flags & 1 == 1,
+        })
     }
 
     /// The context of a new span, in the trace of `parent` or in a new one.
@@ -30,9 +41,15 @@ impl TraceContext {
             (Some(parent), _) if settings.otel_sampler_parent_based => parent.is_sampled,
             (_, Sampler::AlwaysOn) => true,
             (_, Sampler::AlwaysOff) => false,
-            (_, Sampler::TraceIdRatioBased) => position(trace_id) < settings.otel_sampler_ratio.get(),
+            (_, Sampler::TraceIdRatioBased) => {
+                position(trace_id) < settings.otel_sampler_ratio.get()
+            }
         };
-        Self { trace_id, span_id: fastrand::u64(1..), is_sampled }
+        Self {
+            trace_id,
+            span_id: fastrand::u64(1..),
+            is_sampled,
+        }
     }
 }
 
@@ -43,14 +60,22 @@ fn position(trace_id: u128) -> f64 {
 
 fn lower_hex(digits: &[u8]) -> Option<u128> {
     digits.iter().try_fold(0, |number, digit| {
-        let value = char::from(*digit).to_digit(16).filter(|_| !digit.is_ascii_uppercase())?;
+        let value = char::from(*digit)
+            .to_digit(16)
+            .filter(|_| !digit.is_ascii_uppercase())?;
         Some(number << 4 | u128::from(value))
     })
 }
 
 impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.is_sampled))
+        write!(
+            f,
+            "00-{:032x}-{:016x}-{:02x}",
+            self.trace_id,
+            self.span_id,
+            u8::from(self.is_sampled)
+        )
     }
 }
 
@@ -63,7 +88,11 @@ mod tests {
     #[test]
     fn invalid_headers_are_rejected() {
         let (trace, span) = ("a".repeat(32), "b".repeat(16));
-        assert!(TraceContext::parse(format!("01-{trace}-{span}-03-later").as_bytes()).unwrap().is_sampled);
+        assert!(
+            TraceContext::parse(format!("01-{trace}-{span}-03-later").as_bytes())
+                .unwrap()
+                .is_sampled
+        );
         for header in [
             format!("00-{trace}-{span}-01-more"),
             format!("ff-{trace}-{span}-01"),

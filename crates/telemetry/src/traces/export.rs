@@ -58,7 +58,14 @@ impl SpanQueue {
     pub fn start(settings: watch::Receiver<Arc<Settings>>, instance: String) -> Arc<Self> {
         let (sender, spans) = mpsc::unbounded_channel();
         let (length, has_batch, stopping, exported, dropped) = Default::default();
-        let queue = Arc::new(Self { sender, length, has_batch, stopping, exported, dropped });
+        let queue = Arc::new(Self {
+            sender,
+            length,
+            has_batch,
+            stopping,
+            exported,
+            dropped,
+        });
         let collector = Collector::default();
         let exporter = Exporter {
             queue: queue.clone(),
@@ -91,11 +98,16 @@ impl SpanQueue {
 }
 
 fn batch_size(settings: &Settings) -> usize {
-    settings.otel_max_export_batch_size.min(settings.otel_max_queuesize)
+    settings
+        .otel_max_export_batch_size
+        .min(settings.otel_max_queuesize)
 }
 
 fn authority(settings: &Settings) -> Option<String> {
-    settings.otlp_collector_host.as_ref().map(|host| format!("{host}:{}", settings.otlp_collector_port))
+    settings
+        .otlp_collector_host
+        .as_ref()
+        .map(|host| format!("{host}:{}", settings.otlp_collector_port))
 }
 
 impl Exporter {
@@ -139,15 +151,23 @@ impl Exporter {
         ];
         let request = ExportRequest::new(resource, spans);
         for attempt in 0..ATTEMPTS {
-            let Some(collector) = self.next_call().await else { break };
+            let Some(collector) = self.next_call().await else {
+                break;
+            };
             match self.collector.export(&collector, &request).await {
-                Reply::Accepted { rejected: 0, message } if message.is_empty() => {
+                Reply::Accepted {
+                    rejected: 0,
+                    message,
+                } if message.is_empty() => {
                     if self.trouble.take().is_some() {
                         tracing::info!("spans are exported again");
                     }
                     return count;
                 }
-                Reply::Accepted { rejected, message: reason } => {
+                Reply::Accepted {
+                    rejected,
+                    message: reason,
+                } => {
                     if self.is_new(Trouble::PartialSuccess) {
                         tracing::warn!(
                             collector,

@@ -87,22 +87,41 @@ enum Value {
 
 impl KeyValue {
     pub fn text(key: &str, text: &str) -> Self {
-        Self { key: key.into(), value: AnyValue { value: Some(Value::Text(truncated(text))) } }
+        Self {
+            key: key.into(),
+            value: AnyValue {
+                value: Some(Value::Text(truncated(text))),
+            },
+        }
     }
 
     pub fn integer(key: &str, number: i64) -> Self {
-        Self { key: key.into(), value: AnyValue { value: Some(Value::Integer(number)) } }
+        Self {
+            key: key.into(),
+            value: AnyValue {
+                value: Some(Value::Integer(number)),
+            },
+        }
     }
 }
 
 pub fn truncated(text: &str) -> String {
-    (0..=text.len().min(MAX_TEXT)).rev().find_map(|end| text.get(..end)).unwrap_or_default().to_owned()
+    (0..=text.len().min(MAX_TEXT))
+        .rev()
+        .find_map(|end| text.get(..end))
+        .unwrap_or_default()
+        .to_owned()
 }
 
 impl ExportRequest {
     pub fn new(attributes: Vec<KeyValue>, spans: Vec<Span>) -> Self {
         let (resource, scope_spans) = (Resource { attributes }, vec![ScopeSpans { spans }]);
-        Self { resource_spans: vec![ResourceSpans { resource, scope_spans }] }
+        Self {
+            resource_spans: vec![ResourceSpans {
+                resource,
+                scope_spans,
+            }],
+        }
     }
 }
 
@@ -123,9 +142,12 @@ mod tests {
             start_time_unix_nano: 4,
             end_time_unix_nano: 5,
             attributes: vec![KeyValue::integer("i", 6)],
-            status: Some(Status { code: STATUS_CODE_ERROR }),
+            status: Some(Status {
+                code: STATUS_CODE_ERROR,
+            }),
         };
-        let encoded = ExportRequest::new(vec![KeyValue::text("k", "v")], vec![span]).encode_to_vec();
+        let encoded =
+            ExportRequest::new(vec![KeyValue::text("k", "v")], vec![span]).encode_to_vec();
         assert_eq!(
             data_encoding::BASE64.encode(&encoded),
             "CkAKCgoICgFrEgMKAXYSMhIwCgEBEgECGgFzIgEDKgFuMAI5BAAAAAAAAABBBQAAAAAAAABKBwoBaRICGAZ6AhgC"

@@ -95,7 +95,9 @@ impl Reply {
             _ => false,
         };
         let error = match field("grpc-message").map(|it| percent_decode(it).collect::<Vec<_>>()) {
-            Some(message) if !message.is_empty() => format!("gRPC status {code:?}: {}", printable(&message)),
+            Some(message) if !message.is_empty() => {
+                format!("gRPC status {code:?}: {}", printable(&message))
+            }
             _ => format!("gRPC status {code:?}"),
         };
         Self::failure(is_retryable, info.max(delay), error)
@@ -103,7 +105,11 @@ impl Reply {
 
     fn failure(is_retryable: bool, delay: Option<Duration>, error: String) -> Self {
         let delay = delay.unwrap_or_default().min(MAX_DELAY);
-        if is_retryable { Self::Retry { delay, error } } else { Self::Refused { error } }
+        if is_retryable {
+            Self::Retry { delay, error }
+        } else {
+            Self::Refused { error }
+        }
     }
 
     /// The status counts if the message is missing or unreadable.
@@ -112,30 +118,55 @@ impl Reply {
             [0, _, _, _, _, message @ ..] => ExportResponse::decode(message).ok(),
             _ => None,
         };
-        let partial = partial.and_then(|it| it.partial_success).unwrap_or_default();
+        let partial = partial
+            .and_then(|it| it.partial_success)
+            .unwrap_or_default();
         let rejected = partial.rejected_spans.try_into().unwrap_or(0);
-        Self::Accepted { rejected, message: printable(&partial.error_message) }
+        Self::Accepted {
+            rejected,
+            message: printable(&partial.error_message),
+        }
     }
 }
 
 fn retry_info(details: &[u8]) -> Option<Duration> {
     // The padding is optional.
-    let details = BASE64_NOPAD.decode(details.split(|byte| *byte == b'=').next()?).ok()?;
+    let details = BASE64_NOPAD
+        .decode(details.split(|byte| *byte == b'=').next()?)
+        .ok()?;
     let details = RpcStatus::decode(&details[..]).ok()?.details;
-    let info = details.iter().find(|it| it.type_url.ends_with("/google.rpc.RetryInfo"))?;
-    let Delay { seconds, nanos } = RetryInfo::decode(&info.value[..]).ok()?.retry_delay.unwrap_or_default();
+    let info = details
+        .iter()
+        .find(|it| it.type_url.ends_with("/google.rpc.RetryInfo"))?;
+    let Delay { seconds, nanos } = RetryInfo::decode(&info.value[..])
+        .ok()?
+        .retry_delay
+        .unwrap_or_default();
     let nanos = Duration::from_nanos(nanos.try_into().unwrap_or(0));
     Some(Duration::from_secs(seconds.try_into().unwrap_or(0)).saturating_add(nanos))
 }
 
 fn retry_after(fields: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let value = fields.get(RETRY_AFTER)?.to_str().ok()?;
-    let until_date = || httpdate::parse_http_date(value).ok()?.duration_since(now).ok();
-    value.parse().ok().map(Duration::from_secs).or_else(until_date)
+    let until_date = || {
+        httpdate::parse_http_date(value)
+            .ok()?
+            .duration_since(now)
+            .ok()
+    };
+    value
+        .parse()
+        .ok()
+        .map(Duration::from_secs)
+        .or_else(until_date)
 }
 
 fn printable(message: &[u8]) -> String {
-    String::from_utf8_lossy(message).chars().take(MAX_MESSAGE).flat_map(char::escape_debug).collect()
+    String::from_utf8_lossy(message)
+        .chars()
+        .take(MAX_MESSAGE)
+        .flat_map(char::escape_debug)
+        .collect()
 }
 
 #[cfg(test)]
@@ -148,8 +179,15 @@ mod tests {
     use super::*;
 
     fn parse(status: u16, fields: &[(&str, &str)], body: &[u8]) -> Reply {
-        let fields = fields.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
-        Reply::parse(status.try_into().unwrap(), &fields.collect(), body, UNIX_EPOCH)
+        let fields = fields
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        Reply::parse(
+            status.try_into().unwrap(),
+            &fields.collect(),
+            body,
+            UNIX_EPOCH,
+        )
     }
 
     fn delay(reply: Reply) -> Option<Duration> {
@@ -161,19 +199,35 @@ mod tests {
     }
 
     fn details(seconds: i64, nanos: i32) -> Vec<u8> {
-        let value = RetryInfo { retry_delay: Some(Delay { seconds, nanos }) }.encode_to_vec();
-        let other = Any { type_url: "type.googleapis.com/google.rpc.DebugInfo".into(), value: vec![0xff] };
-        let info = Any { type_url: "type.googleapis.com/google.rpc.RetryInfo".into(), value };
-        RpcStatus { details: vec![other, info] }.encode_to_vec()
+        let value = RetryInfo {
+            retry_delay: Some(Delay { seconds, nanos }),
+        }
+        .encode_to_vec();
+        let other = Any {
+            type_url: "type.googleapis.com/google.rpc.DebugInfo".into(),
+            value: vec![0xff],
+        };
+        let info = Any {
+            type_url: "type.googleapis.com/google.rpc.RetryInfo".into(),
+            value,
+        };
+        RpcStatus {
+            details: vec![other, info],
+        }
+        .encode_to_vec()
     }
 
     #[test]
     fn only_the_statuses_of_the_specification_are_retried() {
         let retried = |more: (&str, &str)| -> Vec<u8> {
-            let is_retried = |code: &u8| delay(parse(200, &[("grpc-status", &code.to_string()), more], b""));
+            let is_retried =
+                |code: &u8| delay(parse(200, &[("grpc-status", &code.to_string()), more], b""));
             (1..=20).filter(|code| is_retried(code).is_some()).collect()
         };
-        assert_eq!(retried(("grpc-status-details-bin", "!")), [1, 4, 10, 11, 14, 15]);
+        assert_eq!(
+            retried(("grpc-status-details-bin", "!")),
+            [1, 4, 10, 11, 14, 15]
+        );
         assert_eq!(
             retried(("grpc-status-details-bin", &BASE64.encode(&details(1, 0)))),
             [1, 4, 8, 10, 11, 14, 15]
@@ -184,18 +238,34 @@ mod tests {
 
     #[test]
     fn retry_after_has_seconds_or_a_date() {
-        for (value, seconds) in [("7", 7), ("Thu, 01 Jan 1970 00:01:00 GMT", 60), ("86400", 300), ("soon", 0)]
-        {
-            assert_eq!(delay(parse(429, &[("retry-after", value)], b"")), Some(Duration::from_secs(seconds)));
+        for (value, seconds) in [
+            ("7", 7),
+            ("Thu, 01 Jan 1970 00:01:00 GMT", 60),
+            ("86400", 300),
+            ("soon", 0),
+        ] {
+            assert_eq!(
+                delay(parse(429, &[("retry-after", value)], b"")),
+                Some(Duration::from_secs(seconds))
+            );
         }
     }
 
     #[test]
     fn messages_are_decoded_and_safe_to_log() {
-        let reply = parse(200, &[("grpc-status", "3"), ("grpc-message", "no%20tenant%0A%E2%80%AE")], b"");
+        let reply = parse(
+            200,
+            &[
+                ("grpc-status", "3"),
+                ("grpc-message", "no%20tenant%0A%E2%80%AE"),
+            ],
+            b"",
+        );
         assert_eq!(
             reply,
-            Reply::Refused { error: r"gRPC status InvalidArgument: no tenant\n\u{202e}".into() }
+            Reply::Refused {
+                error: r"gRPC status InvalidArgument: no tenant\n\u{202e}".into()
+            }
         );
         assert_eq!(printable(&[b'a'; 999]).len(), MAX_MESSAGE);
     }

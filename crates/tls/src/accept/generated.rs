@@ -15,8 +15,11 @@ pub fn is_needed(client: ClientKeys) -> bool {
 
 pub async fn with_rsa() -> Option<Arc<CertifiedKey>> {
     // The first keeps the key if its client leaves, and the second lets other clients wait without a thread.
-    static PAIR: LazyLock<Option<KeyPair>> = LazyLock::new(|| KeyPair::generate_default_with_rsa().ok());
+    static PAIR: LazyLock<Option<KeyPair>> =
+        LazyLock::new(|| KeyPair::generate_default_with_rsa().ok());
     static READY: OnceCell<Option<&KeyPair>> = OnceCell::const_new();
-    let pair = READY.get_or_init(async || spawn_blocking(|| PAIR.as_ref()).await.ok().flatten()).await;
+    let pair = READY
+        .get_or_init(async || spawn_blocking(|| PAIR.as_ref()).await.ok().flatten())
+        .await;
     pair.map(|pair| pair.certified.clone())
 }

@@ -14,9 +14,14 @@ impl Hello<'_> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()?;
         let config = ClientConfig::builder_with_provider(portcullis_certs::crypto::provider());
         let config = config.with_safe_default_protocol_versions().ok()?;
-        let config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let config = config
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
         let mut sent = Vec::new();
-        ClientConnection::new(Arc::new(config), name).ok()?.write_tls(&mut sent).ok()?;
+        ClientConnection::new(Arc::new(config), name)
+            .ok()?
+            .write_tls(&mut sent)
+            .ok()?;
         let mut acceptor = Acceptor::default();
         acceptor.read_tls(&mut sent.as_slice()).ok()?;
         let accepted = acceptor.accept().ok()??;

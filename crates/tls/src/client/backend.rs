@@ -64,15 +64,28 @@ impl ClientTls {
             })),
         };
         let (provider, versions) = policy::for_backends(stated.versions, stated.ciphers)?;
-        let own = stated.own.map(|own| Arc::new(SingleCertAndKey::from(own.certified.clone())) as _);
-        let handshakes = Handshakes { provider, versions: &versions, verifier, own };
+        let own = stated
+            .own
+            .map(|own| Arc::new(SingleCertAndKey::from(own.certified.clone())) as _);
+        let handshakes = Handshakes {
+            provider,
+            versions: &versions,
+            verifier,
+            own,
+        };
         let verifies_names = !matches!(stated.accepted, BackendTrust::Any);
         let with_name = |mut config: rustls::ClientConfig| {
             config.enable_sni = stated.sends_name;
             config
         };
-        let configs = handshakes.configs().map_err(|_| TlsPolicyError::NothingInCommon)?;
-        Ok(Self::of(configs.map(with_name), verifies_names, Some(stated.id())))
+        let configs = handshakes
+            .configs()
+            .map_err(|_| TlsPolicyError::NothingInCommon)?;
+        Ok(Self::of(
+            configs.map(with_name),
+            verifies_names,
+            Some(stated.id()),
+        ))
     }
 }
 
@@ -93,7 +106,9 @@ impl BackendTlsOptions<'_> {
                 context.update(format!("{names:?}").as_bytes());
             }
         }
-        context.update(format!("{:?} {:?} {}", self.versions, self.ciphers, self.sends_name).as_bytes());
+        context.update(
+            format!("{:?} {:?} {}", self.versions, self.ciphers, self.sends_name).as_bytes(),
+        );
         let mut id = [0; 32];
         id.copy_from_slice(context.finish().as_ref());
         id
@@ -111,7 +126,11 @@ pub struct IssuedBy {
 
 impl IssuedBy {
     pub fn new(trust: Trust) -> Self {
-        Self { trust, most_intermediates: usize::MAX, names: Box::default() }
+        Self {
+            trust,
+            most_intermediates: usize::MAX,
+            names: Box::default(),
+        }
     }
 }
 
@@ -129,10 +148,20 @@ impl ExpectedPeer for IssuedBy {
     fn admits_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
         let leaf = Certificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
         let has = |name: &ExpectedName| match name {
-            ExpectedName::Host(host) => ServerName::try_from(&**host).is_ok_and(|name| leaf.has_name(&name)),
+            ExpectedName::Host(host) => {
+                ServerName::try_from(&**host).is_ok_and(|name| leaf.has_name(&name))
+            }
             ExpectedName::Uri(uri) => leaf.has_uri(uri),
         };
-        let is_expected = if self.names.is_empty() { leaf.is_for(name) } else { self.names.iter().any(has) };
-        if is_expected { Ok(()) } else { Err(CertificateError::NotValidForName.into()) }
+        let is_expected = if self.names.is_empty() {
+            leaf.is_for(name)
+        } else {
+            self.names.iter().any(has)
+        };
+        if is_expected {
+            Ok(())
+        } else {
+            Err(CertificateError::NotValidForName.into())
+        }
     }
 }

@@ -18,9 +18,15 @@ use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 static PRIVATE: LazyLock<Option<IssuedBy>> = LazyLock::new(|| issued_by(&[]));
 
 fn issued_by(further: &[CertificateDer<'static>]) -> Option<IssuedBy> {
-    let roots = OF_MACHINE.iter().chain(further).filter(|der| Certificate::parse(der).is_some());
+    let roots = OF_MACHINE
+        .iter()
+        .chain(further)
+        .filter(|der| Certificate::parse(der).is_some());
     let roots: Vec<_> = roots.cloned().collect();
-    Trust::new(Profile::Edge, &roots, &[[]; 0]).ok().filter(|_| !roots.is_empty()).map(IssuedBy::new)
+    Trust::new(Profile::Edge, &roots, &[[]; 0])
+        .ok()
+        .filter(|_| !roots.is_empty())
+        .map(IssuedBy::new)
 }
 
 pub fn verifier() -> Arc<dyn ServerCertVerifier> {
@@ -45,17 +51,30 @@ impl ExpectedPeer for DefaultRoots {
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
         let algorithms = provider().signature_verification_algorithms.all;
         let public = ParsedCertificate::try_from(chain.leaf).and_then(|leaf| {
-            verify_server_cert_signed_by_trust_anchor(&leaf, &PUBLIC, chain.above, chain.now, algorithms)
+            verify_server_cert_signed_by_trust_anchor(
+                &leaf,
+                &PUBLIC,
+                chain.above,
+                chain.now,
+                algorithms,
+            )
         });
         public.or_else(|error| match self.private() {
-            Some(private) if error == CertificateError::UnknownIssuer.into() => private.admits(chain),
+            Some(private) if error == CertificateError::UnknownIssuer.into() => {
+                private.admits(chain)
+            }
             Some(private) => private.admits(chain).or(Err(error)),
             None => Err(error),
         })
     }
 
     fn admits_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-        let public = ParsedCertificate::try_from(leaf).and_then(|leaf| verify_server_name(&leaf, name));
-        public.or_else(|error| self.private().and_then(|it| it.admits_name(leaf, name).ok()).ok_or(error))
+        let public =
+            ParsedCertificate::try_from(leaf).and_then(|leaf| verify_server_name(&leaf, name));
+        public.or_else(|error| {
+            self.private()
+                .and_then(|it| it.admits_name(leaf, name).ok())
+                .ok_or(error)
+        })
     }
 }

@@ -30,7 +30,9 @@ pub(super) fn of_handshake(error: Option<&Error>, has_certificate: bool) -> TlsF
         Some(Error::AlertReceived(Alert::HandshakeFailure | Alert::InsufficientSecurity)) => {
             TlsFault::NothingInCommon
         }
-        Some(Error::AlertReceived(Alert::UnrecognisedName | Alert::InternalError)) if !has_certificate => {
+        Some(Error::AlertReceived(Alert::UnrecognisedName | Alert::InternalError))
+            if !has_certificate =>
+        {
             TlsFault::ServerName
         }
         Some(error) => about_own_certificate(error).unwrap_or(TlsFault::Other),
@@ -38,7 +40,9 @@ pub(super) fn of_handshake(error: Option<&Error>, has_certificate: bool) -> TlsF
 }
 
 fn about_own_certificate(error: &Error) -> Option<TlsFault> {
-    let Error::AlertReceived(alert) = error else { return None };
+    let Error::AlertReceived(alert) = error else {
+        return None;
+    };
     match alert {
         Alert::CertificateRequired => Some(TlsFault::CertificateRequired),
         Alert::AccessDenied
@@ -56,7 +60,9 @@ fn about_own_certificate(error: &Error) -> Option<TlsFault> {
 /// The fault in an error of a [`SecuredStream`]. It compares texts, because the h2 crate keeps nothing else.
 pub fn fault_in(error: &dyn std::error::Error) -> Option<TlsFault> {
     let text = error.to_string();
-    TlsFault::ALL.into_iter().find(|fault| text == fault.description())
+    TlsFault::ALL
+        .into_iter()
+        .find(|fault| text == fault.description())
 }
 
 /// A connection whose read errors name a late [`TlsFault`]. In TLS 1.3, a server judges the client's certificate after
@@ -69,15 +75,22 @@ pub struct SecuredStream {
 
 impl SecuredStream {
     pub fn new(tls: BackendTlsStream) -> Self {
-        Self { tls, has_refused: false }
+        Self {
+            tls,
+            has_refused: false,
+        }
     }
 
     fn explain(&self, error: io::Error) -> io::Error {
         let is_old = self.is_tls12();
         let fault = match tls_error(&error) {
             _ if self.has_refused => Some(TlsFault::Renegotiation),
-            Some(Error::AlertReceived(Alert::HandshakeFailure)) if is_old => Some(TlsFault::Renegotiation),
-            Some(Error::AlertReceived(Alert::HandshakeFailure)) => Some(TlsFault::CertificateRequired),
+            Some(Error::AlertReceived(Alert::HandshakeFailure)) if is_old => {
+                Some(TlsFault::Renegotiation)
+            }
+            Some(Error::AlertReceived(Alert::HandshakeFailure)) => {
+                Some(TlsFault::CertificateRequired)
+            }
             cause => cause.and_then(about_own_certificate),
         };
         fault.map_or(error, io::Error::other)

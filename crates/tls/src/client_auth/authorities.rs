@@ -54,8 +54,13 @@ impl AuthoritiesError {
 
 impl ClientCa {
     pub fn new(certificates: &[u8], lists: Option<&[u8]>) -> Arc<Self> {
-        static KNOWN: LazyLock<Mutex<HashMap<[u8; 32], Weak<ClientCa>>>> = LazyLock::new(Mutex::default);
-        let id = digest([&[u8::from(lists.is_some())], certificates, lists.unwrap_or_default()]);
+        static KNOWN: LazyLock<Mutex<HashMap<[u8; 32], Weak<ClientCa>>>> =
+            LazyLock::new(Mutex::default);
+        let id = digest([
+            &[u8::from(lists.is_some())],
+            certificates,
+            lists.unwrap_or_default(),
+        ]);
         let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(shared) = known.get(&id).and_then(Weak::upgrade) {
             return shared;
@@ -64,23 +69,36 @@ impl ClientCa {
             known.retain(|_, shared| shared.strong_count() > 0);
         }
         let (certificates, lists) = (certificates.into(), lists.map(Into::into));
-        let new = Arc::new(Self { certificates, lists, read: OnceLock::new() });
+        let new = Arc::new(Self {
+            certificates,
+            lists,
+            read: OnceLock::new(),
+        });
         known.insert(id, Arc::downgrade(&new));
         new
     }
 
     /// `ca.crt`, if it has only certificates and there are no revocation lists.
     pub fn public_pem(&self) -> Option<&str> {
-        let pem = std::str::from_utf8(&self.certificates).ok().filter(|_| self.lists.is_none())?;
-        pem.split("-----BEGIN ").skip(1).all(|block| block.starts_with("CERTIFICATE-")).then_some(pem)
+        let pem = std::str::from_utf8(&self.certificates)
+            .ok()
+            .filter(|_| self.lists.is_none())?;
+        pem.split("-----BEGIN ")
+            .skip(1)
+            .all(|block| block.starts_with("CERTIFICATE-"))
+            .then_some(pem)
     }
 
     pub fn dates(&self) -> Vec<Dated> {
-        Dated::all_of(&self.certificates, self.lists.as_deref().unwrap_or_default())
+        Dated::all_of(
+            &self.certificates,
+            self.lists.as_deref().unwrap_or_default(),
+        )
     }
 
     pub fn authorities(&self) -> Result<&Arc<ClientAuthorities>, &AuthoritiesError> {
-        let read = || ClientAuthorities::read(&self.certificates, self.lists.as_deref()).map(Arc::new);
+        let read =
+            || ClientAuthorities::read(&self.certificates, self.lists.as_deref()).map(Arc::new);
         self.read.get_or_init(read).as_ref()
     }
 }
@@ -97,31 +115,52 @@ pub struct ClientAuthorities {
 impl ClientAuthorities {
     /// Trusts no certificate.
     pub fn none() -> Option<Self> {
-        Some(Self::new(Trust::new(Profile::Edge, &[], &[[]; 0]).ok()?, [0; 32]))
+        Some(Self::new(
+            Trust::new(Profile::Edge, &[], &[[]; 0]).ok()?,
+            [0; 32],
+        ))
     }
 
     fn new(trust: Trust, id: [u8; 32]) -> Self {
         let mut hints = trust.subjects(0);
-        if hints.iter().map(|hint| hint.as_ref().len() + 2).sum::<usize>() > MAX_HINTS {
+        if hints
+            .iter()
+            .map(|hint| hint.as_ref().len() + 2)
+            .sum::<usize>()
+            > MAX_HINTS
+        {
             hints.clear();
         }
-        Self { list_ends: trust.list_ends().collect(), trust, hints, id }
+        Self {
+            list_ends: trust.list_ends().collect(),
+            trust,
+            hints,
+            id,
+        }
     }
 
     fn read(certificates: &[u8], lists: Option<&[u8]>) -> Result<Self, AuthoritiesError> {
-        let certificates = pem::saved::<CertificateDer>(certificates).ok().filter(|all| !all.is_empty());
+        let certificates = pem::saved::<CertificateDer>(certificates)
+            .ok()
+            .filter(|all| !all.is_empty());
         let certificates = certificates.ok_or(AuthoritiesError::NoCertificate)?;
         let lists = lists.map(|text| {
-            let lists = pem::saved::<CertificateRevocationListDer>(text).ok().filter(|all| !all.is_empty());
+            let lists = pem::saved::<CertificateRevocationListDer>(text)
+                .ok()
+                .filter(|all| !all.is_empty());
             lists.ok_or(AuthoritiesError::NoList)
         });
         let lists = lists.transpose()?.unwrap_or_default();
-        let trust = Trust::new(Profile::Edge, &certificates, &lists).map_err(|error| match error {
-            TrustError::Certificate { .. } => AuthoritiesError::Certificate(error.to_string()),
-            TrustError::List(_) => AuthoritiesError::List(error.to_string()),
-        })?;
+        let trust =
+            Trust::new(Profile::Edge, &certificates, &lists).map_err(|error| match error {
+                TrustError::Certificate { .. } => AuthoritiesError::Certificate(error.to_string()),
+                TrustError::List(_) => AuthoritiesError::List(error.to_string()),
+            })?;
         let parts = certificates.iter().map(|it| &**it).chain([&b"lists"[..]]);
-        Ok(Self::new(trust, digest(parts.chain(lists.iter().map(|list| &**list)))))
+        Ok(Self::new(
+            trust,
+            digest(parts.chain(lists.iter().map(|list| &**list))),
+        ))
     }
 
     /// See [`Trust::with_lists`].
@@ -156,27 +195,47 @@ impl ClientAuthorities {
 
     /// Number of certificates that are not valid at `now`, and whether that is all of them.
     pub fn expired(&self, now: u64) -> (usize, bool) {
-        let expired = self.trust.periods().filter(|(first, last)| !(*first..=*last).contains(&now)).count();
+        let expired = self
+            .trust
+            .periods()
+            .filter(|(first, last)| !(*first..=*last).contains(&now))
+            .count();
         (expired, expired == self.trust.periods().count())
     }
 
     /// Next time at which a certificate becomes valid or something expires, in Unix seconds.
     pub fn next_change(&self, now: u64) -> Option<u64> {
-        let of_certificates = self.trust.periods().flat_map(|(first, last)| [first, last.saturating_add(1)]);
-        of_certificates.chain(self.list_ends.iter().copied()).filter(|time| *time > now).min()
+        let of_certificates = self
+            .trust
+            .periods()
+            .flat_map(|(first, last)| [first, last.saturating_add(1)]);
+        of_certificates
+            .chain(self.list_ends.iter().copied())
+            .filter(|time| *time > now)
+            .min()
     }
 
     /// Verifies a client certificate chain. `now` is in Unix seconds.
     pub(super) fn verify(&self, chain: &[CertificateDer<'_>], now: u64) -> Verification {
-        let result = chain.split_first().ok_or_else(Refusal::unreadable).and_then(|(leaf, above)| {
-            self.trust.validate(leaf, above, Purpose::Client, now).inspect_err(|refusal| log(refusal, leaf))
-        });
+        let result = chain
+            .split_first()
+            .ok_or_else(Refusal::unreadable)
+            .and_then(|(leaf, above)| {
+                self.trust
+                    .validate(leaf, above, Purpose::Client, now)
+                    .inspect_err(|refusal| log(refusal, leaf))
+            });
         match result {
             Ok(path) => Verification {
-                trust: ChainTrust::Good { intermediates: path.intermediates },
+                trust: ChainTrust::Good {
+                    intermediates: path.intermediates,
+                },
                 until: path.until,
             },
-            Err(refusal) => Verification { trust: ChainTrust::Bad(refusal.error), until: u64::MAX },
+            Err(refusal) => Verification {
+                trust: ChainTrust::Bad(refusal.error),
+                until: u64::MAX,
+            },
         }
     }
 }

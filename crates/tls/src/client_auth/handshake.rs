@@ -27,7 +27,10 @@ pub async fn with_verification<H: Future>(handshake: H) -> (H::Output, Option<Ve
 }
 
 /// Like [`with_verification`], for one step of a handshake that does not run in a task of its own.
-pub fn continue_verification<T>(verification: &mut Option<Verification>, step: impl FnOnce() -> T) -> T {
+pub fn continue_verification<T>(
+    verification: &mut Option<Verification>,
+    step: impl FnOnce() -> T,
+) -> T {
     VERIFICATION.sync_scope(Cell::new(*verification), || {
         let output = step();
         *verification = VERIFICATION.with(Cell::get);

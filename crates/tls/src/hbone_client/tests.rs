@@ -13,16 +13,24 @@ fn client(authority: &Authority, revocations: &str) -> HboneClient {
         revocations: revocations.into(),
         trust_domains: vec!["cluster.local".into()],
     };
-    let own = authority.workload("spiffe://cluster.local/ns/gateway/sa/gateway").issue().parse();
+    let own = authority
+        .workload("spiffe://cluster.local/ns/gateway/sa/gateway")
+        .issue()
+        .parse();
     HboneClient::new(Arc::new(MeshTrust::new(bundle, 0).unwrap()), Arc::new(own))
 }
 
 /// Verifies a workload with the certificate `leaf` when `WEB` is expected.
 fn verify(client: &HboneClient, leaf: &[u8]) -> Result<(), Error> {
-    let expected = Workload { trust: client.trust.clone(), id: SpiffeId::parse(WEB).unwrap() };
+    let expected = Workload {
+        trust: client.trust.clone(),
+        id: SpiffeId::parse(WEB).unwrap(),
+    };
     let name = ServerName::try_from("192.0.2.1").unwrap();
     let leaf = CertificateDer::from(leaf.to_vec());
-    PeerVerifier::new(expected).verify_server_cert(&leaf, &[], &name, &[], UnixTime::now()).map(drop)
+    PeerVerifier::new(expected)
+        .verify_server_cert(&leaf, &[], &name, &[], UnixTime::now())
+        .map(drop)
 }
 
 #[test]
@@ -30,13 +38,30 @@ fn only_the_expected_workload_is_accepted() {
     let authority = Authority::new("mesh");
     let client = client(&authority, &authority.revocation_list(&[7]));
     let shown = |authority: &Authority, uri: &str, serial: u64| {
-        verify(&client, authority.workload(uri).serial(serial).issue().parse().leaf())
+        verify(
+            &client,
+            authority
+                .workload(uri)
+                .serial(serial)
+                .issue()
+                .parse()
+                .leaf(),
+        )
     };
     assert_eq!(shown(&authority, WEB, 6), Ok(()));
-    assert_eq!(shown(&authority, WEB, 7), Err(CertificateError::Revoked.into()));
+    assert_eq!(
+        shown(&authority, WEB, 7),
+        Err(CertificateError::Revoked.into())
+    );
     let wrong = Err(CertificateError::NotValidForName.into());
-    assert_eq!(shown(&authority, "spiffe://cluster.local/ns/app/sa/api", 6), wrong);
-    assert_eq!(shown(&authority, "spiffe://partner.example/ns/app/sa/web", 6), wrong);
+    assert_eq!(
+        shown(&authority, "spiffe://cluster.local/ns/app/sa/api", 6),
+        wrong
+    );
+    assert_eq!(
+        shown(&authority, "spiffe://partner.example/ns/app/sa/web", 6),
+        wrong
+    );
     assert!(shown(&Authority::new("others"), WEB, 6).is_err());
 }
 

@@ -1,6 +1,7 @@
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, CustomExtension,
-    DnType, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SanType, SerialNumber,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
+    CustomExtension, DnType, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
+    SanType, SerialNumber,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -19,20 +20,40 @@ fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
 fn leaf(authority: &CertifiedIssuer<'static, KeyPair>, uris: &[&str]) -> CertificateDer<'static> {
     let mut params = CertificateParams::new(vec!["web.test".into()]).unwrap();
     for uri in uris {
-        params.subject_alt_names.push(SanType::URI((*uri).try_into().unwrap()));
+        params
+            .subject_alt_names
+            .push(SanType::URI((*uri).try_into().unwrap()));
     }
-    params.signed_by(&KeyPair::generate().unwrap(), authority).unwrap().der().clone()
+    params
+        .signed_by(&KeyPair::generate().unwrap(), authority)
+        .unwrap()
+        .der()
+        .clone()
 }
 
 fn trust(pem: &str, trust_domains: &[&str]) -> Result<Arc<MeshTrust>, MeshTrustError> {
     let trust_domains = trust_domains.iter().map(|&name| name.into()).collect();
-    MeshTrust::new(TrustBundle { roots: pem.into(), trust_domains, ..TrustBundle::default() }, 0)
-        .map(Arc::new)
+    MeshTrust::new(
+        TrustBundle {
+            roots: pem.into(),
+            trust_domains,
+            ..TrustBundle::default()
+        },
+        0,
+    )
+    .map(Arc::new)
 }
 
 fn verify(trust: &Arc<MeshTrust>, certificate: &CertificateDer<'static>) -> Result<(), String> {
-    let expected = ClientOfMesh { trust: trust.clone(), required: false };
-    let admitted = expected.admits(&PresentedChain { leaf: certificate, above: &[], now: UnixTime::now() });
+    let expected = ClientOfMesh {
+        trust: trust.clone(),
+        required: false,
+    };
+    let admitted = expected.admits(&PresentedChain {
+        leaf: certificate,
+        above: &[],
+        now: UnixTime::now(),
+    });
     admitted.map_err(|error| match error {
         Error::InvalidCertificate(CertificateError::Other(other)) => other.0.to_string(),
         other => other.to_string(),
@@ -43,15 +64,33 @@ fn verify(trust: &Arc<MeshTrust>, certificate: &CertificateDer<'static>) -> Resu
 fn exactly_one_identity_of_our_trust_domain_is_accepted() {
     let ours = authority("ours");
     let trust = trust(&ours.pem(), &["cluster.local", "old.example"]).unwrap();
-    for uris in [&["spiffe://cluster.local/ns/app/sa/web"], &["spiffe://old.example/ns/app/sa/web"]] {
+    for uris in [
+        &["spiffe://cluster.local/ns/app/sa/web"],
+        &["spiffe://old.example/ns/app/sa/web"],
+    ] {
         assert_eq!(verify(&trust, &leaf(&ours, uris)), Ok(()), "{uris:?}");
     }
     for (uris, reason) in [
         (&[][..], "has 0 URI names"),
-        (&["spiffe://partner.example/ns/a/sa/b", "spiffe://cluster.local/ns/app/sa/web"], "has 2 URI names"),
-        (&["spiffe://cluster.local/ns/app/sa/web", "https://a.test"], "has 2 URI names"),
-        (&["spiffe://partner.example/ns/app/sa/web"], "trust domain partner.example"),
-        (&["https://cluster.local/ns/app/sa/web"], "does not start with 'spiffe://'"),
+        (
+            &[
+                "spiffe://partner.example/ns/a/sa/b",
+                "spiffe://cluster.local/ns/app/sa/web",
+            ],
+            "has 2 URI names",
+        ),
+        (
+            &["spiffe://cluster.local/ns/app/sa/web", "https://a.test"],
+            "has 2 URI names",
+        ),
+        (
+            &["spiffe://partner.example/ns/app/sa/web"],
+            "trust domain partner.example",
+        ),
+        (
+            &["https://cluster.local/ns/app/sa/web"],
+            "does not start with 'spiffe://'",
+        ),
     ] {
         let error = verify(&trust, &leaf(&ours, uris)).unwrap_err();
         assert!(error.contains(reason), "{uris:?}: {error}");
@@ -71,8 +110,14 @@ fn certificates_with_unreadable_names_are_rejected() {
         }
         let content = [&[0x30, names.len() as u8][..], &names].concat();
         let mut params = CertificateParams::default();
-        params.custom_extensions.push(CustomExtension::from_oid_content(&[2, 5, 29, 17], content));
-        params.signed_by(&KeyPair::generate().unwrap(), &ours).unwrap().der().clone()
+        params
+            .custom_extensions
+            .push(CustomExtension::from_oid_content(&[2, 5, 29, 17], content));
+        params
+            .signed_by(&KeyPair::generate().unwrap(), &ours)
+            .unwrap()
+            .der()
+            .clone()
     };
     assert_eq!(verify(&trust, &certificate(b"")), Ok(()));
     let error = verify(&trust, &certificate(b"spiffe://\xff/ns/a/sa/b")).unwrap_err();
@@ -82,7 +127,10 @@ fn certificates_with_unreadable_names_are_rejected() {
 #[test]
 fn a_certificate_of_another_authority_is_rejected() {
     let trust = trust(&authority("ours").pem(), &["cluster.local"]).unwrap();
-    let foreign = leaf(&authority("theirs"), &["spiffe://cluster.local/ns/app/sa/web"]);
+    let foreign = leaf(
+        &authority("theirs"),
+        &["spiffe://cluster.local/ns/app/sa/web"],
+    );
     assert!(verify(&trust, &foreign).is_err());
 }
 
@@ -91,7 +139,13 @@ fn a_bundle_can_contain_several_roots_and_needs_one() {
     let (a, b) = (authority("a"), authority("b"));
     let trust = trust(&format!("{}{}", a.pem(), b.pem()), &["cluster.local"]).unwrap();
     for authority in [&a, &b] {
-        assert_eq!(verify(&trust, &leaf(authority, &["spiffe://cluster.local/ns/app/sa/web"])), Ok(()));
+        assert_eq!(
+            verify(
+                &trust,
+                &leaf(authority, &["spiffe://cluster.local/ns/app/sa/web"])
+            ),
+            Ok(())
+        );
     }
     let none = self::trust("nothing here", &[]).err();
     assert_eq!(none, Some(MeshTrustError::NoCertificate));
@@ -118,17 +172,28 @@ fn list(authority: &CertifiedIssuer<'static, KeyPair>, serial: u64) -> String {
     params.signed_by(authority).unwrap().pem().unwrap()
 }
 
-fn leaf_with_serial(authority: &CertifiedIssuer<'static, KeyPair>, serial: u64) -> CertificateDer<'static> {
+fn leaf_with_serial(
+    authority: &CertifiedIssuer<'static, KeyPair>,
+    serial: u64,
+) -> CertificateDer<'static> {
     let mut params = CertificateParams::default();
     let uri = "spiffe://cluster.local/ns/app/sa/web".try_into().unwrap();
     params.subject_alt_names.push(SanType::URI(uri));
     params.serial_number = Some(SerialNumber::from(serial));
-    params.signed_by(&KeyPair::generate().unwrap(), authority).unwrap().der().clone()
+    params
+        .signed_by(&KeyPair::generate().unwrap(), authority)
+        .unwrap()
+        .der()
+        .clone()
 }
 
 fn with_lists(roots: &str, revocations: &str) -> Result<Arc<MeshTrust>, MeshTrustError> {
     let trust_domains = vec!["cluster.local".into()];
-    let bundle = TrustBundle { roots: roots.into(), revocations: revocations.into(), trust_domains };
+    let bundle = TrustBundle {
+        roots: roots.into(),
+        revocations: revocations.into(),
+        trust_domains,
+    };
     MeshTrust::new(bundle, 0).map(Arc::new)
 }
 
@@ -138,7 +203,10 @@ fn revoked_certificates_are_rejected_and_detected_on_open_connections() {
     let (good, bad) = (leaf_with_serial(&ours, 7), leaf_with_serial(&ours, 8));
     let before = with_lists(&ours.pem(), "").unwrap();
     let client = |certificate: &CertificateDer<'static>| {
-        MeshClient::new(before.identity(certificate).unwrap(), std::slice::from_ref(certificate))
+        MeshClient::new(
+            before.identity(certificate).unwrap(),
+            std::slice::from_ref(certificate),
+        )
     };
     let (good_client, bad_client) = (client(&good), client(&bad));
     assert_eq!(verify(&before, &bad), Ok(()));
@@ -151,7 +219,10 @@ fn revoked_certificates_are_rejected_and_detected_on_open_connections() {
     ] {
         assert!(verify(&after, &bad).unwrap_err().contains("Revoked"));
         assert_eq!(verify(&after, &good), Ok(()));
-        assert_eq!([(); 2].map(|()| bad_client.chain_status(&after)), [ChainStatus::Revoked; 2]);
+        assert_eq!(
+            [(); 2].map(|()| bad_client.chain_status(&after)),
+            [ChainStatus::Revoked; 2]
+        );
         assert_eq!(good_client.chain_status(&after), ChainStatus::Valid);
         assert_eq!(
             bad_client.chain_status(&before),
@@ -165,7 +236,10 @@ fn revoked_certificates_are_rejected_and_detected_on_open_connections() {
 fn lists_without_extensions_are_supported() {
     let ours = portcullis_certs::testing::certificates::Authority::new("ours");
     let certificate = |serial| {
-        let pair = ours.workload("spiffe://cluster.local/ns/app/sa/web").serial(serial).issue();
+        let pair = ours
+            .workload("spiffe://cluster.local/ns/app/sa/web")
+            .serial(serial)
+            .issue();
         CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap()
     };
     let (good, bad) = (certificate(7), certificate(8));
@@ -182,7 +256,12 @@ fn lists_without_extensions_are_supported() {
 #[test]
 fn a_list_with_a_wrong_signature_is_an_error() {
     let (ours, twin) = (authority("ours"), authority("ours"));
-    let refused = |revocations: &str| with_lists(&ours.pem(), revocations).err().unwrap().to_string();
+    let refused = |revocations: &str| {
+        with_lists(&ours.pem(), revocations)
+            .err()
+            .unwrap()
+            .to_string()
+    };
     assert!(refused(&list(&twin, 8)).contains("did not sign it"));
     let garbage = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
     assert!(refused(garbage).contains("revocation list"));
@@ -200,9 +279,19 @@ fn a_client_needs_a_trusted_root_and_trust_domain() {
     let client = MeshClient::new(id, &[certificate]).verified_by(first);
     let both = with(format!("{}{}", other.pem(), ours.pem()), "cluster.local");
     assert_eq!(client.chain_status(&both), ChainStatus::Valid);
-    assert_eq!(client.chain_status(&with(other.pem(), "cluster.local")), ChainStatus::Untrusted);
-    assert_eq!(client.chain_status(&both), ChainStatus::Valid, "an untrusted chain is verified again");
-    assert_eq!(client.chain_status(&with(ours.pem(), "elsewhere.example")), ChainStatus::Untrusted);
+    assert_eq!(
+        client.chain_status(&with(other.pem(), "cluster.local")),
+        ChainStatus::Untrusted
+    );
+    assert_eq!(
+        client.chain_status(&both),
+        ChainStatus::Valid,
+        "an untrusted chain is verified again"
+    );
+    assert_eq!(
+        client.chain_status(&with(ours.pem(), "elsewhere.example")),
+        ChainStatus::Untrusted
+    );
 }
 
 #[test]
@@ -211,11 +300,19 @@ fn a_chain_expires_with_its_first_relevant_certificate() {
         let mut params = CertificateParams::default();
         params.not_before = OffsetDateTime::UNIX_EPOCH;
         params.not_after = OffsetDateTime::from_unix_timestamp(seconds).unwrap();
-        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+        params
+            .self_signed(&KeyPair::generate().unwrap())
+            .unwrap()
+            .der()
+            .clone()
     };
     let (late, early, over) = (ends_at(3000), ends_at(2000), ends_at(500));
     assert_eq!(end_of(&[late.clone(), early.clone()], 1000), 2000);
-    assert_eq!(end_of(&[early, late.clone(), over.clone()], 1000), 2000, "an old root that the client sent");
+    assert_eq!(
+        end_of(&[early, late.clone(), over.clone()], 1000),
+        2000,
+        "an old root that the client sent"
+    );
     assert_eq!(end_of(&[over, late], 1000), 500);
 }
 
@@ -241,9 +338,14 @@ fn expired_roots_are_ignored() {
     let of_present = leaf(&present, &["spiffe://cluster.local/ns/app/sa/web"]);
     let before = at(END).unwrap();
     assert_eq!((before.expired(), before.next_expiry()), (0, END + 1));
-    let accepted =
-        |now| [&of_old, &of_present].map(|it| before.trust.validate(it, &[], Purpose::Client, now).is_ok());
-    assert_eq!([accepted(END as u64), accepted(END as u64 + 1)], [[true, true], [false, true]]);
+    let accepted = |now| {
+        [&of_old, &of_present]
+            .map(|it| before.trust.validate(it, &[], Purpose::Client, now).is_ok())
+    };
+    assert_eq!(
+        [accepted(END as u64), accepted(END as u64 + 1)],
+        [[true, true], [false, true]]
+    );
     assert!(before.is_made_of(&bundle, END) && !before.is_made_of(&bundle, END + 1));
     let after = at(END + 1).unwrap();
     assert_eq!((after.expired(), after.next_expiry()), (1, END + 1001));

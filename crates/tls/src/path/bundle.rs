@@ -34,17 +34,31 @@ impl Trusted {
 
 impl Bundle {
     pub fn new(certificates: &[CertificateDer<'_>]) -> Result<Self, TrustError> {
-        let mut bundle = Self { all: Vec::new(), by_subject: HashMap::new(), ders: HashSet::new() };
+        let mut bundle = Self {
+            all: Vec::new(),
+            by_subject: HashMap::new(),
+            ders: HashSet::new(),
+        };
         for (index, der) in certificates.iter().enumerate() {
             if bundle.ders.insert((**der).into()) {
-                let certificate = Certificate::parse(der).ok_or(TrustError::Certificate { index })?;
-                bundle.by_subject.entry(certificate.subject.clone()).or_default().push(bundle.all.len());
-                bundle.all.push(Trusted { certificate, issuers: Vec::new() });
+                let certificate =
+                    Certificate::parse(der).ok_or(TrustError::Certificate { index })?;
+                bundle
+                    .by_subject
+                    .entry(certificate.subject.clone())
+                    .or_default()
+                    .push(bundle.all.len());
+                bundle.all.push(Trusted {
+                    certificate,
+                    issuers: Vec::new(),
+                });
             }
         }
         let mut signatures = Signatures(MAX_SIGNATURES);
-        let issuers: Vec<_> =
-            bundle.certificates().map(|it| bundle.issuers_of(it, &mut signatures)).collect();
+        let issuers: Vec<_> = bundle
+            .certificates()
+            .map(|it| bundle.issuers_of(it, &mut signatures))
+            .collect();
         // CAs that have only certified each other stay anchors.
         let mut has_anchor: Vec<_> = issuers.iter().map(Vec::is_empty).collect();
         for _ in 1..MAX_LENGTH {
@@ -66,7 +80,8 @@ impl Bundle {
         }
         let is_issuer = |at: &usize| {
             let other = self.all.get(*at).map(|it| &it.certificate);
-            let Some(other) = other.filter(|it| !child.is_self_issued() || it.key != child.key) else {
+            let Some(other) = other.filter(|it| !child.is_self_issued() || it.key != child.key)
+            else {
                 return false;
             };
             let is_identified = other.is_identified_by(key_id);
@@ -96,7 +111,11 @@ impl Bundle {
     }
 
     pub fn named(&self, subject: &Name) -> impl Iterator<Item = &Trusted> + use<'_> {
-        self.by_subject.get(subject).into_iter().flatten().filter_map(|at| self.all.get(*at))
+        self.by_subject
+            .get(subject)
+            .into_iter()
+            .flatten()
+            .filter_map(|at| self.all.get(*at))
     }
 
     pub fn issuers<'a>(&'a self, child: &'a Trusted) -> impl Iterator<Item = &'a Trusted> {
@@ -113,13 +132,15 @@ impl Bundle {
     }
 
     fn find(&self, certificate: &Certificate) -> Option<&Trusted> {
-        self.named(&certificate.subject).find(|it| it.certificate.signed.der() == certificate.signed.der())
+        self.named(&certificate.subject)
+            .find(|it| it.certificate.signed.der() == certificate.signed.der())
     }
 
     /// Whether each certificate of `before` is here, in the same role.
     pub fn extends(&self, before: &Self) -> bool {
-        before
-            .iter()
-            .all(|old| self.find(&old.certificate).is_some_and(|new| new.is_anchor() == old.is_anchor()))
+        before.iter().all(|old| {
+            self.find(&old.certificate)
+                .is_some_and(|new| new.is_anchor() == old.is_anchor())
+        })
     }
 }

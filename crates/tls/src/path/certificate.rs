@@ -70,10 +70,16 @@ impl Certificate {
         let mut extensions = Extensions::default();
         let mut seen = std::collections::BTreeSet::new();
         for it in x509.extensions() {
-            let extension = Extension { oid: it.oid.as_bytes(), is_critical: it.critical, value: it.value };
+            let extension = Extension {
+                oid: it.oid.as_bytes(),
+                is_critical: it.critical,
+                value: it.value,
+            };
             let is_allowed = x509.version() == X509Version::V3 && seen.insert(extension.oid);
             let defect = match extensions.read(&extension, &issuer) {
-                Some(false) => extension.is_critical.then_some(ChainError::CriticalExtension),
+                Some(false) => extension
+                    .is_critical
+                    .then_some(ChainError::CriticalExtension),
                 Some(true) if is_allowed => None,
                 _ => Some(ChainError::Rejected),
             };
@@ -127,7 +133,10 @@ impl Certificate {
     }
 
     pub(super) fn has_extended_usage(&self, purpose: Purpose) -> bool {
-        self.extensions.extended_usage.as_ref().is_none_or(|all| all.contains(&purpose))
+        self.extensions
+            .extended_usage
+            .as_ref()
+            .is_none_or(|all| all.contains(&purpose))
     }
 
     /// For a leaf.
@@ -136,11 +145,17 @@ impl Certificate {
             Purpose::Client => (DIGITAL_SIGNATURE | KEY_AGREEMENT, 0x80),
             Purpose::Server => (DIGITAL_SIGNATURE | KEY_AGREEMENT | KEY_ENCIPHERMENT, 0x40),
         };
-        self.allows(usage) && self.extensions.netscape_type.is_none_or(|bits| bits & netscape_type != 0)
+        self.allows(usage)
+            && self
+                .extensions
+                .netscape_type
+                .is_none_or(|bits| bits & netscape_type != 0)
     }
 
     fn allows(&self, any_of: u8) -> bool {
-        self.extensions.key_usage.is_none_or(|bits| bits & any_of != 0)
+        self.extensions
+            .key_usage
+            .is_none_or(|bits| bits & any_of != 0)
     }
 
     /// Whether it is the certificate of this server. As in nginx, the common name counts if there is no DNS name.
@@ -154,12 +169,19 @@ impl Certificate {
     }
 
     pub fn has_uri(&self, uri: &str) -> bool {
-        self.extensions.names.contains(&GeneralName::Uri(uri.as_bytes().into()))
+        self.extensions
+            .names
+            .contains(&GeneralName::Uri(uri.as_bytes().into()))
     }
 
     /// As DNS names; empty if it has others.
     pub(super) fn common_names(&self) -> Vec<GeneralName> {
-        if self.extensions.names.iter().any(|name| matches!(name, GeneralName::Dns(_))) {
+        if self
+            .extensions
+            .names
+            .iter()
+            .any(|name| matches!(name, GeneralName::Dns(_)))
+        {
             return Vec::new();
         }
         self.attributes(&OID_X509_COMMON_NAME, GeneralName::Dns)
@@ -170,8 +192,13 @@ impl Certificate {
     }
 
     fn attributes(&self, kind: &Oid<'_>, name: fn(Box<[u8]>) -> GeneralName) -> Vec<GeneralName> {
-        let Some(x509) = shallow(self.signed.der()) else { return Vec::new() };
-        x509.subject().iter_by_oid(kind).map(|it| name(it.as_slice().into())).collect()
+        let Some(x509) = shallow(self.signed.der()) else {
+            return Vec::new();
+        };
+        x509.subject()
+            .iter_by_oid(kind)
+            .map(|it| name(it.as_slice().into()))
+            .collect()
     }
 
     pub(super) fn raw_subject(&self) -> Option<Vec<u8>> {
@@ -181,14 +208,29 @@ impl Certificate {
     /// Its subject and serial number, in printable ASCII.
     pub(super) fn describe(&self) -> String {
         let subject = shallow(self.signed.der()).map(|it| distinguished_name::text(it.subject()));
-        let subject: String = subject.unwrap_or_default().chars().take(MAX_SHOWN).collect();
-        let serial = self.serial.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(&self.serial);
-        format!("\"{subject}\" (serial {})", HEXLOWER.encode(serial.get(..32).unwrap_or(serial)))
+        let subject: String = subject
+            .unwrap_or_default()
+            .chars()
+            .take(MAX_SHOWN)
+            .collect();
+        let serial = self
+            .serial
+            .strip_prefix(&[0])
+            .filter(|rest| !rest.is_empty())
+            .unwrap_or(&self.serial);
+        format!(
+            "\"{subject}\" (serial {})",
+            HEXLOWER.encode(serial.get(..32).unwrap_or(serial))
+        )
     }
 }
 
 fn shallow(der: &[u8]) -> Option<X509Certificate<'_>> {
-    let ([], x509) = X509CertificateParser::new().with_deep_parse_extensions(false).parse(der).ok()? else {
+    let ([], x509) = X509CertificateParser::new()
+        .with_deep_parse_extensions(false)
+        .parse(der)
+        .ok()?
+    else {
         return None;
     };
     Some(x509)
@@ -212,8 +254,13 @@ impl Extensions {
             Some(19) => self.read_basic_constraints(value?)?,
             Some(30) => self.constraints = Some(Constraints::read(value?)?),
             // Without them, fewer lists cover the certificate.
-            Some(31) => self.distribution_points = distribution_points(value, issuer).unwrap_or_default(),
-            Some(32) => self.policies.read_asserted(value).or((!extension.is_critical).then_some(()))?,
+            Some(31) => {
+                self.distribution_points = distribution_points(value, issuer).unwrap_or_default()
+            }
+            Some(32) => self
+                .policies
+                .read_asserted(value)
+                .or((!extension.is_critical).then_some(()))?,
             Some(33) => self.policies.read_mappings(value?)?,
             Some(36) => self.policies.read_constraints(value?)?,
             Some(37) => self.extended_usage = Some(purposes(value?)?),
@@ -240,9 +287,22 @@ impl Extensions {
 }
 
 fn purposes(value: Element<'_>) -> Option<Vec<Purpose>> {
-    let oids: Vec<_> = value.sequence()?.into_iter().map(|it| it.expect(OID)).collect::<Option<_>>()?;
-    let known = [(SERVER_AUTH, Purpose::Server), (CLIENT_AUTH, Purpose::Client)];
-    Some(known.into_iter().filter(|(oid, _)| oids.contains(oid)).map(|(_, purpose)| purpose).collect())
+    let oids: Vec<_> = value
+        .sequence()?
+        .into_iter()
+        .map(|it| it.expect(OID))
+        .collect::<Option<_>>()?;
+    let known = [
+        (SERVER_AUTH, Purpose::Server),
+        (CLIENT_AUTH, Purpose::Client),
+    ];
+    Some(
+        known
+            .into_iter()
+            .filter(|(oid, _)| oids.contains(oid))
+            .map(|(_, purpose)| purpose)
+            .collect(),
+    )
 }
 
 /// Leaves out those for some reasons only, and those of another issuer.

@@ -5,7 +5,8 @@ use super::link::Link;
 use super::names::GeneralName;
 use super::signature::Signatures;
 use super::{
-    Certificate, ChainError, Profile, Purpose, Trust, ValidPath, name_constraints, policies, revocation,
+    Certificate, ChainError, Profile, Purpose, Trust, ValidPath, name_constraints, policies,
+    revocation,
 };
 
 pub struct Checks<'a> {
@@ -24,20 +25,28 @@ impl<'a> Checks<'a> {
     /// `path` ends with its anchor. An error comes with the certificate that causes it.
     pub fn check(&mut self, path: &[Link<'a>]) -> Result<ValidPath, (ChainError, &'a Certificate)> {
         for (child, issuer) in path.iter().zip(path.iter().skip(1)).rev() {
-            self.check_signature(*child, *issuer).map_err(|error| (error, child.certificate()))?;
+            self.check_signature(*child, *issuer)
+                .map_err(|error| (error, child.certificate()))?;
         }
         let mut until = u64::MAX;
         for (at, link) in path.iter().enumerate().rev() {
-            let (below, above) = (path.get(..at).unwrap_or_default(), path.get(at + 1..).unwrap_or_default());
+            let (below, above) = (
+                path.get(..at).unwrap_or_default(),
+                path.get(at + 1..).unwrap_or_default(),
+            );
             let blame = |error| (error, link.certificate());
             self.check_certificate(*link, below).map_err(blame)?;
             self.check_names(*link, above).map_err(blame)?;
-            until =
-                until.min(link.certificate().not_after).min(self.check_lists(*link, above).map_err(blame)?);
+            until = until
+                .min(link.certificate().not_after)
+                .min(self.check_lists(*link, above).map_err(blame)?);
         }
         policies::check(path, &mut self.comparisons)?;
         Ok(ValidPath {
-            intermediates: path.iter().filter(|it| matches!(it, Link::Presented(_))).count(),
+            intermediates: path
+                .iter()
+                .filter(|it| matches!(it, Link::Presented(_)))
+                .count(),
             until,
         })
     }
@@ -45,9 +54,11 @@ impl<'a> Checks<'a> {
     fn check_signature(&mut self, child: Link<'_>, issuer: Link<'_>) -> Result<(), ChainError> {
         let (certificate, signer) = (child.certificate(), issuer.certificate());
         let is_in_bundle = || match child {
-            Link::Trusted(child) => {
-                self.trust.bundle.issuers(child).any(|it| std::ptr::eq(&it.certificate, signer))
-            }
+            Link::Trusted(child) => self
+                .trust
+                .bundle
+                .issuers(child)
+                .any(|it| std::ptr::eq(&it.certificate, signer)),
             _ => false,
         };
         match certificate.signed.verify(&signer.key, &mut self.signatures) {
@@ -66,12 +77,21 @@ impl<'a> Checks<'a> {
     fn check_certificate(&self, link: Link<'_>, below: &[Link<'_>]) -> Result<(), ChainError> {
         let certificate = link.certificate();
         certificate.extensions.defect.map_or(Ok(()), Err)?;
-        certificate.check_time(if let Link::Trusted(_) = link { self.now } else { self.presented_at })?;
+        certificate.check_time(if let Link::Trusted(_) = link {
+            self.now
+        } else {
+            self.presented_at
+        })?;
         if let Link::Leaf(_) = link {
             certificate.key.check_size()?;
-            return if certificate.has_key_usage(self.purpose) { Ok(()) } else { Err(ChainError::KeyUsage) };
+            return if certificate.has_key_usage(self.purpose) {
+                Ok(())
+            } else {
+                Err(ChainError::KeyUsage)
+            };
         }
-        let counts = |it: &&Link<'_>| !matches!(it, Link::Leaf(_)) && !it.certificate().is_self_issued();
+        let counts =
+            |it: &&Link<'_>| !matches!(it, Link::Leaf(_)) && !it.certificate().is_self_issued();
         if !certificate.may_sign_certificates(link.is_anchor()) {
             Err(ChainError::NoCa)
         } else if !certificate.has_extended_usage(self.purpose) {
@@ -89,18 +109,30 @@ impl<'a> Checks<'a> {
 
     fn check_names(&mut self, link: Link<'_>, above: &[Link<'_>]) -> Result<(), ChainError> {
         let (certificate, is_leaf) = (link.certificate(), matches!(link, Link::Leaf(_)));
-        let mut all =
-            above.iter().filter_map(|it| it.certificate().extensions.constraints.as_ref()).peekable();
+        let mut all = above
+            .iter()
+            .filter_map(|it| it.certificate().extensions.constraints.as_ref())
+            .peekable();
         // A self-issued CA only renews a key.
         if all.peek().is_none() || certificate.is_self_issued() && !is_leaf {
             return Ok(());
         }
-        let mut names = [certificate.emails_in_subject(), certificate.extensions.names.clone()].concat();
+        let mut names = [
+            certificate.emails_in_subject(),
+            certificate.extensions.names.clone(),
+        ]
+        .concat();
         names.extend(
-            (!certificate.subject.is_empty()).then(|| GeneralName::Directory(certificate.subject.clone())),
+            (!certificate.subject.is_empty())
+                .then(|| GeneralName::Directory(certificate.subject.clone())),
         );
         if is_leaf && self.trust.profile == Profile::Edge {
-            names.extend(certificate.common_names().into_iter().filter(name_constraints::is_like_host));
+            names.extend(
+                certificate
+                    .common_names()
+                    .into_iter()
+                    .filter(name_constraints::is_like_host),
+            );
         }
         all.try_for_each(|constraints| constraints.check(&names, &mut self.comparisons))
     }
@@ -112,10 +144,21 @@ impl<'a> Checks<'a> {
             return Ok(u64::MAX);
         }
         // After a renewal of its key, a CA may sign all its lists with either one.
-        let signers: Vec<_> =
-            above.iter().map(|it| it.certificate()).filter(|it| it.subject == certificate.issuer).collect();
-        match revocation::check(&self.trust.lists, certificate, &signers, self.now, &mut self.signatures) {
-            Err(error @ (ChainError::Revoked | ChainError::BadList | ChainError::TooComplex)) => Err(error),
+        let signers: Vec<_> = above
+            .iter()
+            .map(|it| it.certificate())
+            .filter(|it| it.subject == certificate.issuer)
+            .collect();
+        match revocation::check(
+            &self.trust.lists,
+            certificate,
+            &signers,
+            self.now,
+            &mut self.signatures,
+        ) {
+            Err(error @ (ChainError::Revoked | ChainError::BadList | ChainError::TooComplex)) => {
+                Err(error)
+            }
             _ if !self.trust.needs_lists => Ok(u64::MAX),
             // Many roots are offline, and their lists are not at hand.
             Err(ChainError::NoList | ChainError::ListScope)

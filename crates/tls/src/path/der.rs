@@ -24,17 +24,28 @@ impl<'a> Element<'a> {
     }
 
     fn first(input: &'a [u8]) -> Option<Self> {
-        let [tag, first, rest @ ..] = input else { return None };
+        let [tag, first, rest @ ..] = input else {
+            return None;
+        };
         let (length, rest) = match first {
             0..=0x7f => (usize::from(*first), rest),
             0x81..=0x84 => {
                 let (bytes, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-                (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
+                (
+                    bytes
+                        .iter()
+                        .fold(0, |length, byte| length << 8 | usize::from(*byte)),
+                    rest,
+                )
             }
             _ => return None,
         };
         let contents = rest.get(..length)?;
-        Some(Self { tag: *tag, contents, whole: input.get(..input.len() - rest.len() + length)? })
+        Some(Self {
+            tag: *tag,
+            contents,
+            whole: input.get(..input.len() - rest.len() + length)?,
+        })
     }
 
     pub fn expect(self, tag: u8) -> Option<&'a [u8]> {
@@ -62,7 +73,8 @@ impl<'a> Element<'a> {
 
     /// An INTEGER that is not negative. Saturates.
     pub fn count(self) -> Option<usize> {
-        let add = |count: usize, byte: &u8| count.saturating_mul(256).saturating_add(usize::from(*byte));
+        let add =
+            |count: usize, byte: &u8| count.saturating_mul(256).saturating_add(usize::from(*byte));
         (*self.contents.first()? < 0x80).then(|| self.contents.iter().fold(0, add))
     }
 
@@ -106,21 +118,37 @@ impl<'a> Extension<'a> {
         let read = |extension: Element<'a>| {
             let (oid, is_critical, value) = match *extension.sequence()? {
                 [oid, value] => (oid, false, value),
-                [oid, critical @ Element { tag: BOOLEAN, .. }, value] => (oid, critical.is_true(), value),
+                [oid, critical @ Element { tag: BOOLEAN, .. }, value] => {
+                    (oid, critical.is_true(), value)
+                }
                 _ => return None,
             };
-            Some(Self { oid: oid.expect(OID)?, is_critical, value: value.expect(OCTET_STRING)? })
+            Some(Self {
+                oid: oid.expect(OID)?,
+                is_critical,
+                value: value.expect(OCTET_STRING)?,
+            })
         };
         list.sequence()?.into_iter().map(read).collect()
     }
 
     /// The last number of an OID below `id-ce`, which is 2.5.29.
     pub fn standard(&self) -> Option<u8> {
-        if let [0x55, 0x1d, number] = self.oid { Some(*number) } else { None }
+        if let [0x55, 0x1d, number] = self.oid {
+            Some(*number)
+        } else {
+            None
+        }
     }
 }
 
 /// The `keyIdentifier` of an authority key identifier.
 pub fn authority_key(value: &[u8]) -> Option<Box<[u8]>> {
-    Some(Element::read(value)?.sequence()?.first()?.expect(0x80)?.into())
+    Some(
+        Element::read(value)?
+            .sequence()?
+            .first()?
+            .expect(0x80)?
+            .into(),
+    )
 }

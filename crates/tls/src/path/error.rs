@@ -78,7 +78,10 @@ pub struct Refusal {
 
 impl Refusal {
     pub(crate) fn new(error: ChainError, certificate: &Certificate) -> Self {
-        Self { error, certificate: certificate.describe() }
+        Self {
+            error,
+            certificate: certificate.describe(),
+        }
     }
 
     /// About a leaf in DER.
@@ -87,7 +90,10 @@ impl Refusal {
     }
 
     pub(crate) fn unreadable() -> Self {
-        Self { error: ChainError::Rejected, certificate: "of the peer".into() }
+        Self {
+            error: ChainError::Rejected,
+            certificate: "of the peer".into(),
+        }
     }
 }
 

@@ -27,26 +27,36 @@ pub enum Finding {
 impl Trust {
     /// `now` is in Unix seconds. The expiry of a certificate or list is no finding, except for the CAs below it.
     pub fn findings(&self, purpose: Purpose, now: u64) -> Vec<Finding> {
-        let current =
-            self.bundle.iter().filter(|it| it.certificate.check_time(now).is_ok()).take(MAX_EXAMINED);
+        let current = self
+            .bundle
+            .iter()
+            .filter(|it| it.certificate.check_time(now).is_ok())
+            .take(MAX_EXAMINED);
         let of_certificates = current.flat_map(|it| self.findings_about(it, purpose, now));
         let lists = self.lists.iter().take(MAX_EXAMINED);
-        let mut found: Vec<_> =
-            of_certificates.chain(lists.filter_map(|it| self.finding_about_list(it, now))).collect();
+        let mut found: Vec<_> = of_certificates
+            .chain(lists.filter_map(|it| self.finding_about_list(it, now)))
+            .collect();
         found.dedup();
         found
     }
 
     fn finding_about_list(&self, list: &RevocationList, now: u64) -> Option<Finding> {
         let issuer = || list.issuer_text.clone();
-        let of_issuer = || self.lists.iter().filter(|it| it.issuer == list.issuer && !it.is_delta);
+        let of_issuer = || {
+            self.lists
+                .iter()
+                .filter(|it| it.issuer == list.issuer && !it.is_delta)
+        };
         match list.fault_in(&self.bundle) {
             Some(fault) => Some(Finding::UnusedList(issuer(), fault)),
             None if !self.needs_lists || list.is_delta => None,
             None if !of_issuer().any(|it| it.has_started(now)) => {
                 Some(Finding::UnusedList(issuer(), "it starts in the future"))
             }
-            None => of_issuer().all(|it| it.has_point()).then(|| Finding::ScopedLists(issuer())),
+            None => of_issuer()
+                .all(|it| it.has_point())
+                .then(|| Finding::ScopedLists(issuer())),
         }
     }
 
@@ -77,11 +87,13 @@ impl Trust {
         };
         let is_constrained = self.bundle.issuers(trusted).any(constrains)
             || certificate.extensions.policies.require_explicit.is_some();
-        let is_listed =
-            self.lists.iter().any(|list| list.issuer == certificate.issuer && list.covers(certificate));
+        let is_listed = self
+            .lists
+            .iter()
+            .any(|list| list.issuer == certificate.issuer && list.covers(certificate));
         let constrained = is_constrained.then(|| Finding::Constrained(name()));
-        let unlisted =
-            (self.needs_lists && !self.lists.is_empty() && !is_listed).then(|| Finding::Unlisted(name()));
+        let unlisted = (self.needs_lists && !self.lists.is_empty() && !is_listed)
+            .then(|| Finding::Unlisted(name()));
         constrained.into_iter().chain(unlisted).collect()
     }
 }

@@ -53,12 +53,18 @@ impl Serials {
             let start = serial.as_ptr().addr().checked_sub(der.as_ptr().addr())?;
             Some(u32::try_from(start).ok()?..u32::try_from(start + serial.len()).ok()?)
         };
-        serials.into_iter().map(place).collect::<Option<_>>().map(Self)
+        serials
+            .into_iter()
+            .map(place)
+            .collect::<Option<_>>()
+            .map(Self)
     }
 
     fn contains(&self, serial: &[u8], der: &[u8]) -> bool {
         self.0
-            .binary_search_by_key(&Some(serial), |place| der.get(place.start as usize..place.end as usize))
+            .binary_search_by_key(&Some(serial), |place| {
+                der.get(place.start as usize..place.end as usize)
+            })
             .is_ok()
     }
 }
@@ -75,7 +81,9 @@ struct Scope {
 
 impl RevocationList {
     pub fn parse(der: &[u8]) -> Option<Self> {
-        let [body, algorithm, _] = *Element::read(der)?.sequence()? else { return None };
+        let [body, algorithm, _] = *Element::read(der)?.sequence()? else {
+            return None;
+        };
         let mut fields = body.sequence()?.into_iter().peekable();
         let version = fields.next_if(|it| it.tag == INTEGER);
         if version.is_some_and(|it| !matches!(it.count(), Some(0 | 1)))
@@ -124,11 +132,18 @@ impl RevocationList {
                 _ => return None,
             };
             // The reason, the instruction for a hold, and the date of invalidity.
-            self.is_unsupported |=
-                extensions.iter().any(|it| it.is_critical && !matches!(it.standard(), Some(21 | 23 | 24)));
-            let is_released =
-                extensions.iter().any(|it| it.standard() == Some(21) && it.value == REMOVE_FROM_CRL);
-            if is_released { &mut released } else { &mut revoked }.push(serial.integer()?);
+            self.is_unsupported |= extensions
+                .iter()
+                .any(|it| it.is_critical && !matches!(it.standard(), Some(21 | 23 | 24)));
+            let is_released = extensions
+                .iter()
+                .any(|it| it.standard() == Some(21) && it.value == REMOVE_FROM_CRL);
+            if is_released {
+                &mut released
+            } else {
+                &mut revoked
+            }
+            .push(serial.integer()?);
         }
         (self.revoked, self.released) = (Serials::new(revoked, der)?, Serials::new(released, der)?);
         Some(())
@@ -142,7 +157,8 @@ impl RevocationList {
                 for field in Element::read(extension.value)?.sequence()? {
                     match field.tag {
                         0xa0 => {
-                            self.scope.point = Some(GeneralName::of_distribution_point(field, &self.issuer)?)
+                            self.scope.point =
+                                Some(GeneralName::of_distribution_point(field, &self.issuer)?)
                         }
                         0x81 => self.scope.only_leaves = field.is_true(),
                         0x82 => self.scope.only_authorities = field.is_true(),
@@ -160,8 +176,16 @@ impl RevocationList {
 
     /// `None` if it does not expire.
     pub fn dated(&self) -> Option<Dated> {
-        let (not_before, not_after) = (self.this_update.cast_signed(), self.next_update?.cast_signed());
-        Some(Dated { subject: None, issuer: self.issuer_text.clone(), not_before, not_after })
+        let (not_before, not_after) = (
+            self.this_update.cast_signed(),
+            self.next_update?.cast_signed(),
+        );
+        Some(Dated {
+            subject: None,
+            issuer: self.issuer_text.clone(),
+            not_before,
+            not_after,
+        })
     }
 
     pub fn der(&self) -> &[u8] {
@@ -184,19 +208,33 @@ impl RevocationList {
 
     /// Whether it overrules the entry of `other` for `certificate`, as after the end of a hold.
     pub(super) fn overrules(&self, other: &Self, certificate: &Certificate) -> bool {
-        let releases = || self.released.contains(&certificate.serial, self.der()) && !self.is_unsupported;
-        self.replaces(other) || self.is_same_series(other) && self.is_newer_than(other) && releases()
+        let releases =
+            || self.released.contains(&certificate.serial, self.der()) && !self.is_unsupported;
+        self.replaces(other)
+            || self.is_same_series(other) && self.is_newer_than(other) && releases()
     }
 
     /// Whether it would have `certificate` of its issuer after any revocation.
     pub(super) fn covers(&self, certificate: &Certificate) -> bool {
-        let Scope { point, only_leaves, only_authorities, rest } = &self.scope;
-        let is_named = |name: &GeneralName| certificate.extensions.distribution_points.contains(name);
+        let Scope {
+            point,
+            only_leaves,
+            only_authorities,
+            rest,
+        } = &self.scope;
+        let is_named =
+            |name: &GeneralName| certificate.extensions.distribution_points.contains(name);
         !(self.is_delta
             || self.is_unsupported
-            || if certificate.is_ca() { *only_leaves } else { *only_authorities })
+            || if certificate.is_ca() {
+                *only_leaves
+            } else {
+                *only_authorities
+            })
             && rest.is_empty()
-            && point.as_ref().is_none_or(|names| names.iter().any(is_named))
+            && point
+                .as_ref()
+                .is_none_or(|names| names.iter().any(is_named))
     }
 
     /// Whether it is only for certificates that name its distribution point.
@@ -240,9 +278,14 @@ impl RevocationList {
     /// Why it is of no use with `bundle`. If its issuer is not there, a peer may still present that.
     pub(super) fn fault_in(&self, bundle: &Bundle) -> Option<&'static str> {
         if self.is_unsupported {
-            return Some("it is an indirect list, or has a critical extension that is not supported");
+            return Some(
+                "it is an indirect list, or has a critical extension that is not supported",
+            );
         }
-        let mut named: Vec<_> = bundle.named(&self.issuer).map(|it| &it.certificate).collect();
+        let mut named: Vec<_> = bundle
+            .named(&self.issuer)
+            .map(|it| &it.certificate)
+            .collect();
         named.sort_by_key(|it| it.is_identified_by(self.issuer_key_id.as_deref()) == Some(false));
         let (mut fault, mut signatures) = (None, Signatures(MAX_SIGNERS));
         for issuer in named {
@@ -261,7 +304,9 @@ impl RevocationList {
 
 impl std::fmt::Debug for RevocationList {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RevocationList").field("issuer", &self.issuer_text).finish_non_exhaustive()
+        f.debug_struct("RevocationList")
+            .field("issuer", &self.issuer_text)
+            .finish_non_exhaustive()
     }
 }
 

@@ -23,7 +23,16 @@ impl Constraints {
             };
             for subtree in field.children()? {
                 // The RFC allows neither a maximum nor a minimum above zero.
-                let ([base] | [base, Element { tag: 0x80, contents: [0], .. }]) = *subtree.sequence()? else {
+                let ([base]
+                | [
+                    base,
+                    Element {
+                        tag: 0x80,
+                        contents: [0],
+                        ..
+                    },
+                ]) = *subtree.sequence()?
+                else {
                     return None;
                 };
                 bases.push(GeneralName::read(base)?);
@@ -35,11 +44,20 @@ impl Constraints {
     /// A name must be in one of the permitted subtrees of its kind, if there are any, and in no excluded one. A name that
     /// cannot be compared is rejected if there is any constraint for its kind.
     pub fn check(&self, names: &[GeneralName], comparisons: &mut usize) -> Result<(), ChainError> {
-        let work = names.len().saturating_mul(self.permitted.len() + self.excluded.len());
-        *comparisons = comparisons.checked_sub(work).ok_or(ChainError::TooComplex)?;
+        let work = names
+            .len()
+            .saturating_mul(self.permitted.len() + self.excluded.len());
+        *comparisons = comparisons
+            .checked_sub(work)
+            .ok_or(ChainError::TooComplex)?;
         for name in names {
-            let mut permitted = self.permitted.iter().filter(|base| base.is_same_kind(name)).peekable();
-            if permitted.peek().is_some() && !permitted.any(|base| is_within(name, base, false) == Some(true))
+            let mut permitted = self
+                .permitted
+                .iter()
+                .filter(|base| base.is_same_kind(name))
+                .peekable();
+            if permitted.peek().is_some()
+                && !permitted.any(|base| is_within(name, base, false) == Some(true))
             {
                 return Err(ChainError::Names);
             }
@@ -54,19 +72,34 @@ impl Constraints {
 
 /// An example of a host name that the constraints of a certificate permit in URIs, if there are any.
 pub fn permitted_uri_host(certificate: &[u8]) -> Option<String> {
-    let permitted = Certificate::parse(certificate)?.extensions.constraints?.permitted;
-    let base = permitted
-        .iter()
-        .find_map(|base| if let GeneralName::Uri(base) = base { text(base) } else { None })?;
-    Some(if base.starts_with('.') { format!("any{base}") } else { base.to_owned() })
+    let permitted = Certificate::parse(certificate)?
+        .extensions
+        .constraints?
+        .permitted;
+    let base = permitted.iter().find_map(|base| {
+        if let GeneralName::Uri(base) = base {
+            text(base)
+        } else {
+            None
+        }
+    })?;
+    Some(if base.starts_with('.') {
+        format!("any{base}")
+    } else {
+        base.to_owned()
+    })
 }
 
 /// Whether this common name looks like a DNS name, as OpenSSL judges it, or like a wildcard.
 pub fn is_like_host(name: &GeneralName) -> bool {
-    let GeneralName::Dns(name) = name else { return false };
+    let GeneralName::Dns(name) = name else {
+        return false;
+    };
     let name = name.strip_prefix(b"*.").unwrap_or(name);
     let is_label = |label: &[u8]| {
-        label.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+        label
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
             && !matches!(label, [] | [b'-', ..] | [.., b'-'])
     };
     name.contains(&b'.') && name.split(|byte| *byte == b'.').all(is_label)
@@ -83,14 +116,18 @@ fn is_within(name: &GeneralName, base: &GeneralName, is_excluded: bool) -> Optio
         (Directory(name), Directory(base)) => name.starts_with(base),
         (Dns(name), Dns(base)) => {
             let (name, base) = (text(name)?.trim_end_matches('.'), text(base)?);
-            let stands_for_base =
-                |parent: &str| base.split_once('.').is_some_and(|it| it.1.eq_ignore_ascii_case(parent));
+            let stands_for_base = |parent: &str| {
+                base.split_once('.')
+                    .is_some_and(|it| it.1.eq_ignore_ascii_case(parent))
+            };
             base.is_empty()
                 || host_matches(name, base)
                 || host_matches(name, &format!(".{base}"))
                 || is_excluded && name.strip_prefix("*.").is_some_and(stands_for_base)
         }
-        (Address(address), Address(base)) if matches!((address.len(), base.len()), (4 | 16, 8 | 32)) => {
+        (Address(address), Address(base))
+            if matches!((address.len(), base.len()), (4 | 16, 8 | 32)) =>
+        {
             let (network, mask) = base.split_at(base.len() / 2);
             address.len() == mask.len()
                 && (address.iter().zip(network).zip(mask)).all(|((a, b), mask)| (a ^ b) & mask == 0)
@@ -129,7 +166,9 @@ fn host_matches(host: &str, base: &str) -> bool {
 fn host_of(uri: &str) -> Option<&str> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;
-    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    let host = authority
+        .rsplit_once('@')
+        .map_or(authority, |(_, host)| host);
     let host = match host.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
         Some(_) => return None,
@@ -142,6 +181,8 @@ fn host_of(uri: &str) -> Option<&str> {
 fn host_name(host: &str) -> Option<&str> {
     let host = host.strip_suffix('.').unwrap_or(host);
     let is_name = !host.is_empty()
-        && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.'));
+        && host
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.'));
     (is_name && host.parse::<Ipv4Addr>().is_err()).then_some(host)
 }

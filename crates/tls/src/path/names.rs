@@ -20,7 +20,9 @@ impl Name {
     }
 
     pub fn read(der: &[u8]) -> Option<Self> {
-        let ([], name) = X509Name::from_der(der).ok()? else { return None };
+        let ([], name) = X509Name::from_der(der).ok()? else {
+            return None;
+        };
         Some(Self::of(&name))
     }
 
@@ -76,15 +78,24 @@ impl GeneralName {
         if choice.tag == 0xa0 {
             return Self::all(choice);
         }
-        let relative = Name::read(&der::encode(der::SEQUENCE, &der::encode(der::SET, choice.expect(0xa1)?)))?;
-        Some(vec![Self::Directory(Name([&*issuer.0, &*relative.0].concat().into()))])
+        let relative = Name::read(&der::encode(
+            der::SEQUENCE,
+            &der::encode(der::SET, choice.expect(0xa1)?),
+        ))?;
+        Some(vec![Self::Directory(Name(
+            [&*issuer.0, &*relative.0].concat().into(),
+        ))])
     }
 
     pub fn covers(&self, server: &ServerName<'_>) -> bool {
         match (self, server) {
             (Self::Dns(name), ServerName::DnsName(host)) => covers(name, host.as_ref()),
-            (Self::Address(own), ServerName::IpAddress(IpAddr::V4(address))) => **own == *address.as_ref(),
-            (Self::Address(own), ServerName::IpAddress(IpAddr::V6(address))) => **own == *address.as_ref(),
+            (Self::Address(own), ServerName::IpAddress(IpAddr::V4(address))) => {
+                **own == *address.as_ref()
+            }
+            (Self::Address(own), ServerName::IpAddress(IpAddr::V6(address))) => {
+                **own == *address.as_ref()
+            }
             _ => false,
         }
     }

@@ -7,8 +7,8 @@ use std::ffi::c_int;
 
 use aws_lc_rs::digest::{self, Algorithm, SHA256, SHA384};
 use aws_lc_sys::{
-    ERR_clear_error, EVP_MD, EVP_sha256, EVP_sha384, EVP_sha512, RSA_free, RSA_public_key_from_bytes,
-    RSA_verify_pss_mgf1,
+    ERR_clear_error, EVP_MD, EVP_sha256, EVP_sha384, EVP_sha512, RSA_free,
+    RSA_public_key_from_bytes, RSA_verify_pss_mgf1,
 };
 
 /// The hashes are SHA-256, SHA-384 or SHA-512.
@@ -22,9 +22,15 @@ pub struct Parameters {
 
 /// `key` is an `RSAPublicKey` in DER.
 pub fn verify(key: &[u8], parameters: Parameters, message: &[u8], signature: &[u8]) -> bool {
-    let Ok(salt_length) = c_int::try_from(parameters.salt_length) else { return false };
+    let Ok(salt_length) = c_int::try_from(parameters.salt_length) else {
+        return false;
+    };
     let digest = digest::digest(parameters.hash, message);
-    let (digest, hash, mask_hash) = (digest.as_ref(), method(parameters.hash), method(parameters.mask_hash));
+    let (digest, hash, mask_hash) = (
+        digest.as_ref(),
+        method(parameters.hash),
+        method(parameters.mask_hash),
+    );
     // SAFETY: Each pointer comes with the length of its slice, and AWS-LC keeps none of them. `rsa` is only used if it is
     // not null, and is freed once; `RSA_free` accepts null.
     unsafe {

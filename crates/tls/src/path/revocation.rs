@@ -15,7 +15,10 @@ pub fn check(
     signatures: &mut Signatures,
 ) -> Result<u64, ChainError> {
     let (mut own, mut fault) = (Vec::new(), ChainError::NoList);
-    for list in lists.iter().filter(|list| list.issuer == certificate.issuer) {
+    for list in lists
+        .iter()
+        .filter(|list| list.issuer == certificate.issuer)
+    {
         for signer in signers {
             let is_of_other_key = list.signed.known_signer().is_some()
                 || signer.is_identified_by(list.issuer_key_id.as_deref()) == Some(false);
@@ -27,14 +30,20 @@ pub fn check(
             }
         }
     }
-    let is_overruled =
-        |list: &RevocationList| own.iter().any(|it| it.has_started(now) && it.overrules(list, certificate));
-    if own.iter().any(|list| list.names(certificate) && !is_overruled(list)) {
+    let is_overruled = |list: &RevocationList| {
+        own.iter()
+            .any(|it| it.has_started(now) && it.overrules(list, certificate))
+    };
+    if own
+        .iter()
+        .any(|list| list.names(certificate) && !is_overruled(list))
+    {
         return Err(ChainError::Revoked);
     }
     let covering = || own.iter().filter(|list| list.covers(certificate));
-    let ends =
-        covering().filter(|list| list.has_started(now)).map(|list| list.next_update.unwrap_or(u64::MAX));
+    let ends = covering()
+        .filter(|list| list.has_started(now))
+        .map(|list| list.next_update.unwrap_or(u64::MAX));
     match ends.max() {
         Some(end) if now < end => Ok(end - 1),
         Some(_) => Err(ChainError::ListExpired),

@@ -25,12 +25,28 @@ pub struct Search<'a> {
 impl<'a> Search<'a> {
     pub fn new(trust: &'a Trust, presented: &'a [Certificate], purpose: Purpose, now: u64) -> Self {
         let (signatures, comparisons) = (Signatures(MAX_SIGNATURES), MAX_COMPARISONS);
-        let checks = Checks { trust, purpose, now, presented_at: now, signatures, comparisons };
-        Self { checks, presented, candidates_left: MAX_CANDIDATES, failure: None }
+        let checks = Checks {
+            trust,
+            purpose,
+            now,
+            presented_at: now,
+            signatures,
+            comparisons,
+        };
+        Self {
+            checks,
+            presented,
+            candidates_left: MAX_CANDIDATES,
+            failure: None,
+        }
     }
 
     /// `presented_at` is when the certificates of the peer must be valid.
-    pub fn of_leaf(mut self, leaf: &'a Certificate, presented_at: u64) -> Result<ValidPath, Refusal> {
+    pub fn of_leaf(
+        mut self,
+        leaf: &'a Certificate,
+        presented_at: u64,
+    ) -> Result<ValidPath, Refusal> {
         self.checks.presented_at = presented_at;
         self.run(Link::Leaf(leaf))
     }
@@ -43,8 +59,11 @@ impl<'a> Search<'a> {
     fn run(mut self, start: Link<'a>) -> Result<ValidPath, Refusal> {
         self.extend(&mut vec![start]).ok_or_else(|| {
             let start = start.certificate();
-            let unknown =
-                if start.is_self_issued() { ChainError::SelfSigned } else { ChainError::UnknownIssuer };
+            let unknown = if start.is_self_issued() {
+                ChainError::SelfSigned
+            } else {
+                ChainError::UnknownIssuer
+            };
             let (error, certificate) = self.failure.unwrap_or((unknown, start));
             Refusal::new(error, certificate)
         })
@@ -53,12 +72,19 @@ impl<'a> Search<'a> {
     fn extend(&mut self, path: &mut Vec<Link<'a>>) -> Option<ValidPath> {
         let last = *path.last()?;
         if last.is_anchor() {
-            return self.checks.check(path).map_err(|failure| self.note(failure)).ok();
+            return self
+                .checks
+                .check(path)
+                .map_err(|failure| self.note(failure))
+                .ok();
         }
         for issuer in self.issuers_of(last.certificate(), path) {
             if path.len() >= MAX_LENGTH || self.candidates_left == 0 {
-                let error =
-                    if self.candidates_left == 0 { ChainError::TooComplex } else { ChainError::TooLong };
+                let error = if self.candidates_left == 0 {
+                    ChainError::TooComplex
+                } else {
+                    ChainError::TooLong
+                };
                 self.note((error, last.certificate()));
                 break;
             }
@@ -74,20 +100,37 @@ impl<'a> Search<'a> {
 
     /// The most promising first.
     fn issuers_of(&self, child: &Certificate, path: &[Link<'a>]) -> Vec<Link<'a>> {
-        let trusted = self.checks.trust.bundle.named(&child.issuer).map(Link::Trusted);
-        let presented = self.presented.iter().filter(|it| it.subject == child.issuer).map(Link::Presented);
+        let trusted = self
+            .checks
+            .trust
+            .bundle
+            .named(&child.issuer)
+            .map(Link::Trusted);
+        let presented = self
+            .presented
+            .iter()
+            .filter(|it| it.subject == child.issuer)
+            .map(Link::Presented);
         let is_repeated = |new: &Certificate| {
-            let mut authorities =
-                path.iter().filter(|it| !matches!(it, Link::Leaf(_))).map(|it| it.certificate());
+            let mut authorities = path
+                .iter()
+                .filter(|it| !matches!(it, Link::Leaf(_)))
+                .map(|it| it.certificate());
             authorities.any(|it| it.subject == new.subject && it.key == new.key)
         };
-        let mut issuers: Vec<_> =
-            trusted.chain(presented).filter(|it| !is_repeated(it.certificate())).collect();
+        let mut issuers: Vec<_> = trusted
+            .chain(presented)
+            .filter(|it| !is_repeated(it.certificate()))
+            .collect();
         issuers.sort_by_key(|link| {
             let issuer = link.certificate();
             let has_other_id =
                 issuer.is_identified_by(child.extensions.issuer_key_id.as_deref()) == Some(false);
-            (has_other_id, issuer.check_time(self.checks.now).is_err(), !link.is_anchor())
+            (
+                has_other_id,
+                issuer.check_time(self.checks.now).is_err(),
+                !link.is_anchor(),
+            )
         });
         issuers
     }

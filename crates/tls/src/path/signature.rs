@@ -35,7 +35,9 @@ pub struct PublicKey {
 impl PublicKey {
     /// From a `SubjectPublicKeyInfo`.
     pub(super) fn read(der: &[u8]) -> Option<Self> {
-        let [algorithm, bits] = *Element::read(der)?.sequence()? else { return None };
+        let [algorithm, bits] = *Element::read(der)?.sequence()? else {
+            return None;
+        };
         Some(Self {
             algorithm: algorithm.contents.into(),
             bits: bits.expect(BIT_STRING)?.strip_prefix(&[0])?.into(),
@@ -65,7 +67,11 @@ impl PublicKey {
         message: &[u8],
         signature: &[u8],
     ) -> bool {
-        let parameters = pss::Parameters { hash, mask_hash: hash, salt_length: hash.output_len() };
+        let parameters = pss::Parameters {
+            hash,
+            mask_hash: hash,
+            salt_length: hash.output_len(),
+        };
         self.algorithm.starts_with(RSA_PSS)
             && self.check_size().is_ok()
             && pss::verify(&self.bits, parameters, message, signature)
@@ -81,24 +87,31 @@ impl PublicKey {
             let of_key = |it: &&&dyn rustls_pki_types::SignatureVerificationAlgorithm| {
                 *it.public_key_alg_id() == *self.algorithm
             };
-            let mut named = all().filter(|it| *it.signature_alg_id() == *signed.algorithm).peekable();
+            let mut named = all()
+                .filter(|it| *it.signature_alg_id() == *signed.algorithm)
+                .peekable();
             if named.peek().is_none() || !self.is_rsa() && all().find(of_key).is_none() {
                 return Err(ChainError::Algorithm);
             }
-            named
-                .filter(of_key)
-                .any(|it| it.verify_signature(&self.bits, signed.message, signed.signature).is_ok())
+            named.filter(of_key).any(|it| {
+                it.verify_signature(&self.bits, signed.message, signed.signature)
+                    .is_ok()
+            })
         };
-        if is_valid { Ok(()) } else { Err(ChainError::BadSignature) }
+        if is_valid {
+            Ok(())
+        } else {
+            Err(ChainError::BadSignature)
+        }
     }
 }
 
 /// `RSASSA-PSS-params` (RFC 4055, section 3.1). `None` for SHA-1, which is their default.
 fn pss_parameters(der: &[u8]) -> Option<pss::Parameters> {
     let hash_of = |identifier: Element<'_>| match identifier.sequence()?.first()?.expect(OID)? {
-        [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, number] => {
-            [&SHA256, &SHA384, &SHA512].get(usize::from(*number).checked_sub(1)?).copied()
-        }
+        [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, number] => [&SHA256, &SHA384, &SHA512]
+            .get(usize::from(*number).checked_sub(1)?)
+            .copied(),
         _ => None,
     };
     let (mut hash, mut mask_hash, mut salt_length) = (None, None, 20);
@@ -107,7 +120,9 @@ fn pss_parameters(der: &[u8]) -> Option<pss::Parameters> {
         match field.tag {
             0xa0 => hash = hash_of(value),
             0xa1 => {
-                let [function, identifier] = *value.sequence()? else { return None };
+                let [function, identifier] = *value.sequence()? else {
+                    return None;
+                };
                 mask_hash = hash_of(identifier).filter(|_| function.expect(OID) == Some(MGF1));
             }
             0xa2 => salt_length = value.count()?,
@@ -115,7 +130,11 @@ fn pss_parameters(der: &[u8]) -> Option<pss::Parameters> {
             _ => return None,
         }
     }
-    Some(pss::Parameters { hash: hash?, mask_hash: mask_hash?, salt_length })
+    Some(pss::Parameters {
+        hash: hash?,
+        mask_hash: mask_hash?,
+        salt_length,
+    })
 }
 
 /// A certificate or a list that remembers its signer, so that the signature of a trusted one is verified only once.
@@ -129,7 +148,10 @@ pub(super) struct Signatures(pub usize);
 
 impl SignedBytes {
     pub fn new(der: &[u8]) -> Self {
-        Self { der: der.into(), signer: OnceLock::new() }
+        Self {
+            der: der.into(),
+            signer: OnceLock::new(),
+        }
     }
 
     pub fn der(&self) -> &[u8] {
@@ -142,11 +164,18 @@ impl SignedBytes {
 
     pub fn verify(&self, key: &PublicKey, left: &mut Signatures) -> Result<(), ChainError> {
         if let Some(signer) = self.signer.get() {
-            return if signer == key { Ok(()) } else { Err(ChainError::BadSignature) };
+            return if signer == key {
+                Ok(())
+            } else {
+                Err(ChainError::BadSignature)
+            };
         }
         left.0 = left.0.checked_sub(1).ok_or(ChainError::TooComplex)?;
         key.verify(
-            &Signed::read(&self.der).ok().filter(|it| it.rest.is_empty()).ok_or(ChainError::Rejected)?,
+            &Signed::read(&self.der)
+                .ok()
+                .filter(|it| it.rest.is_empty())
+                .ok_or(ChainError::Rejected)?,
         )?;
         self.signer.get_or_init(|| key.clone());
         Ok(())

@@ -7,7 +7,8 @@ use proptest::prelude::*;
 
 use super::*;
 use ChainError::{
-    BadList, Expired, LeafIsCa, ListScope, NoCa, NoList, Revoked, TooComplex, TooLong, UnknownIssuer,
+    BadList, Expired, LeafIsCa, ListScope, NoCa, NoList, Revoked, TooComplex, TooLong,
+    UnknownIssuer,
 };
 use builder::{Der, List, Party, Template, ca, encode, extension, flags, number, sequence};
 
@@ -15,10 +16,19 @@ fn ders(all: &[Der]) -> Vec<CertificateDer<'static>> {
     all.iter().cloned().map(Into::into).collect()
 }
 
-fn judge_as(profile: Profile, bundle: &[Der], lists: &[Der], chain: &[Der]) -> Result<usize, ChainError> {
-    let (trust, chain) = (Trust::new(profile, &ders(bundle), lists).unwrap(), ders(chain));
+fn judge_as(
+    profile: Profile,
+    bundle: &[Der],
+    lists: &[Der],
+    chain: &[Der],
+) -> Result<usize, ChainError> {
+    let (trust, chain) = (
+        Trust::new(profile, &ders(bundle), lists).unwrap(),
+        ders(chain),
+    );
     let path = trust.validate(&chain[0], &chain[1..], Purpose::Client, clock::seconds());
-    path.map(|path| path.intermediates).map_err(|refusal| refusal.error)
+    path.map(|path| path.intermediates)
+        .map_err(|refusal| refusal.error)
 }
 
 /// Returns the depth.
@@ -28,9 +38,12 @@ fn judge(bundle: &[Der], lists: &[Der], chain: &[Der]) -> Result<usize, ChainErr
 
 /// The names of their variants.
 fn findings(bundle: &[Der], lists: &[Der]) -> Vec<String> {
-    let all =
-        Trust::new(Profile::Edge, &ders(bundle), lists).unwrap().findings(Purpose::Client, clock::seconds());
-    all.iter().map(|it| format!("{it:?}").split('(').next().unwrap().to_owned()).collect()
+    let all = Trust::new(Profile::Edge, &ders(bundle), lists)
+        .unwrap()
+        .findings(Purpose::Client, clock::seconds());
+    all.iter()
+        .map(|it| format!("{it:?}").split('(').next().unwrap().to_owned())
+        .collect()
 }
 
 fn authority(issuer: &Party, subject: &Party, serial: u8) -> Der {
@@ -52,14 +65,26 @@ struct Company {
 impl Company {
     fn new() -> Self {
         let (root, issuing) = (Party::new("root"), Party::new("issuing"));
-        let chain = [client(&issuing), authority(&root, &issuing, 2), authority(&root, &root, 1)];
-        Self { root, issuing, chain }
+        let chain = [
+            client(&issuing),
+            authority(&root, &issuing, 2),
+            authority(&root, &root, 1),
+        ];
+        Self {
+            root,
+            issuing,
+            chain,
+        }
     }
 }
 
 #[test]
 fn an_intermediate_in_the_bundle_is_checked_but_needs_no_list_and_adds_no_depth() {
-    let Company { root, issuing, chain } = Company::new();
+    let Company {
+        root,
+        issuing,
+        chain,
+    } = Company::new();
     let (whole, own) = (&chain[1..], [issuing.list(&List::new(&[]))]);
     let with_root = |revoked| [own[0].clone(), root.list(&List::new(revoked))];
     for presented in [&chain[..1], &chain] {
@@ -71,7 +96,10 @@ fn an_intermediate_in_the_bundle_is_checked_but_needs_no_list_and_adds_no_depth(
             "without its issuer, it is an anchor"
         );
         for profile in [Profile::Edge, Profile::Mesh] {
-            assert_eq!(judge_as(profile, whole, &with_root(&[2]), presented), Err(Revoked));
+            assert_eq!(
+                judge_as(profile, whole, &with_root(&[2]), presented),
+                Err(Revoked)
+            );
         }
     }
     assert_eq!(judge(&chain[2..], &own, &chain), Err(NoList));
@@ -80,16 +108,33 @@ fn an_intermediate_in_the_bundle_is_checked_but_needs_no_list_and_adds_no_depth(
     assert_eq!(findings(whole, &own), ["Unlisted"]);
     assert_eq!(findings(whole, &with_root(&[2])), ["Unusable"]);
 
-    let awaiting = Trust::new(Profile::Edge, &ders(whole), &own).unwrap().with_lists([], true);
-    let refusal = awaiting.validate(&ders(&chain)[0], &[], Purpose::Client, clock::seconds()).unwrap_err();
-    assert_eq!(refusal.error, NoList, "the list of the root may be the one that is awaited");
+    let awaiting = Trust::new(Profile::Edge, &ders(whole), &own)
+        .unwrap()
+        .with_lists([], true);
+    let refusal = awaiting
+        .validate(&ders(&chain)[0], &[], Purpose::Client, clock::seconds())
+        .unwrap_err();
+    assert_eq!(
+        refusal.error, NoList,
+        "the list of the root may be the one that is awaited"
+    );
 }
 
 #[test]
 fn anchors_stay_beside_cross_signed_copies_and_namesakes() {
-    let Company { root, issuing, chain } = Company::new();
+    let Company {
+        root,
+        issuing,
+        chain,
+    } = Company::new();
     let (old, namesake) = (Party::new("old"), Party::new("root"));
-    let expired = old.certify(&old, &Template { days: (-9, -2), ..Template::new(1, &[ca(None)]) });
+    let expired = old.certify(
+        &old,
+        &Template {
+            days: (-9, -2),
+            ..Template::new(1, &[ca(None)])
+        },
+    );
     let version_1 = root.certify(&root, &Template::new(1, &[]));
     let (crossed, by_issuing) = (authority(&old, &root, 3), authority(&issuing, &root, 4));
     for bundle in [
@@ -101,7 +146,10 @@ fn anchors_stay_beside_cross_signed_copies_and_namesakes() {
         assert_eq!(judge(&bundle, &[], &chain).map(drop), Ok(()));
         assert_eq!(findings(&bundle, &[]), [""; 0]);
     }
-    assert_eq!(judge(&[expired.clone(), crossed.clone()], &[], &chain), Err(Expired));
+    assert_eq!(
+        judge(&[expired.clone(), crossed.clone()], &[], &chain),
+        Err(Expired)
+    );
     assert_eq!(findings(&[expired, crossed], &[]), ["Unusable"]);
 }
 
@@ -110,10 +158,16 @@ fn a_certificate_that_is_no_ca_vouches_for_itself_alone() {
     let (partner, absent) = (Party::new("partner"), Party::new("absent"));
     for extension in [extension(19, true, &sequence(&[])), partner.key_id()] {
         for issuer in [&partner, &absent] {
-            let pinned = [issuer.certify(&partner, &Template::new(1, std::slice::from_ref(&extension)))];
+            let pinned = [issuer.certify(
+                &partner,
+                &Template::new(1, std::slice::from_ref(&extension)),
+            )];
             assert_eq!(judge(&pinned, &[], &pinned), Ok(0));
             assert_eq!(judge(&pinned, &[], &[client(&partner)]), Err(NoCa));
-            assert_eq!(judge(&pinned, &[absent.list(&List::new(&[]))], &pinned), Err(NoList));
+            assert_eq!(
+                judge(&pinned, &[absent.list(&List::new(&[]))], &pinned),
+                Err(NoList)
+            );
             assert_eq!(findings(&pinned, &[]), ["Pinned"]);
         }
     }
@@ -123,8 +177,12 @@ fn a_certificate_that_is_no_ca_vouches_for_itself_alone() {
 fn key_identifiers_are_only_hints() {
     let (root, other) = (Party::new("root"), Party::new("root"));
     let bundle = [root.certify(&root, &Template::new(1, &[ca(None), root.key_id()]))];
-    let by =
-        |issuer: &Party| [issuer.certify(&Party::new("ann"), &Template::new(7, &[other.as_authority()]))];
+    let by = |issuer: &Party| {
+        [issuer.certify(
+            &Party::new("ann"),
+            &Template::new(7, &[other.as_authority()]),
+        )]
+    };
     assert_eq!(judge(&bundle, &[], &by(&root)), Ok(0));
     assert_eq!(judge(&bundle, &[], &by(&other)), Err(UnknownIssuer));
 }
@@ -133,20 +191,41 @@ fn key_identifiers_are_only_hints() {
 fn deltas_and_partial_lists_revoke_but_do_not_cover() {
     let Company { issuing, chain, .. } = Company::new();
     let list = |day, revoked: &[u8], extension: &[Der]| {
-        issuing.list(&List { days: (day, Some(2)), extensions: extension.to_vec(), ..List::new(revoked) })
+        issuing.list(&List {
+            days: (day, Some(2)),
+            extensions: extension.to_vec(),
+            ..List::new(revoked)
+        })
     };
     let delta = [extension(27, true, &number(1))];
-    let release = issuing.list(&List { reason: Some(8), extensions: delta.to_vec(), ..List::new(&[7]) });
-    let partial = [extension(28, true, &sequence(&[encode(0x83, &flags(0x40)[2..])]))];
+    let release = issuing.list(&List {
+        reason: Some(8),
+        extensions: delta.to_vec(),
+        ..List::new(&[7])
+    });
+    let partial = [extension(
+        28,
+        true,
+        &sequence(&[encode(0x83, &flags(0x40)[2..])]),
+    )];
     for (lists, expected) in [
         (vec![list(-4, &[], &[]), list(-2, &[], &delta)], Ok(0)),
-        (vec![list(-4, &[], &[]), list(-2, &[7], &delta)], Err(Revoked)),
-        (vec![list(-4, &[7], &[]), list(-2, &[], &delta)], Err(Revoked)),
+        (
+            vec![list(-4, &[], &[]), list(-2, &[7], &delta)],
+            Err(Revoked),
+        ),
+        (
+            vec![list(-4, &[7], &[]), list(-2, &[], &delta)],
+            Err(Revoked),
+        ),
         (vec![list(-2, &[], &[]), list(-4, &[7], &delta)], Ok(0)),
         (vec![list(-4, &[7], &[]), release.clone()], Ok(0)),
         (vec![list(-1, &[7], &[]), release], Err(Revoked)),
         (vec![list(-2, &[], &delta)], Err(NoList)),
-        (vec![list(-2, &[], &[]), list(-4, &[7], &partial)], Err(Revoked)),
+        (
+            vec![list(-2, &[], &[]), list(-4, &[7], &partial)],
+            Err(Revoked),
+        ),
         (vec![list(-2, &[], &partial)], Err(ListScope)),
         (vec![list(-2, &[], &[]), list(-2, &[7], &[])], Err(Revoked)),
         (
@@ -163,17 +242,36 @@ fn deltas_and_partial_lists_revoke_but_do_not_cover() {
 
 #[test]
 fn the_mesh_needs_no_list_but_obeys_expired_ones_and_takes_no_ca_as_a_leaf() {
-    let Company { root, issuing, chain } = Company::new();
-    let expired = |revoked| [issuing.list(&List { days: (-4, Some(-2)), ..List::new(revoked) })];
+    let Company {
+        root,
+        issuing,
+        chain,
+    } = Company::new();
+    let expired = |revoked| {
+        [issuing.list(&List {
+            days: (-4, Some(-2)),
+            ..List::new(revoked)
+        })]
+    };
     let judge = |lists: &[Der], chain: &[Der], root: &Der| {
         judge_as(Profile::Mesh, std::slice::from_ref(root), lists, chain)
     };
     assert_eq!(judge(&expired(&[]), &chain, &chain[2]), Ok(1));
     assert_eq!(judge(&expired(&[7]), &chain, &chain[2]), Err(Revoked));
-    assert_eq!(judge(&[Party::new("issuing").list(&List::new(&[]))], &chain, &chain[2]), Err(BadList));
+    assert_eq!(
+        judge(
+            &[Party::new("issuing").list(&List::new(&[]))],
+            &chain,
+            &chain[2]
+        ),
+        Err(BadList)
+    );
     assert_eq!(judge(&[], &chain[1..], &chain[2]), Err(LeafIsCa));
 
-    let lists = [root.list(&List::new(&[])), Party::new("root").list(&List::new(&[]))];
+    let lists = [
+        root.list(&List::new(&[])),
+        Party::new("root").list(&List::new(&[])),
+    ];
     assert!(Trust::new(Profile::Mesh, &ders(&chain[2..]), &lists).is_err());
     assert!(Trust::new(Profile::Edge, &ders(&chain[2..]), &lists[1..]).is_err());
     assert_eq!(findings(&chain[2..], &lists), ["UnusedList"]);
@@ -209,10 +307,16 @@ fn a_search_is_bounded_above_what_a_large_company_needs() {
         .collect();
     assert_eq!(judge(&bundle, &[], &chain), Err(TooLong));
 
-    let hosts =
-        |count| (0..count).map(|at| encode(0x82, format!("h{at}.example").as_bytes())).collect::<Vec<_>>();
+    let hosts = |count| {
+        (0..count)
+            .map(|at| encode(0x82, format!("h{at}.example").as_bytes()))
+            .collect::<Vec<_>>()
+    };
     for (count, expected) in [(400, Ok(0)), (600, Err(TooComplex))] {
-        let subtrees: Vec<_> = hosts(count).into_iter().flat_map(|host| sequence(&[host])).collect();
+        let subtrees: Vec<_> = hosts(count)
+            .into_iter()
+            .flat_map(|host| sequence(&[host]))
+            .collect();
         let constraints = extension(30, true, &sequence(&[encode(0xa0, &subtrees)]));
         let bundle = [root.certify(&root, &Template::new(1, &[ca(None), constraints]))];
         let leaf = root.certify(

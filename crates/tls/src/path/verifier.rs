@@ -8,7 +8,11 @@ use super::{ChainError, Purpose, Refusal, Trust, ValidPath};
 use crate::peer_verifier::PresentedChain;
 
 impl Trust {
-    pub(crate) fn admits(&self, chain: &PresentedChain<'_>, purpose: Purpose) -> Result<ValidPath, Refusal> {
+    pub(crate) fn admits(
+        &self,
+        chain: &PresentedChain<'_>,
+        purpose: Purpose,
+    ) -> Result<ValidPath, Refusal> {
         self.validate(chain.leaf, chain.above, purpose, chain.now.as_secs())
     }
 }

@@ -9,7 +9,9 @@ tokio::task_local! {
 /// Also returns whether the server got as far as its certificate, which rustls does not say after a failure.
 pub async fn observe<H: Future>(handshake: H) -> (H::Output, bool) {
     HAS_CERTIFICATE
-        .scope(Cell::new(false), async { (handshake.await, HAS_CERTIFICATE.with(Cell::get)) })
+        .scope(Cell::new(false), async {
+            (handshake.await, HAS_CERTIFICATE.with(Cell::get))
+        })
         .await
 }
 

@@ -32,7 +32,11 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<()>> {
         let socket = self.get_mut();
         while socket.client.write_tls(&mut socket.incoming)? > 0 {}
-        let length = socket.incoming.len().min(buffer.remaining()).min(socket.segment);
+        let length = socket
+            .incoming
+            .len()
+            .min(buffer.remaining())
+            .min(socket.segment);
         if length == 0 && !socket.is_closed {
             return Poll::Pending;
         }
@@ -43,9 +47,15 @@ impl AsyncRead for Socket {
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let socket = self.get_mut();
-        let length @ 1.. = data.len().min(socket.segment) else { return Poll::Pending };
+        let length @ 1.. = data.len().min(socket.segment) else {
+            return Poll::Pending;
+        };
         socket.writes += 1;
         let mut rest = &data[..length];
         while !rest.is_empty() {
@@ -61,7 +71,14 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.poll_write(cx, &slices.iter().map(|slice| &**slice).collect::<Vec<_>>().concat())
+        self.poll_write(
+            cx,
+            &slices
+                .iter()
+                .map(|slice| &**slice)
+                .collect::<Vec<_>>()
+                .concat(),
+        )
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -85,11 +102,20 @@ fn connect(
         .unwrap()
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair.certified)));
-    let mut client = ClientConnection::new(client_config(&[]).into(), "a.test".try_into().unwrap()).unwrap();
+    let mut client =
+        ClientConnection::new(client_config(&[]).into(), "a.test".try_into().unwrap()).unwrap();
     client.set_buffer_limit(None);
     client.writer().write_all(first).unwrap();
     let (incoming, delivered) = Default::default();
-    let socket = Socket { client, incoming, delivered, segment, is_closed: false, reads: 0, writes: 0 };
+    let socket = Socket {
+        client,
+        incoming,
+        delivered,
+        segment,
+        is_closed: false,
+        reads: 0,
+        writes: 0,
+    };
     let mut stream = TlsStream::new(socket, ServerConnection::new(config.into()).unwrap());
     done(stream.handshake()).unwrap();
     assert!(!stream.socket.client.is_handshaking());
@@ -107,7 +133,13 @@ fn tickets_are_sent_with_the_first_response() {
     assert!(stream.read(&mut [0; 100]).now_or_never().is_none());
     done(stream.write_all(b"response")).unwrap();
     assert_eq!(stream.socket.delivered, b"response");
-    assert_eq!((stream.socket.writes, stream.socket.client.tls13_tickets_received()), (2, 2));
+    assert_eq!(
+        (
+            stream.socket.writes,
+            stream.socket.client.tls13_tickets_received()
+        ),
+        (2, 2)
+    );
 }
 
 #[test]
@@ -121,8 +153,16 @@ fn a_client_without_a_request_gets_its_tickets() {
 fn one_read_takes_several_records() {
     let mut stream = connect(&TLS13, b"", usize::MAX);
     stream.socket.reads = 0;
-    stream.socket.client.writer().write_all(&vec![1; 100_000]).unwrap();
-    assert_eq!(done(stream.read(&mut vec![0; MAX_RECEIVE])).unwrap(), 100_000);
+    stream
+        .socket
+        .client
+        .writer()
+        .write_all(&vec![1; 100_000])
+        .unwrap();
+    assert_eq!(
+        done(stream.read(&mut vec![0; MAX_RECEIVE])).unwrap(),
+        100_000
+    );
     assert_eq!(stream.socket.reads, 1);
 }
 
@@ -131,7 +171,10 @@ fn an_end_without_close_notify_is_an_error() {
     let mut stream = connect(&TLS13, b"half", usize::MAX);
     stream.socket.is_closed = true;
     let mut read = Vec::new();
-    assert_eq!(done(stream.read_to_end(&mut read)).unwrap_err().kind(), ErrorKind::UnexpectedEof);
+    assert_eq!(
+        done(stream.read_to_end(&mut read)).unwrap_err().kind(),
+        ErrorKind::UnexpectedEof
+    );
     assert_eq!(read, b"half");
 }
 
@@ -139,9 +182,15 @@ fn an_end_without_close_notify_is_an_error() {
 fn a_forged_record_gets_an_alert() {
     let mut stream = connect(&TLS13, b"", usize::MAX);
     stream.socket.incoming = [&[23, 3, 3, 0, 32][..], &[0; 32]].concat();
-    assert_eq!(done(stream.read(&mut [0; 100])).unwrap_err().kind(), ErrorKind::InvalidData);
+    assert_eq!(
+        done(stream.read(&mut [0; 100])).unwrap_err().kind(),
+        ErrorKind::InvalidData
+    );
     let alert = rustls::Error::AlertReceived(rustls::AlertDescription::BadRecordMac);
-    assert_eq!(stream.socket.client.process_new_packets().unwrap_err(), alert);
+    assert_eq!(
+        stream.socket.client.process_new_packets().unwrap_err(),
+        alert
+    );
 }
 
 #[test]

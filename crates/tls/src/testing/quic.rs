@@ -17,7 +17,9 @@ pub fn server_tls() -> Arc<QuicServerConfig> {
     let pair = rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate");
     let key = PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der());
     let tls = rustls::ServerConfig::builder().with_no_client_auth();
-    let mut tls = tls.with_single_cert(vec![pair.cert.der().clone()], key.into()).expect("a matching key");
+    let mut tls = tls
+        .with_single_cert(vec![pair.cert.der().clone()], key.into())
+        .expect("a matching key");
     tls.alpn_protocols = vec![b"h3".to_vec()];
     Arc::new(tls.try_into().expect("TLS 1.3"))
 }

@@ -31,7 +31,10 @@ pub async fn server(params: CertificateParams, alpn: &[&[u8]]) -> Server {
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(vec![certificate.der().clone()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))
+        .with_single_cert(
+            vec![certificate.der().clone()],
+            PrivateKeyDer::Pkcs8(key.serialize_der().into()),
+        )
         .unwrap();
     config.alpn_protocols = alpn.iter().map(|protocol| protocol.to_vec()).collect();
     let acceptor = TlsAcceptor::from(Arc::new(config));
@@ -45,7 +48,11 @@ pub async fn server(params: CertificateParams, alpn: &[&[u8]]) -> Server {
             }
         }
     });
-    Server { address, ca: ca.der().clone(), accepted }
+    Server {
+        address,
+        ca: ca.der().clone(),
+        accepted,
+    }
 }
 
 pub fn shop() -> CertificateParams {

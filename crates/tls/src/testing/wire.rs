@@ -12,8 +12,8 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{
-    ClientConfig, ClientConnection, ConnectionCommon, RootCertStore, ServerConfig, ServerConnection,
-    SideData, StreamOwned,
+    ClientConfig, ClientConnection, ConnectionCommon, RootCertStore, ServerConfig,
+    ServerConnection, SideData, StreamOwned,
 };
 
 use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
@@ -34,7 +34,10 @@ impl Wire {
     pub fn plain(tcp: TcpStream) -> Self {
         tcp.set_read_timeout(Some(TEST_TIMEOUT)).expect("a timeout");
         tcp.set_nodelay(true).expect("no delay");
-        Self { stream: Stream::Plain(tcp), input: Vec::new() }
+        Self {
+            stream: Stream::Plain(tcp),
+            input: Vec::new(),
+        }
     }
 
     /// Accepts any server certificate. Sends no SNI if `sni` is `None`.
@@ -42,12 +45,19 @@ impl Wire {
         Self::with_config(tcp, sni, client_config(alpn))
     }
 
-    pub fn with_config(tcp: TcpStream, sni: Option<&str>, mut config: ClientConfig) -> io::Result<Self> {
+    pub fn with_config(
+        tcp: TcpStream,
+        sni: Option<&str>,
+        mut config: ClientConfig,
+    ) -> io::Result<Self> {
         config.enable_sni = sni.is_some();
-        let name =
-            ServerName::try_from(sni.unwrap_or("none.invalid").to_owned()).map_err(io::Error::other)?;
+        let name = ServerName::try_from(sni.unwrap_or("none.invalid").to_owned())
+            .map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
-        Ok(Self { stream: Stream::Client(Box::new(handshake(session, tcp)?)), input: Vec::new() })
+        Ok(Self {
+            stream: Stream::Client(Box::new(handshake(session, tcp)?)),
+            input: Vec::new(),
+        })
     }
 
     /// Like [`client`](Self::client), with a client certificate in PEM. The first read fails if the server rejects
@@ -56,36 +66,54 @@ impl Wire {
         let config = mutual_config(chain_pem, key_pem)?;
         let name = ServerName::try_from(sni.to_owned()).map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
-        Ok(Self { stream: Stream::Client(Box::new(handshake(session, tcp)?)), input: Vec::new() })
+        Ok(Self {
+            stream: Stream::Client(Box::new(handshake(session, tcp)?)),
+            input: Vec::new(),
+        })
     }
 
     pub fn server(tcp: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
         let session = ServerConnection::new(config).map_err(io::Error::other)?;
-        Ok(Self { stream: Stream::Server(Box::new(handshake(session, tcp)?)), input: Vec::new() })
+        Ok(Self {
+            stream: Stream::Server(Box::new(handshake(session, tcp)?)),
+            input: Vec::new(),
+        })
     }
 
     /// Returns the certificate of the server.
     pub fn certificate(&self) -> CertificateDer<'static> {
-        let Stream::Client(tls) = &self.stream else { panic!("not a client of TLS") };
+        let Stream::Client(tls) = &self.stream else {
+            panic!("not a client of TLS")
+        };
         tls.conn.peer_certificates().expect("a certificate")[0].clone()
     }
 
     /// Returns the negotiated protocol.
     pub fn alpn(&self) -> Option<String> {
-        let Stream::Client(tls) = &self.stream else { panic!("not a client of TLS") };
-        tls.conn.alpn_protocol().map(|name| String::from_utf8_lossy(name).into_owned())
+        let Stream::Client(tls) = &self.stream else {
+            panic!("not a client of TLS")
+        };
+        tls.conn
+            .alpn_protocol()
+            .map(|name| String::from_utf8_lossy(name).into_owned())
     }
 
     /// Returns the SNI of a server connection.
     pub fn sni(&self) -> Option<String> {
-        let Stream::Server(tls) = &self.stream else { return None };
+        let Stream::Server(tls) = &self.stream else {
+            return None;
+        };
         tls.conn.server_name().map(str::to_owned)
     }
 
     /// Returns the cipher suite of a server connection, with its IANA name.
     pub fn suite(&self) -> Option<String> {
-        let Stream::Server(tls) = &self.stream else { return None };
-        tls.conn.negotiated_cipher_suite().map(|suite| format!("{:?}", suite.suite()))
+        let Stream::Server(tls) = &self.stream else {
+            return None;
+        };
+        tls.conn
+            .negotiated_cipher_suite()
+            .map(|suite| format!("{:?}", suite.suite()))
     }
 
     pub fn tcp(&self) -> &TcpStream {
@@ -166,7 +194,10 @@ where
 
 fn is_end(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
-    matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
+    matches!(
+        error.kind(),
+        UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe
+    )
 }
 
 pub fn client_config(alpn: &[&str]) -> ClientConfig {
@@ -185,7 +216,9 @@ pub fn mutual_config(chain_pem: &str, key_pem: &str) -> io::Result<ClientConfig>
     use rustls::pki_types::PrivateKeyDer;
     use rustls::pki_types::pem::PemObject;
     let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes());
-    let chain = chain.collect::<Result<Vec<_>, _>>().map_err(io::Error::other)?;
+    let chain = chain
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(io::Error::other)?;
     let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(io::Error::other)?;
     ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
@@ -201,7 +234,11 @@ pub fn server_config(pair: &PemPair, alpn: &[&str]) -> Arc<ServerConfig> {
 }
 
 /// Like [`server_config`], but requires a client certificate issued by `authority`.
-pub fn mutual_server_config(authority: &Authority, pair: &PemPair, alpn: &[&str]) -> Arc<ServerConfig> {
+pub fn mutual_server_config(
+    authority: &Authority,
+    pair: &PemPair,
+    alpn: &[&str],
+) -> Arc<ServerConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(authority.der()).expect("a root");
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -218,7 +255,9 @@ fn server_config_for(
     use rustls::pki_types::pem::PemObject;
     let pem = pair.certificates_pem();
     let certificates = CertificateDer::pem_slice_iter(pem.as_bytes());
-    let certificates = certificates.collect::<Result<Vec<_>, _>>().expect("certificates");
+    let certificates = certificates
+        .collect::<Result<Vec<_>, _>>()
+        .expect("certificates");
     let key = PrivateKeyDer::from_pem_slice(pair.key_pem.as_bytes()).expect("a key");
     let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()

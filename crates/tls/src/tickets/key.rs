@@ -31,7 +31,9 @@ pub struct NoRandom;
 /// Why a key file is invalid. Never contains its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketKeyError {
-    #[error("a session ticket key must have 80 or 48 random bytes, raw or in base64, but this one has {0}")]
+    #[error(
+        "a session ticket key must have 80 or 48 random bytes, raw or in base64, but this one has {0}"
+    )]
     Length(usize),
     #[error("the session ticket key is not random: all its bytes are equal")]
     NotRandom,
@@ -45,9 +47,16 @@ impl TicketKey {
     /// Key and public name are derived from all bytes, so that replicas with the same file have the same key, and no
     /// part of the file is ever sent.
     pub fn parse(file: &[u8]) -> Result<Self, TicketKeyError> {
-        let decoded = if FILE_LENGTHS.contains(&file.len()) { None } else { decode(file) };
+        let decoded = if FILE_LENGTHS.contains(&file.len()) {
+            None
+        } else {
+            decode(file)
+        };
         let bytes = decoded.as_ref().map_or(file, |bytes| bytes.as_slice());
-        let Some((first, rest)) = bytes.split_first().filter(|_| FILE_LENGTHS.contains(&bytes.len())) else {
+        let Some((first, rest)) = bytes
+            .split_first()
+            .filter(|_| FILE_LENGTHS.contains(&bytes.len()))
+        else {
             return Err(TicketKeyError::Length(bytes.len()));
         };
         if rest.iter().all(|byte| byte == first) {
@@ -60,7 +69,11 @@ impl TicketKey {
         let material = Salt::new(HKDF_SHA256, b"portcullis session ticket key").extract(bytes);
         let expand = |purpose: &[u8]| {
             let mut out = Zeroizing::new([0; KEY_LEN]);
-            material.expand(&[purpose], HKDF_SHA256).ok()?.fill(&mut *out).ok()?;
+            material
+                .expand(&[purpose], HKDF_SHA256)
+                .ok()?
+                .fill(&mut *out)
+                .ok()?;
             Some(out)
         };
         Self::new(*expand(b"name")?.first_chunk()?, expand(b"key")?)
@@ -76,7 +89,11 @@ impl TicketKey {
 
     fn new(name: [u8; NAME_LEN], secret: Zeroizing<[u8; KEY_LEN]>) -> Option<Self> {
         let key = UnboundKey::new(&AES_256_GCM, &*secret).ok()?;
-        Some(Self { name, aead: LessSafeKey::new(key), secret })
+        Some(Self {
+            name,
+            aead: LessSafeKey::new(key),
+            secret,
+        })
     }
 
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
@@ -89,7 +106,8 @@ impl TicketKey {
     pub(super) fn seal(&self, plain: &[u8], context: &[u8]) -> Option<Vec<u8>> {
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).ok()?;
-        let mut out = Vec::with_capacity(NAME_LEN + NONCE_LEN + plain.len() + AES_256_GCM.tag_len());
+        let mut out =
+            Vec::with_capacity(NAME_LEN + NONCE_LEN + plain.len() + AES_256_GCM.tag_len());
         out.extend_from_slice(&self.name);
         out.extend_from_slice(&nonce);
         let start = out.len();
@@ -97,7 +115,10 @@ impl TicketKey {
         let nonce = Nonce::assume_unique_for_key(nonce);
         let body = out.get_mut(start..)?;
         let aad = Aad::from([&self.name, context].concat());
-        let tag = self.aead.seal_in_place_separate_tag(nonce, aad, body).ok()?;
+        let tag = self
+            .aead
+            .seal_in_place_separate_tag(nonce, aad, body)
+            .ok()?;
         out.extend_from_slice(tag.as_ref());
         Some(out)
     }
@@ -124,7 +145,10 @@ fn decode(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     if text.len() > MAX_FILE_SIZE {
         return None;
     }
-    let joined = text.iter().copied().filter(|byte| !byte.is_ascii_whitespace());
+    let joined = text
+        .iter()
+        .copied()
+        .filter(|byte| !byte.is_ascii_whitespace());
     let joined: Zeroizing<Vec<u8>> = Zeroizing::new(joined.collect());
     BASE64.decode(&*joined).ok().map(Zeroizing::new)
 }

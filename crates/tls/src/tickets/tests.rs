@@ -7,7 +7,11 @@ fn tickets_are_accepted_for_two_rotations() {
     let tickets = Tickets::new(Duration::from_secs(600)).unwrap();
     let ticket = tickets.encrypt(b"session").unwrap();
     for rotation in 0..3 {
-        assert_eq!(tickets.decrypt(&ticket).as_deref(), Some(&b"session"[..]), "after {rotation} rotations");
+        assert_eq!(
+            tickets.decrypt(&ticket).as_deref(),
+            Some(&b"session"[..]),
+            "after {rotation} rotations"
+        );
         tickets.rotate().unwrap();
     }
     assert_eq!(tickets.decrypt(&ticket), None);
@@ -35,7 +39,11 @@ fn invalid_keys_are_ignored() {
     let ticket = tickets.encrypt(b"session").unwrap();
     for keys in ["", "?", "c2hvcnQ="] {
         tickets.import_keys(keys);
-        assert_eq!(tickets.decrypt(&ticket).as_deref(), Some(&b"session"[..]), "{keys:?}");
+        assert_eq!(
+            tickets.decrypt(&ticket).as_deref(),
+            Some(&b"session"[..]),
+            "{keys:?}"
+        );
     }
 }
 
@@ -56,14 +64,21 @@ fn file(seed: u8, length: u8) -> Vec<u8> {
 }
 
 fn shared(seeds: &[u8]) -> SharedKeys {
-    seeds.iter().map(|seed| Arc::new(TicketKey::parse(&file(*seed, 80)).unwrap())).collect()
+    seeds
+        .iter()
+        .map(|seed| Arc::new(TicketKey::parse(&file(*seed, 80)).unwrap()))
+        .collect()
 }
 
 #[test]
 fn replicas_with_shared_keys_accept_each_others_tickets() {
     let replicas = [(); 2].map(|()| Tickets::new(Duration::from_secs(600)).unwrap());
     let own = replicas[0].encrypt(b"own").unwrap();
-    assert_eq!(replicas[1].decrypt(&own), None, "not before they share anything");
+    assert_eq!(
+        replicas[1].decrypt(&own),
+        None,
+        "not before they share anything"
+    );
     for replica in &replicas {
         assert!(replica.use_shared_keys(&shared(&[1])));
         assert!(!replica.use_shared_keys(&shared(&[1])), "nothing new");
@@ -77,10 +92,16 @@ fn replicas_with_shared_keys_accept_each_others_tickets() {
     assert_eq!(replicas[0].decrypt(&first).as_deref(), Some(&b"first"[..]));
     assert_eq!(replicas[1].decrypt(&second), None, "a full handshake");
     assert!(replicas[1].use_shared_keys(&shared(&[2, 1])));
-    assert_eq!(replicas[1].decrypt(&second).as_deref(), Some(&b"second"[..]));
+    assert_eq!(
+        replicas[1].decrypt(&second).as_deref(),
+        Some(&b"second"[..])
+    );
     assert!(replicas[1].use_shared_keys(&shared(&[3, 2])));
     assert_eq!(replicas[1].decrypt(&first), None, "the key is gone");
-    assert!(!replicas[1].use_shared_keys(&shared(&[])), "no keys are no change");
+    assert!(
+        !replicas[1].use_shared_keys(&shared(&[])),
+        "no keys are no change"
+    );
     assert!(replicas[1].decrypt(&second).is_some());
 }
 
@@ -93,7 +114,11 @@ fn key_files_have_80_or_48_bytes_raw_or_in_base64() {
         let (one, two) = text.split_at(60);
         for text in [text.clone(), format!("{text}\n"), format!("{one}\n{two}\n")] {
             let same = TicketKey::parse(text.as_bytes()).unwrap();
-            assert_eq!((same.name, &*same.secret), (key.name, &*key.secret), "{text:?}");
+            assert_eq!(
+                (same.name, &*same.secret),
+                (key.name, &*key.secret),
+                "{text:?}"
+            );
         }
         assert!(
             !bytes.windows(4).any(|part| key.name.starts_with(part)),
@@ -107,11 +132,20 @@ fn key_files_have_80_or_48_bytes_raw_or_in_base64() {
     }
     let error = |bytes: &[u8]| TicketKey::parse(bytes).unwrap_err();
     for length in [0, 16, 47, 49, 64, 79, 81, 250] {
-        assert!(matches!(error(&file(7, length)), TicketKeyError::Length(_)), "{length}");
+        assert!(
+            matches!(error(&file(7, length)), TicketKeyError::Length(_)),
+            "{length}"
+        );
     }
-    assert_eq!(error(BASE64.encode(file(7, 32)).as_bytes()), TicketKeyError::Length(32));
+    assert_eq!(
+        error(BASE64.encode(file(7, 32)).as_bytes()),
+        TicketKeyError::Length(32)
+    );
     assert_eq!(error(&[0; 80]), TicketKeyError::NotRandom);
-    assert_eq!(error(BASE64.encode([1; 48]).as_bytes()), TicketKeyError::NotRandom);
+    assert_eq!(
+        error(BASE64.encode([1; 48]).as_bytes()),
+        TicketKeyError::NotRandom
+    );
 }
 
 #[test]
@@ -140,11 +174,17 @@ fn a_ticket_is_accepted_for_its_lifetime() {
     let issued = Duration::from_millis(1_800_000_000_900);
     for context in [&b""[..], b"authorities"] {
         let ticket = tickets.seal_at(b"session", context, issued).unwrap();
-        let is_accepted =
-            |now| tickets.open_at(&ticket, context, now).is_some_and(|plain| plain == b"session");
+        let is_accepted = |now| {
+            tickets
+                .open_at(&ticket, context, now)
+                .is_some_and(|plain| plain == b"session")
+        };
         assert!(is_accepted(issued) && is_accepted(issued + Duration::from_millis(9_999)));
         assert!(!is_accepted(issued + Duration::from_secs(10)));
-        assert!(is_accepted(issued - Duration::from_secs(5)), "the clock of another replica");
+        assert!(
+            is_accepted(issued - Duration::from_secs(5)),
+            "the clock of another replica"
+        );
         assert!(!is_accepted(issued - Duration::from_secs(10)));
         // A changed setting also applies to existing tickets.
         tickets.set_lifetime(Duration::from_secs(5));
@@ -159,7 +199,9 @@ fn a_ticket_without_a_time_leads_to_a_full_handshake() {
     let tickets = Tickets::new(Duration::from_secs(600)).unwrap();
     let keys = tickets.keys.load();
     // As older versions wrote it, with the same key.
-    let old = keys[0].seal(b"a session that is longer than a time", &[]).unwrap();
+    let old = keys[0]
+        .seal(b"a session that is longer than a time", &[])
+        .unwrap();
     assert_eq!(tickets.decrypt(&old), None);
     let new = tickets.encrypt(b"session").unwrap();
     assert_eq!(keys[0].open(&new[NAME_LEN..], &[]), None);

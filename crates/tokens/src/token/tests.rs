@@ -14,7 +14,9 @@ fn claims() -> Value {
 
 fn verify(keys: &str, token: &str, audiences: &Audiences) -> Result<(), TokenError> {
     let keys = KeySet::from_json(keys.as_bytes()).unwrap();
-    Token::parse(token)?.verify(&keys, Expected::strict("https://issuer", audiences), NOW).map(drop)
+    Token::parse(token)?
+        .verify(&keys, Expected::strict("https://issuer", audiences), NOW)
+        .map(drop)
 }
 
 fn api() -> Audiences {
@@ -47,9 +49,20 @@ fn checks_issuer_audience_and_times() {
         ("nbf", None, Ok(())),
         ("iss", Some(json!("https://issuer/")), Err(Issuer)),
         ("iss", Some(json!(["https://issuer"])), Err(Issuer)),
-        ("groups", Some(json!(vec!["/company/department/team/a-group-with-a-long-name"; 200])), Ok(())),
+        (
+            "groups",
+            Some(json!(vec![
+                "/company/department/team/a-group-with-a-long-name";
+                200
+            ])),
+            Ok(()),
+        ),
         ("groups", Some(json!("a".repeat(MAX_TOKEN))), Err(TooLarge)),
-        ("groups", Some(json!(vec![json!({"a": 1}); 500])), Err(TooLarge)),
+        (
+            "groups",
+            Some(json!(vec![json!({"a": 1}); 500])),
+            Err(TooLarge),
+        ),
     ] {
         assert_eq!(with(name, value, api()), expected, "{name}");
     }
@@ -61,9 +74,16 @@ fn a_token_chooses_neither_its_key_nor_a_weaker_algorithm() {
     use TokenError::*;
     let (signer, forger) = (Signer::new("k"), Signer::new("k"));
     let with = |signer_of_token: &Signer, header| {
-        verify(&signer.key_set(), &signer_of_token.sign_with(&header, &claims()), &api())
+        verify(
+            &signer.key_set(),
+            &signer_of_token.sign_with(&header, &claims()),
+            &api(),
+        )
     };
-    assert_eq!(with(&forger, json!({"alg": "ES256", "jwk": forger.jwk()})), Err(Signature));
+    assert_eq!(
+        with(&forger, json!({"alg": "ES256", "jwk": forger.jwk()})),
+        Err(Signature)
+    );
     for (header, expected) in [
         (json!({"alg": "ES256"}), Ok(())),
         (json!({"alg": "none"}), Err(Algorithm)),
@@ -73,7 +93,10 @@ fn a_token_chooses_neither_its_key_nor_a_weaker_algorithm() {
         (json!({"alg": "ES384"}), Err(UnknownKey)),
         (json!({"alg": "RS256", "kid": "k"}), Err(UnknownKey)),
         (json!({"alg": "ES256", "kid": "other"}), Err(UnknownKey)),
-        (json!({"alg": "ES256", "crit": ["b64"], "b64": false}), Err(CriticalHeader)),
+        (
+            json!({"alg": "ES256", "crit": ["b64"], "b64": false}),
+            Err(CriticalHeader),
+        ),
         (json!(["ES256"]), Err(Malformed)),
     ] {
         assert_eq!(with(&signer, header.clone()), expected, "{header}");
@@ -82,15 +105,25 @@ fn a_token_chooses_neither_its_key_nor_a_weaker_algorithm() {
 
 #[test]
 fn a_token_without_a_key_id_costs_a_limited_number_of_checks() {
-    let signers: Vec<_> = (0..=MAX_ATTEMPTS).map(|number| Signer::new(&number.to_string())).collect();
+    let signers: Vec<_> = (0..=MAX_ATTEMPTS)
+        .map(|number| Signer::new(&number.to_string()))
+        .collect();
     let keys = json!({"keys": signers.iter().map(Signer::jwk).collect::<Vec<_>>()}).to_string();
-    let without_id =
-        |at: usize| verify(&keys, &signers[at].sign_with(&json!({"alg": "ES256"}), &claims()), &api());
+    let without_id = |at: usize| {
+        verify(
+            &keys,
+            &signers[at].sign_with(&json!({"alg": "ES256"}), &claims()),
+            &api(),
+        )
+    };
     assert_eq!(
         (without_id(MAX_ATTEMPTS - 1), without_id(MAX_ATTEMPTS)),
         (Ok(()), Err(TokenError::Signature))
     );
-    assert_eq!(verify(&keys, &signers[MAX_ATTEMPTS].sign(&claims()), &api()), Ok(()));
+    assert_eq!(
+        verify(&keys, &signers[MAX_ATTEMPTS].sign(&claims()), &api()),
+        Ok(())
+    );
 }
 
 /// The jsonwebtoken crate lacks this algorithm.
@@ -99,10 +132,14 @@ fn verifies_es512() {
     use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
     let key = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap();
     let part = |range| URL_SAFE_NO_PAD.encode(&key.public_key().as_ref()[range]);
-    let keys = json!({"keys": [{"kty": "EC", "crv": "P-521", "x": part(1..67), "y": part(67..133)}]});
-    let signed =
-        [json!({"alg": "ES512"}), claims()].map(|it| URL_SAFE_NO_PAD.encode(it.to_string())).join(".");
-    let signature = key.sign(&aws_lc_rs::rand::SystemRandom::new(), signed.as_bytes()).unwrap();
+    let keys =
+        json!({"keys": [{"kty": "EC", "crv": "P-521", "x": part(1..67), "y": part(67..133)}]});
+    let signed = [json!({"alg": "ES512"}), claims()]
+        .map(|it| URL_SAFE_NO_PAD.encode(it.to_string()))
+        .join(".");
+    let signature = key
+        .sign(&aws_lc_rs::rand::SystemRandom::new(), signed.as_bytes())
+        .unwrap();
     let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
     assert_eq!(verify(&keys.to_string(), &token, &api()), Ok(()));
 }
@@ -127,9 +164,15 @@ fn a_key_of_one_tenant_signs_for_no_other() {
         let published = KeySet::from_json(json!({"keys": [key]}).to_string().as_bytes()).unwrap();
         let stored = KeySet::from_json(published.to_json().as_bytes()).unwrap();
         let token = signer.sign(&json!({"iss": iss, "exp": NOW + 1}));
-        Token::parse(&token).unwrap().verify(&stored, Expected::strict(iss, &Audiences::Any), NOW).is_ok()
+        Token::parse(&token)
+            .unwrap()
+            .verify(&stored, Expected::strict(iss, &Audiences::Any), NOW)
+            .is_ok()
     };
     for iss in ["https://login.example/t1/v2.0", "https://sts.example/t1/"] {
-        assert_eq!(["t1", "{tenantid}", "t2"].map(|tenant| is_accepted(tenant, iss)), [true, true, false]);
+        assert_eq!(
+            ["t1", "{tenantid}", "t2"].map(|tenant| is_accepted(tenant, iss)),
+            [true, true, false]
+        );
     }
 }

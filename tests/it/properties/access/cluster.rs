@@ -24,8 +24,12 @@ pub const DIGEST: &str = "32752e12bbd4baac7ba91abf9ac8cdc7";
 pub const DIGEST_HOST: &str = "digest.shop.test";
 
 /// Cache keys that identify the session, or are empty for all clients.
-pub const CACHE_KEYS: &[&str] =
-    &["$cookie_sid", "$http_cookie", "$http_authorization$cookie_sid", "$http_x_api_key"];
+pub const CACHE_KEYS: &[&str] = &[
+    "$cookie_sid",
+    "$http_cookie",
+    "$http_authorization$cookie_sid",
+    "$http_x_api_key",
+];
 
 pub struct Cluster<'a> {
     pub servers: &'a Servers,
@@ -50,23 +54,37 @@ impl<'a> Cluster<'a> {
         if has_global_login {
             settings.push(format!("global-auth-url: {LOGIN_SERVICE}"));
             settings.push("global-auth-response-headers: X-User, X-Groups".into());
-            settings.extend(rng.bool().then(|| format!("global-auth-cache-key: {}", pick(rng, CACHE_KEYS))));
+            settings.extend(
+                rng.bool()
+                    .then(|| format!("global-auth-cache-key: {}", pick(rng, CACHE_KEYS))),
+            );
         }
         let mut headers = Vec::new();
         if rng.bool() {
             let name = pick(rng, &["edge", "token"]);
             settings.push(format!("proxy-set-headers: shop/{name}"));
-            headers
-                .extend([rule("x-edge", "1", "proxy-set-headers"), rule("x-debug", "", "proxy-set-headers")]);
+            headers.extend([
+                rule("x-edge", "1", "proxy-set-headers"),
+                rule("x-debug", "", "proxy-set-headers"),
+            ]);
             headers.extend(
-                (name == "token").then(|| rule("authorization", "Bearer robot", "proxy-set-headers")),
+                (name == "token")
+                    .then(|| rule("authorization", "Bearer robot", "proxy-set-headers")),
             );
         }
         if rng.bool() {
-            settings.push("location-snippet: proxy_set_header X-Remote-User $ssl_client_s_dn;".into());
-            headers.push(Header { name: "x-remote-user", value: Value::Own, origin: "location-snippet" });
+            settings
+                .push("location-snippet: proxy_set_header X-Remote-User $ssl_client_s_dn;".into());
+            headers.push(Header {
+                name: "x-remote-user",
+                value: Value::Own,
+                origin: "location-snippet",
+            });
         }
-        let namespace = Namespace { name: "shop".into(), year: 2025 };
+        let namespace = Namespace {
+            name: "shop".into(),
+            year: 2025,
+        };
         let gateway = namespace.gateway("edge", &listeners(None, "Same"));
         Self {
             servers,
@@ -81,7 +99,9 @@ impl<'a> Cluster<'a> {
     }
 
     pub fn setup(&self, clients: &Authority) -> Setup {
-        let Self { servers, namespace, .. } = self;
+        let Self {
+            servers, namespace, ..
+        } = self;
         let config_map = |name, data| namespace.object("ConfigMap", name, "data", data);
         let mut digest = self.route("digest", None, DIGEST_HOST);
         digest
@@ -89,14 +109,20 @@ impl<'a> Cluster<'a> {
             .annotate("auth-secret", "digests")
             .annotate("auth-realm", "staff");
         let mut objects = vec![
-            digest.annotate("enable-global-auth", "false").path("Prefix", "/", "public").object(),
+            digest
+                .annotate("enable-global-auth", "false")
+                .path("Prefix", "/", "public")
+                .object(),
             gateway_class(),
             self.gateway.clone(),
             namespace.secret("oidc", Provider::secret("shop")),
             namespace.secret("digests", json!({"auth": format!("admin:staff:{DIGEST}")})),
             namespace.secret("keys", json!({"ann": API_KEY})),
             config_map("edge", json!({"X-Edge": "1", "X-Debug": ""})),
-            config_map("token", json!({"X-Edge": "1", "X-Debug": "", "Authorization": "Bearer robot"})),
+            config_map(
+                "token",
+                json!({"X-Edge": "1", "X-Debug": "", "Authorization": "Bearer robot"}),
+            ),
             config_map("keys", json!({"jwks": Signer::new("robots").key_set()})),
             config_map("without-key", json!({"X-API-Key": ""})),
             config_map("login", json!({"X-Realm": "shop"})),
@@ -107,14 +133,23 @@ impl<'a> Cluster<'a> {
             clients,
             USERS,
         ));
-        for name in ["app", "canary", "fallback", "guard", "login", "mirror", "public"] {
+        for name in [
+            "app", "canary", "fallback", "guard", "login", "mirror", "public",
+        ] {
             objects.extend(namespace.service(name, &[servers.address(name)]));
         }
-        objects.extend(namespace.service("flaky", &["failing", "app"].map(|name| servers.address(name))));
+        objects.extend(namespace.service(
+            "flaky",
+            &["failing", "app"].map(|name| servers.address(name)),
+        ));
         objects.extend(namespace.service("empty", &[]));
-        let setup =
-            Setup::new().setting("use-http3: true").setting("ssl-redirect: false").manifest(yaml(&objects));
-        self.settings.iter().fold(setup, |setup, line| setup.setting(line))
+        let setup = Setup::new()
+            .setting("use-http3: true")
+            .setting("ssl-redirect: false")
+            .manifest(yaml(&objects));
+        self.settings
+            .iter()
+            .fold(setup, |setup, line| setup.setting(line))
     }
 
     pub fn route(&self, name: &str, parent: Option<&Json>, host: &str) -> Route {

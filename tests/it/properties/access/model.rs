@@ -125,8 +125,16 @@ pub enum Value {
 
 /// An empty value clears the header.
 pub fn rule(name: &'static str, value: &str, origin: &'static str) -> Header {
-    let value = if value.is_empty() { Value::Absent } else { Value::Exactly(value.into()) };
-    Header { name, value, origin }
+    let value = if value.is_empty() {
+        Value::Absent
+    } else {
+        Value::Exactly(value.into())
+    };
+    Header {
+        name,
+        value,
+        origin,
+    }
 }
 
 const CONNECTION_HEADERS: &[&str] = &[
@@ -143,10 +151,19 @@ const CONNECTION_HEADERS: &[&str] = &[
     "x-real-ip",
     "x-scheme",
 ];
-const LOGIN_HEADERS: &[&str] =
-    &["x-auth-request-redirect", "x-original-method", "x-original-uri", "x-original-url"];
-const ERROR_PAGE_HEADERS: &[&str] =
-    &["x-code", "x-ingress-name", "x-namespace", "x-original-uri", "x-service-name"];
+const LOGIN_HEADERS: &[&str] = &[
+    "x-auth-request-redirect",
+    "x-original-method",
+    "x-original-uri",
+    "x-original-url",
+];
+const ERROR_PAGE_HEADERS: &[&str] = &[
+    "x-code",
+    "x-ingress-name",
+    "x-namespace",
+    "x-original-uri",
+    "x-service-name",
+];
 
 /// The value that clients send for a header. The address is in the allowlists.
 pub fn forged(name: &str) -> &'static str {
@@ -159,7 +176,8 @@ pub fn forged(name: &str) -> &'static str {
 
 impl Site {
     pub fn expectation(&self, has: Credentials, protocol: Protocol) -> Expectation {
-        let lacks_certificate = self.certificates == Some(Certificates::Required) && !has.certificate;
+        let lacks_certificate =
+            self.certificates == Some(Certificates::Required) && !has.certificate;
         // A host that requests certificates is not served over plain HTTP.
         if lacks_certificate || (self.certificates.is_some() && protocol == Protocol::Plain) {
             return Expectation::Refuse;
@@ -175,11 +193,17 @@ impl Site {
         });
         let token = self.tokens.as_ref().map(|_| has.token);
         let password = self.password.map(|_| has.password);
-        let oidc = self.has_oidc.then_some(has.oidc && protocol != Protocol::Plain);
+        let oidc = self
+            .has_oidc
+            .then_some(has.oidc && protocol != Protocol::Plain);
         let address = self.addresses.map(|_| has.address);
         if !self.satisfy_any || [api_key, token, password, login, oidc] == [None; 5] {
             let fails = [address, api_key, token, password, login, oidc].contains(&Some(false));
-            return if fails { Expectation::Refuse } else { Expectation::Admit };
+            return if fails {
+                Expectation::Refuse
+            } else {
+                Expectation::Admit
+            };
         }
         // A denylist only denies: an address that is not in it is no credential.
         let allowlist = address.filter(|_| self.addresses != Some(Addresses::Denylist));
@@ -189,7 +213,9 @@ impl Site {
         match (self.addresses, self.login) {
             (Some(Addresses::Denylist), _) if !has.address => Expectation::Either,
             // The snippet also covers the route of the login service.
-            (Some(Addresses::ServerSnippet), Some(Login::OwnHost)) if !has.address => Expectation::Either,
+            (Some(Addresses::ServerSnippet), Some(Login::OwnHost)) if !has.address => {
+                Expectation::Either
+            }
             (_, Some(Login::OwnHostWithoutRoute)) => Expectation::Either,
             _ => Expectation::Admit,
         }
@@ -197,25 +223,36 @@ impl Site {
 
     pub fn vouched(&self, receiver: Receiver, probe: &Probe) -> Vec<Header> {
         let own = |names: &[&'static str], origin| -> Vec<Header> {
-            names.iter().map(|name| Header { name, value: Value::Own, origin }).collect()
+            names
+                .iter()
+                .map(|name| Header {
+                    name,
+                    value: Value::Own,
+                    origin,
+                })
+                .collect()
         };
         let mut headers = own(CONNECTION_HEADERS, "the connection");
         if matches!(receiver, Receiver::Backend | Receiver::Login) {
             let value = Value::Exactly(probe.peer.source.to_string());
-            let addresses =
-                headers.iter_mut().filter(|it| ["x-forwarded-for", "x-real-ip"].contains(&it.name));
+            let addresses = headers
+                .iter_mut()
+                .filter(|it| ["x-forwarded-for", "x-real-ip"].contains(&it.name));
             addresses.for_each(|header| header.value = value.clone());
         }
-        let unforged =
-            self.backend_headers.iter().map(|header| Header { value: Value::Own, ..header.clone() });
+        let unforged = self.backend_headers.iter().map(|header| Header {
+            value: Value::Own,
+            ..header.clone()
+        });
         match receiver {
             Receiver::Backend => headers.extend(self.backend_headers.clone()),
             // The filters of a `backendRef` apply to that backend only.
-            Receiver::Mirror => headers.extend(unforged.filter(|header| header.origin != "backendRef")),
-            Receiver::ErrorPage => headers.extend(own(ERROR_PAGE_HEADERS, "custom-http-errors")),
-            Receiver::Login => {
-                headers.extend([own(LOGIN_HEADERS, "auth-url"), self.login_headers.clone()].concat())
+            Receiver::Mirror => {
+                headers.extend(unforged.filter(|header| header.origin != "backendRef"))
             }
+            Receiver::ErrorPage => headers.extend(own(ERROR_PAGE_HEADERS, "custom-http-errors")),
+            Receiver::Login => headers
+                .extend([own(LOGIN_HEADERS, "auth-url"), self.login_headers.clone()].concat()),
             Receiver::Public => {}
         }
         headers
@@ -223,7 +260,11 @@ impl Site {
 
     /// Names that clients forge, for all receivers.
     pub fn vouched_names(&self) -> Vec<&'static str> {
-        let configured = self.backend_headers.iter().chain(&self.login_headers).map(|header| header.name);
+        let configured = self
+            .backend_headers
+            .iter()
+            .chain(&self.login_headers)
+            .map(|header| header.name);
         let mut names = [CONNECTION_HEADERS, LOGIN_HEADERS, ERROR_PAGE_HEADERS].concat();
         names.extend(configured);
         names.sort_unstable();

@@ -5,7 +5,9 @@ use portcullis_tokens::testing::Signer;
 use serde_json::{Value as Json, json};
 
 use super::cluster::{CACHE_KEYS, Cluster, LOGIN_SERVICE};
-use super::model::{Addresses, Certificates, Filter, Header, Login, Password, Site, Tokens, Value, rule};
+use super::model::{
+    Addresses, Certificates, Filter, Header, Login, Password, Site, Tokens, Value, rule,
+};
 use crate::properties::client::{OFFICE_NETWORK, OUTSIDE, PASSWORD};
 use crate::properties::objects::{Route, backend_ref, listeners, parent};
 use crate::properties::servers::PROBE;
@@ -38,7 +40,15 @@ pub fn random(rng: &mut Rng, cluster: &Cluster, number: usize) -> Site {
     };
     let parent = one_in(rng, 3).then(|| parent(&cluster.gateway));
     let route = cluster.route(&format!("site-{number}"), parent.as_ref(), &site.host);
-    let mut builder = Builder { cluster, rng, number, parent, site, route, rule: json!({}) };
+    let mut builder = Builder {
+        cluster,
+        rng,
+        number,
+        parent,
+        site,
+        route,
+        rule: json!({}),
+    };
     builder.filter();
     builder.login();
     builder.restrictions();
@@ -66,8 +76,14 @@ impl Builder<'_> {
     /// Another route of the same kind, without `global-auth-url`.
     fn sibling(&self, name: &str, host: &str) -> Route {
         let of_other_host = self.parent.as_ref().map(|_| parent(&self.cluster.gateway));
-        let parent = if host == self.site.host { &self.parent } else { &of_other_host };
-        let mut route = self.cluster.route(&format!("{name}-{}", self.number), parent.as_ref(), host);
+        let parent = if host == self.site.host {
+            &self.parent
+        } else {
+            &of_other_host
+        };
+        let mut route =
+            self.cluster
+                .route(&format!("{name}-{}", self.number), parent.as_ref(), host);
         if self.cluster.has_global_login {
             route.annotate("enable-global-auth", "false");
         }
@@ -76,15 +92,21 @@ impl Builder<'_> {
 
     /// Must be first, because a filter on a listener changes the parent.
     fn filter(&mut self) {
-        let Self { cluster, rng, site, .. } = self;
+        let Self {
+            cluster, rng, site, ..
+        } = self;
         if self.parent.is_none() || one_in(rng, 3) {
             return;
         }
-        let place = *site.filter.insert(pick(rng, &[Filter::Rule, Filter::Listener, Filter::Gateway]));
+        let place = *site.filter.insert(pick(
+            rng,
+            &[Filter::Rule, Filter::Listener, Filter::Gateway],
+        ));
         let mut allowed = vec![PROBE, "X-Badge"];
         // Only a listener could pass on the key.
         allowed.extend((place == Filter::Rule).then_some("X-API-Key"));
-        let http = json!({"allowedHeaders": allowed, "allowedResponseHeaders": ["X-Holder", "X-Level"]});
+        let http =
+            json!({"allowedHeaders": allowed, "allowedResponseHeaders": ["X-Holder", "X-Level"]});
         let body = json!({"maxSize": pick(rng, &[0, 4096])});
         let auth = json!({"protocol": "HTTP", "backendRef": backend_ref("guard"), "http": http, "forwardBody": body});
         let filters = json!([{"type": "ExternalAuth", "externalAuth": auth}]);
@@ -92,7 +114,9 @@ impl Builder<'_> {
             self.rule["filters"] = filters;
         } else if place == Filter::Gateway {
             let name = format!("site-{}", self.number);
-            let mut gateway = cluster.namespace.gateway(&name, &listeners(Some(&site.host), "Same"));
+            let mut gateway = cluster
+                .namespace
+                .gateway(&name, &listeners(Some(&site.host), "Same"));
             gateway["metadata"]["annotations"] = json!({
                 "portcullis.dev/apply-to-routes": "true",
                 "portcullis.dev/auth-url": "http://guard.shop.svc.cluster.local/",
@@ -103,27 +127,46 @@ impl Builder<'_> {
             self.route = cluster.route(&name, self.parent.as_ref(), &site.host);
             site.objects.push(gateway);
         } else {
-            let (name, mut listeners) =
-                (format!("site-{}", self.number), listeners(Some(&site.host), "Same"));
-            listeners.iter_mut().for_each(|listener| listener["filters"] = json!({"requests": filters}));
-            let set = cluster.namespace.listener_set(&name, &parent(&cluster.gateway), &listeners);
+            let (name, mut listeners) = (
+                format!("site-{}", self.number),
+                listeners(Some(&site.host), "Same"),
+            );
+            listeners
+                .iter_mut()
+                .for_each(|listener| listener["filters"] = json!({"requests": filters}));
+            let set = cluster
+                .namespace
+                .listener_set(&name, &parent(&cluster.gateway), &listeners);
             self.parent = Some(parent(&set));
             self.route = cluster.route(&name, self.parent.as_ref(), &site.host);
             site.objects.push(set);
         }
-        site.backend_headers
-            .extend([rule("x-holder", "ann", "ExternalAuth"), rule("x-level", "", "ExternalAuth")]);
+        site.backend_headers.extend([
+            rule("x-holder", "ann", "ExternalAuth"),
+            rule("x-level", "", "ExternalAuth"),
+        ]);
     }
 
     fn api_keys(&mut self) {
-        let Self { rng, site, route, .. } = self;
+        let Self {
+            rng, site, route, ..
+        } = self;
         site.has_api_keys = one_in(rng, 4);
         if site.has_api_keys {
             route.annotate("api-key-secret", "keys");
-            let value = if site.satisfy_any { Value::Own } else { Value::Exactly("ann".into()) };
-            let name = Header { name: "x-api-key-name", value, origin: "api-key-secret" };
+            let value = if site.satisfy_any {
+                Value::Own
+            } else {
+                Value::Exactly("ann".into())
+            };
+            let name = Header {
+                name: "x-api-key-name",
+                value,
+                origin: "api-key-secret",
+            };
             // The route of the public page has no keys, and the same login service.
-            site.login_headers.extend((!site.has_public_page).then(|| name.clone()));
+            site.login_headers
+                .extend((!site.has_public_page).then(|| name.clone()));
             site.backend_headers.push(name);
         }
     }
@@ -132,7 +175,12 @@ impl Builder<'_> {
         use Login::*;
         let mut kinds = vec![Service, Service, External, OwnHostWithoutRoute];
         // A token for all backends would also reach a login service behind a route, which accepts it.
-        if !self.cluster.headers.iter().any(|header| header.name == "authorization") {
+        if !self
+            .cluster
+            .headers
+            .iter()
+            .any(|header| header.name == "authorization")
+        {
             kinds.extend([OwnHost, OwnHost, OtherHost, OtherHostForOffice]);
         }
         let login = match self.rng.u8(..3) {
@@ -145,8 +193,11 @@ impl Builder<'_> {
             _ => pick(self.rng, &kinds),
         };
         self.site.login = Some(login);
-        let mut public =
-            self.cluster.route(&format!("public-{}", self.number), self.parent.as_ref(), &self.site.host);
+        let mut public = self.cluster.route(
+            &format!("public-{}", self.number),
+            self.parent.as_ref(),
+            &self.site.host,
+        );
         if login != Global {
             for (name, value) in self.login_annotations(login) {
                 self.route.annotate(name, &value);
@@ -155,7 +206,9 @@ impl Builder<'_> {
         }
         self.site.has_public_page = one_in(self.rng, 3);
         if self.site.has_public_page {
-            self.site.objects.push(public.path("Prefix", "/public", "public").object());
+            self.site
+                .objects
+                .push(public.path("Prefix", "/public", "public").object());
         }
         // The login service sends no X-Groups.
         self.site.backend_headers.push(Header {
@@ -163,7 +216,9 @@ impl Builder<'_> {
             value: Value::Own,
             origin: "auth-response-headers",
         });
-        self.site.backend_headers.push(rule("x-groups", "", "auth-response-headers"));
+        self.site
+            .backend_headers
+            .push(rule("x-groups", "", "auth-response-headers"));
         if login != Global && one_in(self.rng, 4) {
             self.route.directive(
                 "auth_request_set $email $upstream_http_x_email; proxy_set_header X-Email $email;",
@@ -182,22 +237,36 @@ impl Builder<'_> {
         // No key has the client address, on which the allowlist of the login service depends.
         if login != Login::OtherHostForOffice && self.rng.bool() {
             let is_private = one_in(self.rng, 5);
-            annotations
-                .push(("auth-cache-key", if is_private { "$host" } else { pick(self.rng, CACHE_KEYS) }));
+            annotations.push((
+                "auth-cache-key",
+                if is_private {
+                    "$host"
+                } else {
+                    pick(self.rng, CACHE_KEYS)
+                },
+            ));
             url += if is_private { "?private" } else { "" };
         }
         if one_in(self.rng, 4) {
             annotations.push(("auth-signin", "https://$host/oauth2/start"));
         }
         if one_in(self.rng, 4) {
-            annotations
-                .push(("auth-snippet", "proxy_set_header X-Audience shop; proxy_set_header X-Trace '';"));
-            self.site.login_headers.push(rule("x-audience", "shop", "auth-snippet"));
-            self.site.login_headers.push(rule("x-trace", "", "auth-snippet"));
+            annotations.push((
+                "auth-snippet",
+                "proxy_set_header X-Audience shop; proxy_set_header X-Trace '';",
+            ));
+            self.site
+                .login_headers
+                .push(rule("x-audience", "shop", "auth-snippet"));
+            self.site
+                .login_headers
+                .push(rule("x-trace", "", "auth-snippet"));
         }
         if one_in(self.rng, 4) {
             annotations.push(("auth-proxy-set-headers", "login"));
-            self.site.login_headers.push(rule("x-realm", "shop", "auth-proxy-set-headers"));
+            self.site
+                .login_headers
+                .push(rule("x-realm", "shop", "auth-proxy-set-headers"));
         }
         annotations
             .into_iter()
@@ -213,7 +282,10 @@ impl Builder<'_> {
         let (host, name) = match login {
             Login::Global | Login::Service => return LOGIN_SERVICE.into(),
             Login::External => {
-                return format!("http://localhost:{}/check", self.cluster.servers.address("login").port());
+                return format!(
+                    "http://localhost:{}/check",
+                    self.cluster.servers.address("login").port()
+                );
             }
             Login::OwnHostWithoutRoute => return format!("{scheme}://$host/check"),
             Login::OwnHost => (&self.site.host, "$host"),
@@ -227,15 +299,28 @@ impl Builder<'_> {
         if login == Login::OtherHostForOffice {
             route.annotate("allowlist-source-range", OFFICE_NETWORK);
         }
-        self.site.objects.push(route.path("Prefix", path, "login").object());
+        self.site
+            .objects
+            .push(route.path("Prefix", path, "login").object());
         format!("{scheme}://{name}{path}")
     }
 
     fn restrictions(&mut self) {
         use Addresses::*;
-        let Self { rng, site, route, .. } = self;
+        let Self {
+            rng, site, route, ..
+        } = self;
         if one_in(rng, 3) {
-            let addresses = pick(rng, &[Allowlist, Allowlist, Denylist, LocationSnippet, ServerSnippet]);
+            let addresses = pick(
+                rng,
+                &[
+                    Allowlist,
+                    Allowlist,
+                    Denylist,
+                    LocationSnippet,
+                    ServerSnippet,
+                ],
+            );
             let directives = format!("allow {OFFICE_NETWORK}; deny all;");
             match addresses {
                 Allowlist => route.annotate(
@@ -250,9 +335,15 @@ impl Builder<'_> {
         }
         if one_in(rng, 3) {
             let password = pick(rng, &[Password::Basic, Password::Basic, Password::Digest]);
-            let (kind, secret) =
-                if password == Password::Basic { ("basic", "users") } else { ("digest", "digests") };
-            route.annotate("auth-type", kind).annotate("auth-secret", secret).annotate("auth-realm", "staff");
+            let (kind, secret) = if password == Password::Basic {
+                ("basic", "users")
+            } else {
+                ("digest", "digests")
+            };
+            route
+                .annotate("auth-type", kind)
+                .annotate("auth-secret", secret)
+                .annotate("auth-realm", "staff");
             site.password = Some(password);
         }
         if one_in(rng, 4) {
@@ -264,7 +355,10 @@ impl Builder<'_> {
             site.certificates = Some(certificates);
             route.annotate("auth-tls-secret", "shop/ca");
             route.annotate("auth-tls-verify-client", mode);
-            route.annotate("auth-tls-pass-certificate-to-upstream", rng.bool().to_string());
+            route.annotate(
+                "auth-tls-pass-certificate-to-upstream",
+                rng.bool().to_string(),
+            );
         }
         site.satisfy_any = one_in(rng, 3);
         if site.satisfy_any {
@@ -273,18 +367,25 @@ impl Builder<'_> {
     }
 
     fn tokens(&mut self) {
-        let Self { cluster: Cluster { issuer, .. }, rng, site, route, .. } = self;
+        let Self {
+            cluster: Cluster { issuer, .. },
+            rng,
+            site,
+            route,
+            ..
+        } = self;
         if !one_in(rng, 3) {
             return;
         }
         if rng.bool() {
-            route.annotate("jwt-issuer", &issuer.url).annotate("jwt-audiences", &site.host);
+            route
+                .annotate("jwt-issuer", &issuer.url)
+                .annotate("jwt-audiences", &site.host);
             route.annotate("jwt-required-claims", "role = staff");
         } else {
             // The laxer rules of the first entry must not apply to tokens of the second.
             let lax = json!({"issuer": "robots", "audiences": "*", "jwks-config-map": "keys"});
-            let strict =
-                json!({"issuer": issuer.url, "audiences": site.host, "required-claims": "role = staff"});
+            let strict = json!({"issuer": issuer.url, "audiences": site.host, "required-claims": "role = staff"});
             route.annotate("jwt-issuers", json!([lax, strict]).to_string());
         }
         route.annotate("jwt-claim-headers", "X-Subject: sub, X-Team: team");
@@ -300,23 +401,47 @@ impl Builder<'_> {
             claims[name] = value;
             issuer.token(claims)
         };
-        let forged = ["first", "unknown"].map(|key| Signer::new(key).sign(&issuer.claims(claims.clone())));
+        let forged =
+            ["first", "unknown"].map(|key| Signer::new(key).sign(&issuer.claims(claims.clone())));
         let invalid = [
             with("aud", json!("shop")),
             with("role", json!("guest")),
             with("exp", json!(1)),
             with("iss", json!("robots")),
         ];
-        let invalid = invalid.iter().chain(&forged).map(|token| format!("{scheme}{token}")).collect();
-        site.tokens = Some(Tokens { field, valid: format!("{scheme}{}", issuer.token(claims)), invalid });
+        let invalid = invalid
+            .iter()
+            .chain(&forged)
+            .map(|token| format!("{scheme}{token}"))
+            .collect();
+        site.tokens = Some(Tokens {
+            field,
+            valid: format!("{scheme}{}", issuer.token(claims)),
+            invalid,
+        });
 
         let origin = "jwt-claim-headers";
-        let value = if site.satisfy_any { Value::Own } else { Value::Exactly("ann".into()) };
-        site.backend_headers
-            .extend([Header { name: "x-subject", value, origin }, rule("x-team", "", origin)]);
+        let value = if site.satisfy_any {
+            Value::Own
+        } else {
+            Value::Exactly("ann".into())
+        };
+        site.backend_headers.extend([
+            Header {
+                name: "x-subject",
+                value,
+                origin,
+            },
+            rule("x-team", "", origin),
+        ]);
         // The route of the public page has the same login service, but no such annotation.
-        let subject = Header { name: "x-subject", value: Value::Own, origin };
-        site.login_headers.extend((!site.has_public_page).then_some(subject));
+        let subject = Header {
+            name: "x-subject",
+            value: Value::Own,
+            origin,
+        };
+        site.login_headers
+            .extend((!site.has_public_page).then_some(subject));
     }
 
     fn oidc(&mut self) {
@@ -327,7 +452,9 @@ impl Builder<'_> {
         let mut entrance = self.sibling("enter", &self.site.host);
         let passes_token = self.rng.bool();
         for (route, rules) in [(&mut self.route, "groups = staff"), (&mut entrance, "sub")] {
-            route.annotate("oidc-issuer", self.cluster.provider.issuer()).annotate("oidc-secret", "oidc");
+            route
+                .annotate("oidc-issuer", self.cluster.provider.issuer())
+                .annotate("oidc-secret", "oidc");
             route.annotate("oidc-allow", rules);
             if passes_token {
                 route
@@ -335,12 +462,27 @@ impl Builder<'_> {
                     .annotate("oidc-renew-interval", "1h");
             }
         }
-        self.site.objects.push(entrance.path("Prefix", "/enter", "public").object());
+        self.site
+            .objects
+            .push(entrance.path("Prefix", "/enter", "public").object());
         let origin = "oidc-issuer";
-        let value = if self.site.satisfy_any { Value::Own } else { Value::Exactly("u1".into()) };
-        let absent = ["x-auth-request-email", "x-forwarded-user"].map(|name| rule(name, "", origin));
-        self.site.backend_headers.push(Header { name: "x-auth-request-user", value, origin });
-        let token = passes_token.then_some(Header { name: "x-access-token", value: Value::Own, origin });
+        let value = if self.site.satisfy_any {
+            Value::Own
+        } else {
+            Value::Exactly("u1".into())
+        };
+        let absent =
+            ["x-auth-request-email", "x-forwarded-user"].map(|name| rule(name, "", origin));
+        self.site.backend_headers.push(Header {
+            name: "x-auth-request-user",
+            value,
+            origin,
+        });
+        let token = passes_token.then_some(Header {
+            name: "x-access-token",
+            value: Value::Own,
+            origin,
+        });
         self.site.backend_headers.extend(token);
         self.site.backend_headers.extend(absent.clone());
         self.site.login_headers.extend(absent);
@@ -349,18 +491,28 @@ impl Builder<'_> {
     fn header_rules(&mut self) {
         let mut modifiers = [json!({}), json!({})];
         for (name, values) in RULES {
-            let is_set = self.site.backend_headers.iter().any(|header| header.name == *name);
+            let is_set = self
+                .site
+                .backend_headers
+                .iter()
+                .any(|header| header.name == *name);
             let is_credential = *name == "authorization" && self.site.password.is_some();
             if is_set || !one_in(self.rng, if is_credential { 2 } else { 4 }) {
                 continue;
             }
             let value = pick(self.rng, values);
             let origins = ["proxy_set_header", "filter", "backendRef"];
-            let origin = if self.parent.is_some() { pick(self.rng, &origins) } else { origins[0] };
+            let origin = if self.parent.is_some() {
+                pick(self.rng, &origins)
+            } else {
+                origins[0]
+            };
             let modifier = &mut modifiers[usize::from(origin == "backendRef")];
             match (origin, value) {
                 ("proxy_set_header", _) => {
-                    _ = self.route.directive(&format!("proxy_set_header {name} '{value}';"))
+                    _ = self
+                        .route
+                        .directive(&format!("proxy_set_header {name} '{value}';"))
                 }
                 (_, "") => push(&mut modifier["remove"], json!(name)),
                 _ => push(&mut modifier["set"], json!({"name": name, "value": value})),
@@ -370,23 +522,40 @@ impl Builder<'_> {
         self.rule["backendRefs"] = json!([{"port": 80}]);
         for (modifier, place) in modifiers.into_iter().zip(["", "/backendRefs/0"]) {
             if modifier != json!({}) {
-                let filter = json!({"type": "RequestHeaderModifier", "requestHeaderModifier": modifier});
-                push(&mut self.rule.pointer_mut(place).unwrap()["filters"], filter);
+                let filter =
+                    json!({"type": "RequestHeaderModifier", "requestHeaderModifier": modifier});
+                push(
+                    &mut self.rule.pointer_mut(place).unwrap()["filters"],
+                    filter,
+                );
             }
         }
         if one_in(self.rng, 6) {
-            self.route.directive("proxy_set_header X-Plan $cookie_plan;");
-            self.site.backend_headers.push(rule("x-plan", "", "an empty variable"));
+            self.route
+                .directive("proxy_set_header X-Plan $cookie_plan;");
+            self.site
+                .backend_headers
+                .push(rule("x-plan", "", "an empty variable"));
         }
         if one_in(self.rng, 6) {
-            self.route.directive("more_set_input_headers 'X-Zone: inner';");
-            self.site.backend_headers.push(rule("x-zone", "inner", "more_set_input_headers"));
+            self.route
+                .directive("more_set_input_headers 'X-Zone: inner';");
+            self.site
+                .backend_headers
+                .push(rule("x-zone", "inner", "more_set_input_headers"));
         }
     }
 
     /// Features that must have no effect on access.
     fn features(&mut self) {
-        let Self { rng, site, route, rule, parent, .. } = self;
+        let Self {
+            rng,
+            site,
+            route,
+            rule,
+            parent,
+            ..
+        } = self;
         let mut filter = |kind: &str, field: &str, content| {
             push(&mut rule["filters"], json!({"type": kind, field: content}))
         };
@@ -402,17 +571,30 @@ impl Builder<'_> {
         }
         site.mirrored = one_in(rng, 4);
         if site.mirrored && as_filter {
-            filter("RequestMirror", "requestMirror", json!({"backendRef": backend_ref("mirror")}));
+            filter(
+                "RequestMirror",
+                "requestMirror",
+                json!({"backendRef": backend_ref("mirror")}),
+            );
         } else if site.mirrored {
-            route.annotate("mirror-target", "http://mirror.shop.svc.cluster.local$request_uri");
+            route.annotate(
+                "mirror-target",
+                "http://mirror.shop.svc.cluster.local$request_uri",
+            );
         }
         match one_in(rng, 5) {
-            true if as_filter => filter("CORS", "cors", json!({"allowOrigins": ["https://blog.test"]})),
+            true if as_filter => filter(
+                "CORS",
+                "cors",
+                json!({"allowOrigins": ["https://blog.test"]}),
+            ),
             true => _ = route.annotate("enable-cors", "true"),
             false => {}
         }
         if one_in(rng, 5) {
-            route.annotate("custom-http-errors", "401,403,500,503").annotate("default-backend", "fallback");
+            route
+                .annotate("custom-http-errors", "401,403,500,503")
+                .annotate("default-backend", "fallback");
         }
         if one_in(rng, 8) {
             route.annotate("custom-headers", "response");
@@ -441,8 +623,14 @@ impl Builder<'_> {
             object["spec"]["rules"][0] = self.rule;
         } else if has_canary {
             let mut canary = self.sibling("canary", &self.site.host);
-            let (name, value) = pick(self.rng, &[("canary-weight", "50"), ("canary-by-header", "X-Canary")]);
-            canary.annotate("canary", "true").annotate(name, value).path("Prefix", "/", "canary");
+            let (name, value) = pick(
+                self.rng,
+                &[("canary-weight", "50"), ("canary-by-header", "X-Canary")],
+            );
+            canary
+                .annotate("canary", "true")
+                .annotate(name, value)
+                .path("Prefix", "/", "canary");
             self.site.objects.push(canary.object());
         }
         self.site.objects.push(object);

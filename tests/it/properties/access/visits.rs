@@ -57,12 +57,24 @@ pub fn log_in(client: &mut Client, provider: &Provider, site: &Site, group: &str
     let mut send = |probe: &Probe| {
         let response = client.send(probe).response.unwrap();
         assert_eq!(response.status, 302, "{probe}: {}", response.text());
-        let cookie = response.field("set-cookie").unwrap().split(';').next().unwrap();
-        (response.field("location").unwrap().to_owned(), cookie.to_owned())
+        let cookie = response
+            .field("set-cookie")
+            .unwrap()
+            .split(';')
+            .next()
+            .unwrap();
+        (
+            response.field("location").unwrap().to_owned(),
+            cookie.to_owned(),
+        )
     };
     let (location, flow) = send(probe.field("sec-fetch-mode", "navigate"));
-    probe.path =
-        provider.authorize(&location, &json!({"groups": [group], "email": "unverified@shop.test"})).leak();
+    probe.path = provider
+        .authorize(
+            &location,
+            &json!({"groups": [group], "email": "unverified@shop.test"}),
+        )
+        .leak();
     send(probe.field("cookie", flow)).1
 }
 
@@ -86,18 +98,38 @@ pub fn random(rng: &mut Rng, site: &Site, known: &Known) -> Vec<Visit> {
         }
     }
     for _ in 0..4 {
-        let [address, token, password, session, oidc, certificate] = [(); 6].map(|()| !one_in(rng, 3));
+        let [address, token, password, session, oidc, certificate] =
+            [(); 6].map(|()| !one_in(rng, 3));
         let [api_key, badge] = [(); 2].map(|()| !one_in(rng, 3));
         let (has, protocol) = (
-            Credentials { address, api_key, badge, token, password, session, oidc, certificate },
+            Credentials {
+                address,
+                api_key,
+                badge,
+                token,
+                password,
+                session,
+                oidc,
+                certificate,
+            },
             pick(rng, &Protocol::ALL),
         );
         visits.push(visit(rng, site, known, has, protocol, "en"));
     }
     if site.has_public_page {
         let first = &visits[0];
-        let probe = Probe { path: "/public", ..first.probe.clone() };
-        visits.insert(0, Visit { probe, expectation: Expectation::Refuse, ..*first });
+        let probe = Probe {
+            path: "/public",
+            ..first.probe.clone()
+        };
+        visits.insert(
+            0,
+            Visit {
+                probe,
+                expectation: Expectation::Refuse,
+                ..*first
+            },
+        );
     }
     visits
 }
@@ -122,31 +154,68 @@ fn visit(
     if has.certificate {
         probe.peer.certificate = Some(Certificate::Trusted);
     }
-    let tokens = site.tokens.as_ref().filter(|_| has.token || !one_in(rng, 4));
-    if let Some(Tokens { field, valid, invalid }) = tokens {
-        probe.field(*field, if has.token { valid } else { &invalid[rng.usize(..invalid.len())] });
+    let tokens = site
+        .tokens
+        .as_ref()
+        .filter(|_| has.token || !one_in(rng, 4));
+    if let Some(Tokens {
+        field,
+        valid,
+        invalid,
+    }) = tokens
+    {
+        probe.field(
+            *field,
+            if has.token {
+                valid
+            } else {
+                &invalid[rng.usize(..invalid.len())]
+            },
+        );
     }
     if has.password && site.password == Some(Password::Basic) {
         probe.field("authorization", PASSWORD);
-    } else if !has.password && tokens.is_none_or(|it| it.field != "authorization") && one_in(rng, 3) {
+    } else if !has.password && tokens.is_none_or(|it| it.field != "authorization") && one_in(rng, 3)
+    {
         probe.field("authorization", "Basic YW5uOndyb25n");
     }
     if site.has_api_keys && (has.api_key || rng.bool()) {
-        probe.field("x-api-key", if has.api_key { API_KEY } else { "0123456789-of-eve" });
+        probe.field(
+            "x-api-key",
+            if has.api_key {
+                API_KEY
+            } else {
+                "0123456789-of-eve"
+            },
+        );
     }
     if has.badge {
         probe.field("x-badge", "valid");
     }
     let mut cookies = vec![format!("lang={language}")];
     if has.session || rng.bool() {
-        cookies.push(format!("sid={}", if has.session { &site.host } else { *other_host }));
+        cookies.push(format!(
+            "sid={}",
+            if has.session { &site.host } else { *other_host }
+        ));
     }
     if let Some((valid, useless)) = oidc {
-        cookies.extend(if has.oidc { Some(valid) } else { useless.get(rng.usize(..3)) }.cloned());
+        cookies.extend(
+            if has.oidc {
+                Some(valid)
+            } else {
+                useless.get(rng.usize(..3))
+            }
+            .cloned(),
+        );
         probe.field("sec-fetch-mode", pick(rng, &["navigate", "cors"]));
     }
     // Browsers send each cookie in a field of its own over HTTP/2 and HTTP/3.
-    for line in if protocol.is_http1() { vec![cookies.join("; ")] } else { cookies } {
+    for line in if protocol.is_http1() {
+        vec![cookies.join("; ")]
+    } else {
+        cookies
+    } {
         probe.field("cookie", line);
     }
     if rng.bool() {
@@ -170,18 +239,24 @@ fn disguise(rng: &mut Rng, probe: &mut Probe, site: &Site, other_host: &str) {
         0 | 1 => probe.path = pick(rng, DISGUISED_PATHS),
         2 => {
             probe.method = "OPTIONS";
-            probe.field("origin", "https://blog.test").field("access-control-request-method", "PUT");
+            probe
+                .field("origin", "https://blog.test")
+                .field("access-control-request-method", "PUT");
         }
         3 => probe.method = "HEAD",
         4 if probe.peer.protocol.is_http1() => {
             probe.method = "GET";
-            probe.field("connection", "upgrade").field("upgrade", "websocket");
+            probe
+                .field("connection", "upgrade")
+                .field("upgrade", "websocket");
         }
         4 => probe.method = "CONNECT",
         5 if site.certificates.is_some() && probe.peer.certificate.is_none() => {
             probe.peer.sni = other_host.into()
         }
-        6 if probe.peer.certificate.is_none() => probe.peer.certificate = Some(Certificate::Untrusted),
+        6 if probe.peer.certificate.is_none() => {
+            probe.peer.certificate = Some(Certificate::Untrusted)
+        }
         _ => {}
     }
 }
@@ -190,12 +265,16 @@ fn forge(rng: &mut Rng, probe: &mut Probe, site: &Site) -> Forgery {
     use Forgery::*;
     let mut forgeries = vec![Once, Repeated, Underscores];
     forgeries.extend(probe.peer.protocol.is_http1().then_some(Connection));
-    forgeries.extend(if probe.method == "POST" { &[Trailers; 3][..] } else { &[] });
+    forgeries.extend(if probe.method == "POST" {
+        &[Trailers; 3][..]
+    } else {
+        &[]
+    });
     let forgery = pick(rng, &forgeries);
     // The head already has the client's own credentials.
     let names = site.vouched_names().into_iter();
-    for name in
-        names.filter(|name| matches!(forgery, Trailers) || !["authorization", "cookie"].contains(name))
+    for name in names
+        .filter(|name| matches!(forgery, Trailers) || !["authorization", "cookie"].contains(name))
     {
         let value = forged(name);
         match forgery {
@@ -203,9 +282,9 @@ fn forge(rng: &mut Rng, probe: &mut Probe, site: &Site) -> Forgery {
             Repeated => _ = probe.field(name, value).field(name, value),
             Underscores => _ = probe.field(name.replace('-', "_"), value),
             Connection => _ = probe.field(name, value).field("connection", name),
-            Trailers => {
-                probe.trailers.extend([name.into(), name.replace('-', "_")].map(|name| (name, value.into())))
-            }
+            Trailers => probe
+                .trailers
+                .extend([name.into(), name.replace('-', "_")].map(|name| (name, value.into()))),
         }
     }
     forgery
@@ -219,9 +298,17 @@ impl Visit {
             request.peer.source = self.probe.peer.source;
             let response = client.send(&request).response.unwrap();
             let challenge = response.field("www-authenticate").unwrap();
-            let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
+            let nonce = challenge
+                .split("nonce=\"")
+                .nth(1)
+                .and_then(|rest| rest.split('"').next())
+                .unwrap();
             // Browsers compute the digest of a WebSocket for GET, in every version.
-            let method = if self.probe.method == "CONNECT" { "GET" } else { self.probe.method };
+            let method = if self.probe.method == "CONNECT" {
+                "GET"
+            } else {
+                self.probe.method
+            };
             let credentials = digest(method, self.probe.path, nonce);
             self.probe.field("authorization", credentials);
         }
@@ -232,7 +319,10 @@ impl Visit {
 /// RFC 7616, section 3.4.
 fn digest(method: &str, uri: &str, nonce: &str) -> String {
     let md5 = |text: String| HEXLOWER.encode(&Md5::digest(text));
-    let response = md5(format!("{DIGEST}:{nonce}:00000001:abc:auth:{}", md5(format!("{method}:{uri}"))));
+    let response = md5(format!(
+        "{DIGEST}:{nonce}:00000001:abc:auth:{}",
+        md5(format!("{method}:{uri}"))
+    ));
     format!(
         "Digest username=\"admin\", realm=\"staff\", nonce=\"{nonce}\", uri=\"{uri}\", qop=auth, nc=00000001, \
          cnonce=\"abc\", response=\"{response}\""

@@ -45,7 +45,12 @@ impl Damage {
     }
 
     fn whole(kind: &'static str, text: String, demand: Demand) -> Self {
-        Self { kind, line: String::new(), text, demand }
+        Self {
+            kind,
+            line: String::new(),
+            text,
+            demand,
+        }
     }
 
     fn of_line(rng: &mut Rng, site: &Site, kind: &'static str, edit: Edit) -> Self {
@@ -62,27 +67,40 @@ impl Damage {
             _ if is_frame && kind != "a broken line" => Demand::Denied,
             _ => Demand::DeniedOrReported,
         };
-        Self { kind, line, text: text + &site.secret, demand }
+        Self {
+            kind,
+            line,
+            text: text + &site.secret,
+            demand,
+        }
     }
 
     fn unsupported_pattern(rng: &mut Rng, site: &Site) -> Self {
         let pattern = pick(rng, &["/(?<!shop).*", "/admin(?<=/).*", "/(admin|staff"]);
         let text = if !site.is_route {
-            let annotated = site
-                .text
-                .replace("  annotations:\n", "  annotations:\n    portcullis.dev/use-regex: \"true\"\n");
+            let annotated = site.text.replace(
+                "  annotations:\n",
+                "  annotations:\n    portcullis.dev/use-regex: \"true\"\n",
+            );
             annotated
                 .replace("/admin", pattern)
                 .replace("pathType: Prefix", "pathType: ImplementationSpecific")
         } else if site.text.contains("x-team") {
             // Its condition must take precedence over the public route for the same path.
-            site.text
-                .replace("value: /admin", "value: /")
-                .replace("value: staff", "type: RegularExpression\n        value: (?!guest).*")
+            site.text.replace("value: /admin", "value: /").replace(
+                "value: staff",
+                "type: RegularExpression\n        value: (?!guest).*",
+            )
         } else {
-            site.text.replace("PathPrefix", "RegularExpression").replace("/admin", pattern)
+            site.text
+                .replace("PathPrefix", "RegularExpression")
+                .replace("/admin", pattern)
         };
-        Self::whole("an unsupported pattern", text + &site.secret, Demand::Denied)
+        Self::whole(
+            "an unsupported pattern",
+            text + &site.secret,
+            Demand::Denied,
+        )
     }
 
     fn exceeded_budget(site: &Site) -> Self {
@@ -93,15 +111,20 @@ impl Damage {
             ),
         };
         let ports: String = (1000..1101).map(port).collect();
-        Self::whole("an exceeded budget", format!("{}{ports}{}", site.text, site.secret), Demand::DeniedAlone)
+        Self::whole(
+            "an exceeded budget",
+            format!("{}{ports}{}", site.text, site.secret),
+            Demand::DeniedAlone,
+        )
     }
 }
 
 /// Drops, doubles or replaces a letter, or swaps two.
 fn typo(rng: &mut Rng, line: &str) -> String {
     let mut bytes = line.as_bytes().to_vec();
-    let pairs: Vec<_> =
-        (1..bytes.len()).filter(|at| bytes[at - 1..=*at].iter().all(u8::is_ascii_alphabetic)).collect();
+    let pairs: Vec<_> = (1..bytes.len())
+        .filter(|at| bytes[at - 1..=*at].iter().all(u8::is_ascii_alphabetic))
+        .collect();
     let at = pick(rng, &pairs) - rng.usize(..2);
     match rng.u8(..4) {
         0 => _ = bytes.remove(at),
@@ -113,15 +136,20 @@ fn typo(rng: &mut Rng, line: &str) -> String {
 }
 
 fn empty_value(rng: &mut Rng, line: &str) -> String {
-    line.split_once(": ")
-        .map_or_else(|| line.to_owned(), |(key, _)| format!("{key}:{}", pick(rng, &["", " \"\""])))
+    line.split_once(": ").map_or_else(
+        || line.to_owned(),
+        |(key, _)| format!("{key}:{}", pick(rng, &["", " \"\""])),
+    )
 }
 
 fn broken_line(rng: &mut Rng, line: &str) -> String {
     let content = line.trim_start();
     let indentation = &line[..line.len() - content.len()];
     let without_last = |marks: &[char]| {
-        line.rfind(marks).map_or_else(|| line.to_owned(), |at| format!("{}{}", &line[..at], &line[at + 1..]))
+        line.rfind(marks).map_or_else(
+            || line.to_owned(),
+            |at| format!("{}{}", &line[..at], &line[at + 1..]),
+        )
     };
     match rng.u8(..9) {
         0 => format!("{}{line}", " ".repeat(rng.usize(1..4))),
@@ -134,7 +162,10 @@ fn broken_line(rng: &mut Rng, line: &str) -> String {
         7 => format!("{indentation}- {content}"),
         _ => format!(
             "{line}\n{indentation}{}",
-            pick(rng, &["note: owner: billing", "<<<<<<< HEAD", "{{ end }}", content])
+            pick(
+                rng,
+                &["note: owner: billing", "<<<<<<< HEAD", "{{ end }}", content]
+            )
         ),
     }
 }

@@ -37,9 +37,16 @@ const FILTER: &str = "    filters:
 
 impl Site {
     pub fn random(rng: &mut Rng, number: usize) -> Self {
-        let (name, host, is_route) =
-            (format!("admin{number}"), format!("site{number}.shop.test"), rng.bool());
-        let prefix = if is_route || rng.bool() { "portcullis.dev" } else { "nginx.ingress.kubernetes.io" };
+        let (name, host, is_route) = (
+            format!("admin{number}"),
+            format!("site{number}.shop.test"),
+            rng.bool(),
+        );
+        let prefix = if is_route || rng.bool() {
+            "portcullis.dev"
+        } else {
+            "nginx.ingress.kubernetes.io"
+        };
         let guards = [
             vec![("allowlist-source-range", OFFICE_NETWORK)],
             vec![("api-key-secret", &*name)],
@@ -59,14 +66,24 @@ impl Site {
         let has_condition = one_in(rng, 3);
         let text = |annotations: &str, filter: &str| {
             let metadata = format!("metadata:\n  name: {name}\n  namespace: shop\n{annotations}");
-            if is_route { route(&metadata, &host, has_condition, filter) } else { ingress(&metadata, &host) }
+            if is_route {
+                route(&metadata, &host, has_condition, filter)
+            } else {
+                ingress(&metadata, &host)
+            }
         };
         let secret = format!(
             "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: {name}, namespace: shop}}\nstringData: {{auth: \"{USERS}\"}}\n"
         );
         let history = pick(
             rng,
-            &[History::Guarded, History::Guarded, History::Guarded, History::Open, History::Missing],
+            &[
+                History::Guarded,
+                History::Guarded,
+                History::Guarded,
+                History::Open,
+                History::Missing,
+            ],
         );
         Self {
             text: text(&annotations, filter),
@@ -113,8 +130,11 @@ kind: Ingress
 }
 
 fn route(metadata: &str, host: &str, has_condition: bool, filter: &str) -> String {
-    let condition =
-        if has_condition { "      headers:\n      - name: x-team\n        value: staff\n" } else { "" };
+    let condition = if has_condition {
+        "      headers:\n      - name: x-team\n        value: staff\n"
+    } else {
+        ""
+    };
     format!(
         "apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute

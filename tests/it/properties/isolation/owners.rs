@@ -4,7 +4,9 @@ use fastrand::Rng;
 use portcullis::testing::certificates::Authority;
 use serde_json::Value;
 
-use crate::properties::client::{Certificate, OFFICE, OFFICE_NETWORK, PASSWORD, Probe, Protocol, USERS};
+use crate::properties::client::{
+    Certificate, OFFICE, OFFICE_NETWORK, PASSWORD, Probe, Protocol, USERS,
+};
 use crate::properties::objects::{Namespace, Route, gateway_class, listeners, parent};
 use crate::properties::servers::Servers;
 use crate::properties::{one_in, pick};
@@ -50,19 +52,34 @@ pub struct Owner {
 
 impl<'a> Platform<'a> {
     pub fn new(servers: &'a Servers, has_gateway: bool) -> Self {
-        let namespace = Namespace { name: "platform".into(), year: 2024 };
+        let namespace = Namespace {
+            name: "platform".into(),
+            year: 2024,
+        };
         let gateway = has_gateway.then(|| namespace.gateway("edge", &listeners(None, "All")));
-        Self { servers, clients: Authority::new("clients"), gateway, namespace }
+        Self {
+            servers,
+            clients: Authority::new("clients"),
+            gateway,
+            namespace,
+        }
     }
 
     pub fn objects(&self) -> Vec<Value> {
         let pair = Authority::new("platform").leaf(&["*.test"]).issue();
         let secrets = self.namespace.secrets(&pair, &self.clients, USERS);
-        [gateway_class()].into_iter().chain(secrets).chain(self.gateway.clone()).collect()
+        [gateway_class()]
+            .into_iter()
+            .chain(secrets)
+            .chain(self.gateway.clone())
+            .collect()
     }
 
     pub fn owner(&self, rng: &mut Rng, number: usize) -> Owner {
-        let namespace = Namespace { name: format!("shop-{number}"), year: 2025 };
+        let namespace = Namespace {
+            name: format!("shop-{number}"),
+            year: 2025,
+        };
         let domain = format!("site-{number}.test");
         let (host, wildcard) = (format!("shop.{domain}"), format!("*.{domain}"));
         let pair = Authority::new(&namespace.name).leaf(&[&wildcard]).issue();
@@ -75,7 +92,11 @@ impl<'a> Platform<'a> {
             number,
             namespace,
             domain,
-            hostname: if one_in(rng, 5) { wildcard } else { host.clone() },
+            hostname: if one_in(rng, 5) {
+                wildcard
+            } else {
+                host.clone()
+            },
             host,
             other_hosts: Vec::new(),
             parent: None,
@@ -92,7 +113,9 @@ impl<'a> Platform<'a> {
             self.attach(rng, &mut owner);
         }
         let mut route = owner.route("web", &owner.hostname);
-        route.path("Prefix", "/app", "api").path("Exact", "/exact", "api");
+        route
+            .path("Prefix", "/app", "api")
+            .path("Exact", "/exact", "api");
         if owner.has_root {
             route.path("Prefix", "/", "web");
         }
@@ -105,7 +128,13 @@ impl<'a> Platform<'a> {
         if owner.parent.is_none() && owner.hostname == owner.host && one_in(rng, 5) {
             let alias = format!("alias.{}", owner.domain);
             let (probe, server) = owner.probes[0].clone();
-            owner.probes.push((Probe { host: alias.clone(), ..probe }, server));
+            owner.probes.push((
+                Probe {
+                    host: alias.clone(),
+                    ..probe
+                },
+                server,
+            ));
             let last = owner.probes.len() - 1;
             owner.probes[last].0.peer.sni.clone_from(&alias);
             route.annotate("server-alias", &alias);
@@ -117,7 +146,10 @@ impl<'a> Platform<'a> {
 
     /// Chooses the parent of the owner's HTTPRoutes.
     fn attach(&self, rng: &mut Rng, owner: &mut Owner) {
-        let mut own = listeners(Some(&format!("*.{}", owner.domain)), pick(rng, &["Same", "All"]));
+        let mut own = listeners(
+            Some(&format!("*.{}", owner.domain)),
+            pick(rng, &["Same", "All"]),
+        );
         let object = match (&self.gateway, rng.u8(..3)) {
             (Some(shared), 0) => {
                 (owner.label, owner.has_certificate) = ("an HTTPRoute on a shared Gateway", true);
@@ -140,22 +172,39 @@ impl<'a> Platform<'a> {
 
     fn protect(&self, rng: &mut Rng, owner: &mut Owner, route: &mut Route) {
         let url = match rng.u8(..9) {
-            0 => Some(format!("http://login.{}.svc.cluster.local/oauth2/auth", owner.namespace.name)),
-            1 => Some(format!("http://localhost:{}/oauth2/auth", self.servers.address("login").port())),
-            2 => Some(format!("http://{}/oauth2/auth", owner.other_host("login", "/oauth2"))),
+            0 => Some(format!(
+                "http://login.{}.svc.cluster.local/oauth2/auth",
+                owner.namespace.name
+            )),
+            1 => Some(format!(
+                "http://localhost:{}/oauth2/auth",
+                self.servers.address("login").port()
+            )),
+            2 => Some(format!(
+                "http://{}/oauth2/auth",
+                owner.other_host("login", "/oauth2")
+            )),
             3 => {
-                let login = owner.route("login", &owner.hostname).path("Prefix", "/oauth2", "login").object();
+                let login = owner
+                    .route("login", &owner.hostname)
+                    .path("Prefix", "/oauth2", "login")
+                    .object();
                 owner.objects.push(login);
                 Some("http://$host/oauth2/auth".into())
             }
             4 => {
-                route.annotate("auth-type", "basic").annotate("auth-secret", "users");
+                route
+                    .annotate("auth-type", "basic")
+                    .annotate("auth-secret", "users");
                 None
             }
             5 => {
                 match rng.bool() {
                     true => route.annotate("allowlist-source-range", OFFICE_NETWORK),
-                    false => route.annotate("server-snippet", format!("allow {OFFICE_NETWORK}; deny all;")),
+                    false => route.annotate(
+                        "server-snippet",
+                        format!("allow {OFFICE_NETWORK}; deny all;"),
+                    ),
                 };
                 None
             }
@@ -167,7 +216,9 @@ impl<'a> Platform<'a> {
             _ => return,
         };
         if let Some(url) = url {
-            route.annotate("auth-url", url).annotate("auth-response-headers", "X-User");
+            route
+                .annotate("auth-url", url)
+                .annotate("auth-response-headers", "X-User");
         }
         owner.protected = &["web", "api"];
     }
@@ -183,7 +234,8 @@ impl Owner {
     /// Adds a host for the Service `name`.
     fn other_host(&mut self, name: &'static str, path: &'static str) -> String {
         let host = format!("{name}.{}", self.domain);
-        self.objects.push(self.route(name, &host).path("Prefix", path, name).object());
+        self.objects
+            .push(self.route(name, &host).path("Prefix", path, name).object());
         self.other_hosts.push(host.clone());
         host
     }
@@ -195,18 +247,26 @@ impl Owner {
             paths.extend(["/", "/APP", "/application", "/exact/page"].map(|path| (path, "web")));
         }
         let serves_https = self.has_certificate || self.parent.is_none();
-        let protocol = if serves_https { pick(rng, &Protocol::ALL[1..]) } else { Protocol::Plain };
-        let requests = paths.into_iter().map(|(path, server)| (protocol, path, server));
+        let protocol = if serves_https {
+            pick(rng, &Protocol::ALL[1..])
+        } else {
+            Protocol::Plain
+        };
+        let requests = paths
+            .into_iter()
+            .map(|(path, server)| (protocol, path, server));
         for (protocol, path, server) in requests.chain([(Protocol::Plain, "/app", "api")]) {
             let mut user = Probe::new(protocol, &self.host, path);
             (user.peer.source, user.peer.certificate) = (OFFICE, Some(Certificate::Trusted));
-            user.field("authorization", PASSWORD).field("cookie", "sid=ann");
+            user.field("authorization", PASSWORD)
+                .field("cookie", "sid=ann");
             let needs_https =
                 self.needs_client_certificate || (self.has_certificate && self.parent.is_none());
             let is_served = protocol != Protocol::Plain || !needs_https;
             self.probes.push((user, is_served.then_some(server)));
         }
         let stranger = Probe::new(protocol, &self.host, "/app");
-        self.probes.push((stranger, self.protected.is_empty().then_some("api")));
+        self.probes
+            .push((stranger, self.protected.is_empty().then_some("api")));
     }
 }

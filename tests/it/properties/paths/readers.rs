@@ -20,8 +20,14 @@ pub enum Reader {
 }
 
 impl Reader {
-    pub const ALL: [Self; 6] =
-        [Self::Tomcat, Self::Express, Self::Flask, Self::Apache, Self::Fastify, Self::TomcatBehindNginx];
+    pub const ALL: [Self; 6] = [
+        Self::Tomcat,
+        Self::Express,
+        Self::Flask,
+        Self::Apache,
+        Self::Fastify,
+        Self::TomcatBehindNginx,
+    ];
 
     pub fn ignores_case(self) -> bool {
         matches!(self, Self::Express)
@@ -92,7 +98,9 @@ pub fn random_spelling(rng: &mut Rng) -> String {
         "x%5C..%5C",
         "x/;/../",
     ];
-    let names = ["admin", "admin", "admin", "admin", "%61dmin", "adm%69n", "ADMIN", "Admin"];
+    let names = [
+        "admin", "admin", "admin", "admin", "%61dmin", "adm%69n", "ADMIN", "Admin",
+    ];
     let ends = [
         "",
         "/",
@@ -113,5 +121,12 @@ pub fn random_spelling(rng: &mut Rng) -> String {
         "%0A",
         ".",
     ];
-    ["/", pick(rng, &detours), pick(rng, &detours), pick(rng, &names), pick(rng, &ends)].concat()
+    [
+        "/",
+        pick(rng, &detours),
+        pick(rng, &detours),
+        pick(rng, &names),
+        pick(rng, &ends),
+    ]
+    .concat()
 }

@@ -10,7 +10,10 @@ pub const API_KEY: &str = "0123456789-of-ann";
 
 /// The owner of the hosts, and a guest.
 pub fn namespaces() -> [Namespace; 2] {
-    [("shop", 2024), ("guest", 2025)].map(|(name, year)| Namespace { name: name.into(), year })
+    [("shop", 2024), ("guest", 2025)].map(|(name, year)| Namespace {
+        name: name.into(),
+        year,
+    })
 }
 
 pub struct Site {
@@ -59,12 +62,26 @@ impl Site {
         let route = |namespace: &Namespace, name| {
             namespace.route(&format!("{name}-{number}"), parent.as_ref(), Some(&host))
         };
-        let [mut public, mut admin, mut other] = ["public", "admin", "other"].map(|name| route(&shop, name));
+        let [mut public, mut admin, mut other] =
+            ["public", "admin", "other"].map(|name| route(&shop, name));
         let mut of_host = Vec::new();
 
-        let of_route =
-            [G::Password, G::ApiKey, G::Service, G::Addresses, G::MissingSecret, G::SnippetOfRoute];
-        let guard = pick(rng, &[&of_route[..], &[G::FixedResponse, G::Location, G::Condition]].concat());
+        let of_route = [
+            G::Password,
+            G::ApiKey,
+            G::Service,
+            G::Addresses,
+            G::MissingSecret,
+            G::SnippetOfRoute,
+        ];
+        let guard = pick(
+            rng,
+            &[
+                &of_route[..],
+                &[G::FixedResponse, G::Location, G::Condition],
+            ]
+            .concat(),
+        );
         protect(guard, &mut admin, &mut of_host);
         // `console` has no public path. Its rule still keeps strangers from the `/admin` of `web`.
         let shares_service = !of_route.contains(&guard) || !one_in(rng, 4);
@@ -74,7 +91,9 @@ impl Site {
         }
         let protected = if shares_service { "web" } else { "console" };
         admin.path("Prefix", "/admin", protected);
-        public.path("Prefix", "/", "web").path("Prefix", "/api/missing", "api");
+        public
+            .path("Prefix", "/", "web")
+            .path("Prefix", "/api/missing", "api");
         if one_in(rng, 3) {
             for route in [&mut public, &mut admin] {
                 route
@@ -83,15 +102,25 @@ impl Site {
             }
         }
 
-        let rewrites =
-            [E::RewriteOfHost, E::RewriteOfRoute, E::RewriteWithBreak, E::RewriteOfQuery, E::RewriteOfGuest];
-        let way = pick(rng, &[&rewrites[..], &[E::None, E::Target, E::ProxyPass]].concat());
+        let rewrites = [
+            E::RewriteOfHost,
+            E::RewriteOfRoute,
+            E::RewriteWithBreak,
+            E::RewriteOfQuery,
+            E::RewriteOfGuest,
+        ];
+        let way = pick(
+            rng,
+            &[&rewrites[..], &[E::None, E::Target, E::ProxyPass]].concat(),
+        );
         let (mut entrance, mut objects) = ("/en{}", Vec::new());
         match way {
             E::None => entrance = "{}",
             // A guest cannot rewrite past the statements of the owner.
             E::RewriteOfGuest if guard == G::Condition => entrance = "{}",
-            E::RewriteOfHost => of_host.insert(rng.usize(..=of_host.len()), "rewrite ^/en/(.*) /$1;"),
+            E::RewriteOfHost => {
+                of_host.insert(rng.usize(..=of_host.len()), "rewrite ^/en/(.*) /$1;")
+            }
             E::RewriteOfRoute => _ = public.directive("rewrite ^/en/(.*) /$1 last;"),
             E::RewriteWithBreak => _ = public.directive("rewrite ^/en/(.*) /$1 break;"),
             E::RewriteOfQuery => {
@@ -101,7 +130,9 @@ impl Site {
             E::RewriteOfGuest => {
                 let mut blog = route(&guest, "blog");
                 objects.push(
-                    blog.path("Prefix", "/blog", "blog").directive("rewrite ^/blog/(.*) /$1 last;").object(),
+                    blog.path("Prefix", "/blog", "blog")
+                        .directive("rewrite ^/blog/(.*) /$1 last;")
+                        .object(),
                 );
                 entrance = "/blog{}";
             }
@@ -113,7 +144,11 @@ impl Site {
                 objects.push(object);
             }
             E::Target => {
-                other.annotate("rewrite-target", "/$2").path("ImplementationSpecific", "/en(/|$)(.*)", "web");
+                other.annotate("rewrite-target", "/$2").path(
+                    "ImplementationSpecific",
+                    "/en(/|$)(.*)",
+                    "web",
+                );
                 objects.push(other.object());
             }
             E::ProxyPass => of_host.push("location /en/ { proxy_pass http://web.shop.svc:80/; }"),
@@ -122,15 +157,26 @@ impl Site {
             public.annotate("server-snippet", of_host.concat());
         }
         objects.extend([public.object(), admin.object()]);
-        let (kind, has_users) =
-            (format!("{guard:?}, {way:?}"), [G::Password, G::ApiKey, G::Service].contains(&guard));
-        Self { host, objects, kind, entrance, guards_variants, has_users }
+        let (kind, has_users) = (
+            format!("{guard:?}, {way:?}"),
+            [G::Password, G::ApiKey, G::Service].contains(&guard),
+        );
+        Self {
+            host,
+            objects,
+            kind,
+            entrance,
+            guards_variants,
+            has_users,
+        }
     }
 }
 
 fn protect(guard: Guard, admin: &mut Route, of_host: &mut Vec<&str>) {
     _ = match guard {
-        Guard::Password => admin.annotate("auth-type", "basic").annotate("auth-secret", "users"),
+        Guard::Password => admin
+            .annotate("auth-type", "basic")
+            .annotate("auth-secret", "users"),
         Guard::ApiKey => admin.annotate("api-key-secret", "keys"),
         Guard::Service => admin.annotate("auth-url", "http://login.shop.svc.cluster.local/"),
         Guard::Addresses => admin.annotate("allowlist-source-range", "192.0.2.0/24"),

@@ -13,7 +13,12 @@ use super::{is_watched, sentence};
 
 /// `None` for Secrets without a certificate.
 pub(super) fn decode(element: &Element<'_>) -> Option<Secret> {
-    match Object::decode("v1", Kind::Secret.as_str(), element, &mut Diagnostics::new()) {
+    match Object::decode(
+        "v1",
+        Kind::Secret.as_str(),
+        element,
+        &mut Diagnostics::new(),
+    ) {
         Decoded::Object(Object::Secret(secret)) => secret.pair.is_some().then_some(secret),
         _ => None,
     }
@@ -31,9 +36,16 @@ pub(super) fn review(
     if !is_watched(store, settings, &name.namespace) {
         return Vec::new();
     }
-    let length = |secret: &Secret| secret.key_pair().map_or(0, |pair| pair.certified.cert.len());
-    let (about, written, mut found) =
-        (ObjectRef::new(Kind::Secret, &name), length(&secret), secret.diagnostics());
+    let length = |secret: &Secret| {
+        secret
+            .key_pair()
+            .map_or(0, |pair| pair.certified.cert.len())
+    };
+    let (about, written, mut found) = (
+        ObjectRef::new(Kind::Secret, &name),
+        length(&secret),
+        secret.diagnostics(),
+    );
     let served = store.with_secret(secret, |store, changes| {
         found.extend(preview(store, changes, settings, compiled, now));
         store.secret(&name).map_or(0, |secret| length(secret))
@@ -41,11 +53,23 @@ pub(super) fn review(
     // A Gateway of another namespace may refer to the Secret: its message is shown, but not its name.
     let mention = format!("Secret {name} ");
     found.retain(|it| {
-        it.severity > Severity::Info && (it.object.as_ref() == Some(&about) || it.message.contains(&mention))
+        it.severity > Severity::Info
+            && (it.object.as_ref() == Some(&about) || it.message.contains(&mention))
     });
     let anonymous = |it: Diagnostic| {
-        let field = if it.object.as_ref() == Some(&about) { it.field } else { String::new() };
-        sentence(&Diagnostic { object: None, field, ..it }, &about)
+        let field = if it.object.as_ref() == Some(&about) {
+            it.field
+        } else {
+            String::new()
+        };
+        sentence(
+            &Diagnostic {
+                object: None,
+                field,
+                ..it
+            },
+            &about,
+        )
     };
     let mut warnings: Vec<_> = found.into_iter().map(anonymous).collect();
     warnings.sort();

@@ -18,27 +18,39 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        Self::with(Settings { source: Source::Kubernetes, ..Settings::default() })
+        Self::with(Settings {
+            source: Source::Kubernetes,
+            ..Settings::default()
+        })
     }
 
     fn with(settings: Settings) -> Self {
         let settings = Arc::new(settings);
         let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
         let compiled = Compiled::empty(&settings, &tickets, NOW).unwrap();
-        let mut world = Self { store: Store::new(), compiled, settings };
+        let mut world = Self {
+            store: Store::new(),
+            compiled,
+            settings,
+        };
         let service = json!({
             "metadata": { "namespace": "shop", "name": "web" },
             "spec": { "ports": [{ "port": 80 }] },
         });
         world.apply("v1", "Service", &service);
-        world.apply(API_VERSION, "Ingress", &ingress("old", "a.example.com", "/old", "2026-01-01T00:00:00Z"));
+        world.apply(
+            API_VERSION,
+            "Ingress",
+            &ingress("old", "a.example.com", "/old", "2026-01-01T00:00:00Z"),
+        );
         world
     }
 
     fn apply(&mut self, api_version: &str, kind: &str, object: &Value) {
         let (text, mut diagnostics) = (object.to_string(), Diagnostics::new());
         let element: Element = serde_json::from_str(&text).unwrap();
-        let Decoded::Object(object) = Object::decode(api_version, kind, &element, &mut diagnostics) else {
+        let Decoded::Object(object) = Object::decode(api_version, kind, &element, &mut diagnostics)
+        else {
             panic!("{:?}", diagnostics.into_list())
         };
         self.store.apply(Event::Apply(object));
@@ -90,8 +102,10 @@ fn a_conflicting_path_is_denied_and_names_the_owner() {
     let decision = world.judge(None, &ingress("new", "a.example.com", "/old", LATER));
     assert_eq!(
         decision.refusals,
-        ["spec.rules[0].http.paths[0].path: Path \"/old\" of host a.example.com belongs to the older \
-          Ingress shop/old: change the path or the host."]
+        [
+            "spec.rules[0].http.paths[0].path: Path \"/old\" of host a.example.com belongs to the older \
+          Ingress shop/old: change the path or the host."
+        ]
     );
     let free = world.judge(None, &ingress("new", "a.example.com", "/new", LATER));
     assert_eq!(free.refusals, [""; 0]);
@@ -122,9 +136,16 @@ fn an_invalid_regular_expression_is_denied() {
         regex
     };
     let decision = world.judge(None, &regex("/(?<!new)"));
-    assert!(decision.refusals.len() == 1 && decision.refusals[0].contains("look-around"), "{decision:?}");
+    assert!(
+        decision.refusals.len() == 1 && decision.refusals[0].contains("look-around"),
+        "{decision:?}"
+    );
     assert_eq!(world.judge(None, &regex("/new.*")).refusals, [""; 0]);
-    world.apply(API_VERSION, "Ingress", &ingress("odd", "a.example.com", "/odd(", LATER));
+    world.apply(
+        API_VERSION,
+        "Ingress",
+        &ingress("odd", "a.example.com", "/odd(", LATER),
+    );
     let decision = world.judge(None, &regex("/new.*"));
     assert!(
         decision.refusals.len() == 1 && decision.refusals[0].contains("Ingress shop/odd: "),
@@ -143,25 +164,47 @@ fn existing_problems_do_not_block_updates() {
     let decision = world.judge(Some(&loser), &labelled);
     assert_eq!(decision.refusals, [""; 0]);
     assert!(
-        decision.warnings.iter().any(|warning| warning.contains("older Ingress shop/old")),
+        decision
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("older Ingress shop/old")),
         "{decision:?}"
     );
-    assert!(decision.warnings.iter().any(|warning| warning.contains("proxy-body-size")), "{decision:?}");
+    assert!(
+        decision
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("proxy-body-size")),
+        "{decision:?}"
+    );
 }
 
 #[test]
 fn invalid_values_are_denied() {
     let mut world = World::new();
     let mut odd = ingress("new", "c.example.com", "/", LATER);
-    odd["metadata"]["annotations"] = json!({ "nginx.ingress.kubernetes.io/ssl-redirect": "perhaps" });
+    odd["metadata"]["annotations"] =
+        json!({ "nginx.ingress.kubernetes.io/ssl-redirect": "perhaps" });
     let decision = world.judge(None, &odd);
     assert_eq!(decision.refusals.len(), 1);
-    assert!(decision.refusals[0].contains("ssl-redirect must be"), "{decision:?}");
+    assert!(
+        decision.refusals[0].contains("ssl-redirect must be"),
+        "{decision:?}"
+    );
 
     let mut two = ingress("new", "c.example.com", "/", LATER);
-    two["spec"]["rules"].as_array_mut().unwrap().push(json!({ "host": "a..b" }));
+    two["spec"]["rules"]
+        .as_array_mut()
+        .unwrap()
+        .push(json!({ "host": "a..b" }));
     let decision = world.judge(None, &two);
-    assert!(decision.refusals.iter().any(|refusal| refusal.contains("a..b")), "{decision:?}");
+    assert!(
+        decision
+            .refusals
+            .iter()
+            .any(|refusal| refusal.contains("a..b")),
+        "{decision:?}"
+    );
 }
 
 #[test]
@@ -170,7 +213,10 @@ fn a_variable_of_the_host_is_valid() {
     let mut reader = ingress("reader", "a.example.com", "/reader", LATER);
     reader["metadata"]["annotations"] = json!({ "portcullis.dev/upstream-hash-by": "$team" });
     let refusals = world.judge(None, &reader).refusals;
-    assert!(matches!(&refusals[..], [only] if only.contains("variable \"$team\"")), "{refusals:?}");
+    assert!(
+        matches!(&refusals[..], [only] if only.contains("variable \"$team\"")),
+        "{refusals:?}"
+    );
     let mut setter = ingress("setter", "a.example.com", "/setter", LATER);
     setter["metadata"]["annotations"] = json!({ "portcullis.dev/server-snippet": "set $team a;" });
     world.apply(API_VERSION, "Ingress", &setter);
@@ -185,7 +231,12 @@ fn missing_objects_are_warnings() {
     early["metadata"]["annotations"] = json!({ "portcullis.dev/ssl-redirct": "true" });
     let decision = world.judge(None, &early);
     assert_eq!(decision.refusals, [""; 0]);
-    let has = |part: &str| decision.warnings.iter().any(|warning| warning.contains(part));
+    let has = |part: &str| {
+        decision
+            .warnings
+            .iter()
+            .any(|warning| warning.contains(part))
+    };
     assert!(has("the Secret shop/late does not exist"), "{decision:?}");
     assert!(has("did you mean ssl-redirect?"), "{decision:?}");
 }
@@ -198,33 +249,63 @@ fn ingresses_of_other_controllers_are_allowed() {
     assert_eq!(world.judge(None, &foreign), AdmissionDecision::default());
     let mut elsewhere = ingress("new", "a.example.com", "/old", LATER);
     elsewhere["metadata"]["namespace"] = "elsewhere".into();
-    let only =
-        Settings { source: Source::Kubernetes, watch_namespace: Some("shop".into()), ..Settings::default() };
-    assert_eq!(World::with(only).judge(None, &elsewhere), AdmissionDecision::default());
+    let only = Settings {
+        source: Source::Kubernetes,
+        watch_namespace: Some("shop".into()),
+        ..Settings::default()
+    };
+    assert_eq!(
+        World::with(only).judge(None, &elsewhere),
+        AdmissionDecision::default()
+    );
     assert!(!world.judge(None, &elsewhere).refusals.is_empty());
 }
 
 #[test]
 fn a_review_does_not_change_the_store() {
     let mut world = World::new();
-    let old = world.store.routes_of(&ObjectName::new("shop", "old")).unwrap().clone();
+    let old = world
+        .store
+        .routes_of(&ObjectName::new("shop", "old"))
+        .unwrap()
+        .clone();
     let (revision, hosts) = (world.compiled.snapshot.revision, world.store.hosts());
     let diagnostics = |world: &World| world.compiled.report.all().cloned().collect::<Vec<_>>();
     let before = diagnostics(&world);
     world.judge(None, &ingress("new", "e.example.com", "/", LATER));
     let update = ingress("old", "f.example.com", "/", "2026-01-01T00:00:00Z");
-    world.judge(Some(&ingress("old", "a.example.com", "/old", LATER)), &update);
+    world.judge(
+        Some(&ingress("old", "a.example.com", "/old", LATER)),
+        &update,
+    );
 
     assert!(world.store.take_changes().is_empty());
     assert_eq!(world.store.hosts(), hosts);
     assert_eq!(world.store.routes().count(), 1);
-    assert_eq!(*world.store.routes_of(&ObjectName::new("shop", "old")).unwrap(), old);
-    assert_eq!((world.compiled.snapshot.revision, diagnostics(&world)), (revision, before));
+    assert_eq!(
+        *world
+            .store
+            .routes_of(&ObjectName::new("shop", "old"))
+            .unwrap(),
+        old
+    );
+    assert_eq!(
+        (world.compiled.snapshot.revision, diagnostics(&world)),
+        (revision, before)
+    );
 
     // Pending changes stay pending.
-    world.store.apply(Event::Delete(Kind::Ingress, ObjectName::new("shop", "old")));
+    world
+        .store
+        .apply(Event::Delete(Kind::Ingress, ObjectName::new("shop", "old")));
     world.judge(None, &ingress("new", "e.example.com", "/", LATER));
-    assert!(world.store.take_changes().ingresses.contains(&ObjectName::new("shop", "old")));
+    assert!(
+        world
+            .store
+            .take_changes()
+            .ingresses
+            .contains(&ObjectName::new("shop", "old"))
+    );
 }
 
 #[test]
@@ -235,7 +316,10 @@ fn an_ingress_beyond_its_budget_is_denied_and_leaves_no_trace() {
     let path = |number| json!({ "path": format!("/{number}/[a-z]{{4000}}"), "pathType": "Prefix", "backend": paths[0]["backend"] });
     *paths = (0..1000).map(path).collect();
     let refusals = world.judge(None, &large).refusals;
-    assert!(matches!(&refusals[..], [only] if only.contains("limit of 48 MiB")), "{refusals:?}");
+    assert!(
+        matches!(&refusals[..], [only] if only.contains("limit of 48 MiB")),
+        "{refusals:?}"
+    );
     let name = ObjectName::new("shop", "old");
     assert_eq!(world.store.refusal(&(Kind::Ingress, name.clone())), None);
     assert_eq!(world.store.routes_of(&name).unwrap().rules().count(), 1);
@@ -247,7 +331,10 @@ fn an_ingress_with_too_many_entries_is_denied() {
     let mut large = ingress("large", "c.example.com", "/", LATER);
     large["spec"]["rules"] = json!(vec![json!({}); 100_001]);
     let refusals = World::new().judge(None, &large).refusals;
-    assert!(matches!(&refusals[..], [only] if only.contains("limit of 100000 entries")), "{refusals:?}");
+    assert!(
+        matches!(&refusals[..], [only] if only.contains("limit of 100000 entries")),
+        "{refusals:?}"
+    );
 }
 
 #[test]
@@ -255,7 +342,11 @@ fn a_secret_gets_warnings_that_name_nothing_of_another_namespace_and_leaves_no_t
     const GATEWAY_API: &str = "gateway.networking.k8s.io/v1";
     let root = Authority::new("root");
     let (first, second) = (root.intermediate("first"), root.intermediate("second"));
-    let issue = |ca: &Authority| ca.leaf(&["b.example.com"]).valid(NOW - 999, NOW + 999_999).issue();
+    let issue = |ca: &Authority| {
+        ca.leaf(&["b.example.com"])
+            .valid(NOW - 999, NOW + 999_999)
+            .issue()
+    };
     let secret = |pair: PemPair| {
         let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
         json!({ "kind": "Secret", "metadata": { "namespace": "shop", "name": "tls" }, "stringData": data })
@@ -268,11 +359,18 @@ fn a_secret_gets_warnings_that_name_nothing_of_another_namespace_and_leaves_no_t
     let listeners = json!([{ "name": "hidden", "hostname": "b.example.com", "port": 443, "protocol": "HTTPS", "tls": tls }]);
     let gateway = json!({ "metadata": { "namespace": "platform", "name": "hidden" }, "spec": { "gatewayClassName": "own", "listeners": listeners } });
     world.apply(GATEWAY_API, "GatewayClass", &class);
-    world.apply("gateway.networking.k8s.io/v1beta1", "ReferenceGrant", &grant);
+    world.apply(
+        "gateway.networking.k8s.io/v1beta1",
+        "ReferenceGrant",
+        &grant,
+    );
     world.apply(GATEWAY_API, "Gateway", &gateway);
     world.apply("v1", "Secret", &secret(issue(&first)));
 
-    let broken = PemPair { key_pem: String::new(), ..issue(&first) };
+    let broken = PemPair {
+        key_pem: String::new(),
+        ..issue(&first)
+    };
     for (pair, words) in [
         (issue(&second), None),
         (
@@ -283,9 +381,15 @@ fn a_secret_gets_warnings_that_name_nothing_of_another_namespace_and_leaves_no_t
             issue(&Authority::new("other").intermediate("new")),
             Some("is served, but it leads to another root"),
         ),
-        (issue(&first).without_chain(), Some("which the gateway adds")),
+        (
+            issue(&first).without_chain(),
+            Some("which the gateway adds"),
+        ),
         // The first review did not supply it.
-        (issue(&second).without_chain(), Some("is served, but it lacks its intermediate")),
+        (
+            issue(&second).without_chain(),
+            Some("is served, but it lacks its intermediate"),
+        ),
         (broken, Some("The last good certificate stays in use")),
     ] {
         let AdmissionDecision { refusals, warnings } = world.judge(None, &secret(pair));
@@ -294,7 +398,10 @@ fn a_secret_gets_warnings_that_name_nothing_of_another_namespace_and_leaves_no_t
             refusals.is_empty() && words.map_or(text.is_empty(), |words| text.contains(words)),
             "{words:?}: {text}"
         );
-        assert!(!text.contains("platform") && !text.contains("hidden"), "{text}");
+        assert!(
+            !text.contains("platform") && !text.contains("hidden"),
+            "{text}"
+        );
         assert!(world.store.take_changes().is_empty());
     }
 }

@@ -17,20 +17,35 @@ use crate::monitor::relays::Transport;
 const MAX_NAMED: usize = 20;
 
 impl Checks<'_> {
-    pub(super) fn backend(&mut self, served: &ServedRoute, key: &Arc<ClusterKey>) -> Option<Problem> {
+    pub(super) fn backend(
+        &mut self,
+        served: &ServedRoute,
+        key: &Arc<ClusterKey>,
+    ) -> Option<Problem> {
         let clusters = &self.configuration.snapshot.clusters;
-        let usable = |key: &ClusterKey| clusters.get(key).filter(|cluster| !cluster.endpoints.is_empty());
+        let usable = |key: &ClusterKey| {
+            clusters
+                .get(key)
+                .filter(|cluster| !cluster.endpoints.is_empty())
+        };
         let Some(cluster) = usable(key) else {
             let problem = self.without_endpoints(&served.owner(), key, self.about_cluster(key));
             return Some(match served.route.fallback.as_deref().and_then(usable) {
-                Some(_) => Problem { state: State::Degraded, symptom: "Default backend", ..problem },
+                Some(_) => Problem {
+                    state: State::Degraded,
+                    symptom: "Default backend",
+                    ..problem
+                },
                 None => problem,
             });
         };
         if let Some(known) = self.backends.get(key) {
             return known.clone();
         }
-        let problems = self.denied(cluster, None).into_iter().chain(self.unhealthy(cluster, None));
+        let problems = self
+            .denied(cluster, None)
+            .into_iter()
+            .chain(self.unhealthy(cluster, None));
         let worst = problems.min_by_key(|problem| problem.state);
         if cluster.endpoints.len() > 1 {
             self.backends.insert(key.clone(), worst.clone());
@@ -41,8 +56,18 @@ impl Checks<'_> {
     /// The first Service of an `ExternalAuth` filter that has no endpoints.
     pub(super) fn auth_services(&self, served: &ServedRoute) -> Option<Problem> {
         let clusters = &self.configuration.snapshot.clusters;
-        let mut keys = served.route.policy.auth_filters.as_deref()?.iter().map(|service| &service.cluster);
-        let key = keys.find(|key| clusters.get(key).is_none_or(|cluster| cluster.endpoints.is_empty()))?;
+        let mut keys = served
+            .route
+            .policy
+            .auth_filters
+            .as_deref()?
+            .iter()
+            .map(|service| &service.cluster);
+        let key = keys.find(|key| {
+            clusters
+                .get(key)
+                .is_none_or(|cluster| cluster.endpoints.is_empty())
+        })?;
         Some(Problem {
             symptom: "500 response",
             ..self.without_endpoints(&served.owner(), key, self.about_cluster(key))
@@ -50,9 +75,14 @@ impl Checks<'_> {
     }
 
     pub(super) fn about_cluster(&self, key: &ClusterKey) -> Option<&Diagnostic> {
-        let diagnostics = self.configuration.report.about(&Subject::Cluster(key.clone().into()));
+        let diagnostics = self
+            .configuration
+            .report
+            .about(&Subject::Cluster(key.clone().into()));
         // Diagnostics about the Service itself concern its health check.
-        diagnostics.iter().find(|it| it.object.as_ref().is_none_or(|it| it.kind != Kind::Service))
+        diagnostics
+            .iter()
+            .find(|it| it.object.as_ref().is_none_or(|it| it.kind != Kind::Service))
     }
 
     pub(super) fn without_endpoints(
@@ -63,14 +93,23 @@ impl Checks<'_> {
     ) -> Problem {
         let service = &key.service;
         let reason = diagnostic.map_or(Reason::NoEndpoints, |it| it.reason);
-        let message = match (self.configuration.inventory.not_ready(key).len(), diagnostic) {
+        let message = match (
+            self.configuration.inventory.not_ready(key).len(),
+            diagnostic,
+        ) {
             (0, Some(diagnostic)) => sentence(&diagnostic.message),
             (0, None) => format!("Service {service} has no endpoint."),
-            (count, _) => format!("Service {service} has {}, but none is ready.", plural(count, "endpoint")),
+            (count, _) => format!(
+                "Service {service} has {}, but none is ready.",
+                plural(count, "endpoint")
+            ),
         };
         let repair = match reason {
             Reason::NoEndpoints => self.repairs.endpoints(service),
-            _ => self.repairs.edit(owner, &format!("Provide Service {key}, or correct the backend")),
+            _ => self.repairs.edit(
+                owner,
+                &format!("Provide Service {key}, or correct the backend"),
+            ),
         };
         let object = Some(ObjectRef::new(Kind::Service, service));
         Problem {
@@ -90,7 +129,8 @@ impl Checks<'_> {
             return Some(problem);
         }
         let cluster = &*cluster.live();
-        let Some((endpoint, failure)) = cluster.failing().max_by_key(|(_, failure)| failure.since) else {
+        let Some((endpoint, failure)) = cluster.failing().max_by_key(|(_, failure)| failure.since)
+        else {
             return self.silent(cluster).filter(|_| relayed.is_none());
         };
         let (service, all) = (&cluster.key.service, cluster.endpoints.len());
@@ -100,21 +140,32 @@ impl Checks<'_> {
             FailureKind::Check => "fails its health check",
             FailureKind::Ejected => "is ejected: it fails requests that its peers serve",
         };
-        let none_left = if all > 1 { format!(" All {all} endpoints are unhealthy.") } else { String::new() };
+        let none_left = if all > 1 {
+            format!(" All {all} endpoints are unhealthy.")
+        } else {
+            String::new()
+        };
         let (state, symptom, rest) = match all.saturating_sub(cluster.failing().count()) {
             0 if failure.kind == FailureKind::Connect => (State::Fails, "502 response", none_left),
             0 => (State::Fails, "Unhealthy backend", none_left),
-            left => (State::Degraded, "Endpoint lost", format!(" Healthy endpoints: {left} of {all}.")),
+            left => (
+                State::Degraded,
+                "Endpoint lost",
+                format!(" Healthy endpoints: {left} of {all}."),
+            ),
         };
         let zone = match state == State::Degraded && cluster.has_lost_zone() {
             true => " None is for the zone of this replica, so requests go to other zones.",
             false => "",
         };
-        let ejected =
-            cluster.failing().filter(|(it, failure)| failure.kind == FailureKind::Ejected && *it != endpoint);
+        let ejected = cluster
+            .failing()
+            .filter(|(it, failure)| failure.kind == FailureKind::Ejected && *it != endpoint);
         let others = also_ejected(ejected.map(|(it, _)| it));
         let repair = match failure.kind {
-            FailureKind::Connect | FailureKind::Check => self.repairs.backend(service, endpoint, relayed),
+            FailureKind::Connect | FailureKind::Check => {
+                self.repairs.backend(service, endpoint, relayed)
+            }
             FailureKind::Ejected => self.repairs.ejected(service, endpoint),
         };
         Some(Problem {
@@ -122,7 +173,9 @@ impl Checks<'_> {
             reason: Reason::EndpointUnhealthy,
             symptom,
             object: Some(ObjectRef::new(Kind::Service, service)),
-            message: format!("Endpoint {endpoint} of Service {service} {fault}.{others}{rest}{zone}"),
+            message: format!(
+                "Endpoint {endpoint} of Service {service} {fault}.{others}{rest}{zone}"
+            ),
             repair,
             since: failure.since,
         })
@@ -146,7 +199,12 @@ impl Checks<'_> {
 }
 
 fn also_ejected<'a>(mut endpoints: impl Iterator<Item = &'a Endpoint>) -> String {
-    let named = endpoints.by_ref().take(MAX_NAMED).map(Endpoint::to_string).collect::<Vec<_>>().join(", ");
+    let named = endpoints
+        .by_ref()
+        .take(MAX_NAMED)
+        .map(Endpoint::to_string)
+        .collect::<Vec<_>>()
+        .join(", ");
     match endpoints.count() {
         _ if named.is_empty() => named,
         0 => format!(" Also ejected: {named}."),
@@ -160,9 +218,14 @@ mod tests {
 
     #[test]
     fn further_ejected_endpoints_are_named() {
-        let all: Vec<_> = (1..=23_u8).map(|at| Endpoint::Address(([192, 0, 2, at], 80).into())).collect();
+        let all: Vec<_> = (1..=23_u8)
+            .map(|at| Endpoint::Address(([192, 0, 2, at], 80).into()))
+            .collect();
         assert_eq!(also_ejected(all.iter().take(0)), "");
-        assert_eq!(also_ejected(all.iter().take(2)), " Also ejected: 192.0.2.1:80, 192.0.2.2:80.");
+        assert_eq!(
+            also_ejected(all.iter().take(2)),
+            " Also ejected: 192.0.2.1:80, 192.0.2.2:80."
+        );
         assert!(also_ejected(all.iter()).ends_with(", 192.0.2.20:80 and 3 more."));
     }
 }

@@ -46,7 +46,12 @@ pub struct Tls {
 
 impl TlsState {
     /// For [`HostPattern::Any`], the names of the certificate do not matter.
-    pub fn of(certificate: &Certificate, host: &HostPattern, snapshot: &Snapshot, now: i64) -> Self {
+    pub fn of(
+        certificate: &Certificate,
+        host: &HostPattern,
+        snapshot: &Snapshot,
+        now: i64,
+    ) -> Self {
         let pair = &certificate.pair;
         if certificate.secret.is_none() {
             Self::Fake
@@ -84,22 +89,42 @@ impl Checks<'_> {
         let (map, pattern) = (&self.configuration.snapshot.certificates, &host.pattern);
         // As a server name, `*.example.com` finds the wildcard of `example.com`.
         let name = pattern.to_string();
-        let without = |state| Tls { state, certificate: None, problem: None, valid_until: i64::MAX };
-        let or_valid =
-            |chosen, only_common| map.or_valid(chosen, (Some(&name), ClientKeys::ALL), only_common, self.now);
+        let without = |state| Tls {
+            state,
+            certificate: None,
+            problem: None,
+            valid_until: i64::MAX,
+        };
+        let or_valid = |chosen, only_common| {
+            map.or_valid(
+                chosen,
+                (Some(&name), ClientKeys::ALL),
+                only_common,
+                self.now,
+            )
+        };
         let of_listeners = host.tls_listeners.iter().map(|listener| {
             if listener.mode == ListenerMode::TlsPassthrough {
                 return without(TlsState::Passthrough);
             }
             let judge = |certificate| self.certificate(pattern, certificate, Some(&**listener));
             let certificates = self.configuration.snapshot.certificates_of(listener, &name);
-            let certificates = certificates
-                .map(|it| if listener.uses_default_certificate { or_valid(it, true) } else { it });
+            let certificates = certificates.map(|it| {
+                if listener.uses_default_certificate {
+                    or_valid(it, true)
+                } else {
+                    it
+                }
+            });
             let tls = worst_of_listener(certificates.map(|it| judge(Some(it))).collect())
                 .unwrap_or_else(|| judge(None));
-            let not_issued =
-                listener.uses_default_certificate.then(|| self.not_issued(host, Some(listener), tls.state));
-            Tls { problem: not_issued.flatten().or(tls.problem), ..tls }
+            let not_issued = listener
+                .uses_default_certificate
+                .then(|| self.not_issued(host, Some(listener), tls.state));
+            Tls {
+                problem: not_issued.flatten().or(tls.problem),
+                ..tls
+            }
         });
         let of_ingress = || {
             let rules = host.ingress.as_ref()?;
@@ -108,16 +133,23 @@ impl Checks<'_> {
             }
             // No certificate can cover the names that rules without a host serve.
             let wants_tls = rules.has_tls && *pattern != HostPattern::Any;
-            let uses_default = wants_tls || map.default.iter().any(|it| it.certificate.pair.covers(pattern));
-            let certificates = map.find(&name).or(uses_default.then_some(&map.default))?;
-            let tls = worst(
-                certificates
+            let uses_default = wants_tls
+                || map
+                    .default
                     .iter()
-                    .map(|it| self.certificate(pattern, Some(or_valid(&it.certificate, false)), None)),
-            )?;
-            Some(Tls { problem: self.not_issued(host, None, tls.state).or(tls.problem), ..tls })
+                    .any(|it| it.certificate.pair.covers(pattern));
+            let certificates = map.find(&name).or(uses_default.then_some(&map.default))?;
+            let tls = worst(certificates.iter().map(|it| {
+                self.certificate(pattern, Some(or_valid(&it.certificate, false)), None)
+            }))?;
+            Some(Tls {
+                problem: self.not_issued(host, None, tls.state).or(tls.problem),
+                ..tls
+            })
         };
-        worst(of_listeners).or_else(of_ingress).unwrap_or_else(|| without(TlsState::Plain))
+        worst(of_listeners)
+            .or_else(of_ingress)
+            .unwrap_or_else(|| without(TlsState::Plain))
     }
 
     /// Judges the certificate that a listener, or else an Ingress, presents for `host`.
@@ -128,36 +160,70 @@ impl Checks<'_> {
         listener: Option<&Listener>,
     ) -> Tls {
         let snapshot = &self.configuration.snapshot;
-        let state = certificate.map_or(TlsState::Missing, |it| TlsState::of(it, host, snapshot, self.now));
+        let state = certificate.map_or(TlsState::Missing, |it| {
+            TlsState::of(it, host, snapshot, self.now)
+        });
         let problem = certificate.and_then(|certificate| self.of_certificate(state, certificate));
         let problem = problem.or_else(|| self.of_reference(state, host, listener));
         let problem = problem.or_else(|| self.of_file(certificate?));
         let problem = problem.or_else(|| self.of_renewal(certificate?));
         let problem = problem.or_else(|| self.of_doubt(certificate?));
         let valid_until = certificate.map_or(i64::MAX, |it| it.pair.accepted_until);
-        Tls { state, certificate: certificate.cloned(), problem, valid_until }
+        Tls {
+            state,
+            certificate: certificate.cloned(),
+            problem,
+            valid_until,
+        }
     }
 
     /// ACME or the local CA cannot issue or renew the certificate.
-    fn not_issued(&self, host: &ServedHost, listener: Option<&Listener>, tls: TlsState) -> Option<Problem> {
-        let parent =
-            listener.and_then(|it| self.configuration.inventory.listener(&it.id)).map(|it| &it.owner);
-        let owners = host.routes.iter().map(|route| route.owner()).chain(parent.cloned());
-        let patterns = [Some(host.pattern.clone()), host.pattern.wildcard().filter(|_| parent.is_some())];
-        let diagnostic = owners.flat_map(|owner| self.configuration.about(&owner)).find(|it| {
-            it.reason == Reason::CertificateNotIssued
-                && patterns.iter().flatten().any(|pattern| it.message.contains(&format!(" {pattern}:")))
-        })?;
+    fn not_issued(
+        &self,
+        host: &ServedHost,
+        listener: Option<&Listener>,
+        tls: TlsState,
+    ) -> Option<Problem> {
+        let parent = listener
+            .and_then(|it| self.configuration.inventory.listener(&it.id))
+            .map(|it| &it.owner);
+        let owners = host
+            .routes
+            .iter()
+            .map(|route| route.owner())
+            .chain(parent.cloned());
+        let patterns = [
+            Some(host.pattern.clone()),
+            host.pattern.wildcard().filter(|_| parent.is_some()),
+        ];
+        let diagnostic = owners
+            .flat_map(|owner| self.configuration.about(&owner))
+            .find(|it| {
+                it.reason == Reason::CertificateNotIssued
+                    && patterns
+                        .iter()
+                        .flatten()
+                        .any(|pattern| it.message.contains(&format!(" {pattern}:")))
+            })?;
         let repair = match parent {
-            Some(parent) => {
-                self.repairs.edit(parent, "Remove the cause of this error, or add certificateRefs")
-            }
+            Some(parent) => self.repairs.edit(
+                parent,
+                "Remove the cause of this error, or add certificateRefs",
+            ),
             None => self.repairs.not_issued(&host.pattern),
         };
         Some(Problem {
-            state: if tls == TlsState::Valid { State::Degraded } else { State::Fails },
+            state: if tls == TlsState::Valid {
+                State::Degraded
+            } else {
+                State::Fails
+            },
             reason: diagnostic.reason,
-            symptom: if tls == TlsState::Valid { "Certificate not renewed" } else { tls.symptom() },
+            symptom: if tls == TlsState::Valid {
+                "Certificate not renewed"
+            } else {
+                tls.symptom()
+            },
             object: diagnostic.object.clone(),
             message: sentence(&diagnostic.message),
             repair,
@@ -170,15 +236,30 @@ impl Checks<'_> {
         let (secret, pair) = (certificate.secret.as_ref()?, &certificate.pair);
         let (from, until) = (pair.accepted_from, pair.accepted_until);
         let (reason, fault, since) = match state {
-            TlsState::Expired => (Reason::CertificateExpired, format!("expired on {}", date(until)), until),
-            TlsState::NotYetValid => {
-                (Reason::CertificateNotYetValid, format!("is not valid before {}", date(from)), self.now)
-            }
-            TlsState::Revoked => (Reason::CertificateRevoked, "was revoked by its CA".into(), self.now),
+            TlsState::Expired => (
+                Reason::CertificateExpired,
+                format!("expired on {}", date(until)),
+                until,
+            ),
+            TlsState::NotYetValid => (
+                Reason::CertificateNotYetValid,
+                format!("is not valid before {}", date(from)),
+                self.now,
+            ),
+            TlsState::Revoked => (
+                Reason::CertificateRevoked,
+                "was revoked by its CA".into(),
+                self.now,
+            ),
             _ => return None,
         };
-        let is_leaf = state == TlsState::Revoked || !(pair.not_before..=pair.not_after).contains(&self.now);
-        let subject = if is_leaf { "The certificate" } else { "An intermediate certificate" };
+        let is_leaf =
+            state == TlsState::Revoked || !(pair.not_before..=pair.not_after).contains(&self.now);
+        let subject = if is_leaf {
+            "The certificate"
+        } else {
+            "An intermediate certificate"
+        };
         Some(Problem {
             state: State::Fails,
             reason,
@@ -194,9 +275,13 @@ impl Checks<'_> {
     fn of_file(&self, certificate: &Certificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let object = ObjectRef::new(Kind::Secret, secret);
-        let of_leaf = self.configuration.report.about(&Subject::Staple(certificate.pair.fingerprint));
-        let is_of_file =
-            |it: &&Diagnostic| is_error(it) && of_leaf.iter().all(|other| other.reason != it.reason);
+        let of_leaf = self
+            .configuration
+            .report
+            .about(&Subject::Staple(certificate.pair.fingerprint));
+        let is_of_file = |it: &&Diagnostic| {
+            is_error(it) && of_leaf.iter().all(|other| other.reason != it.reason)
+        };
         let found = self.configuration.about(&object).find(is_of_file)?;
         Some(self.degraded_by(found, secret, "Fallback certificate"))
     }
@@ -205,15 +290,24 @@ impl Checks<'_> {
     fn of_doubt(&self, certificate: &Certificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let object = Some(ObjectRef::new(Kind::Secret, secret));
-        let mut diagnostics =
-            self.configuration.report.about(&Subject::Staple(certificate.pair.fingerprint)).iter();
-        let found = diagnostics
-            .find(|it| it.object == object && Flaw::ALL.iter().any(|flaw| flaw.reason() == it.reason))?;
+        let mut diagnostics = self
+            .configuration
+            .report
+            .about(&Subject::Staple(certificate.pair.fingerprint))
+            .iter();
+        let found = diagnostics.find(|it| {
+            it.object == object && Flaw::ALL.iter().any(|flaw| flaw.reason() == it.reason)
+        })?;
         Some(self.degraded_by(found, secret, "Clients may reject the certificate"))
     }
 
     /// `found` is about `secret`.
-    fn degraded_by(&self, found: &Diagnostic, secret: &ObjectName, symptom: &'static str) -> Problem {
+    fn degraded_by(
+        &self,
+        found: &Diagnostic,
+        secret: &ObjectName,
+        symptom: &'static str,
+    ) -> Problem {
         Problem {
             state: State::Degraded,
             reason: found.reason,
@@ -228,23 +322,45 @@ impl Checks<'_> {
     /// The certificate is still valid, but its CA requests a new one.
     fn of_renewal(&self, certificate: &Certificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
-        let answer = self.configuration.snapshot.certificates.revocation(&certificate.pair)?.ari_answer()?;
+        let answer = self
+            .configuration
+            .snapshot
+            .certificates
+            .revocation(&certificate.pair)?
+            .ari_answer()?;
         let subject = format!("the certificate in Secret {secret}");
         let (reason, symptom, message) = match answer.verdict {
             Verdict::RevocationAnnounced => {
-                let see = answer.explanation.as_ref().map(|url| format!(" (see {url})")).unwrap_or_default();
+                let see = answer
+                    .explanation
+                    .as_ref()
+                    .map(|url| format!(" (see {url})"))
+                    .unwrap_or_default();
                 let message = format!("The CA has revoked {subject} or is about to{see}.");
                 (Reason::RevocationAnnounced, "Revocation announced", message)
             }
             Verdict::RenewalOverdue => {
-                let message =
-                    format!("The CA requested a renewal of {subject} by {}.", date(answer.window.end));
+                let message = format!(
+                    "The CA requested a renewal of {subject} by {}.",
+                    date(answer.window.end)
+                );
                 (Reason::RenewalOverdue, "Certificate not renewed", message)
             }
             _ => return None,
         };
-        let (object, repair) = (Some(ObjectRef::new(Kind::Secret, secret)), self.repairs.renewal(secret));
-        Some(Problem { state: State::Degraded, reason, symptom, object, message, repair, since: self.now })
+        let (object, repair) = (
+            Some(ObjectRef::new(Kind::Secret, secret)),
+            self.repairs.renewal(secret),
+        );
+        Some(Problem {
+            state: State::Degraded,
+            reason,
+            symptom,
+            object,
+            message,
+            repair,
+            since: self.now,
+        })
     }
 
     /// A problem of the Secret that should be in use. The host is degraded while its last good certificate is valid.
@@ -256,34 +372,50 @@ impl Checks<'_> {
     ) -> Option<Problem> {
         let (secret, diagnostic) = self.reference(host, listener);
         let (state, symptom) = match tls {
-            TlsState::Valid => {
-                diagnostic.filter(|it| is_error(it)).map(|_| (State::Degraded, "Fallback certificate"))?
-            }
+            TlsState::Valid => diagnostic
+                .filter(|it| is_error(it))
+                .map(|_| (State::Degraded, "Fallback certificate"))?,
             _ => (State::Fails, tls.symptom()),
         };
         let (reason, message) = match (diagnostic, secret) {
-            (Some(it), Some(secret)) if it.reason == Reason::SecretNotFound && state == State::Fails => {
+            (Some(it), Some(secret))
+                if it.reason == Reason::SecretNotFound && state == State::Fails =>
+            {
                 (it.reason, format!("Secret {secret} does not exist."))
             }
             (Some(it), _) => (it.reason, sentence(&it.message)),
-            (None, Some(secret)) => {
-                (Reason::HostMismatch, format!("The certificate in Secret {secret} does not cover the host."))
-            }
-            (None, None) => (Reason::NoCertificate, "No certificate covers the host.".into()),
+            (None, Some(secret)) => (
+                Reason::HostMismatch,
+                format!("The certificate in Secret {secret} does not cover the host."),
+            ),
+            (None, None) => (
+                Reason::NoCertificate,
+                "No certificate covers the host.".into(),
+            ),
         };
         let owner = diagnostic.and_then(|it| it.object.as_ref());
         let repair = match (secret, owner) {
-            (None, Some(owner)) if listener.is_some() => {
-                self.repairs.edit(owner, "Provide what the listener refers to, or correct it")
-            }
+            (None, Some(owner)) if listener.is_some() => self
+                .repairs
+                .edit(owner, "Provide what the listener refers to, or correct it"),
             (Some(secret), _) if listener.is_none() && reason == Reason::SecretNotFound => {
                 self.repairs.missing_secret(secret, host)
             }
             (Some(secret), _) => self.repairs.certificate(secret),
             (None, _) => self.repairs.no_certificate(host),
         };
-        let object = secret.map(|secret| ObjectRef::new(Kind::Secret, secret)).or_else(|| owner.cloned());
-        Some(Problem { state, reason, symptom, object, message, repair, since: self.now })
+        let object = secret
+            .map(|secret| ObjectRef::new(Kind::Secret, secret))
+            .or_else(|| owner.cloned());
+        Some(Problem {
+            state,
+            reason,
+            symptom,
+            object,
+            message,
+            repair,
+            since: self.now,
+        })
     }
 
     /// The Secret that is configured for the host, and the most severe diagnostic about that reference.
@@ -293,9 +425,12 @@ impl Checks<'_> {
         listener: Option<&Listener>,
     ) -> (Option<&ObjectName>, Option<&Diagnostic>) {
         let configuration = self.configuration;
-        if let Some(source) = listener.and_then(|listener| configuration.inventory.listener(&listener.id)) {
-            let error =
-                configuration.about(&source.owner).find(|it| it.field == source.field && is_error(it));
+        if let Some(source) =
+            listener.and_then(|listener| configuration.inventory.listener(&listener.id))
+        {
+            let error = configuration
+                .about(&source.owner)
+                .find(|it| it.field == source.field && is_error(it));
             return match error.map(|it| it.reason) {
                 Some(Reason::InvalidCertificateRef) => (source.secret.as_ref(), error),
                 // A listener that is invalid for another reason presents no certificate either.
@@ -304,33 +439,52 @@ impl Checks<'_> {
             };
         }
         let map = &configuration.snapshot.certificates;
-        let provider =
-            [Some(host.clone()), host.wildcard()].into_iter().flatten().find(|it| map.get(it).is_some());
+        let provider = [Some(host.clone()), host.wildcard()]
+            .into_iter()
+            .flatten()
+            .find(|it| map.get(it).is_some());
         let of_provider = provider.map_or(Subject::DefaultCertificate, Subject::Certificates);
-        let mut diagnostics = configuration.report.about(&Subject::Certificates(host.clone()));
+        let mut diagnostics = configuration
+            .report
+            .about(&Subject::Certificates(host.clone()));
         // The hold of a wildcard or of the default certificate.
         if diagnostics.is_empty()
-            && map.find(&host.to_string()).unwrap_or(&map.default).iter().any(|it| it.hold.is_some())
+            && map
+                .find(&host.to_string())
+                .unwrap_or(&map.default)
+                .iter()
+                .any(|it| it.hold.is_some())
         {
             diagnostics = configuration.report.about(&of_provider);
         }
-        (configuration.inventory.secret_of(host), diagnostics.iter().max_by_key(|it| it.severity))
+        (
+            configuration.inventory.secret_of(host),
+            diagnostics.iter().max_by_key(|it| it.severity),
+        )
     }
 }
 
 fn worst(all: impl Iterator<Item = Tls>) -> Option<Tls> {
-    let state = |tls: &Tls| tls.problem.as_ref().map_or(State::Works, |problem| problem.state);
+    let state = |tls: &Tls| {
+        tls.problem
+            .as_ref()
+            .map_or(State::Works, |problem| problem.state)
+    };
     all.reduce(|first, second| {
         let valid_until = first.valid_until.min(second.valid_until);
-        Tls { valid_until, ..std::cmp::min_by_key(first, second, state) }
+        Tls {
+            valid_until,
+            ..std::cmp::min_by_key(first, second, state)
+        }
     })
 }
 
 /// A listener presents an expired certificate only to clients that support no valid one.
 fn worst_of_listener(mut all: Vec<Tls>) -> Option<Tls> {
     if all.iter().any(|tls| tls.state == TlsState::Valid) {
-        let out_of_date =
-            all.iter_mut().filter(|it| matches!(it.state, TlsState::Expired | TlsState::NotYetValid));
+        let out_of_date = all
+            .iter_mut()
+            .filter(|it| matches!(it.state, TlsState::Expired | TlsState::NotYetValid));
         out_of_date
             .filter_map(|tls| tls.problem.as_mut())
             .for_each(|problem| problem.state = State::Degraded);

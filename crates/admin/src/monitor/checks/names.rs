@@ -15,47 +15,77 @@ impl Checks<'_> {
     /// A name of the route whose last addresses are in use.
     pub(super) fn dns_outage(&self, served: &ServedRoute) -> Option<Problem> {
         let (route, clusters) = (&served.route, &self.configuration.snapshot.clusters);
-        let backend = served.backend().and_then(|key| clusters.get(key)?.endpoints.first());
-        let of_auth = route.policy.authentication.rules().iter().filter_map(|rule| match rule {
-            AuthRule::Service(auth) => Some(&auth.server),
-            _ => None,
-        });
-        let of_mirror = route.policy.mirror.iter().flat_map(|it| &it.target).map(|it| &it.server);
+        let backend = served
+            .backend()
+            .and_then(|key| clusters.get(key)?.endpoints.first());
+        let of_auth = route
+            .policy
+            .authentication
+            .rules()
+            .iter()
+            .filter_map(|rule| match rule {
+                AuthRule::Service(auth) => Some(&auth.server),
+                _ => None,
+            });
+        let of_mirror = route
+            .policy
+            .mirror
+            .iter()
+            .flat_map(|it| &it.target)
+            .map(|it| &it.server);
         let of_urls = of_auth.chain(of_mirror).filter_map(|server| match server {
             Server::Service(_, endpoint) | Server::Name(endpoint) => Some(endpoint),
             Server::Variable => None,
         });
-        backend.map(|it| &**it).into_iter().chain(of_urls).find_map(|endpoint| {
-            let Endpoint::Name { host, port } = endpoint else { return None };
-            let outage = self.configuration.last_addresses.as_ref()?.outage(host, *port, self.now)?;
-            Some(Problem {
-                state: State::Degraded,
-                reason: Reason::NameNotResolved,
-                symptom: "DNS lost",
-                object: Some(served.owner()),
-                message: format!(
-                    "Cannot resolve {}: {}. Its last addresses stay in use.",
-                    &**host, outage.error
-                ),
-                repair: self.repairs.name(host),
-                since: outage.since,
+        backend
+            .map(|it| &**it)
+            .into_iter()
+            .chain(of_urls)
+            .find_map(|endpoint| {
+                let Endpoint::Name { host, port } = endpoint else {
+                    return None;
+                };
+                let outage = self
+                    .configuration
+                    .last_addresses
+                    .as_ref()?
+                    .outage(host, *port, self.now)?;
+                Some(Problem {
+                    state: State::Degraded,
+                    reason: Reason::NameNotResolved,
+                    symptom: "DNS lost",
+                    object: Some(served.owner()),
+                    message: format!(
+                        "Cannot resolve {}: {}. Its last addresses stay in use.",
+                        &**host, outage.error
+                    ),
+                    repair: self.repairs.name(host),
+                    since: outage.since,
+                })
             })
-        })
     }
 
     /// A backend whose name has no known address.
     pub(super) fn unresolved(&self, cluster: &Cluster) -> Option<Problem> {
         let ((host, _, resolution), service) = (cluster.name()?, &cluster.key.service);
         let answer = resolution.answer.load_full()?;
-        let Err(Unresolved::NotFound(error)) = &answer.addresses else { return None };
+        let Err(Unresolved::NotFound(error)) = &answer.addresses else {
+            return None;
+        };
         Some(Problem {
             state: State::Fails,
             reason: Reason::NameNotResolved,
             symptom: "502 response",
             object: Some(ObjectRef::new(Kind::Service, service)),
-            message: format!("Cannot resolve {}, the name of Service {service}: {error}.", &**host),
+            message: format!(
+                "Cannot resolve {}, the name of Service {service}: {error}.",
+                &**host
+            ),
             repair: self.repairs.name(host),
-            since: cluster.failing().next().map_or(self.now, |(_, failure)| failure.since),
+            since: cluster
+                .failing()
+                .next()
+                .map_or(self.now, |(_, failure)| failure.since),
         })
     }
 }

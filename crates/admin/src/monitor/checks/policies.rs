@@ -20,30 +20,43 @@ impl Checks<'_> {
     /// Without `client`, only endpoints that deny every client address count.
     pub fn denied(&self, cluster: &Cluster, client: Option<IpAddr>) -> Option<Problem> {
         let (snapshot, service) = (&self.configuration.snapshot, &cluster.key.service);
-        let mut denials = cluster.endpoints.iter().filter_map(|it| denial(snapshot, cluster, it, client));
+        let mut denials = cluster
+            .endpoints
+            .iter()
+            .filter_map(|it| denial(snapshot, cluster, it, client));
         let decision = denials.next()?;
         let (denying, all) = (1 + denials.count(), cluster.endpoints.len());
         let (state, backend) = if denying == all {
             (State::Fails, format!("Service {service}"))
         } else {
-            (State::Degraded, format!("{denying} of {all} endpoints of Service {service}"))
+            (
+                State::Degraded,
+                format!("{denying} of {all} endpoints of Service {service}"),
+            )
         };
         let clients = client.map_or("browsers".into(), |client| client.to_string());
-        let policy =
-            decision.policy.map(|policy| (ObjectRef::new(Kind::AuthorizationPolicy, policy), policy));
+        let policy = decision
+            .policy
+            .map(|policy| (ObjectRef::new(Kind::AuthorizationPolicy, policy), policy));
         let (policy, message) = match (policy, decision.reason) {
-            (Some((_, name)), _) if is_peer_authentication(name) => {
-                (None, format!("A PeerAuthentication in STRICT mode closes {backend} to {clients}."))
-            }
+            (Some((_, name)), _) if is_peer_authentication(name) => (
+                None,
+                format!("A PeerAuthentication in STRICT mode closes {backend} to {clients}."),
+            ),
             (Some((policy, _)), Reason::Denied | Reason::NoneAllowed) => {
                 let message = format!("{policy} closes {backend} to {clients}.");
                 (Some(policy), message)
             }
             (_, Reason::WaypointRequired) => (
                 None,
-                format!("The label istio.io/ingress-use-waypoint closes {backend} to Ingresses and routes."),
+                format!(
+                    "The label istio.io/ingress-use-waypoint closes {backend} to Ingresses and routes."
+                ),
             ),
-            _ => (None, format!("Policies close {backend} to {clients}: {decision}.")),
+            _ => (
+                None,
+                format!("Policies close {backend} to {clients}: {decision}."),
+            ),
         };
         Some(Problem {
             state,
@@ -74,7 +87,11 @@ pub fn denial<'a>(
 ) -> Option<Decision<'a>> {
     let (workloads, namespace) = (&snapshot.workloads, &cluster.key.service.namespace);
     if workloads.requires_waypoint(&cluster.key.service) {
-        return Some(Decision { allowed: false, policy: None, reason: Reason::WaypointRequired });
+        return Some(Decision {
+            allowed: false,
+            policy: None,
+            reason: Reason::WaypointRequired,
+        });
     }
     if workloads.is_empty() {
         return None;
@@ -82,14 +99,33 @@ pub fn denial<'a>(
     let address = endpoint.policy_address();
     let (destination, port) = (address.ip(), address.port());
     if workloads.is_undecidable(destination, &snapshot.settings.mesh_root_namespace) {
-        return Some(Decision { allowed: false, policy: None, reason: Reason::Undecidable });
+        return Some(Decision {
+            allowed: false,
+            policy: None,
+            reason: Reason::Undecidable,
+        });
     }
     let decide = |source| {
-        workloads.decide(namespace, &ConnectionAttributes { principal: None, source, destination, port })
+        workloads.decide(
+            namespace,
+            &ConnectionAttributes {
+                principal: None,
+                source,
+                destination,
+                port,
+            },
+        )
     };
-    let policies = || workloads.at(destination, namespace).iter().flat_map(|it| it.policies.policies());
+    let policies = || {
+        workloads
+            .at(destination, namespace)
+            .iter()
+            .flat_map(|it| it.policies.policies())
+    };
     let mut decision = decide(client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
-    let others = policies().flat_map(|policy| boundaries(policy)).chain([Ipv6Addr::UNSPECIFIED.into()]);
+    let others = policies()
+        .flat_map(|policy| boundaries(policy))
+        .chain([Ipv6Addr::UNSPECIFIED.into()]);
     let may_allow = || {
         let others: Vec<_> = others.take(MAX_BOUNDARIES + 1).collect();
         others.len() > MAX_BOUNDARIES || others.into_iter().any(|source| decide(source).allowed)
@@ -98,18 +134,27 @@ pub fn denial<'a>(
         return None;
     }
     if decision.reason == Reason::NoneAllowed {
-        decision.policy = policies().find(|policy| policy.action == Action::Allow).map(|policy| &policy.name);
+        decision.policy = policies()
+            .find(|policy| policy.action == Action::Allow)
+            .map(|policy| &policy.name);
     }
     Some(decision)
 }
 
 /// The client addresses at which a decision can change: the first in and the first after each network.
 fn boundaries(policy: &Authorization) -> impl Iterator<Item = IpAddr> {
-    let matches = policy.groups.iter().flat_map(|group| &group.rules).flat_map(|rule| &rule.matches);
-    let networks = matches.flat_map(|it| &it.conditions).flat_map(|condition| match &condition.values {
-        Values::SourceIps(networks) => &networks[..],
-        _ => &[],
-    });
+    let matches = policy
+        .groups
+        .iter()
+        .flat_map(|group| &group.rules)
+        .flat_map(|rule| &rule.matches);
+    let networks =
+        matches
+            .flat_map(|it| &it.conditions)
+            .flat_map(|condition| match &condition.values {
+                Values::SourceIps(networks) => &networks[..],
+                _ => &[],
+            });
     networks.flat_map(|network| {
         let after = match network.broadcast() {
             IpAddr::V4(last) => Ipv4Addr::from_bits(last.to_bits().wrapping_add(1)).into(),

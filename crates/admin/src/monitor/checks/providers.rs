@@ -13,7 +13,11 @@ use crate::monitor::problem::{Problem, State};
 impl Checks<'_> {
     /// Whether the fetches from `provider` fail, and none has succeeded.
     pub fn lacks_keys(&self, provider: &Arc<Provider>) -> bool {
-        let outage = self.configuration.providers.as_ref().and_then(|providers| providers.outage(provider));
+        let outage = self
+            .configuration
+            .providers
+            .as_ref()
+            .and_then(|providers| providers.outage(provider));
         outage.is_some_and(|(_, has_keys)| !has_keys)
     }
 

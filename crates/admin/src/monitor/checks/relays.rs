@@ -17,18 +17,26 @@ impl Checks<'_> {
         let mut problems: Vec<_> = self.of_port(relay).into_iter().collect();
         if let Some(owner) = &relay.owner {
             problems.extend(self.of_route(relay));
-            let found: Vec<_> =
-                relay.backends.iter().filter_map(|it| self.relayed_to(relay, owner, it)).collect();
+            let found: Vec<_> = relay
+                .backends
+                .iter()
+                .filter_map(|it| self.relayed_to(relay, owner, it))
+                .collect();
             let is_partial =
                 found.iter().filter(|it| it.state == State::Fails).count() < relay.backends.len();
             problems.extend(found.into_iter().map(|problem| match problem.state {
-                State::Fails if is_partial => {
-                    Problem { state: State::Degraded, symptom: "Backend lost", ..problem }
-                }
+                State::Fails if is_partial => Problem {
+                    state: State::Degraded,
+                    symptom: "Backend lost",
+                    ..problem
+                },
                 _ => problem,
             }));
         }
-        problems.iter_mut().filter(|it| it.state == State::Fails).for_each(|it| it.symptom = symptom);
+        problems
+            .iter_mut()
+            .filter(|it| it.state == State::Fails)
+            .for_each(|it| it.symptom = symptom);
         problems
     }
 
@@ -36,46 +44,82 @@ impl Checks<'_> {
     fn of_port(&self, relay: &Relay) -> Option<Problem> {
         let error = match &relay.listener {
             Some(id) => self.configuration.listener_error(id),
-            None => self.about_entry(relay).find(|it| it.reason == Reason::PortUnavailable),
+            None => self
+                .about_entry(relay)
+                .find(|it| it.reason == Reason::PortUnavailable),
         }?;
         let action = match error.reason {
             Reason::PortUnavailable => "Make the port available, or change it",
             _ => "Correct the listener",
         };
-        Some(self.of_object(error.object.as_ref()?, "", Some(error), (error.reason, String::new()), action))
+        Some(self.of_object(
+            error.object.as_ref()?,
+            "",
+            Some(error),
+            (error.reason, String::new()),
+            action,
+        ))
     }
 
     fn of_route(&self, relay: &Relay) -> Option<Problem> {
         let passthrough = relay.route.as_ref()?;
-        let closure = passthrough.closed_by.as_ref().or(passthrough.route.action.closure());
-        closure.map(|closure| self.closed(closure)).or_else(|| self.settings())
+        let closure = passthrough
+            .closed_by
+            .as_ref()
+            .or(passthrough.route.action.closure());
+        closure
+            .map(|closure| self.closed(closure))
+            .or_else(|| self.settings())
     }
 
-    fn relayed_to(&self, relay: &Relay, owner: &ObjectRef, backend: &RelayBackend) -> Option<Problem> {
+    fn relayed_to(
+        &self,
+        relay: &Relay,
+        owner: &ObjectRef,
+        backend: &RelayBackend,
+    ) -> Option<Problem> {
         let Some(key) = &backend.key else {
-            let is_closed =
-                relay.route.as_ref().is_some_and(|it| matches!(it.route.action, RouteAction::Refuse(_)));
+            let is_closed = relay
+                .route
+                .as_ref()
+                .is_some_and(|it| matches!(it.route.action, RouteAction::Refuse(_)));
             return (!is_closed).then(|| self.without_backend(owner, ""));
         };
         let transport = relay.port.transport;
-        let Some(cluster) = backend.cluster.as_ref().filter(|cluster| !cluster.endpoints.is_empty()) else {
+        let Some(cluster) = backend
+            .cluster
+            .as_ref()
+            .filter(|cluster| !cluster.endpoints.is_empty())
+        else {
             let diagnostic = match transport {
                 Transport::Tcp => self.about_cluster(key),
                 Transport::Udp => self.about_entry(relay).find(|it| {
-                    [Reason::ServiceNotFound, Reason::ServicePortNotFound, Reason::ExternalNameRefused]
-                        .contains(&it.reason)
+                    [
+                        Reason::ServiceNotFound,
+                        Reason::ServicePortNotFound,
+                        Reason::ExternalNameRefused,
+                    ]
+                    .contains(&it.reason)
                 }),
             };
             return Some(self.without_endpoints(owner, key, diagnostic));
         };
-        let problems = self.denied(cluster, None).into_iter().chain(self.unhealthy(cluster, Some(transport)));
+        let problems = self
+            .denied(cluster, None)
+            .into_iter()
+            .chain(self.unhealthy(cluster, Some(transport)));
         problems.min_by_key(|problem| problem.state)
     }
 
     /// Errors of the entry in the ConfigMap.
     fn about_entry(&self, relay: &Relay) -> impl Iterator<Item = &Diagnostic> {
         let field = field_of(&relay.port.number.to_string());
-        let all = relay.owner.as_ref().map(|owner| self.configuration.about(owner));
-        all.into_iter().flatten().filter(move |it| it.field == field && is_error(it))
+        let all = relay
+            .owner
+            .as_ref()
+            .map(|owner| self.configuration.about(owner));
+        all.into_iter()
+            .flatten()
+            .filter(move |it| it.field == field && is_error(it))
     }
 }

@@ -21,14 +21,31 @@ impl Checks<'_> {
     pub fn presented(&self, host: &ServedHost) -> Few<Arc<Certificate>> {
         let (snapshot, name) = (&self.configuration.snapshot, host.pattern.to_string());
         let map = &snapshot.certificates;
-        let of_ingress = host.ingress.as_ref().map(|_| map.find(&name).unwrap_or(&map.default));
+        let of_ingress = host
+            .ingress
+            .as_ref()
+            .map(|_| map.find(&name).unwrap_or(&map.default));
         // The names of a wildcard can select any certificate of a listener.
         let is_wide = !matches!(host.pattern, HostPattern::Exact(_));
-        let for_names = host.tls_listeners.iter().filter(|_| is_wide).flat_map(|it| &it.certificates);
-        let bound =
-            of_ingress.into_iter().chain(for_names).flat_map(|it| it.iter()).map(|it| &it.certificate);
-        let of_listeners = host.tls_listeners.iter().flat_map(|it| snapshot.certificates_of(it, &name));
-        let mut all: Vec<_> = bound.chain(of_listeners).filter(|it| it.secret.is_some()).cloned().collect();
+        let for_names = host
+            .tls_listeners
+            .iter()
+            .filter(|_| is_wide)
+            .flat_map(|it| &it.certificates);
+        let bound = of_ingress
+            .into_iter()
+            .chain(for_names)
+            .flat_map(|it| it.iter())
+            .map(|it| &it.certificate);
+        let of_listeners = host
+            .tls_listeners
+            .iter()
+            .flat_map(|it| snapshot.certificates_of(it, &name));
+        let mut all: Vec<_> = bound
+            .chain(of_listeners)
+            .filter(|it| it.secret.is_some())
+            .cloned()
+            .collect();
         all.sort_by_key(|it| id(it));
         all.dedup_by_key(|it| id(it));
         all.into()
@@ -42,8 +59,15 @@ impl Checks<'_> {
         rotations: &Rotations,
     ) -> Option<Problem> {
         let minute = history.of_certificate(host, id(certificate))?.last_minute();
-        let rotation = rotations.of(host)?.rotations.iter().find(|it| it.certificate == id(certificate))?;
-        let secret = certificate.secret.as_ref().filter(|_| rotation.baseline.is_exceeded_by(minute))?;
+        let rotation = rotations
+            .of(host)?
+            .rotations
+            .iter()
+            .find(|it| it.certificate == id(certificate))?;
+        let secret = certificate
+            .secret
+            .as_ref()
+            .filter(|_| rotation.baseline.is_exceeded_by(minute))?;
         let HandshakeCounts { completed, failed } = minute;
         let message = format!(
             "Clients reject the certificate in Secret {secret} since its rotation on {}: {}. {failed} of {} full \
@@ -66,7 +90,15 @@ impl Checks<'_> {
     }
 }
 
-fn replacement(Rotation { old_secret, old_serial, .. }: &Rotation, secret: &str, serial: &str) -> String {
+fn replacement(
+    Rotation {
+        old_secret,
+        old_serial,
+        ..
+    }: &Rotation,
+    secret: &str,
+    serial: &str,
+) -> String {
     if old_secret != secret {
         format!("serial {serial} replaced serial {old_serial} of Secret {old_secret}")
     } else if old_serial == serial {
@@ -77,11 +109,21 @@ fn replacement(Rotation { old_secret, old_serial, .. }: &Rotation, secret: &str,
 }
 
 fn alerts(host: &HostPattern, history: &History, since: i64) -> String {
-    let names = history.errors.of(host).iter().filter_map(|it| match it.error.cause {
-        Cause::Handshake(cause) if cause.is_certificate_alert() && it.last >= since => Some(cause.name()),
-        _ => None,
-    });
+    let names = history
+        .errors
+        .of(host)
+        .iter()
+        .filter_map(|it| match it.error.cause {
+            Cause::Handshake(cause) if cause.is_certificate_alert() && it.last >= since => {
+                Some(cause.name())
+            }
+            _ => None,
+        });
     let mut names: Vec<_> = names.collect();
     names.sort_unstable();
-    if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) }
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", names.join(", "))
+    }
 }

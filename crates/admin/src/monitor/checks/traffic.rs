@@ -17,32 +17,55 @@ const FAILS: u64 = 90;
 const HANDSHAKES: u64 = 50;
 
 fn percent(part: u64, all: u64) -> u64 {
-    if part < MIN_ERRORS { 0 } else { part * 100 / all }
+    if part < MIN_ERRORS {
+        0
+    } else {
+        part * 100 / all
+    }
 }
 
 impl Checks<'_> {
     pub fn server_errors(&self, host: &ServedHost, history: &History) -> Option<Problem> {
         let minute = history.of(&host.pattern)?.last_minute();
-        let errors = Some(percent(minute.server_errors, minute.requests)).filter(|it| *it >= DEGRADED)?;
-        let failures = |route: &&ServedRoute| route.counters().map(|it| it.by_class()[4]).sum::<u64>();
+        let errors =
+            Some(percent(minute.server_errors, minute.requests)).filter(|it| *it >= DEGRADED)?;
+        let failures =
+            |route: &&ServedRoute| route.counters().map(|it| it.by_class()[4]).sum::<u64>();
         let route = host.routes.iter().max_by_key(failures)?;
         let known = history.errors.of(&host.pattern).iter();
-        let known = known.filter(|it| it.error.status.is_some_and(|status| status.is_server_error()));
-        let why = known.max_by_key(|it| (it.last, it.count)).map_or("", |it| describe(it.error.cause));
+        let known = known.filter(|it| {
+            it.error
+                .status
+                .is_some_and(|status| status.is_server_error())
+        });
+        let why = known
+            .max_by_key(|it| (it.last, it.count))
+            .map_or("", |it| describe(it.error.cause));
         Some(Problem {
-            state: if errors >= FAILS { State::Fails } else { State::Degraded },
+            state: if errors >= FAILS {
+                State::Fails
+            } else {
+                State::Degraded
+            },
             reason: Reason::ServerErrors,
             symptom: "5xx responses",
             object: Some(route.owner()),
-            message: format!("{errors}% of the requests of the last minute failed. {why}").trim_end().into(),
-            repair: self.repairs.responses(&host.pattern, route.backend().map(|key| &key.service)),
+            message: format!("{errors}% of the requests of the last minute failed. {why}")
+                .trim_end()
+                .into(),
+            repair: self
+                .repairs
+                .responses(&host.pattern, route.backend().map(|key| &key.service)),
             since: self.now,
         })
     }
 
     pub fn handshakes(&self, host: &ServedHost, history: &History) -> Option<Problem> {
         let minute = history.of(&host.pattern)?.last_minute();
-        let handshakes = percent(minute.handshakes_failed, minute.handshakes + minute.handshakes_failed);
+        let handshakes = percent(
+            minute.handshakes_failed,
+            minute.handshakes + minute.handshakes_failed,
+        );
         (handshakes >= HANDSHAKES).then(|| Problem {
             state: State::Degraded,
             reason: Reason::HandshakesFail,

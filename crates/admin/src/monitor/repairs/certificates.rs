@@ -13,7 +13,10 @@ impl Repairs<'_> {
     pub fn certificate(self, secret: &ObjectName) -> Repair {
         if secret.namespace.is_empty() && secret.name.starts_with('/') {
             let code = format!("ls -l {}", quote(&secret.name));
-            return Repair { text: "Replace the certificate and its key in these files".into(), code };
+            return Repair {
+                text: "Replace the certificate and its key in these files".into(),
+                code,
+            };
         }
         // Certificates of ACME and the local CA have no real Secret.
         if secret.namespace.is_empty() {
@@ -59,7 +62,9 @@ impl Repairs<'_> {
     pub fn missing_secret(self, secret: &ObjectName, host: &HostPattern) -> Repair {
         let Repair { text, code } = self.certificate(secret);
         let text = match self.missing_flag(host) {
-            None => format!("Remove secretName, so that the gateway gets a certificate itself. Or: {text}"),
+            None => format!(
+                "Remove secretName, so that the gateway gets a certificate itself. Or: {text}"
+            ),
             Some(flag) if self.mode() == Mode::Folder => {
                 format!("Remove secretName and start the gateway with {flag}. Or: {text}")
             }
@@ -70,7 +75,12 @@ impl Repairs<'_> {
 
     /// No Secret is named for the host of an Ingress, and no certificate covers it.
     pub fn no_certificate(self, host: &HostPattern) -> Repair {
-        let has_tls = self.0.snapshot.hosts.find(&host.to_string()).is_some_and(|host| host.has_tls);
+        let has_tls = self
+            .0
+            .snapshot
+            .hosts
+            .find(&host.to_string())
+            .is_some_and(|host| host.has_tls);
         match (self.missing_flag(host), self.mode()) {
             (None, _) if has_tls => Repair {
                 text: "Wait until the gateway has a certificate for the host, which must be in spec.tls. To check".into(),
@@ -100,7 +110,9 @@ impl Repairs<'_> {
     /// An issuer has reported an error for the host of an Ingress.
     pub fn not_issued(self, host: &HostPattern) -> Repair {
         match self.mode() {
-            Mode::Folder | Mode::Proxy if self.missing_flag(host).is_some() => self.no_certificate(host),
+            Mode::Folder | Mode::Proxy if self.missing_flag(host).is_some() => {
+                self.no_certificate(host)
+            }
             Mode::Proxy => Repair {
                 text: "Remove the cause of this error; the gateway tries again. To check".into(),
                 code: self.command("certs"),
@@ -118,8 +130,10 @@ impl Repairs<'_> {
         let secret = certificates.and_then(|it| it.iter().next()?.certificate.secret.as_ref());
         let has_no_secret = secret.is_some_and(|secret| secret.namespace.is_empty());
         if has_no_secret && settings.local_ca && (!self.has_acme() || is_for_development(&name)) {
-            let folder =
-                settings.state_dir.iter().map(|it| format!(" --state-dir {}", quote(&it.to_string_lossy())));
+            let folder = settings
+                .state_dir
+                .iter()
+                .map(|it| format!(" --state-dir {}", quote(&it.to_string_lossy())));
             return Repair {
                 text: "Install the root of the local CA, so that clients trust it".into(),
                 code: format!("portcullis trust{}", folder.collect::<String>()),
@@ -134,8 +148,12 @@ impl Repairs<'_> {
             _ => "Check that the chain is complete and that clients trust its CA",
         };
         let (address, name) = (quote(&address), quote(&name));
-        let code = format!("openssl s_client -connect {address} -servername {name} -showcerts </dev/null");
-        Repair { text: text.into(), code }
+        let code =
+            format!("openssl s_client -connect {address} -servername {name} -showcerts </dev/null");
+        Repair {
+            text: text.into(),
+            code,
+        }
     }
 
     /// Clients reject the certificate that replaced the one with `old_serial`.

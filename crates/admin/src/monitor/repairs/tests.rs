@@ -11,11 +11,19 @@ const PROXY: &str = "/state/portcullis-running-a1/manifests";
 const DEMO: &str = "/tmp/portcullis-demo-a1/manifests";
 
 fn folder(path: &str) -> Settings {
-    Settings { source: Source::Directory, manifests: vec![path.into()], ..Settings::default() }
+    Settings {
+        source: Source::Directory,
+        manifests: vec![path.into()],
+        ..Settings::default()
+    }
 }
 
 fn cluster() -> Settings {
-    Settings { source: Source::Kubernetes, configmap: Some(object("edge/settings")), ..Settings::default() }
+    Settings {
+        source: Source::Kubernetes,
+        configmap: Some(object("edge/settings")),
+        ..Settings::default()
+    }
 }
 
 /// Text and code of repairs for `host`, which has a `tls` entry.
@@ -28,11 +36,16 @@ fn texts(
     gateway.route(host, "/", "shop/web");
     let configuration = Configuration::at_startup(Arc::new(gateway.snapshot));
     let all = repairs(Repairs(&configuration), &HostPattern::parse(host).unwrap());
-    all.iter().map(|repair| format!("{}: {}\n", repair.text, repair.code)).collect()
+    all.iter()
+        .map(|repair| format!("{}: {}\n", repair.text, repair.code))
+        .collect()
 }
 
 fn all(repairs: Repairs<'_>, host: &HostPattern) -> Vec<Repair> {
-    let (name, endpoint) = (object("shop/web"), Endpoint::Address(([192, 0, 2, 1], 80).into()));
+    let (name, endpoint) = (
+        object("shop/web"),
+        Endpoint::Address(([192, 0, 2, 1], 80).into()),
+    );
     vec![
         repairs.certificate(&name),
         repairs.renewal(&name),
@@ -55,29 +68,90 @@ fn all(repairs: Repairs<'_>, host: &HostPattern) -> Vec<Repair> {
 fn no_repair_names_a_step_of_another_mode() {
     for (settings, foreign) in [
         (folder(FOLDER), &["kubectl", "portcullis proxy", ":443"][..]),
-        (Settings { local_ca: true, ..folder(PROXY) }, &["kubectl", "portcullis serve", "EDITOR"]),
-        (folder(DEMO), &["kubectl", "portcullis serve", "portcullis proxy", "--local-ca"]),
-        (cluster(), &["portcullis serve", "portcullis proxy", "--local-ca", "EDITOR", "grep"]),
+        (
+            Settings {
+                local_ca: true,
+                ..folder(PROXY)
+            },
+            &["kubectl", "portcullis serve", "EDITOR"],
+        ),
+        (
+            folder(DEMO),
+            &[
+                "kubectl",
+                "portcullis serve",
+                "portcullis proxy",
+                "--local-ca",
+            ],
+        ),
+        (
+            cluster(),
+            &[
+                "portcullis serve",
+                "portcullis proxy",
+                "--local-ca",
+                "EDITOR",
+                "grep",
+            ],
+        ),
     ] {
         let texts = texts(settings, "a.test", all);
-        assert!(foreign.iter().all(|words| !texts.contains(words)), "{texts}");
+        assert!(
+            foreign.iter().all(|words| !texts.contains(words)),
+            "{texts}"
+        );
     }
 }
 
 #[test]
 fn a_missing_certificate_names_the_issuer_that_suits_the_host() {
-    let acme = |settings| Settings { acme_email: Some("a@example.com".into()), ..settings };
-    let local = |settings| Settings { local_ca: true, ..settings };
+    let acme = |settings| Settings {
+        acme_email: Some("a@example.com".into()),
+        ..settings
+    };
+    let local = |settings| Settings {
+        local_ca: true,
+        ..settings
+    };
     for (settings, host, expected) in [
-        (folder(FOLDER), "a.localhost", "portcullis serve /srv/site --local-ca"),
-        (folder(FOLDER), "a.internal", "portcullis serve /srv/site --local-ca"),
-        (acme(folder(FOLDER)), "a.test", "portcullis serve /srv/site --local-ca"),
-        (local(folder(FOLDER)), "shop.org", "portcullis serve /srv/site --acme-email"),
-        (local(folder(PROXY)), "shop.org", "portcullis proxy shop.org TARGET --acme-email"),
-        (Settings { admin_port: 9000, ..acme(folder(FOLDER)) }, "shop.org", "certs --admin 127.0.0.1:9000"),
+        (
+            folder(FOLDER),
+            "a.localhost",
+            "portcullis serve /srv/site --local-ca",
+        ),
+        (
+            folder(FOLDER),
+            "a.internal",
+            "portcullis serve /srv/site --local-ca",
+        ),
+        (
+            acme(folder(FOLDER)),
+            "a.test",
+            "portcullis serve /srv/site --local-ca",
+        ),
+        (
+            local(folder(FOLDER)),
+            "shop.org",
+            "portcullis serve /srv/site --acme-email",
+        ),
+        (
+            local(folder(PROXY)),
+            "shop.org",
+            "portcullis proxy shop.org TARGET --acme-email",
+        ),
+        (
+            Settings {
+                admin_port: 9000,
+                ..acme(folder(FOLDER))
+            },
+            "shop.org",
+            "certs --admin 127.0.0.1:9000",
+        ),
         (cluster(), "a.test", "secretName: SECRET"),
     ] {
-        let text = texts(settings, host, |repairs, host| vec![repairs.no_certificate(host)]);
+        let text = texts(settings, host, |repairs, host| {
+            vec![repairs.no_certificate(host)]
+        });
         assert!(text.contains(expected), "{host}: {text}");
     }
 }

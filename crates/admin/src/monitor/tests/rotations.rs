@@ -11,9 +11,18 @@ const HOST: &str = "h1.example";
 const REJECTED: Option<HandshakeCause> = Some(HandshakeCause::AlertUnknownCa);
 
 fn issue(name: &str, serial: u64, algorithm: Algorithm) -> (Event, CertificateId) {
-    let pair = AUTHORITY.leaf(&[HOST]).serial(serial).algorithm(algorithm).issue();
+    let pair = AUTHORITY
+        .leaf(&[HOST])
+        .serial(serial)
+        .algorithm(algorithm)
+        .issue();
     let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
-    let secret = apply("v1", "Secret", name, json!({ "type": "kubernetes.io/tls", "stringData": data }));
+    let secret = apply(
+        "v1",
+        "Secret",
+        name,
+        json!({ "type": "kubernetes.io/tls", "stringData": data }),
+    );
     (secret, CertificateId::of(&pair.parse().digest))
 }
 
@@ -24,7 +33,12 @@ impl Gateway {
         id
     }
 
-    fn handshakes(&self, count: usize, certificate: CertificateId, failure: Option<HandshakeCause>) {
+    fn handshakes(
+        &self,
+        count: usize,
+        certificate: CertificateId,
+        failure: Option<HandshakeCause>,
+    ) {
         for worker in self.partial.workers.iter().chain(&self.complete.workers) {
             let (mut events, host) = (HostEvents::default(), HostPattern::parse(HOST).unwrap());
             (0..count).for_each(|_| events.add_handshake(host.clone(), Some(certificate), failure));
@@ -42,7 +56,11 @@ impl Gateway {
         self.now += 1;
         drop(self.partial.observe(self.now));
         let observed = self.complete.observe(self.now);
-        let problems = observed.survey.verdicts.iter().flat_map(|verdict| &verdict.problems);
+        let problems = observed
+            .survey
+            .verdicts
+            .iter()
+            .flat_map(|verdict| &verdict.problems);
         problems.map(|problem| problem.message.as_str()).collect()
     }
 }
@@ -80,7 +98,11 @@ fn rejections_count_only_against_their_certificate() {
     gateway.handshakes(100, next, Some(HandshakeCause::CipherSuite));
     assert_eq!(gateway.messages_after(1), "");
     gateway.handshakes(20, next, REJECTED);
-    assert!(gateway.messages_after(0).contains("serial 33 replaced serial 22"));
+    assert!(
+        gateway
+            .messages_after(0)
+            .contains("serial 33 replaced serial 22")
+    );
 }
 
 #[test]
@@ -96,22 +118,39 @@ fn a_rotation_is_watched_for_an_hour_after_the_last_rejection() {
 #[test]
 fn each_certificate_of_a_host_has_its_own_rotation() {
     for rotated in [0, 1] {
-        let secrets = [("h1", Algorithm::EcdsaP256), ("second", Algorithm::EcdsaP384)];
+        let secrets = [
+            ("h1", Algorithm::EcdsaP256),
+            ("second", Algorithm::EcdsaP384),
+        ];
         let tls = secrets.map(|(name, _)| json!({ "hosts": [HOST], "secretName": name }));
         let backend = json!({ "service": { "name": "web", "port": { "number": 80 } } });
         let paths = json!([{ "path": "/", "pathType": "Prefix", "backend": backend }]);
         let spec = json!({ "tls": tls, "rules": [{ "host": HOST, "http": { "paths": paths } }] });
-        let ingress = apply("networking.k8s.io/v1", "Ingress", "h1", json!({ "spec": spec }));
+        let ingress = apply(
+            "networking.k8s.io/v1",
+            "Ingress",
+            "h1",
+            json!({ "spec": spec }),
+        );
         let mut gateway = steady_gateway();
         gateway.change(
-            secrets.map(|(name, algorithm)| issue(name, 1, algorithm).0).into_iter().chain([ingress]),
+            secrets
+                .map(|(name, algorithm)| issue(name, 1, algorithm).0)
+                .into_iter()
+                .chain([ingress]),
         );
         let (name, algorithm) = secrets[rotated];
         let (secret, id) = issue(name, 2, algorithm);
         gateway.change([secret]);
         gateway.handshakes(10, id, REJECTED);
         let message = gateway.messages_after(0);
-        assert!(message.contains(&format!("default/{name} since")), "{message}");
-        assert!(message.contains("serial 02 replaced serial 01."), "{message}");
+        assert!(
+            message.contains(&format!("default/{name} since")),
+            "{message}"
+        );
+        assert!(
+            message.contains("serial 02 replaced serial 01."),
+            "{message}"
+        );
     }
 }

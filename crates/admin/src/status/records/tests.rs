@@ -18,7 +18,11 @@ fn seen(name: &str, status: LoadBalancer) -> Arc<Record<LoadBalancer>> {
 }
 
 fn seen_at(version: u32, name: &str, status: LoadBalancer) -> Arc<Record<LoadBalancer>> {
-    let (name, uid, api_version) = (ObjectName::new("shop", name), "u".into(), "networking.k8s.io/v1");
+    let (name, uid, api_version) = (
+        ObjectName::new("shop", name),
+        "u".into(),
+        "networking.k8s.io/v1",
+    );
     Arc::new(Record {
         kind: Kind::Ingress,
         name,
@@ -31,7 +35,10 @@ fn seen_at(version: u32, name: &str, status: LoadBalancer) -> Arc<Record<LoadBal
 }
 
 /// Answers every request on a local port with `answer`, given its body, and counts them.
-async fn server(count: Rc<Cell<usize>>, answer: impl Fn(Value) -> (u16, Value) + 'static) -> Client {
+async fn server(
+    count: Rc<Cell<usize>>,
+    answer: impl Fn(Value) -> (u16, Value) + 'static,
+) -> Client {
     portcullis_certs::crypto::install_provider();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -64,7 +71,10 @@ async fn server(count: Rc<Cell<usize>>, answer: impl Fn(Value) -> (u16, Value) +
 }
 
 fn refusal(code: u16) -> (u16, Value) {
-    (code, json!({ "kind": "Status", "status": "Failure", "code": code, "message": "no" }))
+    (
+        code,
+        json!({ "kind": "Status", "status": "Failure", "code": code, "message": "no" }),
+    )
 }
 
 /// Runs `test` with a client of such a server and the count of its requests.
@@ -72,7 +82,10 @@ pub fn with_server(
     answer: impl Fn(Value) -> (u16, Value) + 'static,
     test: impl AsyncFnOnce(Client, Rc<Cell<usize>>, watch::Receiver<bool>),
 ) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     LocalSet::new().block_on(&runtime, async {
         let count = Rc::new(Cell::new(0));
         let client = server(count.clone(), answer).await;
@@ -82,7 +95,10 @@ pub fn with_server(
 }
 
 fn all(records: impl IntoIterator<Item = Arc<Record<LoadBalancer>>>) -> Records<LoadBalancer> {
-    records.into_iter().map(|record| (record.name.clone(), record)).collect()
+    records
+        .into_iter()
+        .map(|record| (record.name.clone(), record))
+        .collect()
 }
 
 #[test]
@@ -91,8 +107,14 @@ fn a_pass_stops_at_the_first_forbidden_write() {
         let records = all((0..300).map(|at| seen(&format!("i{at}"), LoadBalancer::default())));
         let mut writer = StatusWriter::default();
         let wanted = ip("203.0.113.7");
-        writer.write(&client, &records, |_| Some(Cow::Borrowed(&wanted)), &leader).await;
-        assert!((1..=2 * CONCURRENT).contains(&count.get()), "{} writes", count.get());
+        writer
+            .write(&client, &records, |_| Some(Cow::Borrowed(&wanted)), &leader)
+            .await;
+        assert!(
+            (1..=2 * CONCURRENT).contains(&count.get()),
+            "{} writes",
+            count.get()
+        );
         assert_eq!(writer.diagnostics()[0].reason.as_str(), "StatusForbidden");
     };
     with_server(|_| refusal(403), test);
@@ -103,9 +125,12 @@ fn only_differences_are_written_once() {
     let test = async |client: Client, count: Rc<Cell<usize>>, leader| {
         let wanted = ip("203.0.113.7");
         let left_alone = ObjectName::new("shop", "foreign");
-        let records = ["a", "b", "foreign"].map(|name| seen(name, LoadBalancer::default())).into_iter();
+        let records = ["a", "b", "foreign"]
+            .map(|name| seen(name, LoadBalancer::default()))
+            .into_iter();
         let records = all(records.chain([seen("same", wanted.clone())]));
-        let wanted = |record: &Record<_>| (record.name != left_alone).then_some(Cow::Borrowed(&wanted));
+        let wanted =
+            |record: &Record<_>| (record.name != left_alone).then_some(Cow::Borrowed(&wanted));
         let mut writer = StatusWriter::default();
         for _ in 0..3 {
             writer.write(&client, &records, wanted, &leader).await;
@@ -160,7 +185,10 @@ fn a_contested_status_is_reported_and_written_with_backoff() {
     assert!((12..30).contains(&writes), "{writes} writes in an hour");
     assert_eq!(writer.diagnostics()[0].reason.as_str(), "StatusContested");
     let record = seen_at(writes, "web", ip("203.0.113.99"));
-    assert!(writer.is_due(&record, &ip("203.0.113.8"), now), "another address is written at once");
+    assert!(
+        writer.is_due(&record, &ip("203.0.113.8"), now),
+        "another address is written at once"
+    );
 }
 
 #[test]
@@ -186,16 +214,33 @@ fn a_missing_permission_applies_to_the_namespace() {
         for at in 0..300 {
             let record = seen(&format!("i{at}"), none.clone());
             if writer.is_due(&record, &wanted, now) {
-                writer.note(&record, hash_of(&wanted), WriteOutcome::Forbidden("no".into()), now);
+                writer.note(
+                    &record,
+                    hash_of(&wanted),
+                    WriteOutcome::Forbidden("no".into()),
+                    now,
+                );
                 writes += 1;
             }
         }
     }
     assert!(writes < 30, "{writes} writes in an hour");
-    let reasons: Vec<_> = writer.diagnostics().iter().map(|it| it.reason.as_str()).collect();
+    let reasons: Vec<_> = writer
+        .diagnostics()
+        .iter()
+        .map(|it| it.reason.as_str())
+        .collect();
     assert_eq!(reasons, ["StatusForbidden"]);
-    writer.note(&seen("i0", none), hash_of(&wanted), WriteOutcome::Written, start);
-    assert!(writer.diagnostics().is_empty(), "after the permission is granted");
+    writer.note(
+        &seen("i0", none),
+        hash_of(&wanted),
+        WriteOutcome::Written,
+        start,
+    );
+    assert!(
+        writer.diagnostics().is_empty(),
+        "after the permission is granted"
+    );
 }
 
 proptest! {
@@ -210,7 +255,8 @@ proptest! {
 
 /// JSON with the expected keys and mostly invalid values.
 fn odd_json() -> impl Strategy<Value = Value> {
-    let keys = "loadBalancer|ingress|ip|hostname|conditions|type|status|reason|message|observedGeneration";
+    let keys =
+        "loadBalancer|ingress|ip|hostname|conditions|type|status|reason|message|observedGeneration";
     let leaf = prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
@@ -233,17 +279,28 @@ fn a_namespace_with_many_objects_does_not_delay_another() {
     let test = async |client: Client, count: Rc<Cell<usize>>, leader| {
         let mut other = Arc::into_inner(seen("web", LoadBalancer::default())).unwrap();
         other.name = ObjectName::new("zoo", other.name.name.clone());
-        let many = (0..WRITES_PER_PASS + 10).map(|at| seen(&format!("i{at}"), LoadBalancer::default()));
+        let many =
+            (0..WRITES_PER_PASS + 10).map(|at| seen(&format!("i{at}"), LoadBalancer::default()));
         let (records, wanted) = (all(many.chain([other.into()])), ip("203.0.113.7"));
         let mut writer = StatusWriter::default();
-        assert!(writer.write(&client, &records, |_| Some(Cow::Borrowed(&wanted)), &leader).await);
+        assert!(
+            writer
+                .write(&client, &records, |_| Some(Cow::Borrowed(&wanted)), &leader)
+                .await
+        );
         assert_eq!(count.get(), WRITES_PER_PASS + 1);
         assert!(written.borrow()[..WRITES_PER_PASS / 2].contains(&json!("zoo")));
-        assert!(!writer.write(&client, &records, |_| Some(Cow::Borrowed(&wanted)), &leader).await);
+        assert!(
+            !writer
+                .write(&client, &records, |_| Some(Cow::Borrowed(&wanted)), &leader)
+                .await
+        );
         assert_eq!(count.get(), records.len());
     };
     let answer = move |applied: Value| {
-        namespaces.borrow_mut().push(applied["metadata"]["namespace"].clone());
+        namespaces
+            .borrow_mut()
+            .push(applied["metadata"]["namespace"].clone());
         (200, applied)
     };
     with_server(answer, test);

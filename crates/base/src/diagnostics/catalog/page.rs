@@ -19,7 +19,11 @@ these reasons. Its message names the object, the field and the details. Only err
 fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
     for (heading, rows) in TOPICS {
-        writeln!(page, "\n## {heading}\n\n| reason | meaning | what to do |\n|---|---|---|").unwrap();
+        writeln!(
+            page,
+            "\n## {heading}\n\n| reason | meaning | what to do |\n|---|---|---|"
+        )
+        .unwrap();
         for (reason, meaning, step) in *rows {
             writeln!(page, "| `{reason}` | {meaning} | {step} |").unwrap();
         }
@@ -33,5 +37,8 @@ fn the_page_is_current() {
     if std::env::var_os("PORTCULLIS_UPDATE_DOCS").is_some() {
         fs::write(&file, page()).unwrap();
     }
-    assert!(fs::read_to_string(file).unwrap_or_default() == page(), "run cargo xtask generate pages");
+    assert!(
+        fs::read_to_string(file).unwrap_or_default() == page(),
+        "run cargo xtask generate pages"
+    );
 }

@@ -34,11 +34,23 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         roots: &'static str,
         is_managed: fn(&RawSecret) -> bool,
     ) -> Self {
-        Self { store, writer, roots, is_managed, counts: Mutex::default() }
+        Self {
+            store,
+            writer,
+            roots,
+            is_managed,
+            counts: Mutex::default(),
+        }
     }
 
-    pub fn ownership(&self, secret: Option<&RawSecret>, namespace: Option<&Namespace>) -> Ownership {
-        let Some(secret) = secret else { return Ownership::Own };
+    pub fn ownership(
+        &self,
+        secret: Option<&RawSecret>,
+        namespace: Option<&Namespace>,
+    ) -> Ownership {
+        let Some(secret) = secret else {
+            return Ownership::Own;
+        };
         self.writer.ownership(
             &secret.labels,
             &RootBundle::from_pem_lossy(secret.bytes(self.roots)),
@@ -54,14 +66,19 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         action: &RenewalAction,
         issue: impl FnOnce() -> Result<RawSecret, SecretError>,
     ) -> Result<ReconcileOutcome, SecretError> {
-        let has_share =
-            || self.counts().get(&name.namespace).is_none_or(|count| *count < WRITES_PER_NAMESPACE);
+        let has_share = || {
+            self.counts()
+                .get(&name.namespace)
+                .is_none_or(|count| *count < WRITES_PER_NAMESPACE)
+        };
         let written = match (action, existing) {
             (RenewalAction::Keep { .. }, _) | (RenewalAction::Delete, None) => {
                 return Ok(ReconcileOutcome::Done);
             }
             (RenewalAction::Unmanaged, _) => return Err(SecretError::Unmanaged(name.clone())),
-            (RenewalAction::Contested(other), _) => return Err(SecretError::Contested(other.clone())),
+            (RenewalAction::Contested(other), _) => {
+                return Err(SecretError::Contested(other.clone()));
+            }
             _ if !has_share() => return Ok(ReconcileOutcome::Deferred),
             (RenewalAction::Delete, Some(existing)) => self.store.delete_secret(existing).await,
             (RenewalAction::UpdateRoots, Some(existing)) => self.write(existing.clone()).await,
@@ -86,7 +103,9 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
     }
 
     async fn write(&self, secret: RawSecret) -> Result<(), StoreError> {
-        self.store.write_secret(&self.writer.with_roots(secret, self.roots)).await
+        self.store
+            .write_secret(&self.writer.with_roots(secret, self.roots))
+            .await
     }
 
     fn counts(&self) -> MutexGuard<'_, HashMap<Arc<str>, usize>> {

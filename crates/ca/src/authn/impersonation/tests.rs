@@ -6,7 +6,11 @@ fn pod(name: &str, account: &str, node: &str) -> Pod {
 }
 
 fn pod_in_phase(name: &str, account: &str, node: &str, phase: &str) -> Pod {
-    let namespace = if account == "ztunnel" { "istio-system" } else { "shop" };
+    let namespace = if account == "ztunnel" {
+        "istio-system"
+    } else {
+        "shop"
+    };
     let document = serde_json::json!({
         "metadata": { "namespace": namespace, "name": name, "uid": format!("uid-of-{name}") },
         "spec": { "serviceAccountName": account, "nodeName": node },
@@ -18,7 +22,10 @@ fn pod_in_phase(name: &str, account: &str, node: &str, phase: &str) -> Pod {
 fn caller(account: &str, pod: Option<(&str, &str)>) -> Caller {
     Caller {
         id: SpiffeId::new("cluster.local", "istio-system", account).unwrap(),
-        pod: pod.map(|(name, uid)| CallerPod { name: name.to_owned(), uid: uid.to_owned() }),
+        pod: pod.map(|(name, uid)| CallerPod {
+            name: name.to_owned(),
+            uid: uid.to_owned(),
+        }),
         method: AuthnMethod::TokenReview,
     }
 }
@@ -54,20 +61,37 @@ fn ca_22_only_trusted_agents_impersonate_workloads_on_their_node() {
     let ask = |caller: &Caller, requested: &str| rules().authorize(caller, requested, "");
     assert_eq!(ask(&agent(), &id("here")).unwrap().to_string(), id("here"));
     assert_eq!(ask(&agent(), &id("both")).unwrap().to_string(), id("both"));
-    assert!(matches!(ask(&agent(), &id("away")), Err(E::NotOnNode { .. })));
-    assert!(matches!(ask(&agent(), &id("gone")), Err(E::NotOnNode { .. })), "its only pod has failed");
-    assert!(matches!(ask(&agent(), &id("nobody")), Err(E::NotOnNode { .. })));
+    assert!(matches!(
+        ask(&agent(), &id("away")),
+        Err(E::NotOnNode { .. })
+    ));
+    assert!(
+        matches!(ask(&agent(), &id("gone")), Err(E::NotOnNode { .. })),
+        "its only pod has failed"
+    );
+    assert!(matches!(
+        ask(&agent(), &id("nobody")),
+        Err(E::NotOnNode { .. })
+    ));
     let other = caller("other", Some(("zt-1", "uid-of-zt-1")));
     assert!(matches!(ask(&other, &id("here")), Err(E::NotTrusted(_))));
     let unknown = caller("ztunnel", Some(("zt-9", "uid-of-zt-9")));
     assert!(matches!(ask(&unknown, &id("here")), Err(E::UnknownPod(_))));
     let uid = caller("ztunnel", Some(("zt-1", "stale")));
     assert!(matches!(ask(&uid, &id("here")), Err(E::PodUid(_))));
-    assert!(matches!(ask(&caller("ztunnel", None), &id("here")), Err(E::NoPod)));
+    assert!(matches!(
+        ask(&caller("ztunnel", None), &id("here")),
+        Err(E::NoPod)
+    ));
     let mut renamed = rules();
-    renamed.trusted.insert(("istio-system".to_owned(), "new".to_owned()));
+    renamed
+        .trusted
+        .insert(("istio-system".to_owned(), "new".to_owned()));
     let moved = caller("new", Some(("zt-1", "uid-of-zt-1")));
-    assert!(matches!(renamed.authorize(&moved, &id("here"), ""), Err(E::PodAccount(_))));
+    assert!(matches!(
+        renamed.authorize(&moved, &id("here"), ""),
+        Err(E::PodAccount(_))
+    ));
 }
 
 #[test]
@@ -75,8 +99,14 @@ fn requested_identities_are_parsed_strictly() {
     use ImpersonationError as E;
     let ask = |requested: &str| rules().authorize(&agent(), requested, "").unwrap_err();
     assert!(matches!(ask("here"), E::Identity(_)));
-    assert!(matches!(ask("spiffe://cluster.local,spiffe://x/ns/shop/sa/here"), E::Identity(_)));
-    assert!(matches!(ask("spiffe://other.domain/ns/shop/sa/here"), E::TrustDomain(_)));
+    assert!(matches!(
+        ask("spiffe://cluster.local,spiffe://x/ns/shop/sa/here"),
+        E::Identity(_)
+    ));
+    assert!(matches!(
+        ask("spiffe://other.domain/ns/shop/sa/here"),
+        E::TrustDomain(_)
+    ));
 }
 
 #[test]
@@ -89,8 +119,14 @@ fn an_unknown_cluster_error_lists_the_known_clusters() {
 
 #[test]
 fn without_trusted_accounts_impersonation_is_disabled() {
-    let rules = Impersonation { trusted: BTreeSet::new(), ..rules() };
-    assert_eq!(rules.authorize(&agent(), &id("here"), ""), Err(ImpersonationError::Off));
+    let rules = Impersonation {
+        trusted: BTreeSet::new(),
+        ..rules()
+    };
+    assert_eq!(
+        rules.authorize(&agent(), &id("here"), ""),
+        Err(ImpersonationError::Off)
+    );
 }
 
 #[test]

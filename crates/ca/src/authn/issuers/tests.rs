@@ -37,14 +37,21 @@ struct Server {
 impl Server {
     async fn start() -> Self {
         let now = time::OffsetDateTime::now_utc();
-        let root = load_or_create(&MemoryStore::default(), &RootOptions::default(), now).await.unwrap();
+        let root = load_or_create(&MemoryStore::default(), &RootOptions::default(), now)
+            .await
+            .unwrap();
         let acceptor = acceptor(&root.authority, now);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let answer = Arc::new(Mutex::new((200, keys("one"))));
         tokio::spawn(answer_all(listener, acceptor, Arc::clone(&answer)));
         let roots = root.authority.roots().clone();
-        Self { answer, url: format!("https://localhost:{port}/keys"), roots, fetched: FetchedKeys::default() }
+        Self {
+            answer,
+            url: format!("https://localhost:{port}/keys"),
+            roots,
+            fetched: FetchedKeys::default(),
+        }
     }
 
     fn answers(&self, status: u16, body: String) {
@@ -53,21 +60,31 @@ impl Server {
 
     fn options(&self) -> Vec<IssuerOptions> {
         let keys = KeySource::parse(&self.url).unwrap();
-        vec![IssuerOptions { issuer: "https://issuer".to_owned(), keys }]
+        vec![IssuerOptions {
+            issuer: "https://issuer".to_owned(),
+            keys,
+        }]
     }
 
     async fn load(&self) -> Issuers {
         let audiences = vec!["istio-ca".to_owned()];
-        Issuers::load(self.options(), audiences, Some(self.roots.clone()), self.fetched.clone())
-            .await
-            .unwrap()
+        Issuers::load(
+            self.options(),
+            audiences,
+            Some(self.roots.clone()),
+            self.fetched.clone(),
+        )
+        .await
+        .unwrap()
     }
 }
 
 fn acceptor(authority: &Authority, now: time::OffsetDateTime) -> TlsAcceptor {
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
     let names = [SubjectName::Dns("localhost".to_owned())];
-    let issued = authority.issue_server(&PublicKey::from_own_key(&key), &names, fixtures::HOUR, now).unwrap();
+    let issued = authority
+        .issue_server(&PublicKey::from_own_key(&key), &names, fixtures::HOUR, now)
+        .unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -78,14 +95,22 @@ fn acceptor(authority: &Authority, now: time::OffsetDateTime) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-async fn answer_all(listener: TcpListener, acceptor: TlsAcceptor, answer: Arc<Mutex<(u16, String)>>) {
+async fn answer_all(
+    listener: TcpListener,
+    acceptor: TlsAcceptor,
+    answer: Arc<Mutex<(u16, String)>>,
+) {
     loop {
         let (tcp, _) = listener.accept().await.unwrap();
-        let Ok(stream) = acceptor.accept(tcp).await else { continue };
+        let Ok(stream) = acceptor.accept(tcp).await else {
+            continue;
+        };
         let answer = Arc::clone(&answer);
         let service = service_fn(move |_| {
             let (status, body) = answer.lock().unwrap().clone();
-            let answer = Response::builder().status(status).body(Full::new(Bytes::from(body)));
+            let answer = Response::builder()
+                .status(status)
+                .body(Full::new(Bytes::from(body)));
             async move { Ok::<_, Infallible>(answer.unwrap()) }
         });
         let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
@@ -106,12 +131,22 @@ async fn fetched_keys_survive_errors_and_are_replaced_by_new_ones() {
     let mut issuers = server.load().await;
     let first = issuers.current();
     assert_eq!(first.len(), 1);
-    assert!(!refresh(&mut issuers).await.unwrap(), "equal keys are not a change");
+    assert!(
+        !refresh(&mut issuers).await.unwrap(),
+        "equal keys are not a change"
+    );
 
-    for (status, body) in [(500, keys("two")), (302, String::new()), (200, "SECRETWORD".to_owned())] {
+    for (status, body) in [
+        (500, keys("two")),
+        (302, String::new()),
+        (200, "SECRETWORD".to_owned()),
+    ] {
         server.answers(status, body);
         let error = refresh(&mut issuers).await.unwrap_err().to_string();
-        assert!(error.contains("/keys") && !error.contains("SECRETWORD"), "{error}");
+        assert!(
+            error.contains("/keys") && !error.contains("SECRETWORD"),
+            "{error}"
+        );
         assert_eq!(issuers.current()[0].keys, first[0].keys);
     }
     server.answers(200, keys("two"));
@@ -139,8 +174,14 @@ async fn oversized_responses_and_untrusted_servers_are_rejected() {
 
     server.answers(200, keys("one"));
     let strangers = fixtures::authority().await.roots().clone();
-    let stranger =
-        Issuers::load(server.options(), Vec::new(), Some(strangers), FetchedKeys::default()).await.unwrap();
+    let stranger = Issuers::load(
+        server.options(),
+        Vec::new(),
+        Some(strangers),
+        FetchedKeys::default(),
+    )
+    .await
+    .unwrap();
     assert!(stranger.current().is_empty());
     assert_eq!(server.load().await.current().len(), 1);
 }
@@ -152,8 +193,14 @@ async fn early_fetches_for_unknown_keys_are_rate_limited() {
     assert!(issuers.refresh_all().await.is_empty());
     let before = issuers.entries[0].next_fetch;
     issuers.schedule_early_fetch();
-    assert!(issuers.refresh_all().await.is_empty(), "fetched a moment ago");
-    assert!(issuers.entries[0].next_fetch < before, "but earlier than the regular refresh");
+    assert!(
+        issuers.refresh_all().await.is_empty(),
+        "fetched a moment ago"
+    );
+    assert!(
+        issuers.entries[0].next_fetch < before,
+        "but earlier than the regular refresh"
+    );
 }
 
 #[tokio::test]
@@ -162,7 +209,10 @@ async fn a_key_file_is_required_at_startup_and_reloaded_on_change() {
     let path = folder.path().join("jwks.json");
     let options = || {
         let keys = KeySource::parse(path.to_str().unwrap()).unwrap();
-        vec![IssuerOptions { issuer: "i".to_owned(), keys }]
+        vec![IssuerOptions {
+            issuer: "i".to_owned(),
+            keys,
+        }]
     };
     assert!(matches!(
         Issuers::load(options(), Vec::new(), None, FetchedKeys::default()).await,
@@ -174,7 +224,9 @@ async fn a_key_file_is_required_at_startup_and_reloaded_on_change() {
         Err(KeysError::FileKeys { .. })
     ));
     std::fs::write(&path, keys("one")).unwrap();
-    let mut issuers = Issuers::load(options(), Vec::new(), None, FetchedKeys::default()).await.unwrap();
+    let mut issuers = Issuers::load(options(), Vec::new(), None, FetchedKeys::default())
+        .await
+        .unwrap();
     let first = issuers.current();
     std::fs::write(&path, "broken").unwrap();
     assert!(refresh(&mut issuers).await.is_err());
@@ -186,9 +238,20 @@ async fn a_key_file_is_required_at_startup_and_reloaded_on_change() {
 
 #[test]
 fn only_https_urls_are_accepted() {
-    assert!(matches!(KeySource::parse("keys/jwks.json"), Ok(KeySource::File(_))));
-    assert!(matches!(KeySource::parse("https://issuer.example/jwks"), Ok(KeySource::Url(_))));
-    for bad in ["http://issuer.example/jwks", "ftp://x/y", "https://user:word@issuer.example/", "https://"] {
+    assert!(matches!(
+        KeySource::parse("keys/jwks.json"),
+        Ok(KeySource::File(_))
+    ));
+    assert!(matches!(
+        KeySource::parse("https://issuer.example/jwks"),
+        Ok(KeySource::Url(_))
+    ));
+    for bad in [
+        "http://issuer.example/jwks",
+        "ftp://x/y",
+        "https://user:word@issuer.example/",
+        "https://",
+    ] {
         assert!(KeySource::parse(bad).is_err(), "{bad}");
     }
 }

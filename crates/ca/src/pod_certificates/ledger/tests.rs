@@ -14,13 +14,21 @@ fn signer() -> SignerName {
 fn put(store: &MemoryStore, namespace: &str, ledger: &Ledger) {
     let name = ObjectName::new(namespace, MAP);
     let data = ledger.merged(&Ledger::default(), &signer(), NOW).0;
-    let map = RawConfigMap { name: name.clone(), labels: BTreeMap::new(), data, version: None };
+    let map = RawConfigMap {
+        name: name.clone(),
+        labels: BTreeMap::new(),
+        data,
+        version: None,
+    };
     store.contents().config_maps.insert(name, map);
 }
 
 fn publish(store: &MemoryStore, roots: &RootBundle, now: OffsetDateTime) {
     let bundle = ClusterTrustBundle::new(roots, "istio-system", None, now);
-    store.contents().cluster_trust_bundles.insert(signer().bundle_name(), bundle);
+    store
+        .contents()
+        .cluster_trust_bundles
+        .insert(signer().bundle_name(), bundle);
 }
 
 #[test]
@@ -30,17 +38,27 @@ fn a_record_only_grows_until_its_time_has_passed() {
     long.extend(&one, NOW + hours(48));
     long.extend(&one, NOW + hours(1));
     short.extend(&one, NOW + hours(2));
-    for merged in [long.merged(&short, &signer(), NOW), short.merged(&long, &signer(), NOW)] {
+    for merged in [
+        long.merged(&short, &signer(), NOW),
+        short.merged(&long, &signer(), NOW),
+    ] {
         assert!(merged.covers(&one, NOW + hours(49)) && !merged.covers(&one, NOW + hours(50)));
         assert!(!merged.covers(&other, NOW));
     }
-    assert!(!long.merged(&short, &signer(), NOW + hours(50)).covers(&one, NOW));
+    assert!(
+        !long
+            .merged(&short, &signer(), NOW + hours(50))
+            .covers(&one, NOW)
+    );
 }
 
 #[tokio::test]
 async fn a_key_replacement_waits_for_the_bundle_and_for_certificates_of_the_old_key() {
     let (store, options) = (MemoryStore::default(), RootOptions::default());
-    let maps = RootConfigMaps { all_namespaces: false, legacy: false };
+    let maps = RootConfigMaps {
+        all_namespaces: false,
+        legacy: false,
+    };
     let advance = |now| rollover::advance(&store, &options, &maps, Duration::ZERO, false, now);
     let refusal = async |now| advance(now).await.unwrap_err().to_string();
     let old = self_signed(&store).await.authority;
@@ -52,7 +70,11 @@ async fn a_key_replacement_waits_for_the_bundle_and_for_certificates_of_the_old_
     put(&store, "a-tenant", &of_tenant);
 
     let both = advance(NOW).await.unwrap().authority;
-    assert!(refusal(NOW).await.contains("ClusterTrustBundle example.com:pods:roots does not hold"));
+    assert!(
+        refusal(NOW)
+            .await
+            .contains("ClusterTrustBundle example.com:pods:roots does not hold")
+    );
     publish(&store, old.roots(), NOW);
     assert!(refusal(NOW).await.contains("ClusterTrustBundle"));
     publish(&store, both.roots(), NOW);
@@ -60,27 +82,73 @@ async fn a_key_replacement_waits_for_the_bundle_and_for_certificates_of_the_old_
     let new = advance(NOW).await.unwrap().authority;
     ledger.extend(new.signer(), NOW + hours(999));
     put(&store, "istio-system", &ledger);
-    assert!(refusal(NOW + hours(24)).await.contains("old key may be valid until 2026-03-02T13:00:00Z"));
+    assert!(
+        refusal(NOW + hours(24))
+            .await
+            .contains("old key may be valid until 2026-03-02T13:00:00Z")
+    );
     let name = ObjectName::new("istio-system", MAP);
-    store.contents().config_maps.get_mut(&name).unwrap().data.insert("valid-until.0".into(), "soon".into());
-    assert!(refusal(NOW + hours(26)).await.ends_with("valid-until.0 is not a time"));
+    store
+        .contents()
+        .config_maps
+        .get_mut(&name)
+        .unwrap()
+        .data
+        .insert("valid-until.0".into(), "soon".into());
+    assert!(
+        refusal(NOW + hours(26))
+            .await
+            .ends_with("valid-until.0 is not a time")
+    );
     put(&store, "istio-system", &ledger);
-    assert_eq!(advance(NOW + hours(26)).await.unwrap().authority.roots().len(), 1);
+    assert_eq!(
+        advance(NOW + hours(26))
+            .await
+            .unwrap()
+            .authority
+            .roots()
+            .len(),
+        1
+    );
 }
 
 #[tokio::test]
 async fn the_settle_time_starts_when_the_bundle_is_published() {
-    let (store, options, maps) = (MemoryStore::default(), RootOptions::default(), RootConfigMaps::default());
-    let readiness =
-        async |settle, now| rollover::readiness(&store, &options, &maps, settle, now).await.unwrap();
+    let (store, options, maps) = (
+        MemoryStore::default(),
+        RootOptions::default(),
+        RootConfigMaps::default(),
+    );
+    let readiness = async |settle, now| {
+        rollover::readiness(&store, &options, &maps, settle, now)
+            .await
+            .unwrap()
+    };
     self_signed(&store).await;
-    let both = rollover::advance(&store, &options, &maps, HOUR, false, NOW).await.unwrap().authority;
-    assert!(readiness(Duration::ZERO, NOW).await.warnings.is_empty(), "no pod certificates");
+    let both = rollover::advance(&store, &options, &maps, HOUR, false, NOW)
+        .await
+        .unwrap()
+        .authority;
+    assert!(
+        readiness(Duration::ZERO, NOW).await.warnings.is_empty(),
+        "no pod certificates"
+    );
     put(&store, "istio-system", &Ledger::default());
     publish(&store, both.roots(), NOW + hours(5));
-    assert!(readiness(HOUR, NOW + hours(5)).await.missing[0].ends_with("until 2026-03-01T18:00:00Z"));
-    assert_eq!(readiness(HOUR, NOW + hours(6)).await, rollover::Readiness::default());
-    assert_eq!(readiness(KUBELET_CACHE / 2, NOW + hours(6)).await.warnings.len(), 1);
+    assert!(
+        readiness(HOUR, NOW + hours(5)).await.missing[0].ends_with("until 2026-03-01T18:00:00Z")
+    );
+    assert_eq!(
+        readiness(HOUR, NOW + hours(6)).await,
+        rollover::Readiness::default()
+    );
+    assert_eq!(
+        readiness(KUBELET_CACHE / 2, NOW + hours(6))
+            .await
+            .warnings
+            .len(),
+        1
+    );
 }
 
 #[tokio::test]
@@ -89,7 +157,11 @@ async fn after_a_loss_of_the_record_the_longest_lifetime_must_pass() {
     let root = self_signed(&store).await.authority;
     ledger.assume_unknown(24 * HOUR, NOW);
     put(&store, "istio-system", &ledger);
-    let reasons = async |now| outstanding(&store, "istio-system", root.signer(), now).await.unwrap();
+    let reasons = async |now| {
+        outstanding(&store, "istio-system", root.signer(), now)
+            .await
+            .unwrap()
+    };
     assert!(reasons(NOW + hours(24)).await[0].contains("was lost"));
     assert!(reasons(NOW + hours(26)).await.is_empty());
 }

@@ -23,7 +23,9 @@ fn request(changes: Value) -> Request {
         "maxExpirationSeconds": 86400,
         "stubPKCS10Request": STANDARD.encode(pem::signing_request(stub.as_bytes()).unwrap()),
     });
-    spec.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    spec.as_object_mut()
+        .unwrap()
+        .extend(changes.as_object().unwrap().clone());
     decode(&json!({ "metadata": { "namespace": "shop", "name": "web-1" }, "spec": spec })).unwrap()
 }
 
@@ -31,9 +33,14 @@ fn request(changes: Value) -> Request {
 async fn the_certificate_has_the_names_of_the_account_and_none_of_the_stub() {
     let authority = authority().await;
     let dns_names = CustomDnsNames::parse("web.shop:web.shop.svc").0;
-    let options = AccountOptions { dns_names, ..AccountOptions::default() };
+    let options = AccountOptions {
+        dns_names,
+        ..AccountOptions::default()
+    };
     let answer = request(json!({})).answer(&namespace("shop", &[]), &authority, &options, NOW);
-    let Ok(Answer::Issued { chain, leaf, .. }) = answer else { panic!("{answer:?}") };
+    let Ok(Answer::Issued { chain, leaf, .. }) = answer else {
+        panic!("{answer:?}")
+    };
     assert_eq!(leaf.uris, ["spiffe://cluster.local/ns/shop/sa/web"]);
     assert_eq!(leaf.dns_names, ["web.shop.svc"]);
     assert!(!leaf.permissions.is_ca);
@@ -43,14 +50,32 @@ async fn the_certificate_has_the_names_of_the_account_and_none_of_the_stub() {
 #[tokio::test]
 async fn lifetime_and_refresh_stay_within_the_rules_of_the_api_server() {
     let (authority, shop) = (authority().await, namespace("shop", &[]));
-    let cases = [(2160 * HOUR, 24, 24), (2160 * HOUR, 1, 1), (2160 * HOUR, 2184, 2160), (HOUR / 60, 24, 1)];
+    let cases = [
+        (2160 * HOUR, 24, 24),
+        (2160 * HOUR, 1, 1),
+        (2160 * HOUR, 2184, 2160),
+        (HOUR / 60, 24, 1),
+    ];
     for (lifetime, requested, expected) in cases {
         for ratio in [0.0, 0.5, 1.0] {
-            let grace = GracePeriod { ratio, minimum: Duration::ZERO, jitter: 0.0 };
-            let options = AccountOptions { lifetime, grace, ..AccountOptions::default() };
+            let grace = GracePeriod {
+                ratio,
+                minimum: Duration::ZERO,
+                jitter: 0.0,
+            };
+            let options = AccountOptions {
+                lifetime,
+                grace,
+                ..AccountOptions::default()
+            };
             let request = request(json!({ "maxExpirationSeconds": requested * 3600 }));
             let answer = request.answer(&shop, &authority, &options, NOW + HOUR / 7);
-            let Ok(Answer::Issued { leaf, refresh_at, .. }) = answer else { panic!("{answer:?}") };
+            let Ok(Answer::Issued {
+                leaf, refresh_at, ..
+            }) = answer
+            else {
+                panic!("{answer:?}")
+            };
             assert_eq!(leaf.not_after - leaf.not_before, hours(expected));
             let before_expiry =
                 (hours(expected) * ratio).clamp(REFRESH_MARGIN, hours(expected) - REFRESH_MARGIN);
@@ -61,7 +86,11 @@ async fn lifetime_and_refresh_stay_within_the_rules_of_the_api_server() {
 
 #[tokio::test]
 async fn a_ca_in_its_last_hour_leaves_the_request_open() {
-    let (authority, shop, options) = (authority().await, namespace("shop", &[]), AccountOptions::default());
+    let (authority, shop, options) = (
+        authority().await,
+        namespace("shop", &[]),
+        AccountOptions::default(),
+    );
     let answer = |left: Duration| {
         request(json!({})).answer(&shop, &authority, &options, authority.expires_at() - left)
     };
@@ -73,18 +102,39 @@ async fn a_ca_in_its_last_hour_leaves_the_request_open() {
 async fn each_denial_has_a_reason() {
     let authority = authority().await;
     let reason = |spec: Value, labels: &[(&str, &str)], enable_by_default: bool| {
-        let options = AccountOptions { enable_by_default, ..AccountOptions::default() };
-        request(spec).answer(&namespace("shop", labels), &authority, &options, NOW).unwrap().reason()
+        let options = AccountOptions {
+            enable_by_default,
+            ..AccountOptions::default()
+        };
+        request(spec)
+            .answer(&namespace("shop", labels), &authority, &options, NOW)
+            .unwrap()
+            .reason()
     };
     assert_eq!(reason(json!({}), &[], false), "NamespaceNotEnabled");
-    assert_eq!(reason(json!({}), &[("ca.istio.io/override", "false")], true), "NamespaceNotEnabled");
-    assert_eq!(reason(json!({}), &[("ca.istio.io/env", "other")], true), "NamespaceNotEnabled");
-    assert_eq!(reason(json!({}), &[("ca.istio.io/env", "istio-system")], false), "Issued");
+    assert_eq!(
+        reason(json!({}), &[("ca.istio.io/override", "false")], true),
+        "NamespaceNotEnabled"
+    );
+    assert_eq!(
+        reason(json!({}), &[("ca.istio.io/env", "other")], true),
+        "NamespaceNotEnabled"
+    );
+    assert_eq!(
+        reason(json!({}), &[("ca.istio.io/env", "istio-system")], false),
+        "Issued"
+    );
     for (spec, expected) in [
-        (json!({ "unverifiedUserAnnotations": { "a.b/c": "d" } }), "InvalidUnverifiedUserAnnotations"),
+        (
+            json!({ "unverifiedUserAnnotations": { "a.b/c": "d" } }),
+            "InvalidUnverifiedUserAnnotations",
+        ),
         (json!({ "unverifiedUserAnnotations": {} }), "Issued"),
         (json!({ "stubPKCS10Request": null }), "InvalidRequest"),
-        (json!({ "serviceAccountName": "web/../admin" }), "InvalidRequest"),
+        (
+            json!({ "serviceAccountName": "web/../admin" }),
+            "InvalidRequest",
+        ),
     ] {
         assert_eq!(reason(spec, &[], true), expected);
     }
@@ -93,7 +143,10 @@ async fn each_denial_has_a_reason() {
 #[test]
 fn a_request_with_a_condition_is_ignored() {
     let status = json!({ "conditions": [{ "type": "Denied" }] });
-    assert_eq!(decode(&json!({ "metadata": { "name": "a" }, "status": status })), None);
+    assert_eq!(
+        decode(&json!({ "metadata": { "name": "a" }, "status": status })),
+        None
+    );
 }
 
 proptest! {

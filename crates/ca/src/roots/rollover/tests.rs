@@ -32,10 +32,20 @@ impl Fixture {
                 hosts: vec!["a.example.com".to_owned()],
             };
             let requests = vec![request];
-            contents.ingresses = vec![IngressHosts { ingress, created: None, claims: Vec::new(), requests }];
+            contents.ingresses = vec![IngressHosts {
+                ingress,
+                created: None,
+                claims: Vec::new(),
+                requests,
+            }];
         }
-        let fixture = Self { store, maps: RootConfigMaps::default() };
-        fixture.spread(&self_signed(&fixture.store).await, NOW).await;
+        let fixture = Self {
+            store,
+            maps: RootConfigMaps::default(),
+        };
+        fixture
+            .spread(&self_signed(&fixture.store).await, NOW)
+            .await;
         fixture
     }
 
@@ -50,25 +60,55 @@ impl Fixture {
         )
         .await
         .unwrap();
-        let done =
-            reconcile_all(&self.store, &root.authority, &AccountOptions::default(), &Default::default(), now)
-                .await
-                .unwrap();
+        let done = reconcile_all(
+            &self.store,
+            &root.authority,
+            &AccountOptions::default(),
+            &Default::default(),
+            now,
+        )
+        .await
+        .unwrap();
         assert!(done.failed.is_empty(), "{done:?}");
         let (grace, key) = (GracePeriod::default(), KeyAlgorithm::default());
         let storage_namespace = "istio-system".to_owned();
-        let hosts =
-            HostOptions { storage_namespace, key, lifetime: 24 * 90 * HOUR, grace, reserved: Vec::new() };
-        let done = hosts::reconcile(&self.store, &root.authority, &hosts, now).await.unwrap().0;
+        let hosts = HostOptions {
+            storage_namespace,
+            key,
+            lifetime: 24 * 90 * HOUR,
+            grace,
+            reserved: Vec::new(),
+        };
+        let done = hosts::reconcile(&self.store, &root.authority, &hosts, now)
+            .await
+            .unwrap()
+            .0;
         assert!(done.failed.is_empty(), "{done:?}");
     }
 
     async fn advance(&self, now: OffsetDateTime) -> Result<SelfSignedRoot, RolloverError> {
-        advance(&self.store, &RootOptions::default(), &self.maps, 24 * HOUR, false, now).await
+        advance(
+            &self.store,
+            &RootOptions::default(),
+            &self.maps,
+            24 * HOUR,
+            false,
+            now,
+        )
+        .await
     }
 
     async fn missing(&self, now: OffsetDateTime) -> Vec<String> {
-        readiness(&self.store, &RootOptions::default(), &self.maps, 24 * HOUR, now).await.unwrap().missing
+        readiness(
+            &self.store,
+            &RootOptions::default(),
+            &self.maps,
+            24 * HOUR,
+            now,
+        )
+        .await
+        .unwrap()
+        .missing
     }
 }
 
@@ -76,7 +116,12 @@ fn verifies(signer: &SelfSignedRoot, trusting: &SelfSignedRoot, now: OffsetDateT
     let issued = issue(&signer.authority, HOUR, now);
     let roots = trusting.authority.roots();
     let ours = verify(&issued.leaf, &[], roots, Purpose::Server, now).is_ok();
-    let theirs = openssl_verify(&signer.authority.chain_pem(&issued.leaf), &roots.to_pem(), now).is_ok();
+    let theirs = openssl_verify(
+        &signer.authority.chain_pem(&issued.leaf),
+        &roots.to_pem(),
+        now,
+    )
+    .is_ok();
     assert_eq!(ours, theirs);
     ours
 }
@@ -88,39 +133,86 @@ async fn each_phase_waits_for_all_workloads() {
 
     let trust = fixture.advance(NOW).await.unwrap();
     assert_eq!(trust.rollover.phase(), Phase::Trust);
-    assert_eq!(trust.authority.signer(), start.authority.signer(), "the old key signs");
+    assert_eq!(
+        trust.authority.signer(),
+        start.authority.signer(),
+        "the old key signs"
+    );
     assert_eq!(trust.authority.roots().len(), 2);
     assert!(verifies(&trust, &start, NOW) && verifies(&start, &trust, NOW));
     let missing = fixture.missing(NOW).await;
-    assert_eq!(missing.iter().filter(|line| line.starts_with("ConfigMap")).count(), 3, "{missing:?}");
-    assert_eq!(missing.iter().filter(|line| line.starts_with("Secret")).count(), 3, "{missing:?}");
+    assert_eq!(
+        missing
+            .iter()
+            .filter(|line| line.starts_with("ConfigMap"))
+            .count(),
+        3,
+        "{missing:?}"
+    );
+    assert_eq!(
+        missing
+            .iter()
+            .filter(|line| line.starts_with("Secret"))
+            .count(),
+        3,
+        "{missing:?}"
+    );
     fixture.spread(&trust, NOW).await;
     let missing = fixture.missing(NOW).await;
     assert!(
         matches!(missing.as_slice(), [line] if line.starts_with("callers of the CSR service")),
         "{missing:?}"
     );
-    assert!(matches!(fixture.advance(NOW + hours(23)).await, Err(RolloverError::NotReady(_))));
+    assert!(matches!(
+        fixture.advance(NOW + hours(23)).await,
+        Err(RolloverError::NotReady(_))
+    ));
 
     let now = NOW + hours(24);
     let sign = fixture.advance(now).await.unwrap();
     assert_eq!(sign.rollover.phase(), Phase::Sign);
-    assert_ne!(sign.authority.signer().public_key_info, start.authority.signer().public_key_info);
+    assert_ne!(
+        sign.authority.signer().public_key_info,
+        start.authority.signer().public_key_info
+    );
     // Old and new certificates verify on both sides.
     assert!(verifies(&sign, &trust, now) && verifies(&trust, &sign, now));
-    assert!(!verifies(&sign, &start, now), "a workload without the next root would fail");
+    assert!(
+        !verifies(&sign, &start, now),
+        "a workload without the next root would fail"
+    );
     let missing = fixture.missing(now).await;
-    assert_eq!(missing.iter().filter(|line| line.contains("old key")).count(), 3, "{missing:?}");
+    assert_eq!(
+        missing
+            .iter()
+            .filter(|line| line.contains("old key"))
+            .count(),
+        3,
+        "{missing:?}"
+    );
     fixture.spread(&sign, now).await;
-    assert!(matches!(fixture.advance(now).await, Err(RolloverError::NotReady(_))));
+    assert!(matches!(
+        fixture.advance(now).await,
+        Err(RolloverError::NotReady(_))
+    ));
 
     let now = now + hours(24);
     let drop = fixture.advance(now).await.unwrap();
     assert_eq!(drop.rollover.phase(), Phase::Steady);
     assert_eq!(drop.authority.roots().len(), 1);
     assert!(verifies(&sign, &drop, now) && !verifies(&start, &drop, now));
-    let secret = fixture.store.contents().secrets.get(&RootOptions::default().secret_name()).unwrap().clone();
-    assert_eq!(secret.data.len(), 5, "the keys of the replacement are removed");
+    let secret = fixture
+        .store
+        .contents()
+        .secrets
+        .get(&RootOptions::default().secret_name())
+        .unwrap()
+        .clone();
+    assert_eq!(
+        secret.data.len(),
+        5,
+        "the keys of the replacement are removed"
+    );
     assert!(secret.annotations.is_empty());
 }
 
@@ -128,7 +220,9 @@ async fn each_phase_waits_for_all_workloads() {
 async fn a_phase_survives_a_restart_and_a_renewal() {
     let fixture = Fixture::new().await;
     fixture.advance(NOW).await.unwrap();
-    let renewed = super::super::rotate(&fixture.store, &RootOptions::default(), NOW).await.unwrap();
+    let renewed = super::super::rotate(&fixture.store, &RootOptions::default(), NOW)
+        .await
+        .unwrap();
     assert_eq!(renewed.rollover.phase(), Phase::Trust);
     assert_eq!(renewed.authority.roots().len(), 3);
     assert_eq!(self_signed(&fixture.store).await.rollover, renewed.rollover);
@@ -140,7 +234,10 @@ async fn a_failed_write_does_not_change_the_phase() {
     fixture.store.contents().fail_writes = Some(StoreError::Forbidden("403".to_owned()));
     assert!(fixture.advance(NOW).await.is_err());
     fixture.store.contents().fail_writes = None;
-    assert_eq!(self_signed(&fixture.store).await.rollover, RolloverState::Steady);
+    assert_eq!(
+        self_signed(&fixture.store).await.rollover,
+        RolloverState::Steady
+    );
 }
 
 #[tokio::test]
@@ -148,27 +245,53 @@ async fn force_ignores_missing_workloads() {
     let fixture = Fixture::new().await;
     fixture.advance(NOW).await.unwrap();
     let options = RootOptions::default();
-    let forced = advance(&fixture.store, &options, &fixture.maps, 24 * HOUR, true, NOW).await.unwrap();
+    let forced = advance(
+        &fixture.store,
+        &options,
+        &fixture.maps,
+        24 * HOUR,
+        true,
+        NOW,
+    )
+    .await
+    .unwrap();
     assert_eq!(forced.rollover.phase(), Phase::Sign);
 }
 
 #[tokio::test]
 async fn the_next_root_inherits_subject_and_algorithm_unless_they_are_given() {
-    let given = NextRoot { organization: Some("other.org".to_owned()), key: Some(KeyAlgorithm::EcdsaP256) };
+    let given = NextRoot {
+        organization: Some("other.org".to_owned()),
+        key: Some(KeyAlgorithm::EcdsaP256),
+    };
     let first = RootOptions {
         trust_domain: "example.org".to_owned(),
         key: KeyAlgorithm::Rsa2048,
         ..Default::default()
     };
     for (next, expected) in [
-        (NextRoot::default(), ("O=example.org", KeyAlgorithm::Rsa2048)),
+        (
+            NextRoot::default(),
+            ("O=example.org", KeyAlgorithm::Rsa2048),
+        ),
         (given, ("O=other.org", KeyAlgorithm::EcdsaP256)),
     ] {
         let (store, maps) = (MemoryStore::default(), RootConfigMaps::default());
         load_or_create(&store, &first, NOW).await.unwrap();
-        let options = RootOptions { next, ..Default::default() };
-        advance(&store, &options, &maps, HOUR, true, NOW).await.unwrap();
-        let new = advance(&store, &options, &maps, HOUR, true, NOW).await.unwrap().authority;
-        assert_eq!((new.signer().subject_text.as_str(), new.key_algorithm()), expected);
+        let options = RootOptions {
+            next,
+            ..Default::default()
+        };
+        advance(&store, &options, &maps, HOUR, true, NOW)
+            .await
+            .unwrap();
+        let new = advance(&store, &options, &maps, HOUR, true, NOW)
+            .await
+            .unwrap()
+            .authority;
+        assert_eq!(
+            (new.signer().subject_text.as_str(), new.key_algorithm()),
+            expected
+        );
     }
 }

@@ -32,7 +32,11 @@ struct CachedManifest {
 impl Manifests {
     /// The objects of the CA in `state` are no manifests, even if they are below one of the `folders`.
     pub fn new(folders: Vec<PathBuf>, state: &Path) -> Self {
-        Self { folders, state: state.to_owned(), cache: Mutex::default() }
+        Self {
+            folders,
+            state: state.to_owned(),
+            cache: Mutex::default(),
+        }
     }
 
     pub fn folders(&self) -> &[PathBuf] {
@@ -41,14 +45,14 @@ impl Manifests {
 
     pub fn list(&self) -> Listing {
         let mut listing = Listing::of(self.folders.iter().map(PathBuf::as_path));
-        let own =
-            [Kind::Secret, Kind::ConfigMap].map(|kind| fs::canonicalize(self.state.join(kind.folder())).ok());
+        let own = [Kind::Secret, Kind::ConfigMap]
+            .map(|kind| fs::canonicalize(self.state.join(kind.folder())).ok());
         let is_own = |path: &Path| {
-            let kind = path
-                .ancestors()
-                .nth(2)
-                .filter(|it| it.ends_with(Kind::Secret.folder()) || it.ends_with(Kind::ConfigMap.folder()));
-            kind.and_then(|it| fs::canonicalize(it).ok()).is_some_and(|it| own.contains(&Some(it)))
+            let kind = path.ancestors().nth(2).filter(|it| {
+                it.ends_with(Kind::Secret.folder()) || it.ends_with(Kind::ConfigMap.folder())
+            });
+            kind.and_then(|it| fs::canonicalize(it).ok())
+                .is_some_and(|it| own.contains(&Some(it)))
         };
         listing.files.retain(|path| !is_own(path));
         listing
@@ -64,7 +68,10 @@ impl Manifests {
             let again = self.list();
             if again.manifests().eq(listing.manifests()) {
                 *known = files;
-                let unlisted = listing.unreadable.first().map(|(folder, error)| failed(folder, error));
+                let unlisted = listing
+                    .unreadable
+                    .first()
+                    .map(|(folder, error)| failed(folder, error));
                 return combine(&known, unlisted);
             }
             listing = again;
@@ -82,18 +89,31 @@ fn read_listed(
     listing: &Listing,
     before: &BTreeMap<PathBuf, CachedManifest>,
 ) -> BTreeMap<PathBuf, CachedManifest> {
-    let is_unlisted = |path: &Path| listing.unreadable.iter().any(|(folder, _)| path.starts_with(folder));
-    let unlisted =
-        before.iter().filter(|(path, _)| is_unlisted(path)).map(|(path, file)| (path.clone(), file.clone()));
+    let is_unlisted = |path: &Path| {
+        listing
+            .unreadable
+            .iter()
+            .any(|(folder, _)| path.starts_with(folder))
+    };
+    let unlisted = before
+        .iter()
+        .filter(|(path, _)| is_unlisted(path))
+        .map(|(path, file)| (path.clone(), file.clone()));
     let listed = listing.manifests().filter_map(|path| {
         let file = match documents(path) {
-            Ok(documents) => CachedManifest { content: Some(Arc::new(documents?)), error: None },
+            Ok(documents) => CachedManifest {
+                content: Some(Arc::new(documents?)),
+                error: None,
+            },
             Err(error) => {
                 let before = before.get(path).cloned().unwrap_or_default();
                 if before.error.as_ref() != Some(&error) {
                     tracing::warn!(%error, "invalid manifest, its last valid content stays in use");
                 }
-                CachedManifest { error: Some(error), ..before }
+                CachedManifest {
+                    error: Some(error),
+                    ..before
+                }
             }
         };
         Some((path.clone(), file))
@@ -116,8 +136,12 @@ fn combine(
 }
 
 fn documents(path: &Path) -> Result<Option<Documents>, StoreError> {
-    let Some(bytes) = read_up_to(path, MAX_FILE_SIZE)? else { return Ok(None) };
+    let Some(bytes) = read_up_to(path, MAX_FILE_SIZE)? else {
+        return Ok(None);
+    };
     let mut documents = Documents::default();
-    documents.add(&bytes).map_err(|reason| malformed(path, reason))?;
+    documents
+        .add(&bytes)
+        .map_err(|reason| malformed(path, reason))?;
     Ok(Some(documents))
 }

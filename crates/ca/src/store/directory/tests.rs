@@ -7,16 +7,25 @@ use crate::store::Account;
 
 fn store() -> (tempfile::TempDir, DirectoryStore) {
     let folder = tempfile::tempdir().unwrap();
-    let store = DirectoryStore::new(folder.path().join("state"), vec![folder.path().join("manifests")]);
+    let store = DirectoryStore::new(
+        folder.path().join("state"),
+        vec![folder.path().join("manifests")],
+    );
     fs::create_dir(folder.path().join("manifests")).unwrap();
     (folder, store)
 }
 
 fn secret(text: &str) -> RawSecret {
-    let mut secret = RawSecret::new(ObjectName::new("shop", "istio.web"), "istio.io/key-and-cert");
+    let mut secret = RawSecret::new(
+        ObjectName::new("shop", "istio.web"),
+        "istio.io/key-and-cert",
+    );
     secret.data.insert("key.pem".to_owned(), text.into());
     secret.annotations.insert("a".to_owned(), "b".to_owned());
-    secret.owner = Some(Account { name: ObjectName::new("shop", "web"), uid: "u".to_owned() });
+    secret.owner = Some(Account {
+        name: ObjectName::new("shop", "web"),
+        uid: "u".to_owned(),
+    });
     secret
 }
 
@@ -28,15 +37,34 @@ async fn writes_require_the_current_version() {
     let error = store.write_secret(&written).await.unwrap_err();
     assert_eq!(error, StoreError::AlreadyExists(written.name.clone()));
     let read = store.secret(&written.name).await.unwrap().unwrap();
-    assert_eq!(RawSecret { version: None, ..read.clone() }, written);
+    assert_eq!(
+        RawSecret {
+            version: None,
+            ..read.clone()
+        },
+        written
+    );
 
-    written = RawSecret { version: read.version.clone(), ..secret("two") };
+    written = RawSecret {
+        version: read.version.clone(),
+        ..secret("two")
+    };
     store.write_secret(&written).await.unwrap();
-    assert_eq!(store.write_secret(&written).await.unwrap_err(), StoreError::Conflict(written.name.clone()));
-    assert_eq!(store.secrets("istio.io/key-and-cert").await.unwrap()[0].bytes("key.pem"), b"two");
+    assert_eq!(
+        store.write_secret(&written).await.unwrap_err(),
+        StoreError::Conflict(written.name.clone())
+    );
+    assert_eq!(
+        store.secrets("istio.io/key-and-cert").await.unwrap()[0].bytes("key.pem"),
+        b"two"
+    );
     assert!(store.secrets("other").await.unwrap().is_empty());
     let stale = store.delete_secret(&read).await.unwrap_err();
-    assert_eq!(stale, StoreError::Conflict(written.name.clone()), "the Secret was changed after it was read");
+    assert_eq!(
+        stale,
+        StoreError::Conflict(written.name.clone()),
+        "the Secret was changed after it was read"
+    );
     let read = store.secret(&written.name).await.unwrap().unwrap();
     store.delete_secret(&read).await.unwrap();
     store.delete_secret(&read).await.unwrap();
@@ -59,9 +87,15 @@ async fn names_cannot_leave_the_directory() {
     let (_folder, store) = store();
     for name in ["..", ".", "", "a/b", "../x", ".hidden", "a\0b"] {
         let name = ObjectName::new("shop", name);
-        assert!(matches!(store.secret(&name).await, Err(StoreError::Malformed { .. })), "{name}");
+        assert!(
+            matches!(store.secret(&name).await, Err(StoreError::Malformed { .. })),
+            "{name}"
+        );
         let name = ObjectName::new(name.name.clone(), "web");
-        assert!(matches!(store.secret(&name).await, Err(StoreError::Malformed { .. })), "{name}");
+        assert!(
+            matches!(store.secret(&name).await, Err(StoreError::Malformed { .. })),
+            "{name}"
+        );
     }
 }
 
@@ -70,12 +104,21 @@ async fn errors_name_invalid_files_and_do_not_quote_them() {
     let (folder, store) = store();
     store.write_secret(&secret("one")).await.unwrap();
     let path = folder.path().join("state/secrets/shop/istio.web.json");
-    for content in
-        ["SECRETWORD", r#"{"kind":"ConfigMap"}"#, r#"{"kind":"Secret","data":{"k":"SECRETWORD!"}}"#]
-    {
+    for content in [
+        "SECRETWORD",
+        r#"{"kind":"ConfigMap"}"#,
+        r#"{"kind":"Secret","data":{"k":"SECRETWORD!"}}"#,
+    ] {
         fs::write(&path, content).unwrap();
-        let error = store.secret(&secret("").name).await.unwrap_err().to_string();
-        assert!(error.contains("istio.web.json") && !error.contains("SECRETWORD"), "{error}");
+        let error = store
+            .secret(&secret("").name)
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("istio.web.json") && !error.contains("SECRETWORD"),
+            "{error}"
+        );
     }
 }
 
@@ -89,15 +132,27 @@ async fn an_invalid_file_does_not_affect_others_and_can_be_replaced() {
         data: BTreeMap::from([("k".to_owned(), "v".to_owned())]),
         version: None,
     };
-    let db = RawSecret { name: name("istio.db"), ..secret("db") };
-    for secret in [&secret("web"), &db, &RawSecret::new(name("other"), "Opaque")] {
+    let db = RawSecret {
+        name: name("istio.db"),
+        ..secret("db")
+    };
+    for secret in [
+        &secret("web"),
+        &db,
+        &RawSecret::new(name("other"), "Opaque"),
+    ] {
         store.write_secret(secret).await.unwrap();
     }
     for map in [map("roots"), map("foreign")] {
         store.write_config_map(&map).await.unwrap();
     }
     let place = folder.path().join("state");
-    for broken in ["", "{", "[]", r#"{"kind":"Secret","metadata":{"name":"x"},"data":{"k":"!"}}"#] {
+    for broken in [
+        "",
+        "{",
+        "[]",
+        r#"{"kind":"Secret","metadata":{"name":"x"},"data":{"k":"!"}}"#,
+    ] {
         for file in ["secrets/shop/istio.web.json", "secrets/shop/other.json"] {
             fs::write(place.join(file), broken).unwrap();
         }
@@ -107,27 +162,63 @@ async fn an_invalid_file_does_not_affect_others_and_can_be_replaced() {
         let [found, web] = &store.secrets(accounts::SECRET_TYPE).await.unwrap()[..] else {
             panic!("{broken}")
         };
-        assert_eq!((found.bytes("key.pem"), &web.name), (&b"db"[..], &name("istio.web")), "{broken}");
+        assert_eq!(
+            (found.bytes("key.pem"), &web.name),
+            (&b"db"[..], &name("istio.web")),
+            "{broken}"
+        );
         assert!(web.data.is_empty(), "{broken}");
-        store.write_secret(&RawSecret { version: web.version.clone(), ..secret("anew") }).await.unwrap();
-        assert_eq!(store.secret(&name("istio.web")).await.unwrap().unwrap().bytes("key.pem"), b"anew");
-        assert_eq!(store.secrets("Opaque").await.unwrap(), [], "the CA cannot re-create it: {broken}");
-        assert_eq!(store.issued_secrets().await.unwrap(), [], "{broken}");
-
-        let [roots] = &store.config_maps("roots").await.unwrap()[..] else { panic!("{broken}") };
-        assert!(roots.data.is_empty(), "{broken}");
         store
-            .write_config_map(&RawConfigMap { version: roots.version.clone(), ..map("roots") })
+            .write_secret(&RawSecret {
+                version: web.version.clone(),
+                ..secret("anew")
+            })
             .await
             .unwrap();
-        assert_eq!(store.config_maps("roots").await.unwrap()[0].data["k"], "v", "{broken}");
+        assert_eq!(
+            store
+                .secret(&name("istio.web"))
+                .await
+                .unwrap()
+                .unwrap()
+                .bytes("key.pem"),
+            b"anew"
+        );
+        assert_eq!(
+            store.secrets("Opaque").await.unwrap(),
+            [],
+            "the CA cannot re-create it: {broken}"
+        );
+        assert_eq!(store.issued_secrets().await.unwrap(), [], "{broken}");
+
+        let [roots] = &store.config_maps("roots").await.unwrap()[..] else {
+            panic!("{broken}")
+        };
+        assert!(roots.data.is_empty(), "{broken}");
+        store
+            .write_config_map(&RawConfigMap {
+                version: roots.version.clone(),
+                ..map("roots")
+            })
+            .await
+            .unwrap();
+        assert_eq!(
+            store.config_maps("roots").await.unwrap()[0].data["k"],
+            "v",
+            "{broken}"
+        );
     }
 
     // A file that cannot be read is not replaced; the write returns the error.
     fs::remove_file(place.join("secrets/shop/istio.web.json")).unwrap();
     fs::create_dir(place.join("secrets/shop/istio.web.json")).unwrap();
     let all = store.secrets(accounts::SECRET_TYPE).await.unwrap();
-    assert_eq!(all.iter().map(|secret| &*secret.name.name).collect::<Vec<_>>(), ["istio.db", "istio.web"]);
+    assert_eq!(
+        all.iter()
+            .map(|secret| &*secret.name.name)
+            .collect::<Vec<_>>(),
+        ["istio.db", "istio.web"]
+    );
     let error = store.write_secret(&all[1]).await.unwrap_err();
     assert!(
         matches!(&error, StoreError::Unavailable(reason) if reason.contains("istio.web.json")),
@@ -153,42 +244,68 @@ async fn old_temporary_files_are_deleted() {
     let (folder, store) = store();
     store.write_secret(&secret("one")).await.unwrap();
     let place = folder.path().join("state/secrets/shop");
-    for (name, age) in [(".draft-1-0", 2 * MAX_TEMPORARY_FILE_AGE), (".draft-2-0", Duration::ZERO)] {
+    for (name, age) in [
+        (".draft-1-0", 2 * MAX_TEMPORARY_FILE_AGE),
+        (".draft-2-0", Duration::ZERO),
+    ] {
         let draft = File::create(place.join(name)).unwrap();
-        draft.set_modified(std::time::SystemTime::now() - age).unwrap();
+        draft
+            .set_modified(std::time::SystemTime::now() - age)
+            .unwrap();
     }
     let _followed = store.follow("istio-system");
     let left: Vec<_> = list(&place).unwrap();
-    assert_eq!(left, [place.join(".draft-2-0"), place.join("istio.web.json")]);
+    assert_eq!(
+        left,
+        [place.join(".draft-2-0"), place.join("istio.web.json")]
+    );
 }
 
 #[tokio::test]
 async fn an_invalid_manifest_keeps_its_last_valid_content() {
     let (folder, store) = store();
-    let write = |file: &str, text: &str| fs::write(folder.path().join("manifests").join(file), text).unwrap();
-    let account = |name: &str| format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: shop}}\n");
-    let ingress =
-        "kind: Ingress\nmetadata: {name: web, namespace: shop}\nspec: {rules: [{host: a.example}]}\n";
+    let write = |file: &str, text: &str| {
+        fs::write(folder.path().join("manifests").join(file), text).unwrap()
+    };
+    let account =
+        |name: &str| format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: shop}}\n");
+    let ingress = "kind: Ingress\nmetadata: {name: web, namespace: shop}\nspec: {rules: [{host: a.example}]}\n";
     let names = async |store: &DirectoryStore| {
         let accounts = store.accounts().await.unwrap();
-        let names = accounts.list.iter().map(|account| account.name.name.to_string()).collect::<Vec<_>>();
+        let names = accounts
+            .list
+            .iter()
+            .map(|account| account.name.name.to_string())
+            .collect::<Vec<_>>();
         (names, accounts.complete)
     };
     write("web.yaml", &format!("{}---\n{ingress}", account("web")));
     assert_eq!(names(&store).await, (vec!["web".to_owned()], true));
     write("web.yaml", "kind: [\n");
     write("db.yaml", &account("db"));
-    assert_eq!(names(&store).await, (vec!["db".to_owned(), "web".to_owned()], true));
+    assert_eq!(
+        names(&store).await,
+        (vec!["db".to_owned(), "web".to_owned()], true)
+    );
     assert_eq!(store.ingresses().await.unwrap().len(), 1);
 
     // Without a last valid content, the result is incomplete.
-    let new = DirectoryStore::new(folder.path().join("state"), vec![folder.path().join("manifests")]);
+    let new = DirectoryStore::new(
+        folder.path().join("state"),
+        vec![folder.path().join("manifests")],
+    );
     assert_eq!(names(&new).await, (vec!["db".to_owned()], false));
-    assert!(matches!(new.ingresses().await, Err(StoreError::Malformed { .. })));
+    assert!(matches!(
+        new.ingresses().await,
+        Err(StoreError::Malformed { .. })
+    ));
     assert_eq!(new.namespaces().await.unwrap().len(), 1);
 
     write("web.yaml", &account("web"));
-    assert_eq!(names(&new).await, (vec!["db".to_owned(), "web".to_owned()], true));
+    assert_eq!(
+        names(&new).await,
+        (vec!["db".to_owned(), "web".to_owned()], true)
+    );
     fs::remove_file(folder.path().join("manifests/web.yaml")).unwrap();
     assert_eq!(names(&store).await, (vec!["db".to_owned()], true));
 }
@@ -210,16 +327,28 @@ kind: ConfigMap
 metadata: {name: other}
 ";
     fs::write(folder.path().join("manifests/all.yaml"), manifest).unwrap();
-    let list =
-        r#"{"kind":"List","items":[{"kind":"ServiceAccount","metadata":{"name":"db","namespace":"data"}}]}"#;
+    let list = r#"{"kind":"List","items":[{"kind":"ServiceAccount","metadata":{"name":"db","namespace":"data"}}]}"#;
     fs::write(folder.path().join("manifests/list.json"), list).unwrap();
     fs::write(folder.path().join("manifests/.hidden.yaml"), "{").unwrap();
-    let names: Vec<String> =
-        store.accounts().await.unwrap().list.iter().map(|account| account.name.to_string()).collect();
+    let names: Vec<String> = store
+        .accounts()
+        .await
+        .unwrap()
+        .list
+        .iter()
+        .map(|account| account.name.to_string())
+        .collect();
     assert_eq!(names, ["data/db", "shop/web"]);
     let namespaces = store.namespaces().await.unwrap();
     assert_eq!(namespaces.len(), 2);
-    assert_eq!(namespaces[1].metadata.labels.get("ca.istio.io/override").map(String::as_str), Some("false"));
+    assert_eq!(
+        namespaces[1]
+            .metadata
+            .labels
+            .get("ca.istio.io/override")
+            .map(String::as_str),
+        Some("false")
+    );
 }
 
 #[test]
@@ -231,7 +360,9 @@ fn concurrent_starts_get_the_same_root() {
 #[tokio::test]
 async fn rotation_works_on_files() {
     let (_folder, store) = store();
-    let old = load_or_create(&store, &RootOptions::default(), NOW).await.unwrap();
+    let old = load_or_create(&store, &RootOptions::default(), NOW)
+        .await
+        .unwrap();
     let new = rotate(&store, &RootOptions::default(), NOW).await.unwrap();
     assert_ne!(old.authority.signer().serial, new.authority.signer().serial);
     assert_eq!(new.authority.roots().len(), 2);
@@ -242,7 +373,9 @@ async fn a_watched_store_reports_changes() {
     let (folder, plain) = store();
     let store = plain.clone().follow("istio-system");
     let told = async |since: &ChangeToken| {
-        tokio::time::timeout(std::time::Duration::from_secs(20), store.changed(since)).await.unwrap();
+        tokio::time::timeout(std::time::Duration::from_secs(20), store.changed(since))
+            .await
+            .unwrap();
         // A write causes several events.
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
         store.change_token().await.unwrap()
@@ -262,7 +395,11 @@ async fn a_watched_store_reports_changes() {
     plain.write_secret(&read).await.unwrap();
     let replaced = told(&written).await;
     assert_ne!(replaced, written);
-    fs::write(folder.path().join("manifests/a.yaml"), "kind: Namespace\nmetadata: {name: a}\n").unwrap();
+    fs::write(
+        folder.path().join("manifests/a.yaml"),
+        "kind: Namespace\nmetadata: {name: a}\n",
+    )
+    .unwrap();
     assert_ne!(told(&replaced).await, replaced);
 }
 
@@ -295,10 +432,22 @@ metadata: {name: given, namespace: shop}
         .map(|it| format!("{} {}", it.secret, it.hosts.join(",")))
         .collect();
     assert_eq!(seen, ["shop/one a.example", "shop/rules b.example"]);
-    let claims: Vec<_> = ingresses.iter().map(|it| (it.created, it.claims.join(","))).collect();
-    assert_eq!(claims, [(Some(1_767_225_600), "b.example".to_owned()), (None, "d.example".to_owned())]);
+    let claims: Vec<_> = ingresses
+        .iter()
+        .map(|it| (it.created, it.claims.join(",")))
+        .collect();
+    assert_eq!(
+        claims,
+        [
+            (Some(1_767_225_600), "b.example".to_owned()),
+            (None, "d.example".to_owned())
+        ]
+    );
     store.write_secret(&secret("one")).await.unwrap();
-    assert!(store.issued_secrets().await.unwrap().is_empty(), "a Secret without the label is not managed");
+    assert!(
+        store.issued_secrets().await.unwrap().is_empty(),
+        "a Secret without the label is not managed"
+    );
 }
 
 #[tokio::test]
@@ -316,7 +465,11 @@ async fn the_change_token_changes_only_with_the_content() {
     let read = store.secret(&secret("").name).await.unwrap().unwrap();
     store.write_secret(&read).await.unwrap();
     expect_change().await;
-    fs::write(folder.path().join("manifests/a.yaml"), "kind: Namespace\nmetadata: {name: a}\n").unwrap();
+    fs::write(
+        folder.path().join("manifests/a.yaml"),
+        "kind: Namespace\nmetadata: {name: a}\n",
+    )
+    .unwrap();
     expect_change().await;
     store.delete_secret(&read).await.unwrap();
     expect_change().await;

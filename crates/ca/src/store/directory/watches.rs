@@ -34,14 +34,20 @@ impl Watches {
         let changes = watch::Sender::new(0);
         let told = changes.clone();
         let mut watcher = notify::recommended_watcher(move |event: notify::Result<Event>| {
-            if event.map_or(true, |event| event.need_rescan() || changes_something(&event)) {
+            if event.map_or(true, |event| {
+                event.need_rescan() || changes_something(&event)
+            }) {
                 told.send_modify(|count| *count += 1);
             }
         })?;
         for folder in own.iter().chain(manifests) {
             watcher.watch(folder, RecursiveMode::Recursive)?;
         }
-        Ok(Self { changes, scanned: Mutex::default(), _watcher: watcher })
+        Ok(Self {
+            changes,
+            scanned: Mutex::default(),
+            _watcher: watcher,
+        })
     }
 
     /// `scan` returns a hash over all files.
@@ -51,12 +57,22 @@ impl Watches {
     ) -> Result<ChangeToken, StoreError> {
         let mut scanned = self.scanned.lock().unwrap_or_else(PoisonError::into_inner);
         let count = *self.changes.borrow();
-        if scanned.as_ref().is_none_or(|scanned| scanned.at.elapsed() >= RESCAN) {
+        if scanned
+            .as_ref()
+            .is_none_or(|scanned| scanned.at.elapsed() >= RESCAN)
+        {
             let hash = scan()?;
-            if scanned.as_ref().is_some_and(|before| before.hash != hash && before.count == count) {
+            if scanned
+                .as_ref()
+                .is_some_and(|before| before.hash != hash && before.count == count)
+            {
                 self.changes.send_modify(|count| *count += 1);
             }
-            *scanned = Some(Scanned { at: Instant::now(), hash, count: *self.changes.borrow() });
+            *scanned = Some(Scanned {
+                at: Instant::now(),
+                hash,
+                count: *self.changes.borrow(),
+            });
         }
         Ok(ChangeToken::of(&self.changes))
     }
@@ -69,7 +85,8 @@ impl Watches {
 /// Ignores read access, such as that of the CA itself, and writes to other files, such as logs.
 fn changes_something(event: &Event) -> bool {
     match event.kind {
-        EventKind::Access(AccessKind::Close(AccessMode::Write)) | EventKind::Modify(ModifyKind::Data(_)) => {
+        EventKind::Access(AccessKind::Close(AccessMode::Write))
+        | EventKind::Modify(ModifyKind::Data(_)) => {
             event.paths.iter().any(|path| has_manifest_extension(path))
         }
         EventKind::Access(_) => false,

@@ -3,7 +3,9 @@
 use portcullis_kube::{ApiObject, Collection};
 use portcullis_store::objects::{Ingress, Metadata, Pod};
 
-use super::super::{Account, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion, documents};
+use super::super::{
+    Account, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion, documents,
+};
 use crate::hosts;
 
 /// Returns `None` for objects to ignore.
@@ -21,19 +23,26 @@ impl<T> WatchedKind<T> {
 }
 
 pub fn accounts() -> WatchedKind<Account> {
-    WatchedKind::new(core("serviceaccounts"), |object| documents::account(&object.document).ok())
+    WatchedKind::new(core("serviceaccounts"), |object| {
+        documents::account(&object.document).ok()
+    })
 }
 
 pub fn namespaces() -> WatchedKind<Namespace> {
-    WatchedKind::new(core("namespaces"), |object| Namespace::read(&object.document))
+    WatchedKind::new(core("namespaces"), |object| {
+        Namespace::read(&object.document)
+    })
 }
 
 /// Only those with hosts or certificate requests.
 pub fn ingresses() -> WatchedKind<IngressHosts> {
-    WatchedKind::new(Collection::new(&["networking.k8s.io/v1"], "ingresses"), |object| {
-        let ingress = IngressHosts::from(Ingress::read(&object.document)?);
-        (!ingress.claims.is_empty() || !ingress.requests.is_empty()).then_some(ingress)
-    })
+    WatchedKind::new(
+        Collection::new(&["networking.k8s.io/v1"], "ingresses"),
+        |object| {
+            let ingress = IngressHosts::from(Ingress::read(&object.document)?);
+            (!ingress.claims.is_empty() || !ingress.requests.is_empty()).then_some(ingress)
+        },
+    )
 }
 
 /// Secrets with certificates for Ingress hosts.
@@ -48,20 +57,29 @@ pub fn secrets_of_type(kind: &str) -> WatchedKind<RawSecret> {
 
 /// The `resourceVersion` of the Secrets with this name.
 pub fn secret_versions(namespace: &str, name: &str) -> WatchedKind<String> {
-    let collection = secrets().in_namespace(namespace).with_fields(format!("metadata.name={name}"));
+    let collection = secrets()
+        .in_namespace(namespace)
+        .with_fields(format!("metadata.name={name}"));
     WatchedKind::new(collection, |object| Some(object.version().to_owned()))
 }
 
 /// In all namespaces.
 pub fn config_maps_called(name: &str) -> WatchedKind<RawConfigMap> {
-    WatchedKind::new(config_maps().with_fields(format!("metadata.name={name}")), config_map)
+    WatchedKind::new(
+        config_maps().with_fields(format!("metadata.name={name}")),
+        config_map,
+    )
 }
 
 /// Without labels and addresses, whose changes do not concern the CA.
 pub fn pods() -> WatchedKind<Pod> {
     WatchedKind::new(core("pods"), |object| {
         let pod = Pod::read(&object.document)?;
-        Some(Pod { metadata: Metadata::named(pod.metadata.name), addresses: Vec::new(), ..pod })
+        Some(Pod {
+            metadata: Metadata::named(pod.metadata.name),
+            addresses: Vec::new(),
+            ..pod
+        })
     })
 }
 
@@ -78,8 +96,12 @@ pub fn trust_bundles() -> Collection {
 }
 
 pub fn secret(object: &ApiObject<'_>) -> Option<RawSecret> {
-    RawSecret::decode(object.name.clone(), &object.document, ResourceVersion(object.version().to_owned()))
-        .ok()
+    RawSecret::decode(
+        object.name.clone(),
+        &object.document,
+        ResourceVersion(object.version().to_owned()),
+    )
+    .ok()
 }
 
 pub fn config_map(object: &ApiObject<'_>) -> Option<RawConfigMap> {

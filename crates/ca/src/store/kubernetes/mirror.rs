@@ -25,12 +25,18 @@ pub struct Mirror<T> {
 impl<T: Clone + PartialEq> Mirror<T> {
     /// `changes` is incremented with every change and shared by all mirrors of a store.
     pub fn new(changes: watch::Sender<u64>) -> Self {
-        Self { items: Mutex::default(), refusal: ArcSwapOption::empty(), changes }
+        Self {
+            items: Mutex::default(),
+            refusal: ArcSwapOption::empty(),
+            changes,
+        }
     }
 
     /// `None` until the first list is complete.
     pub fn all(&self) -> Option<Vec<T>> {
-        self.items().as_ref().map(|items| items.values().cloned().collect())
+        self.items()
+            .as_ref()
+            .map(|items| items.values().cloned().collect())
     }
 
     pub fn get(&self, name: &ObjectName) -> Option<T> {
@@ -48,8 +54,17 @@ impl<T: Clone + PartialEq> Mirror<T> {
 
     /// Makes a write of the CA visible before the watch reports it, if the copy still has the state that the write
     /// replaced. The watch can be faster than the response, and would not report a later change again.
-    pub fn put_written(&self, name: ObjectName, value: T, is_replaced: impl FnOnce(Option<&T>) -> bool) {
-        if let Some(items) = self.items().as_mut().filter(|items| is_replaced(items.get(&name))) {
+    pub fn put_written(
+        &self,
+        name: ObjectName,
+        value: T,
+        is_replaced: impl FnOnce(Option<&T>) -> bool,
+    ) {
+        if let Some(items) = self
+            .items()
+            .as_mut()
+            .filter(|items| is_replaced(items.get(&name)))
+        {
             items.insert(name, value);
         }
         self.changes.send_modify(|count| *count += 1);
@@ -68,7 +83,11 @@ impl<T: Clone + PartialEq> Mirror<T> {
 
     /// Counts as a change only if the object exists.
     fn forget(&self, name: &ObjectName) {
-        if self.items().as_ref().is_some_and(|items| items.contains_key(name)) {
+        if self
+            .items()
+            .as_ref()
+            .is_some_and(|items| items.contains_key(name))
+        {
             self.remove(name);
         }
     }
@@ -108,7 +127,9 @@ impl<T: Clone + PartialEq> Mirror<T> {
                 None => self.forget(&object.name),
             },
             WatchEvent::Deleted(object) => self.remove(&object.name),
-            WatchEvent::Failed(error @ (ApiError::Absent | ApiError::Refused { code: 403, .. })) => {
+            WatchEvent::Failed(
+                error @ (ApiError::Absent | ApiError::Refused { code: 403, .. }),
+            ) => {
                 self.refusal.store(Some(Arc::new(error)));
             }
             WatchEvent::Opened => self.refusal.store(None),
@@ -148,7 +169,9 @@ pub async fn follow<T: Clone + PartialEq>(api: Api, kind: WatchedKind<T>, mirror
         let event = watch.next().await;
         match &event {
             WatchEvent::Opened => failing = false,
-            WatchEvent::Failed(ApiError::Expired) => tracing::debug!(what, "watch expired, listing again"),
+            WatchEvent::Failed(ApiError::Expired) => {
+                tracing::debug!(what, "watch expired, listing again")
+            }
             WatchEvent::Failed(error) if std::mem::replace(&mut failing, true) => {
                 tracing::debug!(what, %error, "watch failed, retrying");
             }
@@ -177,7 +200,10 @@ mod tests {
     }
 
     fn items(names: &[(&str, &str)]) -> Items<String> {
-        names.iter().map(|(name, value)| (ObjectName::new("shop", *name), (*value).to_owned())).collect()
+        names
+            .iter()
+            .map(|(name, value)| (ObjectName::new("shop", *name), (*value).to_owned()))
+            .collect()
     }
 
     #[test]
@@ -201,13 +227,16 @@ mod tests {
             let mirror = mirror();
             mirror.replace(items(&[("a", watched)]));
             let name = ObjectName::new("shop", "a");
-            mirror.put_written(name, "written".to_owned(), |known| known.is_some_and(|it| it == "read"));
+            mirror.put_written(name, "written".to_owned(), |known| {
+                known.is_some_and(|it| it == "read")
+            });
             assert_eq!(mirror.all().unwrap(), [expected]);
         }
     }
 
     fn object(name: &str, keep: Option<&str>) -> ApiObject<'static> {
-        let text = json!({ "metadata": { "namespace": "shop", "name": name }, "keep": keep }).to_string();
+        let text =
+            json!({ "metadata": { "namespace": "shop", "name": name }, "keep": keep }).to_string();
         ApiObject::parse(text.leak().as_bytes()).unwrap()
     }
 
@@ -219,8 +248,15 @@ mod tests {
     fn an_incomplete_list_is_ignored() {
         let (mirror, mut listed) = (mirror(), Items::new());
         let mut take = |name, completes: Option<&str>| {
-            let (objects, completes) = (vec![object(name, Some(name))], completes.map(str::to_owned));
-            let page = Page { is_first: true, is_rewound: false, api_version: "v1", objects, completes };
+            let (objects, completes) =
+                (vec![object(name, Some(name))], completes.map(str::to_owned));
+            let page = Page {
+                is_first: true,
+                is_rewound: false,
+                api_version: "v1",
+                objects,
+                completes,
+            };
             mirror.take(WatchEvent::Page(page), decode, &mut listed);
         };
         take("a", None);
@@ -228,7 +264,11 @@ mod tests {
         take("b", Some("5"));
         assert_eq!(mirror.all().unwrap(), ["b"]);
         take("c", None);
-        assert_eq!(mirror.all().unwrap(), ["b"], "until the next list is complete");
+        assert_eq!(
+            mirror.all().unwrap(),
+            ["b"],
+            "until the next list is complete"
+        );
     }
 
     #[test]

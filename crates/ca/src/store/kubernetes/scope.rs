@@ -18,10 +18,13 @@ impl<T: Clone + PartialEq> Scoped<T> {
         match self {
             Self::Cluster(mirror) => mirror.all(),
             Self::Namespaces(mirrors) => {
-                mirrors.values().filter_map(|mirror| mirror.all()).reduce(|mut all, more| {
-                    all.extend(more);
-                    all
-                })
+                mirrors
+                    .values()
+                    .filter_map(|mirror| mirror.all())
+                    .reduce(|mut all, more| {
+                        all.extend(more);
+                        all
+                    })
             }
         }
     }

@@ -42,19 +42,31 @@ pub struct SignerObjects {
 
 impl SignerStore {
     /// An empty `scope` means all namespaces. Must be called within a Tokio runtime, which then runs the watches.
-    pub fn follow(api: Api, signer: &SignerName, storage_namespace: &str, scope: &[String]) -> Self {
-        let mut watches = Watches { api, changes: watch::Sender::new(0), tasks: JoinSet::new() };
+    pub fn follow(
+        api: Api,
+        signer: &SignerName,
+        storage_namespace: &str,
+        scope: &[String],
+    ) -> Self {
+        let mut watches = Watches {
+            api,
+            changes: watch::Sender::new(0),
+            tasks: JoinSet::new(),
+        };
         let ledger_name = ObjectName::new(storage_namespace, ledger::MAP);
         let open_requests = WatchedKind {
             collection: requests().with_fields(format!("spec.signerName={signer}")),
             decode: |object| Request::decode(object).map(Arc::new),
         };
         let bundle = WatchedKind {
-            collection: kinds::trust_bundles().with_fields(format!("metadata.name={}", signer.bundle_name())),
+            collection: kinds::trust_bundles()
+                .with_fields(format!("metadata.name={}", signer.bundle_name())),
             decode: |object| Some(ClusterTrustBundle::decode(object)),
         };
-        let ledger =
-            WatchedKind { collection: kinds::config_maps().single(&ledger_name), decode: kinds::config_map };
+        let ledger = WatchedKind {
+            collection: kinds::config_maps().single(&ledger_name),
+            decode: kinds::config_map,
+        };
         Self {
             signer: signer.clone(),
             ledger_name,
@@ -74,7 +86,10 @@ impl SignerStore {
     pub fn refusal(&self) -> Option<Arc<ApiError>> {
         let of_namespaces = || self.namespaces.as_ref()?.refusal();
         let of_singles = || self.bundle.refusal().or_else(|| self.ledger.refusal());
-        self.requests.refusal().or_else(of_singles).or_else(of_namespaces)
+        self.requests
+            .refusal()
+            .or_else(of_singles)
+            .or_else(of_namespaces)
     }
 
     /// Those without an answer.
@@ -92,7 +107,10 @@ impl SignerStore {
 
     /// `None` until both are listed.
     pub fn objects(&self) -> Option<SignerObjects> {
-        Some(SignerObjects { bundle: self.bundle.all()?.pop(), ledger: self.ledger.all()?.pop() })
+        Some(SignerObjects {
+            bundle: self.bundle.all()?.pop(),
+            ledger: self.ledger.all()?.pop(),
+        })
     }
 
     /// Fails if the request has changed since it was read.
@@ -102,22 +120,36 @@ impl SignerStore {
         status: Value,
     ) -> impl Future<Output = Result<(), ApiError>> + use<> {
         let api = self.watches.api.clone();
-        let path = requests().in_namespace(&request.name.namespace).path_of(&request.name.name) + "/status";
-        let patch =
-            json!({ "metadata": { "resourceVersion": request.version }, "status": status }).to_string();
-        async move { api.write(Method::PATCH, &path, MERGE_PATCH, Zeroizing::new(patch)).await.map(drop) }
+        let path = requests()
+            .in_namespace(&request.name.namespace)
+            .path_of(&request.name.name)
+            + "/status";
+        let patch = json!({ "metadata": { "resourceVersion": request.version }, "status": status })
+            .to_string();
+        async move {
+            api.write(Method::PATCH, &path, MERGE_PATCH, Zeroizing::new(patch))
+                .await
+                .map(drop)
+        }
     }
 
     /// A conflict is not an error: the watch reports what the other writer stored.
     pub async fn write_bundle(&self, bundle: &ClusterTrustBundle) -> Result<(), ApiError> {
         let (method, path, media_type) = match bundle.version {
             None => (Method::POST, kinds::trust_bundles().path(&[]), JSON),
-            Some(_) => {
-                (Method::PATCH, kinds::trust_bundles().path_of(&self.signer.bundle_name()), MERGE_PATCH)
-            }
+            Some(_) => (
+                Method::PATCH,
+                kinds::trust_bundles().path_of(&self.signer.bundle_name()),
+                MERGE_PATCH,
+            ),
         };
         let body = Zeroizing::new(bundle.encode(&self.signer).to_string());
-        match self.watches.api.write(method, &path, media_type, body).await {
+        match self
+            .watches
+            .api
+            .write(method, &path, media_type, body)
+            .await
+        {
             Ok(_) | Err(ApiError::Refused { code: 409, .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -129,9 +161,17 @@ impl SignerStore {
         stored: Option<RawConfigMap>,
         ledger: &Ledger,
     ) -> Result<(), StoreError> {
-        let (labels, version) = stored.map_or((BTreeMap::new(), None), |map| (map.labels, map.version));
-        let map = RawConfigMap { name: self.ledger_name.clone(), labels, data: ledger.0.clone(), version };
-        KubernetesStore::new(self.watches.api.clone()).write_config_map(&map).await
+        let (labels, version) =
+            stored.map_or((BTreeMap::new(), None), |map| (map.labels, map.version));
+        let map = RawConfigMap {
+            name: self.ledger_name.clone(),
+            labels,
+            data: ledger.0.clone(),
+            version,
+        };
+        KubernetesStore::new(self.watches.api.clone())
+            .write_config_map(&map)
+            .await
     }
 }
 

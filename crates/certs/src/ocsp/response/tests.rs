@@ -47,7 +47,10 @@ fn a_response_signed_by_the_issuer_is_accepted() {
         let response = kit.good().sign(&signer);
         let staple = kit.verify(&response).unwrap();
         assert_eq!(&staple.der[..], response);
-        assert_eq!((staple.this_update, staple.next_update, staple.produced_at), (NOW, NOW + 3600, NOW));
+        assert_eq!(
+            (staple.this_update, staple.next_update, staple.produced_at),
+            (NOW, NOW + 3600, NOW)
+        );
         assert!(staple.is_fresh(NOW + 3599));
         assert!(!staple.is_fresh(NOW + 3600));
     }
@@ -56,7 +59,11 @@ fn a_response_signed_by_the_issuer_is_accepted() {
 #[test]
 fn a_response_signed_by_a_delegate_is_accepted() {
     let kit = Kit::new();
-    let delegate = kit.ca.delegate("responder").valid(NOW - 10, NOW + 86400).issue();
+    let delegate = kit
+        .ca
+        .delegate("responder")
+        .valid(NOW - 10, NOW + 86400)
+        .issue();
     for by_key in [false, true] {
         let mut signer = delegate.signer();
         signer.by_key = by_key;
@@ -67,7 +74,11 @@ fn a_response_signed_by_a_delegate_is_accepted() {
 #[test]
 fn a_delegate_may_have_the_name_of_its_issuer() {
     let kit = Kit::new();
-    let delegate = kit.ca.delegate("issuer").valid(NOW - 10, NOW + 86400).issue();
+    let delegate = kit
+        .ca
+        .delegate("issuer")
+        .valid(NOW - 10, NOW + 86400)
+        .issue();
     let (_, issuer) = X509Certificate::from_der(&kit.ca.der).unwrap();
     let (_, parsed) = X509Certificate::from_der(&delegate.der).unwrap();
     assert_eq!(parsed.subject().as_raw(), issuer.subject().as_raw());
@@ -77,7 +88,11 @@ fn a_delegate_may_have_the_name_of_its_issuer() {
 #[test]
 fn a_staple_expires_with_the_delegate_that_signed_it() {
     let kit = Kit::new();
-    let delegate = kit.ca.delegate("responder").valid(NOW - 10, NOW + 60).issue();
+    let delegate = kit
+        .ca
+        .delegate("responder")
+        .valid(NOW - 10, NOW + 60)
+        .issue();
     let response = kit.good().sign(&delegate.signer());
     assert_eq!(kit.verify(&response).unwrap().next_update, NOW + 60);
     let last_second = verify(&response, &kit.leaf.der, &kit.ca.der, NOW + 60);
@@ -94,15 +109,28 @@ fn invalid_delegates_are_rejected() {
     assert_eq!(refusal(expired), ResponseError::DelegateNotValidNow);
     let early = kit.ca.delegate("early").valid(NOW + 10, NOW + 20).issue();
     assert_eq!(refusal(early), ResponseError::DelegateNotValidNow);
-    assert_eq!(refusal(delegate("bare").usages(&[]).issue()), ResponseError::DelegateWithoutUsage);
-    let server = delegate("server").usages(&[ExtendedKeyUsagePurpose::ServerAuth]).issue();
+    assert_eq!(
+        refusal(delegate("bare").usages(&[]).issue()),
+        ResponseError::DelegateWithoutUsage
+    );
+    let server = delegate("server")
+        .usages(&[ExtendedKeyUsagePurpose::ServerAuth])
+        .issue();
     assert_eq!(refusal(server), ResponseError::DelegateWithoutUsage);
-    let anything = delegate("any").usages(&[ExtendedKeyUsagePurpose::Any]).issue();
+    let anything = delegate("any")
+        .usages(&[ExtendedKeyUsagePurpose::Any])
+        .issue();
     assert_eq!(refusal(anything), ResponseError::DelegateWithoutUsage);
 
-    let stranger = Ca::new("stranger").delegate("responder").valid(NOW - 10, NOW + 86400).issue();
+    let stranger = Ca::new("stranger")
+        .delegate("responder")
+        .valid(NOW - 10, NOW + 86400)
+        .issue();
     assert_eq!(refusal(stranger), ResponseError::DelegateNotByIssuer);
-    let namesake = Ca::new("issuer").delegate("responder").valid(NOW - 10, NOW + 86400).issue();
+    let namesake = Ca::new("issuer")
+        .delegate("responder")
+        .valid(NOW - 10, NOW + 86400)
+        .issue();
     assert_eq!(refusal(namesake), ResponseError::DelegateNotByIssuer);
 }
 
@@ -111,27 +139,43 @@ fn a_response_signed_by_the_leaf_is_rejected() {
     let kit = Kit::new();
     let leaf = kit.ca.leaf().valid(NOW - 10, NOW + 86400).issue();
     let answer = UnsignedResponse::good(&leaf.der, &kit.ca.der, NOW).sign(&leaf.signer());
-    assert_eq!(verify(&answer, &leaf.der, &kit.ca.der, NOW), Err(ResponseError::DelegateWithoutUsage));
+    assert_eq!(
+        verify(&answer, &leaf.der, &kit.ca.der, NOW),
+        Err(ResponseError::DelegateWithoutUsage)
+    );
 }
 
 #[test]
 fn an_unknown_signer_is_rejected() {
     let kit = Kit::new();
-    let delegate = kit.ca.delegate("responder").valid(NOW - 10, NOW + 86400).issue();
+    let delegate = kit
+        .ca
+        .delegate("responder")
+        .valid(NOW - 10, NOW + 86400)
+        .issue();
     let mut absent = delegate.signer();
     absent.enclosed.clear();
-    assert_eq!(kit.refusal(&kit.good().sign(&absent)), ResponseError::UnknownResponder);
+    assert_eq!(
+        kit.refusal(&kit.good().sign(&absent)),
+        ResponseError::UnknownResponder
+    );
 
     // With the responderID of the issuer but signed by another key.
     let mut imposter = kit.ca.signer();
     imposter.key = &delegate.key;
-    assert_eq!(kit.refusal(&kit.good().sign(&imposter)), ResponseError::BadSignature);
+    assert_eq!(
+        kit.refusal(&kit.good().sign(&imposter)),
+        ResponseError::BadSignature
+    );
 
     // Only the first certificates are checked.
     let mut long_chain = delegate.signer();
     long_chain.enclosed = vec![kit.leaf.der.clone(); MAX_CERTIFICATES];
     long_chain.enclosed.push(delegate.der.clone());
-    assert_eq!(kit.refusal(&kit.good().sign(&long_chain)), ResponseError::UnknownResponder);
+    assert_eq!(
+        kit.refusal(&kit.good().sign(&long_chain)),
+        ResponseError::UnknownResponder
+    );
 }
 
 #[test]
@@ -145,7 +189,10 @@ fn error_statuses_are_reported() {
         (6, "unauthorized"),
     ];
     for (status, name) in names {
-        assert_eq!(kit.refusal(&unsuccessful(status)), ResponseError::Unsuccessful(name));
+        assert_eq!(
+            kit.refusal(&unsuccessful(status)),
+            ResponseError::Unsuccessful(name)
+        );
     }
     // 4 is not assigned, and "successful" requires a response.
     assert_eq!(kit.refusal(&unsuccessful(4)), ResponseError::Malformed);
@@ -158,7 +205,10 @@ fn an_error_status_with_a_response_is_rejected() {
     let mut response = kit.good().sign(&kit.ca.signer());
     let status = response.windows(3).position(|w| w == [0x0a, 1, 0]).unwrap() + 2;
     response[status] = 3;
-    assert_eq!(kit.refusal(&response), ResponseError::Unsuccessful("tryLater"));
+    assert_eq!(
+        kit.refusal(&response),
+        ResponseError::Unsuccessful("tryLater")
+    );
 }
 
 #[test]
@@ -171,11 +221,17 @@ fn responses_for_other_certificates_are_rejected() {
     let mut same_serial = kit.good();
     same_serial.singles[0].cert_id.issuer_key_hash =
         x509_cert::der::asn1::OctetString::new([0_u8; 20]).unwrap();
-    assert_eq!(kit.refusal(&same_serial.sign(&kit.ca.signer())), ResponseError::OtherCertificate);
+    assert_eq!(
+        kit.refusal(&same_serial.sign(&kit.ca.signer())),
+        ResponseError::OtherCertificate
+    );
 
     let mut none = kit.good();
     none.singles.clear();
-    assert_eq!(kit.refusal(&none.sign(&kit.ca.signer())), ResponseError::OtherCertificate);
+    assert_eq!(
+        kit.refusal(&none.sign(&kit.ca.signer())),
+        ResponseError::OtherCertificate
+    );
 }
 
 #[test]
@@ -186,8 +242,12 @@ fn there_must_be_exactly_one_entry_for_the_certificate() {
     both.singles.extend(kit.good().singles);
     assert!(kit.verify(&both.sign(&kit.ca.signer())).is_ok());
 
-    both.singles.extend(UnsignedResponse::revoked(&kit.leaf.der, &kit.ca.der, NOW).singles);
-    assert_eq!(kit.refusal(&both.sign(&kit.ca.signer())), ResponseError::Ambiguous);
+    both.singles
+        .extend(UnsignedResponse::revoked(&kit.leaf.der, &kit.ca.der, NOW).singles);
+    assert_eq!(
+        kit.refusal(&both.sign(&kit.ca.signer())),
+        ResponseError::Ambiguous
+    );
 }
 
 #[test]
@@ -202,13 +262,24 @@ fn a_missing_null_in_the_hash_algorithm_is_accepted() {
 fn revoked_and_unknown_are_never_staples() {
     let kit = Kit::new();
     let revoked = UnsignedResponse::revoked(&kit.leaf.der, &kit.ca.der, NOW);
-    assert_eq!(kit.refusal(&revoked.sign(&kit.ca.signer())), ResponseError::Revoked { this_update: NOW });
+    assert_eq!(
+        kit.refusal(&revoked.sign(&kit.ca.signer())),
+        ResponseError::Revoked { this_update: NOW }
+    );
     let unknown = UnsignedResponse::unknown(&kit.leaf.der, &kit.ca.der, NOW);
-    assert_eq!(kit.refusal(&unknown.sign(&kit.ca.signer())), ResponseError::Unknown { this_update: NOW });
+    assert_eq!(
+        kit.refusal(&unknown.sign(&kit.ca.signer())),
+        ResponseError::Unknown { this_update: NOW }
+    );
 
     // "Revoked" only counts with a valid signature.
-    assert_eq!(kit.refusal(&revoked.sign(&kit.leaf.signer())), ResponseError::DelegateWithoutUsage);
-    let old = revoked.window(NOW - 100, Some(NOW - 1)).sign(&kit.ca.signer());
+    assert_eq!(
+        kit.refusal(&revoked.sign(&kit.leaf.signer())),
+        ResponseError::DelegateWithoutUsage
+    );
+    let old = revoked
+        .window(NOW - 100, Some(NOW - 1))
+        .sign(&kit.ca.signer());
     assert_eq!(kit.refusal(&old), ResponseError::Expired);
 }
 
@@ -219,7 +290,10 @@ fn validity_dates_are_checked() {
     assert_eq!(at(NOW - 100, Some(NOW)), Err(ResponseError::Expired));
     assert!(at(NOW - 100, Some(NOW + 1)).is_ok());
     assert!(at(NOW + MAX_SKEW, Some(NOW + 3600)).is_ok());
-    assert_eq!(at(NOW + MAX_SKEW + 1, Some(NOW + 3600)), Err(ResponseError::FromFuture));
+    assert_eq!(
+        at(NOW + MAX_SKEW + 1, Some(NOW + 3600)),
+        Err(ResponseError::FromFuture)
+    );
     assert_eq!(at(NOW + 10, Some(NOW + 5)), Err(ResponseError::Inverted));
 }
 
@@ -236,10 +310,16 @@ fn unknown_critical_extensions_are_rejected() {
     let kit = Kit::new();
     let mut answer = kit.good();
     answer.extensions = Some(critical_extension());
-    assert_eq!(kit.refusal(&answer.sign(&kit.ca.signer())), ResponseError::CriticalExtension);
+    assert_eq!(
+        kit.refusal(&answer.sign(&kit.ca.signer())),
+        ResponseError::CriticalExtension
+    );
     let mut answer = kit.good();
     answer.singles[0].single_extensions = Some(critical_extension());
-    assert_eq!(kit.refusal(&answer.sign(&kit.ca.signer())), ResponseError::CriticalExtension);
+    assert_eq!(
+        kit.refusal(&answer.sign(&kit.ca.signer())),
+        ResponseError::CriticalExtension
+    );
 }
 
 #[test]
@@ -276,7 +356,10 @@ fn a_change_of_any_byte_is_detected() {
 #[test]
 fn the_validity_of_a_cached_response_can_be_read() {
     let kit = Kit::new();
-    assert_eq!(unverified_window(&kit.good().sign(&kit.ca.signer())), Some((NOW, NOW + 3600)));
+    assert_eq!(
+        unverified_window(&kit.good().sign(&kit.ca.signer())),
+        Some((NOW, NOW + 3600))
+    );
     assert_eq!(unverified_window(b"junk"), None);
 }
 
@@ -312,7 +395,11 @@ proptest! {
 
 static DELEGATED: std::sync::LazyLock<(Kit, Vec<u8>)> = std::sync::LazyLock::new(|| {
     let kit = Kit::new();
-    let delegate = kit.ca.delegate("responder").valid(NOW - 10, NOW + 86400).issue();
+    let delegate = kit
+        .ca
+        .delegate("responder")
+        .valid(NOW - 10, NOW + 86400)
+        .issue();
     let response = kit.good().sign(&delegate.signer());
     (kit, response)
 });
@@ -322,24 +409,46 @@ fn kit() -> &'static Kit {
 }
 
 /// Lets `openssl ocsp` respond to the request, signed by `signer` (certificate and key as PEM).
-fn openssl_answer(kit: &Kit, signer: &CertificateDer<'_>, key: &str, revoked: bool, digest: &str) -> Vec<u8> {
+fn openssl_answer(
+    kit: &Kit,
+    signer: &CertificateDer<'_>,
+    key: &str,
+    revoked: bool,
+    digest: &str,
+) -> Vec<u8> {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     let (_, leaf) = X509Certificate::from_der(&kit.leaf.der).unwrap();
     let serial = hex_upper(leaf.raw_serial());
-    let (flag, revoked_at) = if revoked { ("R", "250101000000Z") } else { ("V", "") };
+    let (flag, revoked_at) = if revoked {
+        ("R", "250101000000Z")
+    } else {
+        ("V", "")
+    };
     fs::write(
         path("index.txt"),
         format!("{flag}\t351231235959Z\t{revoked_at}\t{serial}\tunknown\t/CN=leaf\n"),
     )
     .unwrap();
-    fs::write(path("request.der"), Request::new(&kit.leaf.der, &kit.ca.der).unwrap().der()).unwrap();
+    fs::write(
+        path("request.der"),
+        Request::new(&kit.leaf.der, &kit.ca.der).unwrap().der(),
+    )
+    .unwrap();
     fs::write(path("ca.pem"), pem("CERTIFICATE", &kit.ca.der)).unwrap();
     fs::write(path("signer.pem"), pem("CERTIFICATE", signer)).unwrap();
     fs::write(path("signer.key"), key).unwrap();
     let output = Command::new("openssl")
         .current_dir(dir.path())
-        .args(["ocsp", "-index", "index.txt", "-CA", "ca.pem", "-rsigner", "signer.pem"])
+        .args([
+            "ocsp",
+            "-index",
+            "index.txt",
+            "-CA",
+            "ca.pem",
+            "-rsigner",
+            "signer.pem",
+        ])
         .args([
             "-rkey",
             "signer.key",
@@ -354,15 +463,26 @@ fn openssl_answer(kit: &Kit, signer: &CertificateDer<'_>, key: &str, revoked: bo
         ])
         .output()
         .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     fs::read(path("response.der")).unwrap()
 }
 
 fn pem(label: &str, der: &[u8]) -> String {
     use base64::Engine;
     let text = base64::prelude::BASE64_STANDARD.encode(der);
-    let lines: Vec<&str> = text.as_bytes().chunks(64).map(|c| std::str::from_utf8(c).unwrap()).collect();
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+    let lines: Vec<&str> = text
+        .as_bytes()
+        .chunks(64)
+        .map(|c| std::str::from_utf8(c).unwrap())
+        .collect();
+    format!(
+        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+        lines.join("\n")
+    )
 }
 
 fn hex_upper(bytes: &[u8]) -> String {
@@ -372,13 +492,22 @@ fn hex_upper(bytes: &[u8]) -> String {
 }
 
 fn wall_clock() -> u64 {
-    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs()
+    std::time::SystemTime::now()
+        .duration_since(std::time::UNIX_EPOCH)
+        .unwrap()
+        .as_secs()
 }
 
 #[test]
 fn openssl_signing_as_the_issuer_is_accepted() {
     let kit = Kit::new();
-    let response = openssl_answer(&kit, &kit.ca.der, &kit.ca.key.serialize_pem(), false, "sha256");
+    let response = openssl_answer(
+        &kit,
+        &kit.ca.der,
+        &kit.ca.key.serialize_pem(),
+        false,
+        "sha256",
+    );
     let now = wall_clock();
     let staple = verify(&response, &kit.leaf.der, &kit.ca.der, now).unwrap();
     // OpenSSL reads the clock for each of them.
@@ -394,13 +523,22 @@ fn openssl_signing_as_a_delegate_is_accepted_and_revocation_detected() {
     assert!(verify(&response, &kit.leaf.der, &kit.ca.der, wall_clock()).is_ok());
     let response = openssl_answer(&kit, &delegate.der, &key, true, "sha256");
     let result = verify(&response, &kit.leaf.der, &kit.ca.der, wall_clock());
-    assert!(matches!(result, Err(ResponseError::Revoked { .. })), "{result:?}");
+    assert!(
+        matches!(result, Err(ResponseError::Revoked { .. })),
+        "{result:?}"
+    );
 }
 
 #[test]
 fn openssl_signing_with_the_leaf_is_rejected() {
     let kit = Kit::new();
-    let response = openssl_answer(&kit, &kit.leaf.der, &kit.leaf.key.serialize_pem(), false, "sha256");
+    let response = openssl_answer(
+        &kit,
+        &kit.leaf.der,
+        &kit.leaf.key.serialize_pem(),
+        false,
+        "sha256",
+    );
     let refusal = verify(&response, &kit.leaf.der, &kit.ca.der, wall_clock()).unwrap_err();
     assert_eq!(refusal, ResponseError::DelegateWithoutUsage);
 }
@@ -408,11 +546,23 @@ fn openssl_signing_with_the_leaf_is_rejected() {
 #[test]
 fn openssl_signing_with_rsa_is_accepted_unless_the_digest_is_sha1() {
     let kit = Kit::of(Ca::rsa("issuer"));
-    for (digest, result) in
-        [("sha256", Ok(5)), ("sha512", Ok(5)), ("sha1", Err(ResponseError::UnsupportedSignature))]
-    {
-        let response = openssl_answer(&kit, &kit.ca.der, &kit.ca.key.serialize_pem(), false, digest);
+    for (digest, result) in [
+        ("sha256", Ok(5)),
+        ("sha512", Ok(5)),
+        ("sha1", Err(ResponseError::UnsupportedSignature)),
+    ] {
+        let response = openssl_answer(
+            &kit,
+            &kit.ca.der,
+            &kit.ca.key.serialize_pem(),
+            false,
+            digest,
+        );
         let verified = verify(&response, &kit.leaf.der, &kit.ca.der, wall_clock());
-        assert_eq!(verified.map(|staple| (staple.next_update - staple.this_update) / 60), result, "{digest}");
+        assert_eq!(
+            verified.map(|staple| (staple.next_update - staple.this_update) / 60),
+            result,
+            "{digest}"
+        );
     }
 }

@@ -27,7 +27,11 @@ fn pair(names: &[&str]) -> KeyPair {
 
 /// The validity is in days from now.
 fn dated(names: &[&str], from: i64, until: i64) -> KeyPair {
-    issue(Authority::new("ca").leaf(names).valid(clock::now() + from * DAY, clock::now() + until * DAY))
+    issue(
+        Authority::new("ca")
+            .leaf(names)
+            .valid(clock::now() + from * DAY, clock::now() + until * DAY),
+    )
 }
 
 fn rsa(names: &[&str]) -> KeyPair {
@@ -35,12 +39,17 @@ fn rsa(names: &[&str]) -> KeyPair {
 }
 
 fn rsa_client() -> Client {
-    Client { schemes: vec![SignatureScheme::RSA_PSS_SHA256], ..Client::new() }
+    Client {
+        schemes: vec![SignatureScheme::RSA_PSS_SHA256],
+        ..Client::new()
+    }
 }
 
 fn resolver_of(pairs: &[&KeyPair]) -> Arc<Resolver> {
     let resolver = Resolver::without_default();
-    pairs.iter().for_each(|pair| resolver.insert((*pair).clone()));
+    pairs
+        .iter()
+        .for_each(|pair| resolver.insert((*pair).clone()));
     resolver
 }
 
@@ -52,21 +61,37 @@ fn expect(resolver: &Arc<Resolver>, name: &str, pair: &KeyPair) {
 #[track_caller]
 fn expect_none(resolver: &Arc<Resolver>, name: &str) {
     let error = Client::new().handshake(resolver, name).unwrap_err();
-    assert!(error.to_string().contains("no server certificate"), "{error}");
+    assert!(
+        error.to_string().contains("no server certificate"),
+        "{error}"
+    );
 }
 
 #[track_caller]
 fn expect_in_days(resolver: &Resolver, days: i64, name: &str, pair: &KeyPair) {
-    let (table, client) = (resolver.table.load(), ClientKeys::NONE.with(Algorithm::EcdsaP256));
-    let served = table.resolve(Some(name), client, (clock::now() + days * DAY).unsigned_abs());
+    let (table, client) = (
+        resolver.table.load(),
+        ClientKeys::NONE.with(Algorithm::EcdsaP256),
+    );
+    let served = table.resolve(
+        Some(name),
+        client,
+        (clock::now() + days * DAY).unsigned_abs(),
+    );
     assert!(served.unwrap().cert == pair.chain());
 }
 
 #[test]
 fn ml_dsa_is_for_clients_that_support_it() {
     let (names, ecdsa) = (&["a.test"], pair(&["a.test"]));
-    let tls12 = Client { suites: vec![TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256], ..Client::new() };
-    let older = Client { schemes: vec![SignatureScheme::ECDSA_NISTP256_SHA256], ..Client::new() };
+    let tls12 = Client {
+        suites: vec![TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256],
+        ..Client::new()
+    };
+    let older = Client {
+        schemes: vec![SignatureScheme::ECDSA_NISTP256_SHA256],
+        ..Client::new()
+    };
     for algorithm in [Algorithm::MlDsa44, Algorithm::MlDsa65, Algorithm::MlDsa87] {
         let ml_dsa = issue(Authority::new("ca").leaf(names).algorithm(algorithm));
         let resolver = resolver_of(&[&ml_dsa, &ecdsa]);
@@ -78,7 +103,11 @@ fn ml_dsa_is_for_clients_that_support_it() {
 
 #[test]
 fn the_exact_name_precedes_the_wildcard_and_the_default() {
-    let (exact, wildcard, default) = (pair(&["a.x.test"]), pair(&["*.x.test"]), pair(&["default.test"]));
+    let (exact, wildcard, default) = (
+        pair(&["a.x.test"]),
+        pair(&["*.x.test"]),
+        pair(&["default.test"]),
+    );
     let resolver = Resolver::new(default.clone());
     resolver.insert(exact.clone());
     resolver.insert(wildcard.clone());
@@ -110,7 +139,9 @@ fn case_and_a_trailing_dot_are_ignored() {
     let (named, resolver) = (pair(&["Shop.test"]), Resolver::new(pair(&[])));
     resolver.insert(named.clone());
     let mut client = Client::new();
-    client.suites.retain(|suite| matches!(suite, SupportedCipherSuite::Tls12(_)));
+    client
+        .suites
+        .retain(|suite| matches!(suite, SupportedCipherSuite::Tls12(_)));
     let mut hello = sent(&mut client.start("shop.testx").0);
     let name = memchr::memmem::find(&hello, b"shop.testx").unwrap();
     hello[name..name + 10].copy_from_slice(b"SHOP.Test.");
@@ -124,7 +155,10 @@ fn clients_get_ecdsa_if_they_support_it_and_otherwise_rsa() {
     let (ecdsa, rsa) = (pair(&["a.test"]), rsa(&["a.test"]));
     let resolver = resolver_of(&[&ecdsa, &rsa]);
     resolver.set_default([rsa.clone(), ecdsa.clone()]);
-    let rsa_suite = Client { suites: vec![TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256], ..Client::new() };
+    let rsa_suite = Client {
+        suites: vec![TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256],
+        ..Client::new()
+    };
     for name in ["a.test", "other.test"] {
         expect(&resolver, name, &ecdsa);
         rsa_client().expect(&resolver, name, &rsa);
@@ -139,11 +173,22 @@ fn clients_get_ecdsa_if_they_support_it_and_otherwise_rsa() {
 fn only_tls12_clients_must_offer_the_curve_of_the_certificate() {
     let (ecdsa, rsa) = (pair(&["a.test"]), rsa(&["a.test"]));
     let resolver = resolver_of(&[&ecdsa, &rsa]);
-    let tls12 = vec![TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256];
-    Client { groups: vec![SECP384R1], ..Client::new() }.expect(&resolver, "a.test", &ecdsa);
+    let tls12 = vec![
+        TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
+        TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+    ];
+    Client {
+        groups: vec![SECP384R1],
+        ..Client::new()
+    }
+    .expect(&resolver, "a.test", &ecdsa);
     for (group, pair) in [(SECP256R1, &ecdsa), (SECP384R1, &rsa)] {
-        Client { suites: tls12.clone(), groups: vec![group], ..Client::new() }
-            .expect(&resolver, "a.test", pair);
+        Client {
+            suites: tls12.clone(),
+            groups: vec![group],
+            ..Client::new()
+        }
+        .expect(&resolver, "a.test", pair);
     }
 }
 
@@ -158,7 +203,11 @@ fn a_wildcard_serves_clients_that_cannot_use_the_exact_certificate() {
 
 #[test]
 fn a_renewal_may_change_the_curve() {
-    let p384 = issue(Authority::new("ca").leaf(&["a.test"]).algorithm(Algorithm::EcdsaP384));
+    let p384 = issue(
+        Authority::new("ca")
+            .leaf(&["a.test"])
+            .algorithm(Algorithm::EcdsaP384),
+    );
     let resolver = resolver_of(&[&pair(&["a.test"]), &p384]);
     expect(&resolver, "a.test", &p384);
     let p256 = pair(&["a.test"]);
@@ -193,7 +242,10 @@ fn replace_drops_the_names_that_the_successor_lacks() {
 
 #[test]
 fn a_shared_name_is_served_until_both_certificates_are_removed() {
-    let (first, second) = (pair(&["a.test", "shared.test"]), pair(&["b.test", "shared.test"]));
+    let (first, second) = (
+        pair(&["a.test", "shared.test"]),
+        pair(&["b.test", "shared.test"]),
+    );
     for (removed, remaining) in [(&first, &second), (&second, &first)] {
         let resolver = resolver_of(&[&first, &second]);
         expect(&resolver, "a.test", &first);
@@ -207,11 +259,20 @@ fn a_shared_name_is_served_until_both_certificates_are_removed() {
 
 #[test]
 fn replace_all_keeps_the_default_and_prefers_the_newest() {
-    let (default, older, newer) = (pair(&[]), dated(&["b.test"], -9, 9), dated(&["b.test"], -1, 9));
+    let (default, older, newer) = (
+        pair(&[]),
+        dated(&["b.test"], -9, 9),
+        dated(&["b.test"], -1, 9),
+    );
     let resolver = Resolver::new(default.clone());
     resolver.insert(pair(&["a.test"]));
     // The iterator may use the resolver.
-    resolver.replace_all([&newer, &older, &newer].into_iter().filter(|it| !resolver.remove(it)).cloned());
+    resolver.replace_all(
+        [&newer, &older, &newer]
+            .into_iter()
+            .filter(|it| !resolver.remove(it))
+            .cloned(),
+    );
     expect(&resolver, "a.test", &default);
     expect(&resolver, "b.test", &newer);
     assert_eq!(resolver.key_pairs(), [older, newer]);
@@ -219,7 +280,10 @@ fn replace_all_keeps_the_default_and_prefers_the_newest() {
 
 #[test]
 fn handshakes_see_no_gap_during_changes() {
-    let (one, other) = (pair(&["a.test", "one.test"]), pair(&["a.test", "other.test"]));
+    let (one, other) = (
+        pair(&["a.test", "one.test"]),
+        pair(&["a.test", "other.test"]),
+    );
     let (resolver, done) = (resolver_of(&[&one]), AtomicBool::new(false));
     let failures = thread::scope(|scope| {
         scope.spawn(|| {
@@ -228,7 +292,9 @@ fn handshakes_see_no_gap_during_changes() {
                 resolver.replace(&other, one.clone());
             }
         });
-        let failures = (0..100).filter(|_| Client::new().handshake(&resolver, "a.test").is_err()).count();
+        let failures = (0..100)
+            .filter(|_| Client::new().handshake(&resolver, "a.test").is_err())
+            .count();
         done.store(true, Ordering::Relaxed);
         failures
     });
@@ -245,14 +311,26 @@ fn handshakes_do_not_wait_for_a_writer() {
 
 #[test]
 fn concurrent_writers_lose_nothing() {
-    let named = |number| (format!("h{number}.test"), pair(&[&format!("h{number}.test"), "shared.test"]));
-    let (pairs, resolver): (Vec<_>, _) = ((0..100).map(named).collect(), Resolver::without_default());
+    let named = |number| {
+        (
+            format!("h{number}.test"),
+            pair(&[&format!("h{number}.test"), "shared.test"]),
+        )
+    };
+    let (pairs, resolver): (Vec<_>, _) =
+        ((0..100).map(named).collect(), Resolver::without_default());
     thread::scope(|scope| {
         for share in pairs.chunks(25) {
-            scope.spawn(|| share.iter().for_each(|(_, pair)| resolver.insert(pair.clone())));
+            scope.spawn(|| {
+                share
+                    .iter()
+                    .for_each(|(_, pair)| resolver.insert(pair.clone()))
+            });
         }
     });
-    pairs.iter().for_each(|(name, pair)| expect(&resolver, name, pair));
+    pairs
+        .iter()
+        .for_each(|(name, pair)| expect(&resolver, name, pair));
     // Otherwise each insertion would copy all certificates of the name.
     assert!(resolver.table.load().exact["shared.test"].len() < 10);
     for pair in resolver.key_pairs().iter().rev() {
@@ -285,7 +363,10 @@ fn a_future_certificate_takes_over_when_it_becomes_valid() {
 
 #[test]
 fn an_earlier_certificate_takes_over_a_shared_name_after_expiry() {
-    let (long, short) = (dated(&["a.test", "b.test"], -1, 9), dated(&["a.test"], -1, 1));
+    let (long, short) = (
+        dated(&["a.test", "b.test"], -1, 9),
+        dated(&["a.test"], -1, 1),
+    );
     let resolver = resolver_of(&[&long, &short]);
     expect(&resolver, "a.test", &short);
     expect_in_days(&resolver, 2, "a.test", &long);
@@ -293,7 +374,8 @@ fn an_earlier_certificate_takes_over_a_shared_name_after_expiry() {
 
 #[test]
 fn the_fallback_serves_unknown_names_before_the_default() {
-    let [own, other, default] = [["a.test"], ["b.test"], ["default.test"]].map(|names| pair(&names));
+    let [own, other, default] =
+        [["a.test"], ["b.test"], ["default.test"]].map(|names| pair(&names));
     let (resolver, fallback) = (Resolver::new(default.clone()), Resolver::without_default());
     resolver.insert(own.clone());
     fallback.replace_all([pair(&["a.test"]), other.clone()]);
@@ -308,13 +390,19 @@ fn a_renewal_is_completed_or_refused_also_as_the_default() {
     let issuing = Authority::new("root").intermediate("issuing");
     let old = issue(issuing.leaf(&["a.test"]));
     let resolver = Resolver::new(old.clone());
-    let refused = resolver.renew(Gate::strict(), &old, pair(&["a.test"])).unwrap_err();
+    let refused = resolver
+        .renew(Gate::strict(), &old, pair(&["a.test"]))
+        .unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::IntermediateMissing);
     Client::new().expect(&resolver, "a.test", &old);
 
     let new = issuing.leaf(&["a.test"]).issue();
     let bare = KeyPair::parse(&new.leaf_pem, &new.key_pem).unwrap();
     resolver.renew(Gate::strict(), &old, bare).unwrap();
-    Client::new().expect(&resolver, "a.test", &KeyPair::parse(new.certificates_pem(), &new.key_pem).unwrap());
+    Client::new().expect(
+        &resolver,
+        "a.test",
+        &KeyPair::parse(new.certificates_pem(), &new.key_pem).unwrap(),
+    );
     assert_eq!(resolver.key_pairs(), []);
 }

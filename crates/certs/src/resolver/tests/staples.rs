@@ -30,17 +30,29 @@ impl Responder {
     async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let responder = Self { ca: Ca::new("issuer"), url, responses: Arc::default() };
+        let responder = Self {
+            ca: Ca::new("issuer"),
+            url,
+            responses: Arc::default(),
+        };
         let responses = responder.responses.clone();
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut request = Vec::new();
                 while memchr::memmem::find(&request, b"\r\n\r\n").is_none()
-                    && stream.read_buf(&mut request).await.is_ok_and(|read| read > 0)
+                    && stream
+                        .read_buf(&mut request)
+                        .await
+                        .is_ok_and(|read| read > 0)
                 {}
                 let request = String::from_utf8_lossy(&request);
                 let name = request.split(['/', ' ']).nth(2).unwrap_or_default();
-                let body = responses.lock().unwrap().get(name).cloned().unwrap_or(unsuccessful(TRY_LATER));
+                let body = responses
+                    .lock()
+                    .unwrap()
+                    .get(name)
+                    .cloned()
+                    .unwrap_or(unsuccessful(TRY_LATER));
                 let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
                 let _ = stream.write_all(&[head.as_bytes(), &body].concat()).await;
                 let _ = stream.read_to_end(&mut Vec::new()).await;
@@ -50,19 +62,34 @@ impl Responder {
     }
 
     fn site(&self, name: &'static str) -> Site {
-        let leaf = self.ca.leaf().names(&[name]).urls(&[&format!("{}/{name}", self.url)]).issue();
-        Site { name, pair: pair_of(&leaf, Some(&self.ca)), leaf }
+        let leaf = self
+            .ca
+            .leaf()
+            .names(&[name])
+            .urls(&[&format!("{}/{name}", self.url)])
+            .issue();
+        Site {
+            name,
+            pair: pair_of(&leaf, Some(&self.ca)),
+            leaf,
+        }
     }
 
     fn answer(&self, site: &Site, response: UnsignedResponse) -> Vec<u8> {
         let der = response.sign(&self.ca.signer());
-        self.responses.lock().unwrap().insert(site.name.into(), der.clone());
+        self.responses
+            .lock()
+            .unwrap()
+            .insert(site.name.into(), der.clone());
         der
     }
 
     /// Issued a minute ago, so that later responses are newer.
     fn good(&self, site: &Site) -> Vec<u8> {
-        self.answer(site, UnsignedResponse::good(&site.leaf.der, &self.ca.der, clock::seconds() - 60))
+        self.answer(
+            site,
+            UnsignedResponse::good(&site.leaf.der, &self.ca.der, clock::seconds() - 60),
+        )
     }
 
     fn good_for(&self, site: &Site, seconds: u64) -> Vec<u8> {
@@ -85,7 +112,9 @@ fn pair_of(leaf: &Issued, issuer: Option<&Ca>) -> KeyPair {
 }
 
 fn loopback() -> OcspSettings {
-    OcspSettings::default().allowed_cidrs(["127.0.0.1/32"]).unwrap()
+    OcspSettings::default()
+        .allowed_cidrs(["127.0.0.1/32"])
+        .unwrap()
 }
 
 fn staple(resolver: &Arc<Resolver>, site: &Site) -> Vec<u8> {
@@ -99,8 +128,14 @@ async fn stapled(resolver: &Arc<Resolver>, site: &Site, response: &[u8]) {
 }
 
 async fn reported(resolver: &Resolver, site: &Site, text: &str) {
-    eventually_async(text, async || resolver.ocsp_status(&site.pair).unwrap().to_string().contains(text))
-        .await;
+    eventually_async(text, async || {
+        resolver
+            .ocsp_status(&site.pair)
+            .unwrap()
+            .to_string()
+            .contains(text)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -111,7 +146,10 @@ async fn the_default_and_earlier_and_later_certificates_are_stapled() {
     let responses = [&default, &earlier, &later].map(|site| responder.good(site));
     let resolver = Resolver::new(default.pair.clone());
     resolver.insert(earlier.pair.clone());
-    assert_eq!(resolver.ocsp_status(&earlier.pair), Some(OcspStatus::NotRunning));
+    assert_eq!(
+        resolver.ocsp_status(&earlier.pair),
+        Some(OcspStatus::NotRunning)
+    );
     tokio::spawn(resolver.staple(loopback().timeout(Duration::MAX)));
     stapled(&resolver, &default, &responses[0]).await;
     stapled(&resolver, &earlier, &responses[1]).await;
@@ -120,7 +158,10 @@ async fn the_default_and_earlier_and_later_certificates_are_stapled() {
     resolver.insert(later.pair.clone());
     assert_eq!(resolver.ocsp_status(&later.pair), Some(OcspStatus::Pending));
     stapled(&resolver, &later, &responses[2]).await;
-    assert!(matches!(resolver.ocsp_status(&later.pair), Some(OcspStatus::Good { .. })));
+    assert!(matches!(
+        resolver.ocsp_status(&later.pair),
+        Some(OcspStatus::Good { .. })
+    ));
 }
 
 #[tokio::test]
@@ -136,7 +177,10 @@ async fn a_staple_is_renewed() {
     })
     .await;
     let now = clock::seconds();
-    let renewed = responder.answer(&site, UnsignedResponse::good(&site.leaf.der, &responder.ca.der, now));
+    let renewed = responder.answer(
+        &site,
+        UnsignedResponse::good(&site.leaf.der, &responder.ca.der, now),
+    );
     stapled(&resolver, &site, &renewed).await;
 }
 
@@ -165,16 +209,28 @@ async fn a_revocation_ends_stapling_also_for_later_tasks() {
     stapled(&resolver, &site, &good).await;
 
     // A new task requests a response at once.
-    responder.answer(&site, UnsignedResponse::revoked(&site.leaf.der, &responder.ca.der, clock::seconds()));
+    responder.answer(
+        &site,
+        UnsignedResponse::revoked(&site.leaf.der, &responder.ca.der, clock::seconds()),
+    );
     tokio::spawn(resolver.staple(loopback()));
     reported(&resolver, &site, "revoked").await;
     assert!(staple(&resolver, &site).is_empty());
 
-    responder.responses.lock().unwrap().insert(site.name.into(), good);
+    responder
+        .responses
+        .lock()
+        .unwrap()
+        .insert(site.name.into(), good);
     tokio::spawn(resolver.staple(loopback()));
     eventually_async("the rejection of the replay", async || {
-        let status = resolver.table.load().staples[&site.pair.inner().digest].status.clone();
-        status.last_error.as_ref().is_some_and(|error| error.contains("not newer"))
+        let status = resolver.table.load().staples[&site.pair.inner().digest]
+            .status
+            .clone();
+        status
+            .last_error
+            .as_ref()
+            .is_some_and(|error| error.contains("not newer"))
     })
     .await;
     assert_eq!(resolver.ocsp_status(&site.pair), Some(OcspStatus::Revoked));
@@ -200,7 +256,10 @@ async fn a_certificate_that_stays_keeps_its_staple() {
     resolver.replace_all([parsed_again(), other.pair.clone()]);
     tokio::spawn(resolver.staple(loopback()));
     eventually_async("a failed request", async || {
-        resolver.table.load().staples[&site.pair.inner().digest].status.last_error.is_some()
+        resolver.table.load().staples[&site.pair.inner().digest]
+            .status
+            .last_error
+            .is_some()
     })
     .await;
     assert_eq!(staple(&resolver, &site), good);
@@ -213,7 +272,12 @@ async fn an_internal_responder_must_be_allowed() {
     let site = responder.site("a.test");
     let (resolver, good) = (Resolver::new(site.pair.clone()), responder.good(&site));
     let first = tokio::spawn(resolver.staple(OcspSettings::default()));
-    reported(&resolver, &site, "not public: add it to OcspSettings::allowed_cidrs").await;
+    reported(
+        &resolver,
+        &site,
+        "not public: add it to OcspSettings::allowed_cidrs",
+    )
+    .await;
     assert!(staple(&resolver, &site).is_empty());
 
     let outdated = resolver.staple(OcspSettings::default());
@@ -227,13 +291,25 @@ async fn an_internal_responder_must_be_allowed() {
 async fn the_status_says_why_there_is_no_staple() {
     let responder = Responder::start().await;
     let [failing, unknown, lone] = ["a.test", "b.test", "c.test"].map(|name| responder.site(name));
-    responder
-        .answer(&unknown, UnsignedResponse::unknown(&unknown.leaf.der, &responder.ca.der, clock::seconds()));
-    let (plain, without_issuer) = (pair_of(&responder.ca.leaf().issue(), None), pair_of(&lone.leaf, None));
+    responder.answer(
+        &unknown,
+        UnsignedResponse::unknown(&unknown.leaf.der, &responder.ca.der, clock::seconds()),
+    );
+    let (plain, without_issuer) = (
+        pair_of(&responder.ca.leaf().issue(), None),
+        pair_of(&lone.leaf, None),
+    );
     let resolver = Resolver::new(plain.clone());
-    resolver.replace_all([failing.pair.clone(), unknown.pair.clone(), without_issuer.clone()]);
+    resolver.replace_all([
+        failing.pair.clone(),
+        unknown.pair.clone(),
+        without_issuer.clone(),
+    ]);
     assert_eq!(resolver.ocsp_status(&plain), Some(OcspStatus::NoResponder));
-    assert_eq!(resolver.ocsp_status(&without_issuer), Some(OcspStatus::IssuerMissing));
+    assert_eq!(
+        resolver.ocsp_status(&without_issuer),
+        Some(OcspStatus::IssuerMissing)
+    );
     tokio::spawn(resolver.staple(loopback()));
     reported(&resolver, &failing, "tryLater").await;
     reported(&resolver, &unknown, "does not know").await;
@@ -248,7 +324,10 @@ async fn replaced_certificates_and_the_task_are_freed() {
     let responder = Responder::start().await;
     let (old, new) = (responder.site("a.test"), responder.site("a.test"));
     let (resolver, good) = (Resolver::without_default(), responder.good(&old));
-    let (never_polled, task) = (resolver.staple(loopback()), tokio::spawn(resolver.staple(loopback())));
+    let (never_polled, task) = (
+        resolver.staple(loopback()),
+        tokio::spawn(resolver.staple(loopback())),
+    );
     resolver.insert(old.pair.clone());
     stapled(&resolver, &old, &good).await;
 

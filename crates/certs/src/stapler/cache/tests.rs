@@ -24,7 +24,14 @@ impl Fixture {
         let id = fingerprint(&leaf.der);
         let der = UnsignedResponse::good(&leaf.der, &ca.der, NOW).sign(&ca.signer());
         let staple = verify(&der, &leaf.der, &ca.der, NOW).unwrap();
-        Self { dir, cache, ca, leaf, id, staple }
+        Self {
+            dir,
+            cache,
+            ca,
+            leaf,
+            id,
+            staple,
+        }
     }
 
     fn load(&self, now: u64) -> Option<Staple> {
@@ -69,9 +76,17 @@ fn corrupt_and_foreign_contents_are_ignored() {
     let mut tampered = good.to_vec();
     *tampered.last_mut().unwrap() ^= 1;
     let other = fixture.ca.leaf().issue();
-    let about_another = UnsignedResponse::good(&other.der, &fixture.ca.der, NOW).sign(&fixture.ca.signer());
+    let about_another =
+        UnsignedResponse::good(&other.der, &fixture.ca.der, NOW).sign(&fixture.ca.signer());
     let oversized = vec![0x30; MAX_RESPONSE + 1];
-    for bytes in [b"".as_slice(), b"junk", &good[..good.len() / 2], &tampered, &about_another, &oversized] {
+    for bytes in [
+        b"".as_slice(),
+        b"junk",
+        &good[..good.len() / 2],
+        &tampered,
+        &about_another,
+        &oversized,
+    ] {
         fixture.plant(bytes);
         assert_eq!(fixture.load(NOW), None);
     }
@@ -83,7 +98,11 @@ fn corrupt_and_foreign_contents_are_ignored() {
 #[test]
 fn an_unwritable_folder_is_an_error() {
     let fixture = Fixture::new();
-    fs::write(fixture.dir.path().join("ocsp"), "a file where the folder should be").unwrap();
+    fs::write(
+        fixture.dir.path().join("ocsp"),
+        "a file where the folder should be",
+    )
+    .unwrap();
     assert!(fixture.cache.save(&fixture.id, &fixture.staple).is_err());
     assert_eq!(fixture.load(NOW), None);
     fixture.cache.sweep(NOW);
@@ -107,8 +126,14 @@ fn only_expired_and_orphaned_files_are_deleted() {
         file.set_modified(SystemTime::now() - age).unwrap();
         name
     };
-    let orphan = put(format!("{}.1-1.tmp", HEXLOWER.encode(&fixture.id)), 2 * ORPHAN_AGE);
-    let at_work = put(format!("{}.1-2.tmp", HEXLOWER.encode(&fixture.id)), Duration::ZERO);
+    let orphan = put(
+        format!("{}.1-1.tmp", HEXLOWER.encode(&fixture.id)),
+        2 * ORPHAN_AGE,
+    );
+    let at_work = put(
+        format!("{}.1-2.tmp", HEXLOWER.encode(&fixture.id)),
+        Duration::ZERO,
+    );
     let foreign = put("notes.tmp".to_owned(), 2 * ORPHAN_AGE);
     let corrupt = put(format!("{}.der", "0".repeat(64)), Duration::ZERO);
 
@@ -126,31 +151,64 @@ fn only_expired_and_orphaned_files_are_deleted() {
 fn a_revocation_is_kept_after_its_next_update() {
     let fixture = Fixture::new();
     let sign = |answer: UnsignedResponse| answer.sign(&fixture.ca.signer());
-    let recall = |now| fixture.cache.recall(&fixture.id, &fixture.leaf.der, &fixture.ca.der, now);
-    let revoked = sign(UnsignedResponse::revoked(&fixture.leaf.der, &fixture.ca.der, NOW + 10));
+    let recall = |now| {
+        fixture
+            .cache
+            .recall(&fixture.id, &fixture.leaf.der, &fixture.ca.der, now)
+    };
+    let revoked = sign(UnsignedResponse::revoked(
+        &fixture.leaf.der,
+        &fixture.ca.der,
+        NOW + 10,
+    ));
     fixture.cache.withdraw(&fixture.id, &revoked).unwrap();
-    let withdrawal = Some(Withdrawal { revoked: true, this_update: NOW + 10 });
+    let withdrawal = Some(Withdrawal {
+        revoked: true,
+        this_update: NOW + 10,
+    });
     let year = 365 * 24 * 3600;
     for now in [NOW + 10, NOW + year] {
         fixture.cache.sweep(now);
-        assert_eq!(recall(now), Stored { staple: None, withdrawal });
+        assert_eq!(
+            recall(now),
+            Stored {
+                staple: None,
+                withdrawal
+            }
+        );
     }
     // An older version stored a stale response from an HTTP cache.
     fixture.plant(&fixture.staple.der);
-    assert_eq!(recall(NOW + 20), Stored { staple: None, withdrawal });
+    assert_eq!(
+        recall(NOW + 20),
+        Stored {
+            staple: None,
+            withdrawal
+        }
+    );
 
-    let newer = sign(UnsignedResponse::good(&fixture.leaf.der, &fixture.ca.der, NOW + 11));
+    let newer = sign(UnsignedResponse::good(
+        &fixture.leaf.der,
+        &fixture.ca.der,
+        NOW + 11,
+    ));
     let newer = verify(&newer, &fixture.leaf.der, &fixture.ca.der, NOW + 11).unwrap();
     fixture.cache.save(&fixture.id, &newer).unwrap();
-    assert_eq!(recall(NOW + 20), Stored { staple: Some(newer), withdrawal: None });
+    assert_eq!(
+        recall(NOW + 20),
+        Stored {
+            staple: Some(newer),
+            withdrawal: None
+        }
+    );
 
     fixture.cache.withdraw(&fixture.id, &revoked).unwrap();
     fixture.cache.sweep(NOW + 2 * year);
     assert_eq!(fs::read_dir(&fixture.cache.dir).unwrap().count(), 0);
 
     // A response that another authority signed revokes nothing.
-    let forged =
-        UnsignedResponse::revoked(&fixture.leaf.der, &fixture.ca.der, NOW).sign(&Ca::new("issuer").signer());
+    let forged = UnsignedResponse::revoked(&fixture.leaf.der, &fixture.ca.der, NOW)
+        .sign(&Ca::new("issuer").signer());
     fixture.cache.withdraw(&fixture.id, &forged).unwrap();
     assert_eq!(recall(NOW), Stored::default());
 }

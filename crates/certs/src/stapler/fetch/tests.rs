@@ -53,7 +53,12 @@ impl Responder {
     }
 
     fn request(&self) -> String {
-        self.requests.lock().unwrap().first().cloned().expect("a request arrived")
+        self.requests
+            .lock()
+            .unwrap()
+            .first()
+            .cloned()
+            .expect("a request arrived")
     }
 }
 
@@ -95,7 +100,9 @@ async fn read_request<S: AsyncRead + Unpin>(stream: &mut S) -> String {
 
 fn content_length(head: &[u8]) -> usize {
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
-    let line = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let line = head
+        .lines()
+        .find_map(|line| line.strip_prefix("content-length: "));
     line.map_or(0, |length| length.parse().unwrap())
 }
 
@@ -109,7 +116,10 @@ fn loopback() -> OcspSettings {
 
 /// Short timeouts, for responders that never finish.
 fn short_timeout() -> OcspSettings {
-    OcspSettings { timeout: Duration::from_millis(200), ..loopback() }
+    OcspSettings {
+        timeout: Duration::from_millis(200),
+        ..loopback()
+    }
 }
 
 fn order(url: &str, settings: OcspSettings) -> Order {
@@ -134,7 +144,11 @@ async fn fetch(order: Order) -> Result<Bytes, FetchError> {
 }
 
 /// The result of a fetch from a responder that sends `bytes`.
-async fn outcome(bytes: impl Into<Vec<u8>>, then: Then, settings: OcspSettings) -> Result<Bytes, FetchError> {
+async fn outcome(
+    bytes: impl Into<Vec<u8>>,
+    then: Then,
+    settings: OcspSettings,
+) -> Result<Bytes, FetchError> {
     let responder = Responder::start(bytes, then).await;
     fetch(order(&responder.url("/"), settings)).await
 }
@@ -148,9 +162,20 @@ async fn get_requests_have_the_request_in_their_path() {
     let expected = order.request.get_url("/ocsp").unwrap();
     assert_eq!(fetch(order).await.unwrap(), "hello");
     let request = responder.request().to_ascii_lowercase();
-    assert!(request.starts_with(&format!("get {} http/1.1\r\n", expected.to_ascii_lowercase())), "{request}");
+    assert!(
+        request.starts_with(&format!(
+            "get {} http/1.1\r\n",
+            expected.to_ascii_lowercase()
+        )),
+        "{request}"
+    );
     assert!(request.contains(&format!("host: {}\r\n", responder.address)));
-    for header in ["cookie", "authorization", "accept-encoding", "content-length"] {
+    for header in [
+        "cookie",
+        "authorization",
+        "accept-encoding",
+        "content-length",
+    ] {
         assert!(!request.contains(header), "{request}");
     }
 }
@@ -160,11 +185,17 @@ async fn long_requests_and_second_attempts_use_post() {
     let long = format!("/{}", "a".repeat(250));
     for (path, post) in [(long.as_str(), false), ("/short", true)] {
         let responder = Responder::start(OK, Then::Close).await;
-        let order = Order { post, ..order(&responder.url(path), loopback()) };
+        let order = Order {
+            post,
+            ..order(&responder.url(path), loopback())
+        };
         let length = order.request.der().len();
         assert_eq!(fetch(order).await.unwrap(), "hello");
         let request = responder.request().to_ascii_lowercase();
-        assert!(request.starts_with(&format!("post {path} http/1.1\r\n")), "{request}");
+        assert!(
+            request.starts_with(&format!("post {path} http/1.1\r\n")),
+            "{request}"
+        );
         assert!(request.contains("content-type: application/ocsp-request\r\n"));
         assert!(request.contains(&format!("content-length: {length}\r\n")));
     }
@@ -173,16 +204,27 @@ async fn long_requests_and_second_attempts_use_post() {
 #[tokio::test]
 async fn all_framings_of_response_bodies_are_supported() {
     let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n";
-    assert_eq!(outcome(chunked, Then::Hang, loopback()).await.unwrap(), "hello");
+    assert_eq!(
+        outcome(chunked, Then::Hang, loopback()).await.unwrap(),
+        "hello"
+    );
     assert_eq!(outcome(OK, Then::Hang, loopback()).await.unwrap(), "hello");
-    assert_eq!(outcome("HTTP/1.0 200 OK\r\n\r\nhello", Then::Close, loopback()).await.unwrap(), "hello");
+    assert_eq!(
+        outcome("HTTP/1.0 200 OK\r\n\r\nhello", Then::Close, loopback())
+            .await
+            .unwrap(),
+        "hello"
+    );
 }
 
 #[tokio::test]
 async fn redirects_are_not_followed() {
     let elsewhere = Responder::start(OK, Then::Close).await;
     for status in [301, 302, 303, 307, 308] {
-        let answer = format!("HTTP/1.1 {status} Moved\r\nLocation: {}\r\n\r\n", elsewhere.url("/"));
+        let answer = format!(
+            "HTTP/1.1 {status} Moved\r\nLocation: {}\r\n\r\n",
+            elsewhere.url("/")
+        );
         let result = outcome(answer, Then::Close, loopback()).await;
         assert!(
             matches!(result, Err(FetchError::Exchange(ExchangeError::Status(seen))) if seen == status),
@@ -207,8 +249,9 @@ async fn other_statuses_are_rejected_without_reading_the_body() {
 #[tokio::test]
 async fn compressed_bodies_are_rejected() {
     for encoding in ["gzip", "br", "identity, gzip"] {
-        let answer =
-            format!("HTTP/1.1 200 OK\r\nContent-Encoding: {encoding}\r\nContent-Length: 5\r\n\r\nhello");
+        let answer = format!(
+            "HTTP/1.1 200 OK\r\nContent-Encoding: {encoding}\r\nContent-Length: 5\r\n\r\nhello"
+        );
         assert!(matches!(
             outcome(answer, Then::Hang, loopback()).await,
             Err(FetchError::Exchange(ExchangeError::Encoded))
@@ -241,9 +284,16 @@ async fn large_bodies_are_rejected() {
         Err(FetchError::Exchange(ExchangeError::TooLarge(_)))
     ));
 
-    let mut largest = format!("HTTP/1.1 200 OK\r\nContent-Length: {MAX_RESPONSE}\r\n\r\n").into_bytes();
+    let mut largest =
+        format!("HTTP/1.1 200 OK\r\nContent-Length: {MAX_RESPONSE}\r\n\r\n").into_bytes();
     largest.extend(vec![7; MAX_RESPONSE]);
-    assert_eq!(outcome(largest, Then::Close, loopback()).await.unwrap().len(), MAX_RESPONSE);
+    assert_eq!(
+        outcome(largest, Then::Close, loopback())
+            .await
+            .unwrap()
+            .len(),
+        MAX_RESPONSE
+    );
 }
 
 #[tokio::test]
@@ -254,7 +304,10 @@ async fn wrong_content_lengths_are_handled() {
         Err(FetchError::Exchange(ExchangeError::Http))
     ));
     let too_short = "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nhello";
-    assert_eq!(outcome(too_short, Then::Close, loopback()).await.unwrap(), "hel");
+    assert_eq!(
+        outcome(too_short, Then::Close, loopback()).await.unwrap(),
+        "hel"
+    );
     let two = "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nContent-Length: 5\r\n\r\nhello";
     assert!(matches!(
         outcome(two, Then::Close, loopback()).await,
@@ -264,7 +317,12 @@ async fn wrong_content_lengths_are_handled() {
 
 #[tokio::test]
 async fn invalid_http_is_rejected() {
-    for bytes in ["", "hello\r\n\r\n", "SSH-2.0-OpenSSH_9.6\r\n", "HTTP/1.1 200 OK\r\nbroken"] {
+    for bytes in [
+        "",
+        "hello\r\n\r\n",
+        "SSH-2.0-OpenSSH_9.6\r\n",
+        "HTTP/1.1 200 OK\r\nbroken",
+    ] {
         assert!(
             matches!(
                 outcome(bytes, Then::Close, loopback()).await,
@@ -285,11 +343,23 @@ async fn invalid_http_is_rejected() {
 async fn slow_responders_cause_a_timeout() {
     for (bytes, then) in [
         ("", Then::Hang),
-        ("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhell", Then::Hang),
+        (
+            "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhell",
+            Then::Hang,
+        ),
         ("HTTP/1.1 103 Early Hints\r\n\r\n", Then::Trickle),
-        ("HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n", Then::Trickle),
+        (
+            "HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n",
+            Then::Trickle,
+        ),
     ] {
-        assert!(matches!(outcome(bytes, then, short_timeout()).await, Err(FetchError::Timeout)), "{bytes}");
+        assert!(
+            matches!(
+                outcome(bytes, then, short_timeout()).await,
+                Err(FetchError::Timeout)
+            ),
+            "{bytes}"
+        );
     }
 }
 
@@ -299,7 +369,12 @@ async fn refused_connections_are_reported() {
     let url = format!("http://{address}/");
     let result = fetch(order(&url, loopback())).await;
     assert!(
-        matches!(result, Err(FetchError::Connect(ConnectError::Connect(io::ErrorKind::ConnectionRefused)))),
+        matches!(
+            result,
+            Err(FetchError::Connect(ConnectError::Connect(
+                io::ErrorKind::ConnectionRefused
+            )))
+        ),
         "{result:?}"
     );
 }
@@ -319,11 +394,22 @@ fn resolving_to(addresses: Vec<SocketAddr>) -> (HttpFetch, Arc<AtomicUsize>) {
 #[tokio::test]
 async fn host_names_with_internal_addresses_are_rejected() {
     let inside = Responder::start(OK, Then::Close).await;
-    for address in [inside.address, "10.0.0.1:80".parse().unwrap(), "[::ffff:127.0.0.1]:80".parse().unwrap()]
-    {
+    for address in [
+        inside.address,
+        "10.0.0.1:80".parse().unwrap(),
+        "[::ffff:127.0.0.1]:80".parse().unwrap(),
+    ] {
         let (client, _) = resolving_to(vec![address]);
-        let result = client.fetch(order("http://ocsp.example.com/", OcspSettings::default())).await;
-        assert!(matches!(result, Err(FetchError::Connect(ConnectError::AddressRefused))), "{result:?}");
+        let result = client
+            .fetch(order("http://ocsp.example.com/", OcspSettings::default()))
+            .await;
+        assert!(
+            matches!(
+                result,
+                Err(FetchError::Connect(ConnectError::AddressRefused))
+            ),
+            "{result:?}"
+        );
     }
     assert!(inside.requests.lock().unwrap().is_empty());
 }
@@ -332,7 +418,13 @@ async fn host_names_with_internal_addresses_are_rejected() {
 async fn a_name_is_resolved_once_and_the_checked_address_is_used() {
     let responder = Responder::start(OK, Then::Close).await;
     let (client, lookups) = resolving_to(vec!["10.0.0.1:80".parse().unwrap(), responder.address]);
-    assert_eq!(client.fetch(order("http://ocsp.example.com/", loopback())).await.unwrap(), "hello");
+    assert_eq!(
+        client
+            .fetch(order("http://ocsp.example.com/", loopback()))
+            .await
+            .unwrap(),
+        "hello"
+    );
     assert_eq!(lookups.load(Ordering::SeqCst), 1);
     assert!(responder.request().contains("host: ocsp.example.com\r\n"));
 }
@@ -343,22 +435,44 @@ async fn the_next_address_is_tried_when_one_fails() {
     let responder = Responder::start(OK, Then::Close).await;
     let silent = portcullis_net::testing::unreachable::Unreachable::new();
     let (client, _) = resolving_to(vec![silent.address(), gone, responder.address]);
-    assert_eq!(client.fetch(order("http://ocsp.example.com/", loopback())).await.unwrap(), "hello");
+    assert_eq!(
+        client
+            .fetch(order("http://ocsp.example.com/", loopback()))
+            .await
+            .unwrap(),
+        "hello"
+    );
 }
 
 #[tokio::test]
 async fn unresolvable_host_names_are_reported() {
     let (client, _) = resolving_to(vec![]);
-    let result = client.fetch(order("http://ocsp.example.com/", loopback())).await;
-    assert!(matches!(result, Err(FetchError::Connect(ConnectError::Resolve))), "{result:?}");
+    let result = client
+        .fetch(order("http://ocsp.example.com/", loopback()))
+        .await;
+    assert!(
+        matches!(result, Err(FetchError::Connect(ConnectError::Resolve))),
+        "{result:?}"
+    );
 }
 
 #[tokio::test]
 async fn addresses_from_settings_are_not_checked() {
     let responder = Responder::start(OK, Then::Close).await;
     let order = order(&responder.url("/"), OcspSettings::default());
-    assert!(matches!(fetch(order.clone()).await, Err(FetchError::Connect(ConnectError::AddressRefused))));
-    assert_eq!(fetch(Order { trusted: true, ..order }).await.unwrap(), "hello");
+    assert!(matches!(
+        fetch(order.clone()).await,
+        Err(FetchError::Connect(ConnectError::AddressRefused))
+    ));
+    assert_eq!(
+        fetch(Order {
+            trusted: true,
+            ..order
+        })
+        .await
+        .unwrap(),
+        "hello"
+    );
 }
 
 /// A TLS responder. With `tunnel`, it first acts as an HTTP proxy.
@@ -373,11 +487,19 @@ async fn tls_responder(certificate: &Issued, tunnel: bool) -> SocketAddr {
             tokio::spawn(async move {
                 if tunnel {
                     let request = read_request(&mut stream).await;
-                    assert!(request.starts_with("CONNECT shop.example.com:443 HTTP/1.1\r\n"), "{request}");
-                    stream.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n").await.unwrap();
+                    assert!(
+                        request.starts_with("CONNECT shop.example.com:443 HTTP/1.1\r\n"),
+                        "{request}"
+                    );
+                    stream
+                        .write_all(b"HTTP/1.1 200 Connection established\r\n\r\n")
+                        .await
+                        .unwrap();
                 }
                 // Fails if the client rejects the certificate.
-                let Ok(mut stream) = acceptor.accept(stream).await else { return };
+                let Ok(mut stream) = acceptor.accept(stream).await else {
+                    return;
+                };
                 read_request(&mut stream).await;
                 stream.write_all(OK.as_bytes()).await.unwrap();
                 stream.shutdown().await.unwrap();
@@ -395,24 +517,41 @@ async fn https_responders_can_use_certificates_of_their_issuer() {
     let order = order_of(&ca, &server, "https://shop.example.com/", loopback());
     assert_eq!(client.fetch(order.clone()).await.unwrap(), "hello");
 
-    let other_name = Order { target: HttpUrl::parse("https://other.example.com/").unwrap(), ..order.clone() };
-    assert!(matches!(client.fetch(other_name).await, Err(FetchError::Tls(_))));
-    let other_issuer = Order { issuer: Ca::new("other").der.clone(), ..order };
-    assert!(matches!(client.fetch(other_issuer).await, Err(FetchError::Tls(_))));
+    let other_name = Order {
+        target: HttpUrl::parse("https://other.example.com/").unwrap(),
+        ..order.clone()
+    };
+    assert!(matches!(
+        client.fetch(other_name).await,
+        Err(FetchError::Tls(_))
+    ));
+    let other_issuer = Order {
+        issuer: Ca::new("other").der.clone(),
+        ..order
+    };
+    assert!(matches!(
+        client.fetch(other_issuer).await,
+        Err(FetchError::Tls(_))
+    ));
 }
 
 #[tokio::test]
 async fn a_proxy_receives_the_complete_url() {
     let proxy = Responder::start(OK, Then::Close).await;
-    let settings =
-        OcspSettings { proxy: Some(HttpUrl::parse(&proxy.url("/")).unwrap()), ..OcspSettings::default() };
+    let settings = OcspSettings {
+        proxy: Some(HttpUrl::parse(&proxy.url("/")).unwrap()),
+        ..OcspSettings::default()
+    };
     let (client, lookups) = resolving_to(vec![]);
     let order = order("http://ocsp.example.com/q", settings);
     let expected = order.request.get_url("http://ocsp.example.com/q").unwrap();
     assert_eq!(client.fetch(order).await.unwrap(), "hello");
     assert_eq!(lookups.load(Ordering::SeqCst), 0);
     let request = proxy.request();
-    assert!(request.starts_with(&format!("GET {expected} HTTP/1.1\r\n")), "{request}");
+    assert!(
+        request.starts_with(&format!("GET {expected} HTTP/1.1\r\n")),
+        "{request}"
+    );
     assert!(request.contains("host: ocsp.example.com\r\n"), "{request}");
 }
 
@@ -422,7 +561,15 @@ async fn https_requests_use_a_tunnel_through_the_proxy() {
     let server = ca.leaf().issue();
     let proxy = tls_responder(&server, true).await;
     let proxy = Some(HttpUrl::parse(&format!("http://{proxy}/")).unwrap());
-    let order = order_of(&ca, &server, "https://shop.example.com/", OcspSettings { proxy, ..loopback() });
+    let order = order_of(
+        &ca,
+        &server,
+        "https://shop.example.com/",
+        OcspSettings {
+            proxy,
+            ..loopback()
+        },
+    );
     assert_eq!(fetch(order).await.unwrap(), "hello");
 }
 
@@ -431,8 +578,17 @@ async fn errors_of_the_proxy_are_reported() {
     for answer in ["HTTP/1.1 403 No\r\n\r\n", "what?\r\n\r\n", ""] {
         let proxy = Responder::start(answer, Then::Close).await;
         let proxy = Some(HttpUrl::parse(&proxy.url("/")).unwrap());
-        let order = order("https://shop.example.com/", OcspSettings { proxy, ..loopback() });
+        let order = order(
+            "https://shop.example.com/",
+            OcspSettings {
+                proxy,
+                ..loopback()
+            },
+        );
         let result = fetch(order).await;
-        assert!(matches!(result, Err(FetchError::Connect(ConnectError::Proxy(_)))), "{answer}: {result:?}");
+        assert!(
+            matches!(result, Err(FetchError::Connect(ConnectError::Proxy(_)))),
+            "{answer}: {result:?}"
+        );
     }
 }

@@ -20,7 +20,8 @@ use crate::ocsp::testing::{Ca, Issued, UnsignedResponse};
 /// Wall-clock time at the start of a test.
 pub const NOW: u64 = 1_800_000_000;
 
-pub type ResponseFn = Box<dyn Fn(Order) -> BoxFuture<'static, Result<Bytes, FetchError>> + Send + Sync>;
+pub type ResponseFn =
+    Box<dyn Fn(Order) -> BoxFuture<'static, Result<Bytes, FetchError>> + Send + Sync>;
 
 /// An in-memory responder that records requests and their times.
 pub struct FakeFetch {
@@ -77,8 +78,10 @@ impl Fetch for FetchOf {
             {
                 let mut busy = fake.busy.lock().unwrap();
                 *busy.entry(origin.clone()).or_default() += 1;
-                fake.busiest_responder.fetch_max(busy[&origin], Ordering::SeqCst);
-                fake.busiest.fetch_max(busy.values().sum(), Ordering::SeqCst);
+                fake.busiest_responder
+                    .fetch_max(busy[&origin], Ordering::SeqCst);
+                fake.busiest
+                    .fetch_max(busy.values().sum(), Ordering::SeqCst);
             }
             let answer = (fake.answer)(order).await;
             *fake.busy.lock().unwrap().get_mut(&origin).unwrap() -= 1;
@@ -110,7 +113,13 @@ impl Harness {
         let (updates, inbox) = mpsc::unbounded_channel();
         let (outbox, events) = mpsc::channel(1);
         let task = tokio::spawn(run(environment, cache, settings, inbox, outbox));
-        Self { updates, events, fake, set, task }
+        Self {
+            updates,
+            events,
+            fake,
+            set,
+            task,
+        }
     }
 
     pub fn send_update(&self, update: Update) {
@@ -118,7 +127,9 @@ impl Harness {
     }
 
     pub fn add_all(&self, wanted: &[StapleRequest]) {
-        wanted.iter().for_each(|wanted| self.send_update(Update::Add(wanted.clone())));
+        wanted
+            .iter()
+            .for_each(|wanted| self.send_update(Update::Add(wanted.clone())));
     }
 
     /// The next status of any certificate, skipping removals.
@@ -131,7 +142,11 @@ impl Harness {
     }
 
     /// The next event about `wanted` that satisfies `is`, skipping others.
-    pub async fn event(&mut self, wanted: &StapleRequest, is: impl Fn(&OcspStatus) -> bool) -> OcspStatus {
+    pub async fn event(
+        &mut self,
+        wanted: &StapleRequest,
+        is: impl Fn(&OcspStatus) -> bool,
+    ) -> OcspStatus {
         loop {
             let event = self.next().await;
             if event.fingerprint == wanted.fingerprint && is(&event) {
@@ -165,7 +180,10 @@ pub struct Pki {
 
 impl Pki {
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { ca: Ca::new("issuer"), leaves: Mutex::default() })
+        Arc::new(Self {
+            ca: Ca::new("issuer"),
+            leaves: Mutex::default(),
+        })
     }
 
     pub fn wanted(&self, url: &str) -> StapleRequest {
@@ -174,16 +192,22 @@ impl Pki {
     }
 
     pub fn wanted_leaf(&self, leaf: &Issued) -> StapleRequest {
-        let wanted = StapleRequest::of(&[leaf.der.clone(), self.ca.der.clone()], "shop".into()).unwrap();
+        let wanted =
+            StapleRequest::of(&[leaf.der.clone(), self.ca.der.clone()], "shop".into()).unwrap();
         let request = Request::new(&leaf.der, &self.ca.der).unwrap();
-        self.leaves.lock().unwrap().insert(request.der().to_vec(), leaf.der.clone());
+        self.leaves
+            .lock()
+            .unwrap()
+            .insert(request.der().to_vec(), leaf.der.clone());
         wanted
     }
 
     /// A `good` response to `order`, valid for an hour from `now`.
     pub fn good(&self, order: &Order, now: u64) -> Bytes {
         let leaf = self.leaves.lock().unwrap()[order.request.der()].clone();
-        UnsignedResponse::good(&leaf, &self.ca.der, now).sign(&self.ca.signer()).into()
+        UnsignedResponse::good(&leaf, &self.ca.der, now)
+            .sign(&self.ca.signer())
+            .into()
     }
 
     /// A responder that always returns a fresh `good` response.
@@ -201,7 +225,10 @@ pub fn scripted(answers: Vec<Result<Vec<u8>, ()>>) -> ResponseFn {
     let count = AtomicUsize::new(0);
     Box::new(move |_| {
         let turn = count.fetch_add(1, Ordering::SeqCst).min(answers.len() - 1);
-        let answer = answers[turn].clone().map(Bytes::from).map_err(|()| ExchangeError::Http.into());
+        let answer = answers[turn]
+            .clone()
+            .map(Bytes::from)
+            .map_err(|()| ExchangeError::Http.into());
         Box::pin(async move { answer })
     })
 }

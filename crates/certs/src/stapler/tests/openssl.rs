@@ -29,14 +29,24 @@ impl Openssl {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: String| std::fs::write(dir.path().join(name), text).unwrap();
         let serial: String = serial.iter().map(|byte| format!("{byte:02X}")).collect();
-        write("index.txt", format!("{status}\t{serial}\tunknown\t/CN=leaf\n"));
+        write(
+            "index.txt",
+            format!("{status}\t{serial}\tunknown\t/CN=leaf\n"),
+        );
         write("ca.pem", pem(&ca.der));
         write("signer.pem", pem(signer.0));
         write("signer.key", signer.1);
         let mut child = Command::new("openssl")
             .current_dir(dir.path())
             .args(["ocsp", "-port", "0", "-index", "index.txt", "-CA", "ca.pem"])
-            .args(["-rsigner", "signer.pem", "-rkey", "signer.key", "-nmin", "5"])
+            .args([
+                "-rsigner",
+                "signer.pem",
+                "-rkey",
+                "signer.key",
+                "-nmin",
+                "5",
+            ])
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
@@ -50,14 +60,25 @@ impl Openssl {
                 break address.rsplit(':').next().unwrap().parse().unwrap();
             }
         };
-        Self { child, port, _dir: dir }
+        Self {
+            child,
+            port,
+            _dir: dir,
+        }
     }
 }
 
 fn pem(der: &[u8]) -> String {
     let text = base64::prelude::BASE64_STANDARD.encode(der);
-    let lines: Vec<&str> = text.as_bytes().chunks(64).map(|c| std::str::from_utf8(c).unwrap()).collect();
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    let lines: Vec<&str> = text
+        .as_bytes()
+        .chunks(64)
+        .map(|c| std::str::from_utf8(c).unwrap())
+        .collect();
+    format!(
+        "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+        lines.join("\n")
+    )
 }
 
 /// Runs the task against openssl and returns the first event that is not "pending".
@@ -68,14 +89,18 @@ async fn first_event(ca: &Ca, signer: (&[u8], String), status: &str, path: &str)
     let url = format!("http://127.0.0.1:{}{path}", responder.port);
     let leaf = ca.leaf().serial(&[0x11, 0x22, 0x33]).urls(&[&url]).issue();
     let wanted = StapleRequest::of(&[leaf.der, ca.der.clone()], "shop".into()).unwrap();
-    let settings =
-        OcspSettings { allowed_cidrs: vec!["127.0.0.0/8".parse().unwrap()], ..OcspSettings::default() };
+    let settings = OcspSettings {
+        allowed_cidrs: vec!["127.0.0.0/8".parse().unwrap()],
+        ..OcspSettings::default()
+    };
     let (updates, inbox) = mpsc::unbounded_channel();
     let (outbox, mut events) = mpsc::channel(8);
     tokio::spawn(run(Environment::system(), None, settings, inbox, outbox));
     updates.send(Update::Add(wanted)).unwrap();
     loop {
-        let StapleEvent::Status(status) = events.recv().await.unwrap() else { continue };
+        let StapleEvent::Status(status) = events.recv().await.unwrap() else {
+            continue;
+        };
         if status.state != OcspState::Pending {
             return (*status).clone();
         }

@@ -7,7 +7,9 @@ use super::*;
 /// Six Ingresses that claim one host, some with the same age, some without a usable certificate.
 fn six() -> Vec<(Ingress, Option<Arc<KeyPair>>)> {
     let hosts: &[&str] = &["www.foo.test"];
-    let of = |n: u64, name: &str, created, pair| (ingress(name, created, hosts, &[(hosts, "s")]), pair, n);
+    let of = |n: u64, name: &str, created, pair| {
+        (ingress(name, created, hosts, &[(hosts, "s")]), pair, n)
+    };
     let usable = |n| Some(pair(n, hosts));
     let all = [
         of(1, "f/i", 1, None),
@@ -17,7 +19,9 @@ fn six() -> Vec<(Ingress, Option<Arc<KeyPair>>)> {
         of(5, "b/i", 4, usable(5)),
         of(6, "a/i", 5, usable(6)),
     ];
-    all.into_iter().map(|(ingress, pair, _)| (ingress, pair)).collect()
+    all.into_iter()
+        .map(|(ingress, pair, _)| (ingress, pair))
+        .collect()
 }
 
 static SIX: LazyLock<Vec<(Ingress, Option<Arc<KeyPair>>)>> = LazyLock::new(six);

@@ -32,22 +32,40 @@ impl HostBuilder<'_, '_> {
         let by_path = by_path(routes);
         let held = by_path.iter().filter_map(|(&(kind, path), candidates)| {
             // A refused route has a wider pattern, which must not apply to the other routes with that path.
-            let patterns = candidates.iter().filter_map(|candidate| candidate.matched.pattern.as_ref());
+            let patterns = candidates
+                .iter()
+                .filter_map(|candidate| candidate.matched.pattern.as_ref());
             let pattern = patterns.min_by_key(|pattern| pattern.is_covering());
-            Some(HeldPath { kind, path, pattern, holder: &candidates.first()?.route.owner })
+            Some(HeldPath {
+                kind,
+                path,
+                pattern,
+                holder: &candidates.first()?.route.owner,
+            })
         });
-        let patterns: HashMap<_, _> = held.clone().filter_map(|it| Some((it.path, it.pattern?))).collect();
+        let patterns: HashMap<_, _> = held
+            .clone()
+            .filter_map(|it| Some((it.path, it.pattern?)))
+            .collect();
         let reservations = reserve(ownership, held, &mut self.found);
 
         let mut entries = Vec::from_iter(self.app_root(target, ownership, routes));
         for ((kind, path), mut candidates) in by_path {
             self.remove_guests_of_other_kind(ownership, &mut candidates);
-            entries.extend(self.chain(target, candidates).map(|route| (kind, path.into(), route)));
+            entries.extend(
+                self.chain(target, candidates)
+                    .map(|route| (kind, path.into(), route)),
+            );
         }
-        let mut challenges =
-            sharing::challenges(self.store, &self.snapshot.hosts, target.host, target.listener);
+        let mut challenges = sharing::challenges(
+            self.store,
+            &self.snapshot.hosts,
+            target.host,
+            target.listener,
+        );
         if !self.snapshot.settings.allow_shared_hosts {
-            challenges.retain(|(.., route)| route.owner.namespace == ownership.oldest.name.namespace);
+            challenges
+                .retain(|(.., route)| route.owner.namespace == ownership.oldest.name.namespace);
         }
         entries.extend(challenges);
         PathMap::with_patterns(entries, |source| patterns.get(source).copied().cloned())
@@ -55,9 +73,17 @@ impl HostBuilder<'_, '_> {
     }
 
     /// Another namespace gets no requests of an older route by their content type, except pages from an open GRPCRoute.
-    fn remove_guests_of_other_kind(&mut self, ownership: Ownership<'_>, candidates: &mut Vec<Candidate<'_>>) {
+    fn remove_guests_of_other_kind(
+        &mut self,
+        ownership: Ownership<'_>,
+        candidates: &mut Vec<Candidate<'_>>,
+    ) {
         let is_unconditional = |it: &Candidate<'_>| it.matched.conditions.is_empty();
-        let Some(oldest) = candidates.iter().find(|it| is_unconditional(it)).map(|it| it.route) else {
+        let Some(oldest) = candidates
+            .iter()
+            .find(|it| is_unconditional(it))
+            .map(|it| it.route)
+        else {
             return;
         };
         if oldest.owner.kind == Kind::GrpcRoute && !oldest.restricts_http() {
@@ -83,26 +109,50 @@ impl HostBuilder<'_, '_> {
     }
 
     /// Links the matches for one path: those with more conditions first, then those for gRPC.
-    fn chain(&mut self, target: RuleTarget<'_>, mut candidates: Vec<Candidate<'_>>) -> Option<Arc<Route>> {
+    fn chain(
+        &mut self,
+        target: RuleTarget<'_>,
+        mut candidates: Vec<Candidate<'_>>,
+    ) -> Option<Arc<Route>> {
         // The sort is stable: among equals, the order of routes and rules decides.
         candidates.sort_by_key(|it| (Reverse(it.matched.specificity()), !is_any_grpc_call(it)));
         // After a match without conditions, only one of the other kind can get requests.
         let (mut has_grpc, mut has_all) = (false, false);
         candidates.retain(|candidate| {
-            let is_taken = if is_any_grpc_call(candidate) { &mut has_grpc } else { &mut has_all };
+            let is_taken = if is_any_grpc_call(candidate) {
+                &mut has_grpc
+            } else {
+                &mut has_all
+            };
             let is_reachable = !*is_taken;
             *is_taken |= candidate.matched.conditions.is_empty();
             is_reachable
         });
-        candidates.into_iter().rev().fold(None, |otherwise, candidate| {
-            let (route, conditions) = (self.route(target, candidate), candidate.matched.conditions.clone());
-            // Another content type must not evade the access rules for some services or methods.
-            let is_open_pattern = candidate.matched.kind == PathMatch::Pattern && !route.restricts_access();
-            let prefers_grpc = is_any_grpc_call(&candidate) || is_open_pattern && implies_grpc(&candidate);
-            let conditional = (prefers_grpc || !conditions.is_empty())
-                .then(|| Box::new(Conditional { conditions, prefers_grpc, otherwise }));
-            Some(Arc::new(Route { conditional, ..route }))
-        })
+        candidates
+            .into_iter()
+            .rev()
+            .fold(None, |otherwise, candidate| {
+                let (route, conditions) = (
+                    self.route(target, candidate),
+                    candidate.matched.conditions.clone(),
+                );
+                // Another content type must not evade the access rules for some services or methods.
+                let is_open_pattern =
+                    candidate.matched.kind == PathMatch::Pattern && !route.restricts_access();
+                let prefers_grpc =
+                    is_any_grpc_call(&candidate) || is_open_pattern && implies_grpc(&candidate);
+                let conditional = (prefers_grpc || !conditions.is_empty()).then(|| {
+                    Box::new(Conditional {
+                        conditions,
+                        prefers_grpc,
+                        otherwise,
+                    })
+                });
+                Some(Arc::new(Route {
+                    conditional,
+                    ..route
+                }))
+            })
     }
 
     /// The redirect of the oldest route with `app-root`. That of a guest applies if no other namespace serves `/`.
@@ -113,24 +163,54 @@ impl HostBuilder<'_, '_> {
         routes: &[&GatewayRoute],
     ) -> Option<sharing::PathEntry> {
         for route in routes {
-            let Some(set) = &route.annotated else { continue };
-            let Some(redirect) = &set.host_effects.app_root else { continue };
-            let others = routes.iter().filter(|other| !other.owner.is_beside(&route.owner));
-            let mut matches = others.flat_map(|other| Candidate::all(other)).map(|it| it.matched);
+            let Some(set) = &route.annotated else {
+                continue;
+            };
+            let Some(redirect) = &set.host_effects.app_root else {
+                continue;
+            };
+            let others = routes
+                .iter()
+                .filter(|other| !other.owner.is_beside(&route.owner));
+            let mut matches = others
+                .flat_map(|other| Candidate::all(other))
+                .map(|it| it.matched);
             if ownership.is_guest(&route.owner) && matches.any(matches_root) {
                 let field = annotations::field_in(set, "app-root", &self.snapshot.settings);
                 let consequence = "has no effect there: remove it";
-                self.found.extend(ownership.report(set.object(), field, Severity::Warning, consequence));
+                self.found.extend(ownership.report(
+                    set.object(),
+                    field,
+                    Severity::Warning,
+                    consequence,
+                ));
                 continue;
             }
-            let Some(first) = Candidate::all(route).next().filter(|_| target.listener.closed_by.is_none())
+            let Some(first) = Candidate::all(route)
+                .next()
+                .filter(|_| target.listener.closed_by.is_none())
             else {
                 continue;
             };
             // No rule has this index, so the redirect has its own counters.
-            let built = self.route(target, Candidate { position: (route.rules.len(), 0), ..first });
+            let built = self.route(
+                target,
+                Candidate {
+                    position: (route.rules.len(), 0),
+                    ..first
+                },
+            );
             let action = RouteAction::Redirect(redirect.clone());
-            return Some((PathMatch::Exact, "/".into(), Route { path: "/".into(), action, ..built }.into()));
+            return Some((
+                PathMatch::Exact,
+                "/".into(),
+                Route {
+                    path: "/".into(),
+                    action,
+                    ..built
+                }
+                .into(),
+            ));
         }
         None
     }
@@ -143,7 +223,9 @@ fn by_path<'a>(routes: &[&'a GatewayRoute]) -> ByPath<'a> {
         let mut path = &**path;
         // A final slash does not make a prefix more specific, so it must not take it from another namespace.
         if *kind == PathMatch::Prefix {
-            let first: &Candidate<'_> = prefixes.entry(path.trim_end_matches('/')).or_insert(candidate);
+            let first: &Candidate<'_> = prefixes
+                .entry(path.trim_end_matches('/'))
+                .or_insert(candidate);
             if !first.route.owner.is_beside(&candidate.route.owner) {
                 path = &first.matched.path;
             }
@@ -162,9 +244,16 @@ fn is_any_grpc_call(candidate: &Candidate<'_>) -> bool {
 /// A match of a GRPCRoute without its own condition on the content type.
 fn implies_grpc(Candidate { route, matched, .. }: &Candidate<'_>) -> bool {
     route.owner.kind == Kind::GrpcRoute
-        && matched.conditions.headers.iter().all(|(name, _)| name != CONTENT_TYPE)
+        && matched
+            .conditions
+            .headers
+            .iter()
+            .all(|(name, _)| name != CONTENT_TYPE)
 }
 
 fn matches_root(matched: &RuleMatch) -> bool {
-    matched.pattern.as_ref().map_or(&*matched.path == "/", |pattern| pattern.matches("/"))
+    matched
+        .pattern
+        .as_ref()
+        .map_or(&*matched.path == "/", |pattern| pattern.matches("/"))
 }

@@ -26,7 +26,10 @@ impl<'a> Hosts<'a> {
             pattern: self.pattern_of(key, claim),
             holder: &claim.set.owner,
         });
-        ingresses.ownership().map(|ownership| reserve(ownership, held, found)).unwrap_or_default()
+        ingresses
+            .ownership()
+            .map(|ownership| reserve(ownership, held, found))
+            .unwrap_or_default()
     }
 
     /// Path map for lookups like those of requests.
@@ -35,7 +38,9 @@ impl<'a> Hosts<'a> {
         ingresses: &HostIngresses<'_, '_>,
         claims: &'c PathClaims<'a>,
     ) -> PathMap<&'c PathClaim<'a>> {
-        let entries = claims.iter().map(|((kind, path), claim)| (*kind, path.clone(), claim));
+        let entries = claims
+            .iter()
+            .map(|((kind, path), claim)| (*kind, path.clone(), claim));
         let reservations = self.reservations(ingresses, claims, &mut Vec::new());
         let pattern = |text: &str| {
             let (key, claim) = claims.get_key_value(&(PathMatch::Pattern, text.into()))?;
@@ -58,7 +63,9 @@ pub(in crate::hosts) fn claim_rest<'a>(
     found: &mut Vec<Diagnostic>,
 ) {
     let (key, set): (Key, _) = ((PathMatch::Prefix, "/".into()), claim.set);
-    if claims.get(&key).is_none_or(|rival| outranks(set, rival.set))
+    if claims
+        .get(&key)
+        .is_none_or(|rival| outranks(set, rival.set))
         && let Some(rival) = claims.insert(key, claim)
     {
         report_lost(ingresses, &rival, set, found);
@@ -74,18 +81,24 @@ pub(super) fn remove_respellings(
     if ingresses.guests().next().is_none() {
         return;
     }
-    let stem =
-        |(kind, path): &Key| (*kind != PathMatch::Exact).then(|| path.trim_end_matches('/').to_owned());
+    let stem = |(kind, path): &Key| {
+        (*kind != PathMatch::Exact).then(|| path.trim_end_matches('/').to_owned())
+    };
     let mut oldest = HashMap::<_, (&Arc<RouteSet>, Arc<str>)>::default();
     for (key, claim) in claims.iter() {
-        let known = oldest.entry(stem(key)).or_insert_with(|| (claim.set, key.1.clone()));
+        let known = oldest
+            .entry(stem(key))
+            .or_insert_with(|| (claim.set, key.1.clone()));
         if (claim.set.owner.age_order(), &key.1) < (known.0.owner.age_order(), &known.1) {
             *known = (claim.set, key.1.clone());
         }
     }
     oldest.remove(&None);
     claims.retain(|key, claim| {
-        let Some((winner, path)) = oldest.get(&stem(key)).filter(|(set, _)| outranks(set, claim.set)) else {
+        let Some((winner, path)) = oldest
+            .get(&stem(key))
+            .filter(|(set, _)| outranks(set, claim.set))
+        else {
             return true;
         };
         if key.1 == *path {
@@ -104,7 +117,9 @@ pub(super) fn report_taken(
     winner: &RouteSet,
     found: &mut Vec<Diagnostic>,
 ) {
-    let Claimed::Rule(rule) = lost.claimed else { return };
+    let Claimed::Rule(rule) = lost.claimed else {
+        return;
+    };
     found.push(path_conflict(lost.set, rule, ingresses.host, winner));
     if ingresses.is_guest(lost.set) && outranks(winner, lost.set) {
         report_lost(ingresses, lost, winner, found);
@@ -117,7 +132,9 @@ fn report_lost(
     winner: &RouteSet,
     found: &mut Vec<Diagnostic>,
 ) {
-    let Claimed::Rule(rule) = lost.claimed else { return };
+    let Claimed::Rule(rule) = lost.claimed else {
+        return;
+    };
     if !ingresses.is_guest(lost.set) {
         return found.push(path_conflict(lost.set, rule, ingresses.host, winner));
     }
@@ -126,5 +143,10 @@ fn report_lost(
         winner.object(),
         quoted(&rule.path)
     );
-    found.extend(ingresses.report(lost.set, rule.field.to_string(), Severity::Error, &consequence));
+    found.extend(ingresses.report(
+        lost.set,
+        rule.field.to_string(),
+        Severity::Error,
+        &consequence,
+    ));
 }

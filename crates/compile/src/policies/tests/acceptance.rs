@@ -24,7 +24,8 @@ fn the_status_describes_which_parts_are_enforced() {
     let l4 = "{to: [{operation: {ports: ['80']}}]}";
     let l7 = "{to: [{operation: {methods: [GET]}}]}";
     let mixed = "{to: [{operation: {ports: ['80'], methods: [GET]}}]}";
-    let from_and_methods = "{from: [{source: {namespaces: [a]}}], to: [{operation: {methods: [GET]}}]}";
+    let from_and_methods =
+        "{from: [{source: {namespaces: [a]}}], to: [{operation: {methods: [GET]}}]}";
     for (action, rules, tail) in [
         ("ALLOW", l7.to_owned(), ALLOW),
         ("ALLOW", format!("{l7}, {l4}"), ALLOW),
@@ -36,21 +37,41 @@ fn the_status_describes_which_parts_are_enforced() {
     ] {
         let acceptance = acceptance(&format!("{{action: {action}, rules: [{rules}]}}")).unwrap();
         assert!(acceptance.accepted, "{action} {rules}");
-        assert_eq!(acceptance.reason, Some(Reason::UnsupportedValue), "{action} {rules}");
-        assert_eq!(acceptance.message, format!("{HTTP}{tail}"), "{action} {rules}");
+        assert_eq!(
+            acceptance.reason,
+            Some(Reason::UnsupportedValue),
+            "{action} {rules}"
+        );
+        assert_eq!(
+            acceptance.message,
+            format!("{HTTP}{tail}"),
+            "{action} {rules}"
+        );
     }
     for action in ["ALLOW", "DENY"] {
         let acceptance = acceptance(&format!("{{action: {action}, rules: [{l4}]}}")).unwrap();
         assert_eq!(
-            (acceptance.accepted, acceptance.reason, acceptance.message.as_str()),
+            (
+                acceptance.accepted,
+                acceptance.reason,
+                acceptance.message.as_str()
+            ),
             (true, None, "attached to ztunnel")
         );
     }
-    for (action, spec) in [("AUDIT", "{action: AUDIT}"), ("CUSTOM", "{action: CUSTOM, provider: {name: x}}")]
-    {
+    for (action, spec) in [
+        ("AUDIT", "{action: AUDIT}"),
+        ("CUSTOM", "{action: CUSTOM, provider: {name: x}}"),
+    ] {
         let acceptance = acceptance(spec).unwrap();
-        assert_eq!((acceptance.accepted, acceptance.reason), (false, Some(Reason::UnsupportedValue)));
-        assert_eq!(acceptance.message, format!("ztunnel does not support the {action} action"));
+        assert_eq!(
+            (acceptance.accepted, acceptance.reason),
+            (false, Some(Reason::UnsupportedValue))
+        );
+        assert_eq!(
+            acceptance.message,
+            format!("ztunnel does not support the {action} action")
+        );
         assert!(compiled(&policy(spec)).authorizations().is_empty());
     }
     let targeted = policy("{targetRef: {kind: Gateway, group: g, name: w}, rules: [{}]}");
@@ -62,9 +83,22 @@ fn the_status_describes_which_parts_are_enforced() {
 fn rules_with_an_unsupported_http_condition_have_no_effect() {
     let spec = "{action: DENY, rules: [{from: [{source: {principals: ['*']}}], when: [{key: connection.sni, values: [a]}]}]}";
     let policies = compiled(&policy(spec));
-    assert!(policies.acceptances.values().next().unwrap().message.contains("will have no effect"));
+    assert!(
+        policies
+            .acceptances
+            .values()
+            .next()
+            .unwrap()
+            .message
+            .contains("will have no effect")
+    );
     let peer = id("cluster.local/ns/app/sa/web");
-    assert!(policies.workload("foo", &app_a()).decide(&connection(Some(&peer), 80)).allowed);
+    assert!(
+        policies
+            .workload("foo", &app_a())
+            .decide(&connection(Some(&peer), 80))
+            .allowed
+    );
 }
 
 #[test]
@@ -72,7 +106,10 @@ fn http_attributes_are_listed_once_in_order() {
     let spec = "{rules: [{to: [{operation: {paths: [/a], notMethods: [GET], methods: [PUT]}}, {operation: {paths: [/b]}}],
         when: [{key: 'request.headers[x]', values: [a]}]}]}";
     let message = acceptance(spec).unwrap().message;
-    assert!(message.contains("(found: methods, notMethods, paths, request.headers[x])"), "{message}");
+    assert!(
+        message.contains("(found: methods, notMethods, paths, request.headers[x])"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -83,45 +120,149 @@ fn invalid_policies_deny_all_connections() {
     let source = "spec.rules[0].from[0].source";
     let operation = "spec.rules[0].to[0].operation";
     for (spec, field, reason) in [
-        (to("{ports: [http]}"), format!("{operation}.ports[0]"), "InvalidPort"),
-        (to("{ports: ['80', '65536']}"), format!("{operation}.ports[1]"), "InvalidPort"),
-        (to("{notPorts: ['-1']}"), format!("{operation}.notPorts[0]"), "InvalidPort"),
-        (to("{ports: [80]}"), format!("{operation}.ports[0]"), "InvalidValue"),
-        (to("{ports: '80'}"), format!("{operation}.ports"), "InvalidValue"),
+        (
+            to("{ports: [http]}"),
+            format!("{operation}.ports[0]"),
+            "InvalidPort",
+        ),
+        (
+            to("{ports: ['80', '65536']}"),
+            format!("{operation}.ports[1]"),
+            "InvalidPort",
+        ),
+        (
+            to("{notPorts: ['-1']}"),
+            format!("{operation}.notPorts[0]"),
+            "InvalidPort",
+        ),
+        (
+            to("{ports: [80]}"),
+            format!("{operation}.ports[0]"),
+            "InvalidValue",
+        ),
+        (
+            to("{ports: '80'}"),
+            format!("{operation}.ports"),
+            "InvalidValue",
+        ),
         (to("{}"), operation.to_owned(), "EmptyMatch"),
-        (to("{port: ['80']}"), format!("{operation}.port"), "UnknownField"),
-        (from("{ipBlocks: [10.0.0.0/33]}"), format!("{source}.ipBlocks[0]"), "InvalidAddress"),
-        (from("{ipBlocks: [10.0.0]}"), format!("{source}.ipBlocks[0]"), "InvalidAddress"),
-        (from("{principals: ['']}"), format!("{source}.principals[0]"), "InvalidValue"),
+        (
+            to("{port: ['80']}"),
+            format!("{operation}.port"),
+            "UnknownField",
+        ),
+        (
+            from("{ipBlocks: [10.0.0.0/33]}"),
+            format!("{source}.ipBlocks[0]"),
+            "InvalidAddress",
+        ),
+        (
+            from("{ipBlocks: [10.0.0]}"),
+            format!("{source}.ipBlocks[0]"),
+            "InvalidAddress",
+        ),
+        (
+            from("{principals: ['']}"),
+            format!("{source}.principals[0]"),
+            "InvalidValue",
+        ),
         (
             from("{principals: ['spiffe://td/ns/a/sa/b']}"),
             format!("{source}.principals[0]"),
             "InvalidPrincipal",
         ),
         (from("{principals: []}"), source.to_owned(), "EmptyMatch"),
-        (from("{serviceAccounts: [a], namespaces: [b]}"), source.to_owned(), "ConflictingFields"),
-        (from("{serviceAccounts: [a], notPrincipals: [b]}"), source.to_owned(), "ConflictingFields"),
-        (from("{serviceAccounts: [a/b/c]}"), format!("{source}.serviceAccounts[0]"), "InvalidServiceAccount"),
-        ("{rules: [{from: []}]}".into(), "spec.rules[0].from".into(), "EmptyList"),
-        ("{rules: [{from: [{}]}]}".into(), source.to_owned(), "EmptyMatch"),
-        ("{rules: [{form: []}]}".into(), "spec.rules[0].form".into(), "UnknownField"),
+        (
+            from("{serviceAccounts: [a], namespaces: [b]}"),
+            source.to_owned(),
+            "ConflictingFields",
+        ),
+        (
+            from("{serviceAccounts: [a], notPrincipals: [b]}"),
+            source.to_owned(),
+            "ConflictingFields",
+        ),
+        (
+            from("{serviceAccounts: [a/b/c]}"),
+            format!("{source}.serviceAccounts[0]"),
+            "InvalidServiceAccount",
+        ),
+        (
+            "{rules: [{from: []}]}".into(),
+            "spec.rules[0].from".into(),
+            "EmptyList",
+        ),
+        (
+            "{rules: [{from: [{}]}]}".into(),
+            source.to_owned(),
+            "EmptyMatch",
+        ),
+        (
+            "{rules: [{form: []}]}".into(),
+            "spec.rules[0].form".into(),
+            "UnknownField",
+        ),
         ("{rules: {}}".into(), "spec.rules".into(), "InvalidValue"),
-        ("{rules: [null]}".into(), "spec.rules[0]".into(), "InvalidValue"),
-        ("{rules: [{from: [null]}]}".into(), "spec.rules[0].from[0]".into(), "InvalidValue"),
-        ("{rules: [{when: [null]}]}".into(), "spec.rules[0].when[0]".into(), "InvalidValue"),
-        (to("{ports: [null]}"), format!("{operation}.ports[0]"), "InvalidValue"),
-        (from("{notPrincipals: [a, null]}"), format!("{source}.notPrincipals[1]"), "InvalidValue"),
+        (
+            "{rules: [null]}".into(),
+            "spec.rules[0]".into(),
+            "InvalidValue",
+        ),
+        (
+            "{rules: [{from: [null]}]}".into(),
+            "spec.rules[0].from[0]".into(),
+            "InvalidValue",
+        ),
+        (
+            "{rules: [{when: [null]}]}".into(),
+            "spec.rules[0].when[0]".into(),
+            "InvalidValue",
+        ),
+        (
+            to("{ports: [null]}"),
+            format!("{operation}.ports[0]"),
+            "InvalidValue",
+        ),
+        (
+            from("{notPrincipals: [a, null]}"),
+            format!("{source}.notPrincipals[1]"),
+            "InvalidValue",
+        ),
         (
             when("{key: source.ip, notValues: [null]}"),
             "spec.rules[0].when[0].notValues[0]".into(),
             "InvalidValue",
         ),
-        (when("{key: source.name, values: [a]}"), "spec.rules[0].when[0].key".into(), "UnknownKey"),
-        (when("{key: source.ip}"), "spec.rules[0].when[0].key".into(), "EmptyMatch"),
-        (when("{key: source.ip, values: [a]}"), "spec.rules[0].when[0].values[0]".into(), "InvalidAddress"),
-        (when("{values: [a]}"), "spec.rules[0].when[0].key".into(), "UnknownKey"),
-        ("{action: REFUSE, rules: [{}]}".into(), "spec.action".into(), "InvalidAction"),
-        ("{provider: {name: x}}".into(), "spec.provider".into(), "InvalidProvider"),
+        (
+            when("{key: source.name, values: [a]}"),
+            "spec.rules[0].when[0].key".into(),
+            "UnknownKey",
+        ),
+        (
+            when("{key: source.ip}"),
+            "spec.rules[0].when[0].key".into(),
+            "EmptyMatch",
+        ),
+        (
+            when("{key: source.ip, values: [a]}"),
+            "spec.rules[0].when[0].values[0]".into(),
+            "InvalidAddress",
+        ),
+        (
+            when("{values: [a]}"),
+            "spec.rules[0].when[0].key".into(),
+            "UnknownKey",
+        ),
+        (
+            "{action: REFUSE, rules: [{}]}".into(),
+            "spec.action".into(),
+            "InvalidAction",
+        ),
+        (
+            "{provider: {name: x}}".into(),
+            "spec.provider".into(),
+            "InvalidProvider",
+        ),
         (
             "{selector: {matchLabels: {app: a}}, targetRefs: [{kind: Gateway}]}".into(),
             "spec".into(),
@@ -135,7 +276,9 @@ fn invalid_policies_deny_all_connections() {
                 format!("{{action: {action}, {}", &spec[1..])
             };
             let (_, authorization, diagnostics) = decode(&policy(&spec));
-            let diagnostic = diagnostics.first().unwrap_or_else(|| panic!("{spec}: nothing found"));
+            let diagnostic = diagnostics
+                .first()
+                .unwrap_or_else(|| panic!("{spec}: nothing found"));
             assert_eq!(
                 (&diagnostic.field, diagnostic.reason.as_str()),
                 (&field, reason),
@@ -151,11 +294,20 @@ fn invalid_policies_deny_all_connections() {
             let peer = id("td/ns/a/sa/b");
             for principal in [None, Some(&peer)] {
                 assert!(
-                    !policies.workload("foo", &app_a()).decide(&connection(principal, 80)).allowed,
+                    !policies
+                        .workload("foo", &app_a())
+                        .decide(&connection(principal, 80))
+                        .allowed,
                     "{spec}"
                 );
             }
-            assert!(policies.workload("bar", &app_a()).decide(&connection(None, 80)).allowed, "{spec}");
+            assert!(
+                policies
+                    .workload("bar", &app_a())
+                    .decide(&connection(None, 80))
+                    .allowed,
+                "{spec}"
+            );
         }
     }
 }
@@ -172,18 +324,43 @@ fn policies_apply_by_namespace_and_selector() {
     let empty = "selector: {matchLabels: {}}, ";
     for (name, yaml, in_foo, unselected, in_bar) in [
         ("namespace", deny("p", "foo", ""), false, false, true),
-        ("empty selector", deny("p", "foo", empty), false, false, true),
+        (
+            "empty selector",
+            deny("p", "foo", empty),
+            false,
+            false,
+            true,
+        ),
         ("selector", deny("p", "foo", selector), false, true, true),
         ("mesh", deny("p", "istio-system", ""), false, false, false),
-        ("mesh, empty selector", deny("p", "istio-system", empty), false, false, false),
-        ("mesh, selector", deny("p", "istio-system", selector), false, true, false),
+        (
+            "mesh, empty selector",
+            deny("p", "istio-system", empty),
+            false,
+            false,
+            false,
+        ),
+        (
+            "mesh, selector",
+            deny("p", "istio-system", selector),
+            false,
+            true,
+            false,
+        ),
     ] {
         let policies = compiled(&yaml);
         let allowed = |namespace: &str, labels: &BTreeMap<String, String>| {
-            policies.workload(namespace, labels).decide(&connection(None, 80)).allowed
+            policies
+                .workload(namespace, labels)
+                .decide(&connection(None, 80))
+                .allowed
         };
         assert_eq!(allowed("foo", &app_a()), in_foo, "{name}");
-        assert_eq!(allowed("foo", &labels(&[("app", "b")])), unselected, "{name}");
+        assert_eq!(
+            allowed("foo", &labels(&[("app", "b")])),
+            unselected,
+            "{name}"
+        );
         assert_eq!(allowed("bar", &app_a()), in_bar, "{name}");
     }
 }
@@ -206,7 +383,17 @@ fn aliases_of_the_trust_domain_are_equivalent() {
     let texts = |field: &str| -> Vec<String> {
         let values = one[field].as_array().unwrap().iter();
         values
-            .map(|value| value.as_object().unwrap().values().next().unwrap().as_str().unwrap().into())
+            .map(|value| {
+                value
+                    .as_object()
+                    .unwrap()
+                    .values()
+                    .next()
+                    .unwrap()
+                    .as_str()
+                    .unwrap()
+                    .into()
+            })
             .collect()
     };
     assert_eq!(
@@ -228,14 +415,28 @@ fn aliases_of_the_trust_domain_are_equivalent() {
     );
     assert_eq!(
         texts("notPrincipals"),
-        ["new/ns/f/sa/x", "old/ns/f/sa/x", "older/ns/f/sa/x", "new/", "old/", "older/", "other/"]
+        [
+            "new/ns/f/sa/x",
+            "old/ns/f/sa/x",
+            "older/ns/f/sa/x",
+            "new/",
+            "old/",
+            "older/",
+            "other/"
+        ]
     );
     assert_eq!(texts("trustDomains"), ["new", "old", "older", "other"]);
 }
 
 #[test]
 fn dry_run_policies_are_counted_but_not_enforced() {
-    for (value, tried) in [("true", true), ("1", true), ("false", false), ("", false), ("maybe", false)] {
+    for (value, tried) in [
+        ("true", true),
+        ("1", true),
+        ("false", false),
+        ("", false),
+        ("maybe", false),
+    ] {
         let yaml = format!(
             "kind: AuthorizationPolicy\n\
              metadata: {{name: p, namespace: foo, annotations: {{istio.io/dry-run: '{value}'}}}}\n\
@@ -244,8 +445,15 @@ fn dry_run_policies_are_counted_but_not_enforced() {
         let (_, _, diagnostics) = decode(&yaml);
         assert_eq!(diagnostics.len(), usize::from(value == "maybe"), "{value}");
         let workload = compiled(&yaml).workload("foo", &app_a());
-        assert_eq!(workload.decide(&connection(None, 80)).allowed, tried, "{value}");
-        let counted: Vec<_> = workload.dry_run(&connection(None, 80)).map(|(_, matches)| matches).collect();
+        assert_eq!(
+            workload.decide(&connection(None, 80)).allowed,
+            tried,
+            "{value}"
+        );
+        let counted: Vec<_> = workload
+            .dry_run(&connection(None, 80))
+            .map(|(_, matches)| matches)
+            .collect();
         assert_eq!(counted, if tried { vec![true] } else { vec![] }, "{value}");
     }
 }
@@ -256,6 +464,9 @@ fn a_deny_policy_without_rules_is_reported() {
     assert_eq!(diagnostics[0].reason.as_str(), "NoRules");
     assert!(!authorization[0].refused);
     assert!(
-        compiled(&policy("{action: DENY}")).workload("foo", &app_a()).decide(&connection(None, 80)).allowed
+        compiled(&policy("{action: DENY}"))
+            .workload("foo", &app_a())
+            .decide(&connection(None, 80))
+            .allowed
     );
 }

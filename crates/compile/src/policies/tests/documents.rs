@@ -6,7 +6,8 @@ use super::*;
 
 #[test]
 fn invalid_documents_are_rejected() {
-    let one = |condition: Value| json!({"name": "p", "groups": [{"rules": [{"matches": [condition]}]}]});
+    let one =
+        |condition: Value| json!({"name": "p", "groups": [{"rules": [{"matches": [condition]}]}]});
     let at = |field: &str| format!("groups[0].rules[0].matches[0].{field}");
     for (document, field) in [
         (json!([]), ""),
@@ -21,28 +22,76 @@ fn invalid_documents_are_rejected() {
         (json!({"name": "p", "dryRun": "yes"}), "dryRun"),
         (json!({"name": "p", "rules": []}), "rules"),
         (json!({"name": "p", "groups": {}}), "groups"),
-        (json!({"name": "p", "groups": [{"matches": []}]}), "groups[0].matches"),
-        (json!({"name": "p", "groups": [{"rules": [1]}]}), "groups[0].rules[0]"),
+        (
+            json!({"name": "p", "groups": [{"matches": []}]}),
+            "groups[0].matches",
+        ),
+        (
+            json!({"name": "p", "groups": [{"rules": [1]}]}),
+            "groups[0].rules[0]",
+        ),
         (one(json!({"ports": [1]})), &at("ports")),
         (one(json!({"notsourceIps": []})), &at("notsourceIps")),
         (one(json!({"extensions": []})), &at("extensions")),
-        (one(json!({"destinationPorts": [65616]})), &at("destinationPorts[0]")),
-        (one(json!({"destinationPorts": [1.5]})), &at("destinationPorts[0]")),
-        (one(json!({"destinationPorts": 80})), &at("destinationPorts")),
+        (
+            one(json!({"destinationPorts": [65616]})),
+            &at("destinationPorts[0]"),
+        ),
+        (
+            one(json!({"destinationPorts": [1.5]})),
+            &at("destinationPorts[0]"),
+        ),
+        (
+            one(json!({"destinationPorts": 80})),
+            &at("destinationPorts"),
+        ),
         (one(json!({"principals": [{}]})), &at("principals[0]")),
         (one(json!({"principals": ["a"]})), &at("principals[0]")),
-        (one(json!({"principals": [{"exact": "a", "prefix": "b"}]})), &at("principals[0]")),
-        (one(json!({"principals": [{"regex": "a"}]})), &at("principals[0].regex")),
-        (one(json!({"principals": [{"presence": {"a": 1}}]})), &at("principals[0].presence.a")),
-        (one(json!({"principals": [{"exact": 1}]})), &at("principals[0].exact")),
-        (one(json!({"not_principals": [{"exact": "a"}], "notPrincipals": []})), &at("not_principals")),
-        (one(json!({"serviceAccounts": [{"namespace": "a"}]})), &at("serviceAccounts[0]")),
+        (
+            one(json!({"principals": [{"exact": "a", "prefix": "b"}]})),
+            &at("principals[0]"),
+        ),
+        (
+            one(json!({"principals": [{"regex": "a"}]})),
+            &at("principals[0].regex"),
+        ),
+        (
+            one(json!({"principals": [{"presence": {"a": 1}}]})),
+            &at("principals[0].presence.a"),
+        ),
+        (
+            one(json!({"principals": [{"exact": 1}]})),
+            &at("principals[0].exact"),
+        ),
+        (
+            one(json!({"not_principals": [{"exact": "a"}], "notPrincipals": []})),
+            &at("not_principals"),
+        ),
+        (
+            one(json!({"serviceAccounts": [{"namespace": "a"}]})),
+            &at("serviceAccounts[0]"),
+        ),
         (one(json!({"sourceIps": [{}]})), &at("sourceIps[0].address")),
-        (one(json!({"sourceIps": [{"address": "10.0.0.1", "length": 32}]})), &at("sourceIps[0].address")),
-        (one(json!({"sourceIps": [{"address": "CgAA", "length": 24}]})), &at("sourceIps[0].address")),
-        (one(json!({"sourceIps": [{"address": "CgAABQ==", "length": 33}]})), &at("sourceIps[0].length")),
-        (one(json!({"sourceIps": [{"address": "CgAABQ==", "length": 288}]})), &at("sourceIps[0].length")),
-        (one(json!({"sourceIps": [{"address": "CgAABQ==", "prefix": 8}]})), &at("sourceIps[0].prefix")),
+        (
+            one(json!({"sourceIps": [{"address": "10.0.0.1", "length": 32}]})),
+            &at("sourceIps[0].address"),
+        ),
+        (
+            one(json!({"sourceIps": [{"address": "CgAA", "length": 24}]})),
+            &at("sourceIps[0].address"),
+        ),
+        (
+            one(json!({"sourceIps": [{"address": "CgAABQ==", "length": 33}]})),
+            &at("sourceIps[0].length"),
+        ),
+        (
+            one(json!({"sourceIps": [{"address": "CgAABQ==", "length": 288}]})),
+            &at("sourceIps[0].length"),
+        ),
+        (
+            one(json!({"sourceIps": [{"address": "CgAABQ==", "prefix": 8}]})),
+            &at("sourceIps[0].prefix"),
+        ),
     ] {
         let error = from_value(&document).expect_err(&document.to_string());
         assert_eq!(error.field, field, "{document}: {error}");
@@ -127,11 +176,11 @@ fn ambiguous_yaml_strings_are_quoted() {
         "spiffe://td",
         "10.0.0.0/8",
     ] {
-        let policy =
-            json!({"name": "p", "groups": [{"rules": [{"matches": [{"namespaces": [{"exact": text}]}]}]}]});
+        let policy = json!({"name": "p", "groups": [{"rules": [{"matches": [{"namespaces": [{"exact": text}]}]}]}]});
         let policy = from_value(&policy).unwrap();
         let yaml = policy_document::to_yaml([&policy]).unwrap();
-        let read: Value = serde_saphyr::from_str(&yaml).unwrap_or_else(|error| panic!("{yaml}: {error}"));
+        let read: Value =
+            serde_saphyr::from_str(&yaml).unwrap_or_else(|error| panic!("{yaml}: {error}"));
         assert_eq!(from_value(&read).as_ref(), Ok(&policy), "{yaml}");
     }
 }

@@ -18,8 +18,9 @@ fn metadata() -> impl Strategy<Value = String> {
         3 => Just(String::new()),
         2 => (0..3u8).prop_map(|minute| format!(", creationTimestamp: '2024-05-01T10:0{minute}:00Z'")),
     ];
-    (select(vec!["foo", "bar", "istio-system"]), "[a-e]", created)
-        .prop_map(|(namespace, name, created)| format!("{{name: {name}, namespace: {namespace}{created}}}"))
+    (select(vec!["foo", "bar", "istio-system"]), "[a-e]", created).prop_map(
+        |(namespace, name, created)| format!("{{name: {name}, namespace: {namespace}{created}}}"),
+    )
 }
 
 fn selector() -> impl Strategy<Value = &'static str> {
@@ -45,7 +46,10 @@ fn mode() -> impl Strategy<Value = &'static str> {
 fn peer_authentication() -> impl Strategy<Value = String> {
     let ports = vec((select(vec![80, 443, 8080, 9090]), mode()), 0..4).prop_map(|ports| {
         let ports: BTreeMap<u16, &str> = ports.into_iter().collect();
-        ports.into_iter().map(|(port, mode)| format!("{port}: {mode}, ")).collect::<String>()
+        ports
+            .into_iter()
+            .map(|(port, mode)| format!("{port}: {mode}, "))
+            .collect::<String>()
     });
     (metadata(), selector(), mode(), ports).prop_map(|(metadata, selector, mode, ports)| {
         let ports = if ports.is_empty() { ports } else { format!(", portLevelMtls: {{{ports}}}") };
@@ -64,18 +68,28 @@ fn authorization_policy() -> impl Strategy<Value = String> {
         "{requestPrincipals: [x]}",
         "{ipBlocks: [nonsense]}",
     ]);
-    let operation =
-        select(vec!["{ports: ['80', '443']}", "{notPorts: ['80']}", "{methods: [GET], ports: ['80']}"]);
+    let operation = select(vec![
+        "{ports: ['80', '443']}",
+        "{notPorts: ['80']}",
+        "{methods: [GET], ports: ['80']}",
+    ]);
     let rule = (vec(source, 0..3), vec(operation, 0..3)).prop_map(|(from, to)| {
         let list = |name: &str, inner: &str, entries: Vec<&str>| {
             if entries.is_empty() {
                 String::new()
             } else {
-                let entries: Vec<_> = entries.iter().map(|entry| format!("{{{inner}: {entry}}}")).collect();
+                let entries: Vec<_> = entries
+                    .iter()
+                    .map(|entry| format!("{{{inner}: {entry}}}"))
+                    .collect();
                 format!("{name}: [{}], ", entries.join(", "))
             }
         };
-        format!("{{{}{}}}", list("from", "source", from), list("to", "operation", to))
+        format!(
+            "{{{}{}}}",
+            list("from", "source", from),
+            list("to", "operation", to)
+        )
     });
     let action = select(vec!["ALLOW", "DENY", "DENY", "AUDIT"]);
     (metadata(), selector(), action, vec(rule, 0..3)).prop_map(|(metadata, selector, action, rules)| {
@@ -101,14 +115,18 @@ fn objects() -> impl Strategy<Value = (Vec<PeerAuthentication>, Vec<Authorizatio
 /// Observable state of compiled policies.
 fn picture(policies: &Policies) -> String {
     let documents =
-        policy_document::to_yaml(policies.authorizations().values().map(|policy| &**policy)).unwrap();
+        policy_document::to_yaml(policies.authorizations().values().map(|policy| &**policy))
+            .unwrap();
     let mut lists = Vec::new();
     for namespace in ["foo", "bar", "istio-system"] {
         for labels in [labels(&[]), app_a(), labels(&[("app", "b")])] {
             lists.push(keys(policies, namespace, &labels));
         }
     }
-    format!("{documents}{lists:?}{:?}{:?}", policies.acceptances, policies.diagnostics)
+    format!(
+        "{documents}{lists:?}{:?}{:?}",
+        policies.acceptances, policies.diagnostics
+    )
 }
 
 proptest! {

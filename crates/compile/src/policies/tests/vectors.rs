@@ -28,7 +28,11 @@ fn decisions_match_the_test_vectors() {
                 destination,
                 port,
             });
-            assert_eq!(decision.allowed, allowed, "{}, {}: {line}: {decision}", vector.id, vector.about);
+            assert_eq!(
+                decision.allowed, allowed,
+                "{}, {}: {line}: {decision}",
+                vector.id, vector.about
+            );
         }
     }
 }

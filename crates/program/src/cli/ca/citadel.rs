@@ -32,12 +32,17 @@ const COMMAND: [&str; 11] = [
 /// Translates the arguments if the program is named `istio_ca`, or gets the flags of Citadel without a command, as in
 /// a Deployment whose image was replaced. `namespace` is the variable `NAMESPACE`.
 pub fn translated(mut arguments: Vec<OsString>, namespace: Option<String>) -> Vec<OsString> {
-    let Some((program, rest)) = arguments.split_first() else { return arguments };
-    let starts =
-        |argument: &OsString, prefix: &str| argument.as_encoded_bytes().starts_with(prefix.as_bytes());
+    let Some((program, rest)) = arguments.split_first() else {
+        return arguments;
+    };
+    let starts = |argument: &OsString, prefix: &str| {
+        argument.as_encoded_bytes().starts_with(prefix.as_bytes())
+    };
     // Citadel does not start without one of these.
-    let selects_ca = |argument| starts(argument, "--self-signed-ca") || starts(argument, "--signing-cert");
-    let has_flags = rest.first().is_some_and(|first| starts(first, "--")) && rest.iter().any(selects_ca);
+    let selects_ca =
+        |argument| starts(argument, "--self-signed-ca") || starts(argument, "--signing-cert");
+    let has_flags =
+        rest.first().is_some_and(|first| starts(first, "--")) && rest.iter().any(selects_ca);
     if !has_flags && !Path::new(program).ends_with(PROGRAM) {
         return arguments;
     }
@@ -109,16 +114,25 @@ pub(super) struct CitadelArgs {
 
 impl CitadelArgs {
     pub fn ca_source(&self, context: &Context) -> anyhow::Result<CaSource> {
-        let files = (self.signing_cert.clone(), self.signing_key.clone(), context.root_cert.clone());
+        let files = (
+            self.signing_cert.clone(),
+            self.signing_key.clone(),
+            context.root_cert.clone(),
+        );
         Ok(match (self.self_signed_ca, files) {
             (Some(true), _) | (None, (None, None, _)) if self.read_signing_cert_only => {
                 CaSource::ExistingRoot
             }
             (Some(true), _) => CaSource::SelfSigned,
-            (_, (Some(certificate), Some(key), Some(roots))) => {
-                CaSource::Paths(CaPaths { certificate, key, roots, chain: self.cert_chain.clone() })
-            }
-            (choice, (None, None, _)) if choice.is_none() || context.ca_source != CaSource::Store => {
+            (_, (Some(certificate), Some(key), Some(roots))) => CaSource::Paths(CaPaths {
+                certificate,
+                key,
+                roots,
+                chain: self.cert_chain.clone(),
+            }),
+            (choice, (None, None, _))
+                if choice.is_none() || context.ca_source != CaSource::Store =>
+            {
                 context.ca_source.clone()
             }
             _ => anyhow::bail!(
@@ -128,8 +142,15 @@ impl CitadelArgs {
     }
 
     pub fn namespaces(&self) -> Vec<String> {
-        let names = self.listened_namespaces.iter().flat_map(|list| list.split(',')).map(str::trim);
-        names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
+        let names = self
+            .listened_namespaces
+            .iter()
+            .flat_map(|list| list.split(','))
+            .map(str::trim);
+        names
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .collect()
     }
 
     /// The root is renewed when it is due, so the check interval only matters if it disables the renewal.
@@ -144,14 +165,24 @@ impl CitadelArgs {
 
 /// A negative interval means the same as zero.
 fn interval(text: &str) -> Result<Duration, &'static str> {
-    text.strip_prefix('-').map_or_else(|| duration(text), |rest| duration(rest).map(|_| Duration::ZERO))
+    text.strip_prefix('-').map_or_else(
+        || duration(text),
+        |rest| duration(rest).map(|_| Duration::ZERO),
+    )
 }
 
 /// Parses `LEVEL` or `SCOPE:LEVEL,…`.
 fn default_scope_level(text: &str) -> Result<LogLevel, &'static str> {
-    let mut levels = text.rsplit(',').map(|entry| entry.split_once(':').unwrap_or(("default", entry)));
-    match levels.find(|(scope, _)| matches!(*scope, "default" | "all")).map_or("info", |(_, level)| level) {
+    let mut levels = text
+        .rsplit(',')
+        .map(|entry| entry.split_once(':').unwrap_or(("default", entry)));
+    match levels
+        .find(|(scope, _)| matches!(*scope, "default" | "all"))
+        .map_or("info", |(_, level)| level)
+    {
         "none" | "fatal" => Ok(LogLevel::Error),
-        level => level.parse().map_err(|_| "expected debug, info, warn, error, fatal or none"),
+        level => level
+            .parse()
+            .map_err(|_| "expected debug, info, warn, error, fatal or none"),
     }
 }

@@ -62,15 +62,30 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
     let key = PrivateKey::generate(args.key)?;
     let request = request(&args, &key)?;
     let anchors = roots.iter().map(Certificate::der);
-    let sender =
-        client::connect(&args.address, args.server_name.as_deref(), anchors, identity(&args)?).await?;
+    let sender = client::connect(
+        &args.address,
+        args.server_name.as_deref(),
+        anchors,
+        identity(&args)?,
+    )
+    .await?;
     let origin = format!("https://{}", args.address).parse()?;
-    let mut service = IstioCertificateServiceClient::with_origin(client::GrpcService(sender), origin);
-    let answer = service.create_certificate(request).await.map_err(|status| {
-        anyhow::anyhow!("the CSR service rejected the request: {} ({:?})", status.message(), status.code())
-    })?;
+    let mut service =
+        IstioCertificateServiceClient::with_origin(client::GrpcService(sender), origin);
+    let answer = service
+        .create_certificate(request)
+        .await
+        .map_err(|status| {
+            anyhow::anyhow!(
+                "the CSR service rejected the request: {} ({:?})",
+                status.message(),
+                status.code()
+            )
+        })?;
     let chain = answer.into_inner().cert_chain;
-    let (root_cert, chain) = chain.split_last().context("the CSR service returned no certificate")?;
+    let (root_cert, chain) = chain
+        .split_last()
+        .context("the CSR service returned no certificate")?;
     let cert_chain = chain.concat();
     let leaf = Certificate::first_from_pem(cert_chain.as_bytes())?;
     anyhow::ensure!(
@@ -87,30 +102,53 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
     Ok(ExitCode::SUCCESS)
 }
 
-fn request(args: &CsrArgs, key: &PrivateKey) -> anyhow::Result<tonic::Request<IstioCertificateRequest>> {
-    let seconds = args.ttl.map_or(0, |ttl| i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
+fn request(
+    args: &CsrArgs,
+    key: &PrivateKey,
+) -> anyhow::Result<tonic::Request<IstioCertificateRequest>> {
+    let seconds = args
+        .ttl
+        .map_or(0, |ttl| i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
     let metadata = args.impersonate.as_ref().map(|identity| {
-        let value = Value { kind: Some(Kind::StringValue(identity.clone())) };
-        Struct { fields: [(impersonation::METADATA_KEY.to_owned(), value)].into() }
+        let value = Value {
+            kind: Some(Kind::StringValue(identity.clone())),
+        };
+        Struct {
+            fields: [(impersonation::METADATA_KEY.to_owned(), value)].into(),
+        }
     });
-    let message = IstioCertificateRequest { csr: csr::create(key)?, validity_duration: seconds, metadata };
+    let message = IstioCertificateRequest {
+        csr: csr::create(key)?,
+        validity_duration: seconds,
+        metadata,
+    };
     let mut request = tonic::Request::new(message);
     if let Some(path) = &args.token {
-        let token =
-            String::from_utf8(read(path)?).with_context(|| format!("{}: not a text file", path.display()))?;
-        let header =
-            format!("Bearer {}", token.trim()).parse().context("the token contains invalid characters")?;
+        let token = String::from_utf8(read(path)?)
+            .with_context(|| format!("{}: not a text file", path.display()))?;
+        let header = format!("Bearer {}", token.trim())
+            .parse()
+            .context("the token contains invalid characters")?;
         request.metadata_mut().insert("authorization", header);
     }
     Ok(request)
 }
 
-type Identity = (Vec<CertificateDer<'static>>, rustls_pki_types::PrivateKeyDer<'static>);
+type Identity = (
+    Vec<CertificateDer<'static>>,
+    rustls_pki_types::PrivateKeyDer<'static>,
+);
 
 fn identity(args: &CsrArgs) -> anyhow::Result<Option<Identity>> {
-    let (Some(chain), Some(key)) = (&args.client_cert, &args.client_key) else { return Ok(None) };
-    let chain = Certificate::from_pem(&read(chain)?).with_context(|| chain.display().to_string())?;
+    let (Some(chain), Some(key)) = (&args.client_cert, &args.client_key) else {
+        return Ok(None);
+    };
+    let chain =
+        Certificate::from_pem(&read(chain)?).with_context(|| chain.display().to_string())?;
     let key = PrivateKey::from_pem(&read(key)?).with_context(|| key.display().to_string())?;
     let key = key.to_der().context("the key has an unsupported format")?;
-    Ok(Some((chain.iter().map(|link| link.der().clone()).collect(), key)))
+    Ok(Some((
+        chain.iter().map(|link| link.der().clone()).collect(),
+        key,
+    )))
 }

@@ -47,7 +47,11 @@ pub struct IssuedBundle {
     pub root_cert: String,
 }
 
-pub async fn issue(context: &Context, args: IssueArgs, output: Printer) -> anyhow::Result<ExitCode> {
+pub async fn issue(
+    context: &Context,
+    args: IssueArgs,
+    output: Printer,
+) -> anyhow::Result<ExitCode> {
     let authority = context.authority().await?;
     let id = SpiffeId::parse(&args.spiffe).with_context(|| args.spiffe.clone())?;
     if id.trust_domain() != context.root.trust_domain {
@@ -73,12 +77,20 @@ pub async fn issue(context: &Context, args: IssueArgs, output: Printer) -> anyho
 }
 
 /// Writes the files to `folder` if there is one, and prints the rest.
-pub fn write_bundle(mut bundle: IssuedBundle, folder: Option<&Path>, output: Printer) -> anyhow::Result<()> {
+pub fn write_bundle(
+    mut bundle: IssuedBundle,
+    folder: Option<&Path>,
+    output: Printer,
+) -> anyhow::Result<()> {
     let Some(folder) = folder else {
         return output.print(&bundle, |bundle| {
             Text::document(
-                &[&*bundle.cert_chain, bundle.key.as_deref().unwrap_or_default(), &*bundle.root_cert]
-                    .concat(),
+                &[
+                    &*bundle.cert_chain,
+                    bundle.key.as_deref().unwrap_or_default(),
+                    &*bundle.root_cert,
+                ]
+                .concat(),
             )
         });
     };
@@ -102,6 +114,9 @@ fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let _ = std::fs::remove_file(&draft);
     let place = || path.display().to_string();
     let staged = state_files::stage_at(&draft, mode, text.as_bytes()).with_context(place)?;
-    staged.persist(path).map_err(|failed| failed.error).with_context(place)?;
+    staged
+        .persist(path)
+        .map_err(|failed| failed.error)
+        .with_context(place)?;
     Ok(())
 }

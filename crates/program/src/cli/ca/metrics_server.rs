@@ -19,18 +19,35 @@ use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 
 const CONNECTIONS: usize = 16;
-const TIMEOUTS: Timeouts =
-    Timeouts { header: Duration::from_secs(10), lifetime: Some(Duration::from_secs(120)) };
+const TIMEOUTS: Timeouts = Timeouts {
+    header: Duration::from_secs(10),
+    lifetime: Some(Duration::from_secs(120)),
+};
 
 /// Returns when the port has drained.
-pub async fn serve(listener: TcpListener, registry: Registry, is_ready: Arc<AtomicBool>, stop: Stop) {
+pub async fn serve(
+    listener: TcpListener,
+    registry: Registry,
+    is_ready: Arc<AtomicBool>,
+    stop: Stop,
+) {
     let registry = Arc::new(registry);
     let started = portcullis_base::clock::now();
-    let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop };
+    let port = ControlPort {
+        listener,
+        name: "admin",
+        max_connections: CONNECTIONS,
+        stop,
+    };
     port.serve(|stream, stop| {
         let (registry, is_ready) = (Arc::clone(&registry), Arc::clone(&is_ready));
         http1::serve(stream, TIMEOUTS, stop, move |request| {
-            ready(answer(&request, &registry, is_ready.load(Ordering::Relaxed), started))
+            ready(answer(
+                &request,
+                &registry,
+                is_ready.load(Ordering::Relaxed),
+                started,
+            ))
         })
     })
     .await;
@@ -47,24 +64,32 @@ fn answer(
             StatusCode::SERVICE_UNAVAILABLE,
             "no signing certificate yet; the log has the reason\n".to_owned(),
         ),
-        (&Method::GET | &Method::HEAD, "/healthz" | "/readyz") => (StatusCode::OK, "ok\n".to_owned()),
+        (&Method::GET | &Method::HEAD, "/healthz" | "/readyz") => {
+            (StatusCode::OK, "ok\n".to_owned())
+        }
         (&Method::GET | &Method::HEAD, "/metrics") => {
             let mut text = process_metrics(started);
             // Writing to a string cannot fail.
             let _ = prometheus_text::encode(&mut text, registry);
             (StatusCode::OK, text)
         }
-        (&Method::GET | &Method::HEAD, _) => {
-            (StatusCode::NOT_FOUND, "not found: use /metrics, /healthz or /readyz\n".to_owned())
-        }
-        _ => (StatusCode::METHOD_NOT_ALLOWED, "method not allowed: use GET or HEAD\n".to_owned()),
+        (&Method::GET | &Method::HEAD, _) => (
+            StatusCode::NOT_FOUND,
+            "not found: use /metrics, /healthz or /readyz\n".to_owned(),
+        ),
+        _ => (
+            StatusCode::METHOD_NOT_ALLOWED,
+            "method not allowed: use GET or HEAD\n".to_owned(),
+        ),
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
     let text = HeaderValue::from_static(metrics::CONTENT_TYPE);
     response.headers_mut().insert(CONTENT_TYPE, text);
     if status == StatusCode::METHOD_NOT_ALLOWED {
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        response
+            .headers_mut()
+            .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
     }
     response
 }

@@ -14,7 +14,11 @@ use crate::cli::output::{Format, Text};
 pub struct Printer(pub Format);
 
 impl Printer {
-    pub fn print<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> Text) -> anyhow::Result<()> {
+    pub fn print<T: Serialize>(
+        self,
+        value: &T,
+        text: impl FnOnce(&T) -> Text,
+    ) -> anyhow::Result<()> {
         Ok(self.0.render(value, text)?.print_completely()?)
     }
 
@@ -59,15 +63,29 @@ impl CertificateView {
 
     pub fn line(&self) -> String {
         let names = match self.subject.as_str() {
-            "" => self.uris.iter().chain(&self.dns_names).cloned().collect::<Vec<_>>().join(" "),
+            "" => self
+                .uris
+                .iter()
+                .chain(&self.dns_names)
+                .cloned()
+                .collect::<Vec<_>>()
+                .join(" "),
             subject => subject.to_owned(),
         };
-        format!("{names}  serial {}  until {} ({})", self.serial, self.not_after, left(self.seconds_left))
+        format!(
+            "{names}  serial {}  until {} ({})",
+            self.serial,
+            self.not_after,
+            left(self.seconds_left)
+        )
     }
 }
 
 pub fn rfc3339(at: OffsetDateTime) -> String {
-    at.replace_nanosecond(0).unwrap_or(at).format(&Rfc3339).unwrap_or_default()
+    at.replace_nanosecond(0)
+        .unwrap_or(at)
+        .format(&Rfc3339)
+        .unwrap_or_default()
 }
 
 fn left(seconds: i64) -> String {

@@ -92,28 +92,66 @@ struct RolloverView {
 
 pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode> {
     let published = context.published().await?;
-    let replaced = published.is_replaced(&context.root).then(|| published.roots());
+    let replaced = published
+        .is_replaced(&context.root)
+        .then(|| published.roots());
     if let Some(authority) = context.plugged().await? {
         published.admit(&authority, None, &context.root, now())?;
-        let needless = "the CA is plugged in and has its own root certificate: `ca init` is not needed";
-        distribute(context, &authority, replaced.ok_or(anyhow::anyhow!(needless))?).await?;
+        let needless =
+            "the CA is plugged in and has its own root certificate: `ca init` is not needed";
+        distribute(
+            context,
+            &authority,
+            replaced.ok_or(anyhow::anyhow!(needless))?,
+        )
+        .await?;
         return print(context, output, &authority, None, Readiness::default());
     }
-    let root =
-        signing_ca::self_signed(&context.store, &CaSource::Store, &context.root, &published, now()).await?;
-    distribute(context, &root.authority, replaced.unwrap_or(&root.material.roots)).await?;
-    print(context, output, &root.authority, Some(&root), Readiness::default())
+    let root = signing_ca::self_signed(
+        &context.store,
+        &CaSource::Store,
+        &context.root,
+        &published,
+        now(),
+    )
+    .await?;
+    distribute(
+        context,
+        &root.authority,
+        replaced.unwrap_or(&root.material.roots),
+    )
+    .await?;
+    print(
+        context,
+        output,
+        &root.authority,
+        Some(&root),
+        Readiness::default(),
+    )
 }
 
 pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let published = context.published().await?;
     let refusal = |authority: &Authority| {
-        let reason = published.admit(authority, None, &context.root, now()).err()?;
-        Some(format!("the CA does not sign with {}: {reason}", authority.signer().subject_text))
+        let reason = published
+            .admit(authority, None, &context.root, now())
+            .err()?;
+        Some(format!(
+            "the CA does not sign with {}: {reason}",
+            authority.signer().subject_text
+        ))
     };
     if let Some(stored) = context.plugged().await? {
-        let found = Readiness { warnings: Vec::from_iter(refusal(&stored)), ..Readiness::default() };
-        let authority = published.continued(&Arc::new(stored), &RootBundle::default(), &context.root, now());
+        let found = Readiness {
+            warnings: Vec::from_iter(refusal(&stored)),
+            ..Readiness::default()
+        };
+        let authority = published.continued(
+            &Arc::new(stored),
+            &RootBundle::default(),
+            &context.root,
+            now(),
+        );
         return print(context, output, &authority, None, found);
     }
     let root = match roots::load(&context.store, &context.root, now()).await {
@@ -124,39 +162,78 @@ pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow:
         other => other?,
     };
     let mut found = readiness(context, args.settle.resolve(&root)).await?;
-    let early = PluggedInCa::load_secret(&context.store, &context.root.storage_namespace, now()).await?;
-    found.warnings.extend(early.iter().map(|(_, it)| it).chain([&*root.authority]).filter_map(refusal));
+    let early =
+        PluggedInCa::load_secret(&context.store, &context.root.storage_namespace, now()).await?;
+    found.warnings.extend(
+        early
+            .iter()
+            .map(|(_, it)| it)
+            .chain([&*root.authority])
+            .filter_map(refusal),
+    );
     print(context, output, &root.authority, Some(&root), found)
 }
 
-pub async fn rotate(context: &Context, args: RotateArgs, output: Printer) -> anyhow::Result<ExitCode> {
+pub async fn rotate(
+    context: &Context,
+    args: RotateArgs,
+    output: Printer,
+) -> anyhow::Result<ExitCode> {
     let mut root = context.self_signed().await?;
     if !args.if_due || roots::is_due(root.authority.signer(), context.root.grace_percent, now()) {
         root = roots::rotate(&context.store, &context.root, now()).await?;
     }
     distribute(context, &root.authority, &root.material.roots).await?;
-    print(context, output, &root.authority, Some(&root), Readiness::default())
+    print(
+        context,
+        output,
+        &root.authority,
+        Some(&root),
+        Readiness::default(),
+    )
 }
 
-pub async fn rotate_key(context: &Context, args: RotateKeyArgs, output: Printer) -> anyhow::Result<ExitCode> {
+pub async fn rotate_key(
+    context: &Context,
+    args: RotateKeyArgs,
+    output: Printer,
+) -> anyhow::Result<ExitCode> {
     let before = context.self_signed().await?;
     let settle = args.settle.resolve(&before);
-    let advanced =
-        rollover::advance(&context.store, &context.root, &context.maps, settle, args.force, now()).await;
+    let advanced = rollover::advance(
+        &context.store,
+        &context.root,
+        &context.maps,
+        settle,
+        args.force,
+        now(),
+    )
+    .await;
     let root = advanced?;
     distribute(context, &root.authority, &before.material.roots).await?;
     let waiting = readiness(context, settle).await?;
     print(context, output, &root.authority, Some(&root), waiting)
 }
 
-pub async fn trust(context: &Context, args: TrustArgs, output: Printer) -> anyhow::Result<ExitCode> {
-    let (before, named, none) =
-        (context.self_signed().await?, read_roots(&args.file)?, RootBundle::default());
+pub async fn trust(
+    context: &Context,
+    args: TrustArgs,
+    output: Printer,
+) -> anyhow::Result<ExitCode> {
+    let (before, named, none) = (
+        context.self_signed().await?,
+        read_roots(&args.file)?,
+        RootBundle::default(),
+    );
     let file = args.file.display();
-    if let Some(other) =
-        named.iter().find(|it| !args.remove && (!it.permissions.is_ca || !it.is_valid_at(now())))
+    if let Some(other) = named
+        .iter()
+        .find(|it| !args.remove && (!it.permissions.is_ca || !it.is_valid_at(now())))
     {
-        anyhow::bail!("{file}: {} is no CA certificate, or is not valid now", other.subject_text);
+        anyhow::bail!(
+            "{file}: {} is no CA certificate, or is not valid now",
+            other.subject_text
+        );
     }
     let signs = |it| named.has_key_of(it);
     let has_next = matches!(&before.rollover, RolloverState::Trust { next, .. } if signs(next));
@@ -164,13 +241,27 @@ pub async fn trust(context: &Context, args: TrustArgs, output: Printer) -> anyho
         !args.remove || !(signs(before.authority.signer()) || has_next),
         "{file} has a root of this CA: use `ca rotate-key` to replace it"
     );
-    let change = if args.remove { (&none, &named) } else { (&named, &none) };
+    let change = if args.remove {
+        (&none, &named)
+    } else {
+        (&named, &none)
+    };
     let root = roots::change_trusted(&context.store, &context.root, change, now()).await?;
     distribute(context, &root.authority, &before.material.roots).await?;
-    print(context, output, &root.authority, Some(&root), Readiness::default())
+    print(
+        context,
+        output,
+        &root.authority,
+        Some(&root),
+        Readiness::default(),
+    )
 }
 
-async fn distribute(context: &Context, authority: &Authority, previous: &RootBundle) -> anyhow::Result<()> {
+async fn distribute(
+    context: &Context,
+    authority: &Authority,
+    previous: &RootBundle,
+) -> anyhow::Result<()> {
     let namespace = &context.root.storage_namespace;
     let done = distribution::distribute(
         &context.store,
@@ -198,18 +289,35 @@ fn print(
     output: Printer,
     authority: &Authority,
     root: Option<&SelfSignedRoot>,
-    Readiness { missing, mut warnings }: Readiness,
+    Readiness {
+        missing,
+        mut warnings,
+    }: Readiness,
 ) -> anyhow::Result<ExitCode> {
     let now = now();
     let view = |certificate| CertificateView::new(certificate, now);
-    let rollover = root.map(|root| &root.rollover).and_then(|state| rollover_view(state, missing));
+    let rollover = root
+        .map(|root| &root.rollover)
+        .and_then(|state| rollover_view(state, missing));
     let ends = authority.expires_at();
     if ends - now < EXPIRY_WARNING_PERIOD {
-        warnings.push(format!("the CA certificate expires at {}; renew it now", rfc3339(ends)));
+        warnings.push(format!(
+            "the CA certificate expires at {}; renew it now",
+            rfc3339(ends)
+        ));
     }
-    warnings.extend(authority.concerns(now).iter().map(|concern| format!("the CA {concern}")));
+    warnings.extend(
+        authority
+            .concerns(now)
+            .iter()
+            .map(|concern| format!("the CA {concern}")),
+    );
     let view = RootView {
-        mode: if root.is_some() { "self-signed" } else { "plugged-in" },
+        mode: if root.is_some() {
+            "self-signed"
+        } else {
+            "plugged-in"
+        },
         secret: root.map(|_| context.root.secret_name().to_string()),
         signing: view(authority.signer()),
         chain: authority.chain().iter().map(view).collect(),
@@ -223,16 +331,31 @@ fn print(
 
 fn rollover_view(state: &RolloverState, waiting_for: Vec<String>) -> Option<RolloverView> {
     let since = rfc3339(state.since()?);
-    Some(RolloverView { phase: state.phase(), since, waiting_for })
+    Some(RolloverView {
+        phase: state.phase(),
+        since,
+        waiting_for,
+    })
 }
 
 fn text(view: &RootView) -> Text {
     let mut lines = vec![format!("CA:       {}", view.mode)];
-    lines.extend(view.secret.iter().map(|secret| format!("Secret:   {secret}")));
+    lines.extend(
+        view.secret
+            .iter()
+            .map(|secret| format!("Secret:   {secret}")),
+    );
     lines.push(format!("Signing:  {}", view.signing.line()));
-    let above = view.chain.iter().filter(|link| link.serial != view.signing.serial);
+    let above = view
+        .chain
+        .iter()
+        .filter(|link| link.serial != view.signing.serial);
     lines.extend(above.map(|link| format!("Chain:    {}", link.line())));
-    lines.extend(view.roots.iter().map(|root| format!("Trusted:  {}", root.line())));
+    lines.extend(
+        view.roots
+            .iter()
+            .map(|root| format!("Trusted:  {}", root.line())),
+    );
     if let Some(rollover) = &view.rollover {
         let phase = match rollover.phase {
             Phase::Trust => "1 of 3, trust: the next root is being distributed, the old key signs",
@@ -240,12 +363,21 @@ fn text(view: &RootView) -> Text {
             Phase::Steady => "none",
         };
         lines.push(format!("Rollover: phase {phase}; since {}", rollover.since));
-        lines.extend(rollover.waiting_for.iter().map(|missing| format!("  waits:  {missing}")));
+        lines.extend(
+            rollover
+                .waiting_for
+                .iter()
+                .map(|missing| format!("  waits:  {missing}")),
+        );
         if rollover.waiting_for.is_empty() {
             lines.push("  ready for the next phase".to_owned());
         }
     }
-    lines.extend(view.warnings.iter().map(|warning| format!("WARNING:  {warning}")));
+    lines.extend(
+        view.warnings
+            .iter()
+            .map(|warning| format!("WARNING:  {warning}")),
+    );
     lines.iter().collect()
 }
 
@@ -261,18 +393,34 @@ mod tests {
     #[tokio::test]
     async fn the_settle_time_covers_the_maximum_ttl() {
         let store = MemoryStore::default();
-        let mut root = roots::load_or_create(&store, &RootOptions::default(), now()).await.unwrap();
+        let mut root = roots::load_or_create(&store, &RootOptions::default(), now())
+            .await
+            .unwrap();
         let default = SettleArgs { duration: None };
         assert_eq!(default.resolve(&root), MIN_SETTLE_TIME);
-        for (lifetime, settle) in [(24 * HOUR, MIN_SETTLE_TIME), (365 * 24 * HOUR, 365 * 24 * HOUR)] {
-            let options = RootOptions { max_workload_ttl: Some(lifetime), ..RootOptions::default() };
-            let RootCheck::Reloaded(next) = roots::check(&store, &options, &root, true, now()).await.unwrap()
+        for (lifetime, settle) in [
+            (24 * HOUR, MIN_SETTLE_TIME),
+            (365 * 24 * HOUR, 365 * 24 * HOUR),
+        ] {
+            let options = RootOptions {
+                max_workload_ttl: Some(lifetime),
+                ..RootOptions::default()
+            };
+            let RootCheck::Reloaded(next) = roots::check(&store, &options, &root, true, now())
+                .await
+                .unwrap()
             else {
                 panic!("the maximum TTL is stored");
             };
             root = *next;
             assert_eq!(default.resolve(&root), settle);
         }
-        assert_eq!(SettleArgs { duration: Some(HOUR) }.resolve(&root), HOUR);
+        assert_eq!(
+            SettleArgs {
+                duration: Some(HOUR)
+            }
+            .resolve(&root),
+            HOUR
+        );
     }
 }

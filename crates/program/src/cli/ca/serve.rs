@@ -66,13 +66,23 @@ pub struct CaServeArgs {
     #[arg(long, value_name = "FILE", requires = "jwks")]
     jwks_roots: Option<PathBuf>,
     /// Accepted token audiences; a token needs one of them.
-    #[arg(long, value_delimiter = ',', value_name = "NAMES", default_value = "istio-ca")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "NAMES",
+        default_value = "istio-ca"
+    )]
     token_audiences: Vec<String>,
     /// ID of this cluster in requests; an empty ID is accepted as well.
     #[arg(long, value_name = "NAME", default_value = "Kubernetes")]
     cluster_id: String,
     /// Accounts that may request certificates for workloads on their node, as NAMESPACE/ACCOUNT,…
-    #[arg(long, value_name = "LIST", default_value = "", env = "CA_TRUSTED_NODE_ACCOUNTS")]
+    #[arg(
+        long,
+        value_name = "LIST",
+        default_value = "",
+        env = "CA_TRUSTED_NODE_ACCOUNTS"
+    )]
     trusted_node_accounts: String,
     /// Lifetime of certificates in Secrets, and default lifetime of requested ones. Default: 90d and 24h.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
@@ -122,8 +132,16 @@ pub struct CaServeArgs {
 
 pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCode> {
     let log_level = args.citadel.log_output_level.unwrap_or(args.log_level);
-    let log_format = if args.citadel.log_as_json { LogFormat::Json } else { args.log_format };
-    let _logging = Logging::start(&Settings { log_level, log_format, ..Settings::default() })?;
+    let log_format = if args.citadel.log_as_json {
+        LogFormat::Json
+    } else {
+        args.log_format
+    };
+    let _logging = Logging::start(&Settings {
+        log_level,
+        log_format,
+        ..Settings::default()
+    })?;
     args.unsupported.log();
     let setup = setup(&context, &args)?;
     let metrics = Metrics::default();
@@ -152,20 +170,33 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
         () = waits.notified() => None,
     };
     let (mut admin, is_ready) = (None, Arc::new(AtomicBool::new(at_once.is_some())));
-    if let Some(listener) =
-        listen(args.admin_address.as_deref(), args.bind_address, args.citadel.monitoring_port)?
-    {
+    if let Some(listener) = listen(
+        args.admin_address.as_deref(),
+        args.bind_address,
+        args.citadel.monitoring_port,
+    )? {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
         outln!("serving /metrics on {}", listener.local_addr()?);
-        admin =
-            Some(tokio::spawn(metrics_server::serve(listener, registry, is_ready.clone(), stopped.clone())));
+        admin = Some(tokio::spawn(metrics_server::serve(
+            listener,
+            registry,
+            is_ready.clone(),
+            stopped.clone(),
+        )));
     }
-    let started = if let Some(started) = at_once { started } else { starting.await? };
+    let started = if let Some(started) = at_once {
+        started
+    } else {
+        starting.await?
+    };
     if let Some((instance, listeners)) = started {
         is_ready.store(true, Ordering::Relaxed);
         if let Some(listener) = &listeners.csr {
-            outln!("serving istio.v1.auth.IstioCertificateService on {}", listener.local_addr()?);
+            outln!(
+                "serving istio.v1.auth.IstioCertificateService on {}",
+                listener.local_addr()?
+            );
         }
         if let Some(listener) = &listeners.bundle {
             outln!("serving the SPIFFE bundle on {}", listener.local_addr()?);
@@ -192,9 +223,20 @@ fn log(problems: &[CaProblem]) {
 }
 
 fn listeners(args: &CaServeArgs) -> anyhow::Result<Listeners> {
-    let default = args.citadel.grpc_port.is_none().then_some(DEFAULT_GRPC_ADDRESS);
-    let csr = listen(args.grpc_address.as_deref().or(default), args.bind_address, args.citadel.grpc_port)?;
-    Ok(Listeners { csr, bundle: listen(None, args.bind_address, args.bundle_port)? })
+    let default = args
+        .citadel
+        .grpc_port
+        .is_none()
+        .then_some(DEFAULT_GRPC_ADDRESS);
+    let csr = listen(
+        args.grpc_address.as_deref().or(default),
+        args.bind_address,
+        args.citadel.grpc_port,
+    )?;
+    Ok(Listeners {
+        csr,
+        bundle: listen(None, args.bind_address, args.bundle_port)?,
+    })
 }
 
 /// Listens on `address`, otherwise on `port` unless that is 0.
@@ -204,13 +246,19 @@ fn listen(
     port: Option<u16>,
 ) -> anyhow::Result<Option<TcpListener>> {
     if let Some(address) = address {
-        return TcpListener::bind(address).map(Some).with_context(|| format!("cannot listen on {address}"));
+        return TcpListener::bind(address)
+            .map(Some)
+            .with_context(|| format!("cannot listen on {address}"));
     }
-    let Some(port @ 1..) = port else { return Ok(None) };
+    let Some(port @ 1..) = port else {
+        return Ok(None);
+    };
     // The second address is for machines without IPv6.
     let all = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
     let addresses = all.map(|any| SocketAddr::new(ip.unwrap_or(any), port));
-    TcpListener::bind(addresses.as_slice()).map(Some).with_context(|| format!("cannot listen on port {port}"))
+    TcpListener::bind(addresses.as_slice())
+        .map(Some)
+        .with_context(|| format!("cannot listen on port {port}"))
 }
 
 fn host_identities(context: &Context, args: &CaServeArgs) -> Vec<String> {
@@ -218,7 +266,9 @@ fn host_identities(context: &Context, args: &CaServeArgs) -> Vec<String> {
     let mut names = args.grpc_host_identities.clone();
     if names.is_empty() {
         names.extend(["istio-ca", "istio-citadel", "localhost", "127.0.0.1"].map(str::to_owned));
-        names.extend(["istio-ca", "istio-citadel", "istiod"].map(|name| format!("{name}.{namespace}.svc")));
+        names.extend(
+            ["istio-ca", "istio-citadel", "istiod"].map(|name| format!("{name}.{namespace}.svc")),
+        );
     }
     // Citadel adds this name to any list.
     if args.citadel.self_signed_ca.is_some() {
@@ -233,8 +283,12 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
         "each --jwt-issuer needs its own --jwks, in the same order"
     );
     let issuer = |(issuer, keys): (&String, &String)| {
-        let keys = KeySource::parse(keys).map_err(|reason| anyhow::anyhow!("--jwks {keys}: {reason}"))?;
-        Ok(IssuerOptions { issuer: issuer.clone(), keys })
+        let keys =
+            KeySource::parse(keys).map_err(|reason| anyhow::anyhow!("--jwks {keys}: {reason}"))?;
+        Ok(IssuerOptions {
+            issuer: issuer.clone(),
+            keys,
+        })
     };
     let issuer_roots = args.jwks_roots.as_deref().map(read_roots).transpose()?;
     let namespaces = args.citadel.namespaces();
@@ -257,14 +311,22 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
         !args.server_only || has_grpc || args.pod_certificate_signer.is_some(),
         "--server-only requires a --grpc-port other than 0"
     );
-    let default_ttl = args.workload_cert_ttl.unwrap_or(TtlPolicy::default().default);
-    anyhow::ensure!(default_ttl.as_secs() > 0, "--workload-cert-ttl must be at least 1s");
+    let default_ttl = args
+        .workload_cert_ttl
+        .unwrap_or(TtlPolicy::default().default);
+    anyhow::ensure!(
+        default_ttl.as_secs() > 0,
+        "--workload-cert-ttl must be at least 1s"
+    );
     let accounts = account_options(context, args)?;
-    let pod_certificates = args.pod_certificate_signer.clone().map(|signer| PodCertificateOptions {
-        signer,
-        accounts: accounts.clone(),
-        kubeconfig: context.kubeconfig.clone(),
-    });
+    let pod_certificates =
+        args.pod_certificate_signer
+            .clone()
+            .map(|signer| PodCertificateOptions {
+                signer,
+                accounts: accounts.clone(),
+                kubeconfig: context.kubeconfig.clone(),
+            });
     Ok(InstanceOptions {
         max_connections: portcullis_net::files::FileLimit::of_process().0 / 4 * 3,
         controller: controller_options(context, args, accounts),
@@ -272,13 +334,22 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
         namespaces,
         pod_certificates,
         token_review: args.citadel.sds_enabled,
-        ttl: TtlPolicy { default: default_ttl, max: args.max_workload_cert_ttl },
+        ttl: TtlPolicy {
+            default: default_ttl,
+            max: args.max_workload_cert_ttl,
+        },
         hosts: host_identities(context, args),
-        issuers: args.jwt_issuer.iter().zip(&args.jwks).map(issuer).collect::<anyhow::Result<_>>()?,
+        issuers: args
+            .jwt_issuer
+            .iter()
+            .zip(&args.jwks)
+            .map(issuer)
+            .collect::<anyhow::Result<_>>()?,
         issuer_roots,
         fetched_keys: FetchedKeys::default(),
         audiences: args.token_audiences.clone(),
-        trusted: Impersonation::parse_trusted(&args.trusted_node_accounts).map_err(anyhow::Error::msg)?,
+        trusted: Impersonation::parse_trusted(&args.trusted_node_accounts)
+            .map_err(anyhow::Error::msg)?,
         cluster: args.cluster_id.clone(),
         own: None,
         pod: PodIdentity::from_environment(),
@@ -292,14 +363,18 @@ fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Acco
         tracing::warn!(%fault, "ignored an entry of --custom-dns-names");
     }
     anyhow::ensure!(
-        args.secret_cert_ttl.is_none_or(|ttl| ttl >= Duration::from_secs(3600)),
+        args.secret_cert_ttl
+            .is_none_or(|ttl| ttl >= Duration::from_secs(3600)),
         "--secret-cert-ttl must be at least 1h, because certificates are renewed well before they expire"
     );
     let citadel = &args.citadel;
-    let dns_names =
-        citadel.append_dns_names.then(|| dns_names.with_webhooks(&context.root.storage_namespace));
-    let lifetime =
-        args.secret_cert_ttl.or(args.workload_cert_ttl).unwrap_or(AccountOptions::default().lifetime);
+    let dns_names = citadel
+        .append_dns_names
+        .then(|| dns_names.with_webhooks(&context.root.storage_namespace));
+    let lifetime = args
+        .secret_cert_ttl
+        .or(args.workload_cert_ttl)
+        .unwrap_or(AccountOptions::default().lifetime);
     let grace = GracePeriod {
         ratio: args.workload_cert_grace_period_ratio,
         minimum: citadel.workload_cert_min_grace_period,
@@ -320,7 +395,11 @@ fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Acco
     })
 }
 
-fn controller_options(context: &Context, args: &CaServeArgs, accounts: AccountOptions) -> ControllerOptions {
+fn controller_options(
+    context: &Context,
+    args: &CaServeArgs,
+    accounts: AccountOptions,
+) -> ControllerOptions {
     let hosts = HostOptions {
         storage_namespace: context.root.storage_namespace.clone(),
         key: args.workload_key_algorithm,
@@ -334,5 +413,10 @@ fn controller_options(context: &Context, args: &CaServeArgs, accounts: AccountOp
         max_workload_ttl: Some(args.max_workload_cert_ttl),
         ..context.root.clone()
     };
-    ControllerOptions { root, accounts: (!args.server_only).then_some(accounts), hosts, maps: context.maps }
+    ControllerOptions {
+        root,
+        accounts: (!args.server_only).then_some(accounts),
+        hosts,
+        maps: context.maps,
+    }
 }

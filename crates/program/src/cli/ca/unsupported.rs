@@ -38,7 +38,11 @@ const FLAGS: &[Flag] = &[
     ("liveness-probe-path", Rejected, PROBE),
     ("liveness-probe-interval", Ignored, PROBE),
     ("probe-check-interval", Ignored, PROBE),
-    ("enable-profiling", RejectedIfTrue, "use a system profiler such as perf"),
+    (
+        "enable-profiling",
+        RejectedIfTrue,
+        "use a system profiler such as perf",
+    ),
     ("log_rotate", Rejected, LOG),
     ("log_rotate_max_age", Ignored, LOG),
     ("log_rotate_max_backups", Ignored, LOG),
@@ -72,7 +76,9 @@ impl FromArgMatches for UnsupportedFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let is_set = |(name, handling, _): &Flag| match handling {
             RejectedIfTrue => matches.get_one(name) == Some(&true),
-            Rejected | Ignored => matches.get_one::<String>(name).is_some_and(|value| !value.is_empty()),
+            Rejected | Ignored => matches
+                .get_one::<String>(name)
+                .is_some_and(|value| !value.is_empty()),
         };
         Ok(Self(FLAGS.iter().copied().filter(is_set).collect()))
     }
@@ -86,7 +92,11 @@ impl Args for UnsupportedFlags {
     fn augment_args(command: Command) -> Command {
         command.args(FLAGS.iter().map(|&(name, handling, _)| {
             let flag = Arg::new(name).long(name).hide(true);
-            if handling == RejectedIfTrue { flag.switch() } else { flag }
+            if handling == RejectedIfTrue {
+                flag.switch()
+            } else {
+                flag
+            }
         }))
     }
 

@@ -32,20 +32,35 @@ struct Verification {
     certificate: CertificateView,
 }
 
-pub async fn verify(context: &Context, args: VerifyArgs, output: Printer) -> anyhow::Result<ExitCode> {
-    let chain = Certificate::from_pem(&read(&args.file)?).with_context(|| args.file.display().to_string())?;
-    let (leaf, intermediates) =
-        chain.split_first().with_context(|| format!("{}: no certificate found", args.file.display()))?;
+pub async fn verify(
+    context: &Context,
+    args: VerifyArgs,
+    output: Printer,
+) -> anyhow::Result<ExitCode> {
+    let chain = Certificate::from_pem(&read(&args.file)?)
+        .with_context(|| args.file.display().to_string())?;
+    let (leaf, intermediates) = chain
+        .split_first()
+        .with_context(|| format!("{}: no certificate found", args.file.display()))?;
     let trust = match &args.roots {
         Some(path) => authority::trust_in(read_roots(path)?.iter(), &[])?,
         None => context.authority().await?.trust().clone(),
     };
-    let above: Vec<_> = intermediates.iter().map(|link| link.der().clone()).collect();
+    let above: Vec<_> = intermediates
+        .iter()
+        .map(|link| link.der().clone())
+        .collect();
     let usages = [Purpose::Server, Purpose::Client];
     let check = |usage| trust.validate(leaf.der(), &above, usage, clock::seconds());
-    let reason = usages.into_iter().find_map(|usage| check(usage).err()).map(|error| describe(&error));
-    let verification =
-        Verification { valid: reason.is_none(), reason, certificate: CertificateView::new(leaf, now()) };
+    let reason = usages
+        .into_iter()
+        .find_map(|usage| check(usage).err())
+        .map(|error| describe(&error));
+    let verification = Verification {
+        valid: reason.is_none(),
+        reason,
+        certificate: CertificateView::new(leaf, now()),
+    };
     output.print(&verification, |verification| {
         let word = verification.reason.as_deref().unwrap_or("OK");
         Text::from_iter([&*verification.certificate.line(), word])

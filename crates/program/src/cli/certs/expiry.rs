@@ -22,26 +22,56 @@ struct Other {
 }
 
 /// `None` without any row. The first to expire comes first.
-pub(super) fn table(answer: &Value, with_served: bool, now: OffsetDateTime, colors: bool) -> Option<Text> {
+pub(super) fn table(
+    answer: &Value,
+    with_served: bool,
+    now: OffsetDateTime,
+    colors: bool,
+) -> Option<Text> {
     let others = list(answer, "others");
-    let others = others.iter().map(|row| serde_json::from_value::<Other>(row.clone()).unwrap_or_default());
-    let served = certificates(answer).filter(|_| with_served).filter_map(|it| {
-        Some(Other {
-            kind: "server".into(),
-            object: format!("Secret {}", it.secret?),
-            subject: Some(abbreviated(&it.names)),
-            issuer: it.issuer,
-            not_before: it.not_before,
-            expires: it.expires.or(it.not_after),
-        })
-    });
+    let others = others
+        .iter()
+        .map(|row| serde_json::from_value::<Other>(row.clone()).unwrap_or_default());
+    let served = certificates(answer)
+        .filter(|_| with_served)
+        .filter_map(|it| {
+            Some(Other {
+                kind: "server".into(),
+                object: format!("Secret {}", it.secret?),
+                subject: Some(abbreviated(&it.names)),
+                issuer: it.issuer,
+                not_before: it.not_before,
+                expires: it.expires.or(it.not_after),
+            })
+        });
     let mut all: Vec<_> = others.chain(served).collect();
     all.sort_by(|a, b| a.expires.cmp(&b.expires));
     all.first()?;
     let mut table = Table::new(["EXPIRES", "KIND", "SUBJECT", "ISSUER", "OBJECT"]);
-    for Other { kind, object, subject, issuer, not_before, expires } in all {
-        let left = expiry(&Certificate { not_before, expires, ..Certificate::default() }, now);
-        table.add([left, kind.into(), subject.unwrap_or_default().into(), issuer.into(), object.into()]);
+    for Other {
+        kind,
+        object,
+        subject,
+        issuer,
+        not_before,
+        expires,
+    } in all
+    {
+        let left = expiry(
+            &Certificate {
+                not_before,
+                expires,
+                ..Certificate::default()
+            },
+            now,
+        );
+        table.add([
+            left,
+            kind.into(),
+            subject.unwrap_or_default().into(),
+            issuer.into(),
+            object.into(),
+        ]);
     }
     Some(table.render(colors))
 }

@@ -55,9 +55,16 @@ impl RenewArgs {
     }
 
     async fn renew(&self) -> anyhow::Result<()> {
-        let own =
-            if self.state_dir.is_none() && self.acme_secret.is_none() { own_settings().await? } else { None };
-        let Settings { state_dir, acme_secret, .. } = own.unwrap_or_else(|| Settings {
+        let own = if self.state_dir.is_none() && self.acme_secret.is_none() {
+            own_settings().await?
+        } else {
+            None
+        };
+        let Settings {
+            state_dir,
+            acme_secret,
+            ..
+        } = own.unwrap_or_else(|| Settings {
             state_dir: self.state_dir.clone(),
             acme_secret: self.acme_secret.clone(),
             ..Settings::default()
@@ -68,11 +75,21 @@ impl RenewArgs {
             check_owner(&state_files::folder(state_dir.as_deref())?.join("acme"))?;
             None
         };
-        let storage =
-            Storage::new(&Settings { state_dir, acme_secret, ..Settings::default() }, api.as_ref())?;
+        let storage = Storage::new(
+            &Settings {
+                state_dir,
+                acme_secret,
+                ..Settings::default()
+            },
+            api.as_ref(),
+        )?;
         match acme::renew(&storage, &self.host, Duration::from_secs(self.timeout)).await? {
             Some(pair) => {
-                outln!("{} has a new certificate with the serial number {}", self.host, pair.serial)
+                outln!(
+                    "{} has a new certificate with the serial number {}",
+                    self.host,
+                    pair.serial
+                )
             }
             None if self.timeout == 0 => outln!("Requested a new certificate for {}", self.host),
             None => bail!(
@@ -87,13 +104,25 @@ impl RenewArgs {
 
 /// Those of the gateway in this container, with its ConfigMap.
 async fn own_settings() -> anyhow::Result<Option<Settings>> {
-    let Some(mut inputs) = own_container::gateway_inputs() else { return Ok(None) };
+    let Some(mut inputs) = own_container::gateway_inputs() else {
+        return Ok(None);
+    };
     let settings = inputs.load()?.settings;
-    if let Some(name) = settings.configmap.filter(|_| settings.source.capabilities().api_server) {
+    if let Some(name) = settings
+        .configmap
+        .filter(|_| settings.source.capabilities().api_server)
+    {
         // The gateway may list it, but not get it.
-        let path = Collection::new(&["v1"], "configmaps").single(&name).path(&[]);
-        let found: Value = serde_json::from_slice(&portcullis_kube::connect(None).await?.get(&path).await?)?;
-        let data = found.pointer("/items/0/data").cloned().map(serde_json::from_value).transpose()?;
+        let path = Collection::new(&["v1"], "configmaps")
+            .single(&name)
+            .path(&[]);
+        let found: Value =
+            serde_json::from_slice(&portcullis_kube::connect(None).await?.get(&path).await?)?;
+        let data = found
+            .pointer("/items/0/data")
+            .cloned()
+            .map(serde_json::from_value)
+            .transpose()?;
         inputs.config_map = data.map(|data| ConfigMapSettings { name, data });
     }
     Ok(Some(inputs.load()?.settings))
@@ -102,8 +131,9 @@ async fn own_settings() -> anyhow::Result<Option<Settings>> {
 /// A write replaces the file, so the gateway could not read what another user has written.
 fn check_owner(folder: &Path) -> anyhow::Result<()> {
     let metadata = folder.metadata();
-    let owner =
-        metadata.with_context(|| format!("check --state-dir or --acme-secret: {}", folder.display()))?.uid();
+    let owner = metadata
+        .with_context(|| format!("check --state-dir or --acme-secret: {}", folder.display()))?
+        .uid();
     ensure!(
         owner == rustix::process::geteuid().as_raw(),
         "{} belongs to the gateway's user: run the command with sudo -u '#{owner}'",

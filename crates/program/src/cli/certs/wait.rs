@@ -67,9 +67,15 @@ impl WaitArgs {
             name.to_owned()
         } else {
             let namespace = cluster.namespace.take();
-            format!("{}/{name}", namespace.as_deref().unwrap_or(cluster.api.client().default_namespace()))
+            format!(
+                "{}/{name}",
+                namespace
+                    .as_deref()
+                    .unwrap_or(cluster.api.client().default_namespace())
+            )
         };
-        let secret = secret_name(&full).map_err(|why| anyhow::anyhow!("invalid Secret {full}: {why}"))?;
+        let secret =
+            secret_name(&full).map_err(|why| anyhow::anyhow!("invalid Secret {full}: {why}"))?;
         cluster.run(self.wait(&cluster, secret))
     }
 
@@ -78,11 +84,22 @@ impl WaitArgs {
         loop {
             // The Secret may change again.
             let wanted = Wanted::read(cluster, &secret).await?;
-            let ready = cluster.replicas().await?.into_iter().filter(|replica| replica.is_ready);
-            let all = stream::iter(ready)
-                .map(async |it| wanted.progress(cluster, &it).await.map(|found| (it.pod, found)));
+            let ready = cluster
+                .replicas()
+                .await?
+                .into_iter()
+                .filter(|replica| replica.is_ready);
+            let all = stream::iter(ready).map(async |it| {
+                wanted
+                    .progress(cluster, &it)
+                    .await
+                    .map(|found| (it.pod, found))
+            });
             let all: BTreeMap<_, _> = all.buffered(CONCURRENT).try_collect().await?;
-            let serving = all.values().filter(|it| matches!(it, Progress::Serves(_))).count();
+            let serving = all
+                .values()
+                .filter(|it| matches!(it, Progress::Serves(_)))
+                .count();
             let Some(first) = all.values().next() else {
                 bail!("no replica is ready: see kubectl portcullis status")
             };
@@ -95,11 +112,21 @@ impl WaitArgs {
                 outln!("{replicas} certificate {serial} of Secret {secret}.");
                 return Ok(ExitCode::SUCCESS);
             }
-            let failed = all.iter().filter(|(_, it)| matches!(it, Progress::Failed(_))).map(|(pod, _)| pod);
+            let failed = all
+                .iter()
+                .filter(|(_, it)| matches!(it, Progress::Failed(_)))
+                .map(|(pod, _)| pod);
             failing = failed
-                .map(|pod| (pod.clone(), failing.get(pod).copied().unwrap_or_else(Instant::now)))
+                .map(|pod| {
+                    (
+                        pod.clone(),
+                        failing.get(pod).copied().unwrap_or_else(Instant::now),
+                    )
+                })
                 .collect();
-            if started.elapsed() >= self.timeout || failing.values().any(|since| since.elapsed() >= GRACE) {
+            if started.elapsed() >= self.timeout
+                || failing.values().any(|since| since.elapsed() >= GRACE)
+            {
                 let mut text = Text::from_line(format!(
                     "error: {serving} of {} ready replicas serve the certificate of Secret {secret}",
                     all.len()
@@ -119,12 +146,16 @@ impl WaitArgs {
 
 impl Wanted {
     async fn read(cluster: &Cluster, secret: &ObjectName) -> anyhow::Result<Self> {
-        let path = Collection::new(&["v1"], "secrets").in_namespace(&secret.namespace).path_of(&secret.name);
+        let path = Collection::new(&["v1"], "secrets")
+            .in_namespace(&secret.namespace)
+            .path_of(&secret.name);
         let text = match cluster.api.get(&path).await {
             Err(ApiError::Refused { code: 404, .. }) => {
                 bail!("Secret {secret} does not exist: check its namespace (-n)")
             }
-            Err(ApiError::Refused { code: 403, message, .. }) => {
+            Err(ApiError::Refused {
+                code: 403, message, ..
+            }) => {
                 bail!(
                     "this command requires the verb get on secrets in namespace {}: {message}",
                     secret.namespace
@@ -133,29 +164,51 @@ impl Wanted {
             text => text?,
         };
         let object = ApiObject::parse(&text)?;
-        let chain =
-            object.document.text_at(["data", "tls.crt"]).and_then(|it| BASE64.decode(it.as_bytes()).ok());
-        let chain = chain.and_then(|it| pem::certificates(&it).ok()).filter(|it| !it.is_empty());
-        let chain = chain.with_context(|| format!("tls.crt of Secret {secret} has no certificate in PEM"))?;
-        let fingerprints = chain.iter().map(|it| HEXLOWER.encode(digest(&SHA256, it).as_ref())).collect();
-        Ok(Self { secret: secret.clone(), fingerprints })
+        let chain = object
+            .document
+            .text_at(["data", "tls.crt"])
+            .and_then(|it| BASE64.decode(it.as_bytes()).ok());
+        let chain = chain
+            .and_then(|it| pem::certificates(&it).ok())
+            .filter(|it| !it.is_empty());
+        let chain = chain
+            .with_context(|| format!("tls.crt of Secret {secret} has no certificate in PEM"))?;
+        let fingerprints = chain
+            .iter()
+            .map(|it| HEXLOWER.encode(digest(&SHA256, it).as_ref()))
+            .collect();
+        Ok(Self {
+            secret: secret.clone(),
+            fingerprints,
+        })
     }
 
     async fn progress(&self, cluster: &Cluster, replica: &Replica) -> anyhow::Result<Progress> {
         let name = encoded(&self.secret.to_string());
-        let paths = [format!("/api/v1/certificates?secret={name}"), "/api/v1/diagnostics".into()];
+        let paths = [
+            format!("/api/v1/certificates?secret={name}"),
+            "/api/v1/diagnostics".into(),
+        ];
         let [certificates, diagnostics] = paths.each_ref().map(|path| cluster.get(replica, path));
         Ok(match tokio::try_join!(certificates, diagnostics)? {
             (Ok(certificates), Ok(diagnostics)) => self.judge(&certificates, &diagnostics),
-            (Err(silence), _) | (_, Err(silence)) => Progress::Failed(format!("is silent: {silence}")),
+            (Err(silence), _) | (_, Err(silence)) => {
+                Progress::Failed(format!("is silent: {silence}"))
+            }
         })
     }
 
     fn judge(&self, certificates: &Value, diagnostics: &Value) -> Progress {
         let name = self.secret.to_string();
-        let served: Vec<_> =
-            list(certificates, "certificates").iter().filter(|it| it["secret"] == name).collect();
-        let is_new = |it: &&Value| self.fingerprints.iter().any(|new| it["fingerprint"] == **new);
+        let served: Vec<_> = list(certificates, "certificates")
+            .iter()
+            .filter(|it| it["secret"] == name)
+            .collect();
+        let is_new = |it: &&Value| {
+            self.fingerprints
+                .iter()
+                .any(|new| it["fingerprint"] == **new)
+        };
         let names_secret = |it: &&Value| {
             let mut words = string(it, "message").split_whitespace();
             words.any(|word| word.trim_end_matches([':', ';', ',', '.']) == name)
@@ -164,14 +217,18 @@ impl Wanted {
         let old = served.iter().copied().find(|it| !is_new(it));
         if !served.is_empty() && served.iter().all(|it| it["passed_through"] == true) {
             return Progress::Failed(
-                "passes TLS through to the backends of its hosts: rotate the certificate there".into(),
+                "passes TLS through to the backends of its hosts: rotate the certificate there"
+                    .into(),
             );
         }
         if let Some(reason) = served.iter().find_map(|it| it["held"].as_str()) {
             let details = about
                 .min_by_key(|it| it["reason"] != reason)
                 .map(|it| format!(": {}", string(it, "message")));
-            return Progress::Failed(format!("holds it back ({reason}){}", details.unwrap_or_default()));
+            return Progress::Failed(format!(
+                "holds it back ({reason}){}",
+                details.unwrap_or_default()
+            ));
         }
         match (
             served.first(),
@@ -184,12 +241,13 @@ impl Wanted {
                 string(error, "reason"),
                 string(error, "message")
             )),
-            (_, Some(old), None) => {
-                Progress::Behind(format!("still serves certificate {}", string(old, "serial")))
-            }
-            (None, None, None) => {
-                Progress::Behind("serves it for no host: check that an Ingress or Gateway names it".into())
-            }
+            (_, Some(old), None) => Progress::Behind(format!(
+                "still serves certificate {}",
+                string(old, "serial")
+            )),
+            (None, None, None) => Progress::Behind(
+                "serves it for no host: check that an Ingress or Gateway names it".into(),
+            ),
         }
     }
 }
@@ -202,24 +260,51 @@ mod tests {
 
     #[test]
     fn each_host_must_have_the_new_certificate() {
-        let wanted = Wanted { secret: ObjectName::new("shop", "tls"), fingerprints: vec!["new".into()] };
+        let wanted = Wanted {
+            secret: ObjectName::new("shop", "tls"),
+            fingerprints: vec!["new".into()],
+        };
         let judge = |certificates: Value, diagnostics: Value| {
-            wanted.judge(&json!({ "certificates": certificates }), &json!({ "diagnostics": diagnostics }))
+            wanted.judge(
+                &json!({ "certificates": certificates }),
+                &json!({ "diagnostics": diagnostics }),
+            )
         };
         let served = |it, held: Option<&str>| json!({ "secret": "shop/tls", "fingerprint": it, "serial": it, "held": held });
         let error = |secret| json!({ "severity": "error", "reason": "KeyMismatch", "message": format!("Secret {secret}: no") });
         let (new, old) = (served("new", None), served("old", None));
 
-        assert_eq!(judge(json!([new]), json!([error("shop/tls")])), Progress::Serves("new".into()));
+        assert_eq!(
+            judge(json!([new]), json!([error("shop/tls")])),
+            Progress::Serves("new".into())
+        );
         let behind = Progress::Behind("still serves certificate old".into());
-        assert_eq!(judge(json!([new, old]), json!([error("shop/tls-2")])), behind);
+        assert_eq!(
+            judge(json!([new, old]), json!([error("shop/tls-2")])),
+            behind
+        );
         let held = Progress::Failed("holds it back (KeyMismatch): Secret shop/tls: no".into());
-        assert_eq!(judge(json!([new, served("old", Some("KeyMismatch"))]), json!([error("shop/tls")])), held);
-        assert!(matches!(judge(json!([]), json!([error("shop/tls")])), Progress::Failed(_)));
-        let passed = json!({ "secret": "shop/tls", "fingerprint": "new", "passed_through": true });
-        assert!(matches!(judge(json!([passed]), json!([])), Progress::Failed(_)));
+        assert_eq!(
+            judge(
+                json!([new, served("old", Some("KeyMismatch"))]),
+                json!([error("shop/tls")])
+            ),
+            held
+        );
         assert!(matches!(
-            judge(json!([{ "secret": "shop/copy", "fingerprint": "new" }]), json!([])),
+            judge(json!([]), json!([error("shop/tls")])),
+            Progress::Failed(_)
+        ));
+        let passed = json!({ "secret": "shop/tls", "fingerprint": "new", "passed_through": true });
+        assert!(matches!(
+            judge(json!([passed]), json!([])),
+            Progress::Failed(_)
+        ));
+        assert!(matches!(
+            judge(
+                json!([{ "secret": "shop/copy", "fingerprint": "new" }]),
+                json!([])
+            ),
             Progress::Behind(_)
         ));
     }

@@ -35,15 +35,22 @@ impl Aspect {
     }
 
     pub fn add_facts(self, answer: &Value, facts: &mut Facts) {
-        let mut add =
-            |subject: String, statement: String| _ = facts.entry(subject).or_default().insert(statement);
+        let mut add = |subject: String, statement: String| {
+            _ = facts.entry(subject).or_default().insert(statement)
+        };
         match self {
             Self::Certificates => {
                 for it in list(answer, "certificates") {
-                    let Some(secret) = it["secret"].as_str() else { continue };
-                    let held = it["held"].as_str().map(|reason| format!(" (renewal held: {reason})"));
-                    let (serial, digest) =
-                        (string(it, "serial"), string(it, "fingerprint").get(..8).unwrap_or(""));
+                    let Some(secret) = it["secret"].as_str() else {
+                        continue;
+                    };
+                    let held = it["held"]
+                        .as_str()
+                        .map(|reason| format!(" (renewal held: {reason})"));
+                    let (serial, digest) = (
+                        string(it, "serial"),
+                        string(it, "fingerprint").get(..8).unwrap_or(""),
+                    );
                     let text = format!(
                         "serial {serial} [{digest}] for {}",
                         counted(list(it, "hosts").len(), "host")
@@ -66,12 +73,21 @@ impl Aspect {
                     .flat_map(|it| list(it, "routes").iter().map(move |route| (it, route)))
                 {
                     let parts = ["backend", "weight", "status", "access"].map(|key| &route[key]);
-                    let parts: Vec<_> = parts.into_iter().filter(|it| !it.is_null()).map(plain).collect();
-                    add(format!("{} {}", string(host, "host"), string(route, "path")), parts.join(" "));
+                    let parts: Vec<_> = parts
+                        .into_iter()
+                        .filter(|it| !it.is_null())
+                        .map(plain)
+                        .collect();
+                    add(
+                        format!("{} {}", string(host, "host"), string(route, "path")),
+                        parts.join(" "),
+                    );
                 }
             }
             Self::Problems => {
-                let diagnostics = list(answer, "diagnostics").iter().filter(|it| !is_of_leader(it));
+                let diagnostics = list(answer, "diagnostics")
+                    .iter()
+                    .filter(|it| !is_of_leader(it));
                 for it in list(answer, "problems").iter().chain(diagnostics) {
                     let [kind, namespace, name] =
                         ["kind", "namespace", "name"].map(|key| string(&it["object"], key));
@@ -80,11 +96,22 @@ impl Aspect {
                     } else {
                         format!("{kind} {namespace}/{name}")
                     };
-                    add(format!("problems of {subject}"), string(it, "reason").into());
+                    add(
+                        format!("problems of {subject}"),
+                        string(it, "reason").into(),
+                    );
                 }
             }
             Self::Status => {
-                for key in ["ready", "version", "commit", "hosts", "routes", "certificates", "endpoints"] {
+                for key in [
+                    "ready",
+                    "version",
+                    "commit",
+                    "hosts",
+                    "routes",
+                    "certificates",
+                    "endpoints",
+                ] {
                     add(key.into(), plain(&answer[key]));
                 }
             }
@@ -104,26 +131,47 @@ impl Aspect {
         match self {
             Self::Problems => {
                 for key in ["problems", "diagnostics"] {
-                    let Some(known) = answer.get_mut(key).and_then(Value::as_array_mut) else { continue };
-                    let identity = |it: &Value| ["reason", "object", "field"].map(|key| it[key].to_string());
+                    let Some(known) = answer.get_mut(key).and_then(Value::as_array_mut) else {
+                        continue;
+                    };
+                    let identity =
+                        |it: &Value| ["reason", "object", "field"].map(|key| it[key].to_string());
                     let had: BTreeSet<_> = known.iter().map(identity).collect();
-                    known.extend(list(other, key).iter().filter(|it| !had.contains(&identity(it))).cloned());
+                    known.extend(
+                        list(other, key)
+                            .iter()
+                            .filter(|it| !had.contains(&identity(it)))
+                            .cloned(),
+                    );
                 }
             }
             Self::Hosts => {
-                let others: BTreeMap<_, _> =
-                    list(other, "hosts").iter().map(|it| (string(it, "host"), it)).collect();
-                for host in answer.get_mut("hosts").and_then(Value::as_array_mut).into_iter().flatten() {
-                    let Some(other) = others.get(string(host, "host")).filter(|_| host.is_object()) else {
+                let others: BTreeMap<_, _> = list(other, "hosts")
+                    .iter()
+                    .map(|it| (string(it, "host"), it))
+                    .collect();
+                for host in answer
+                    .get_mut("hosts")
+                    .and_then(Value::as_array_mut)
+                    .into_iter()
+                    .flatten()
+                {
+                    let Some(other) = others
+                        .get(string(host, "host"))
+                        .filter(|_| host.is_object())
+                    else {
                         continue;
                     };
-                    let traffic =
-                        |it: &Value| ["rate", "error_rate"].map(|key| it[key].as_f64().unwrap_or_default());
-                    let ([rate, errors], [other_rate, other_errors]) = (traffic(host), traffic(other));
+                    let traffic = |it: &Value| {
+                        ["rate", "error_rate"].map(|key| it[key].as_f64().unwrap_or_default())
+                    };
+                    let ([rate, errors], [other_rate, other_errors]) =
+                        (traffic(host), traffic(other));
                     if other_rate > 0.0 {
                         host["rate"] = (rate + other_rate).into();
-                        host["error_rate"] =
-                            ((rate * errors + other_rate * other_errors) / (rate + other_rate)).into();
+                        host["error_rate"] = ((rate * errors + other_rate * other_errors)
+                            / (rate + other_rate))
+                            .into();
                     }
                 }
             }
@@ -133,5 +181,7 @@ impl Aspect {
 }
 
 fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
 }

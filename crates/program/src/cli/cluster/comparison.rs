@@ -40,7 +40,11 @@ impl Answer {
     ) -> anyhow::Result<Result<Self, Silence>> {
         let certificates = async {
             let is_wanted = aspect.includes_certificates();
-            if is_wanted { cluster.get(replica, "/api/v1/certificates").await } else { Ok(Ok(Value::Null)) }
+            if is_wanted {
+                cluster.get(replica, "/api/v1/certificates").await
+            } else {
+                Ok(Ok(Value::Null))
+            }
         };
         let all = tokio::try_join!(
             cluster.get(replica, path),
@@ -59,28 +63,55 @@ impl Answer {
         let mut facts = Facts::new();
         aspect.add_facts(&document, &mut facts);
         Aspect::Certificates.add_facts(certificates, &mut facts);
-        let all = list(&document, "certificates").iter().chain(list(certificates, "certificates"));
-        let mut issued: Vec<String> =
-            all.filter(|it| it["secret"].is_string()).map(|it| string(it, "not_before").into()).collect();
+        let all = list(&document, "certificates")
+            .iter()
+            .chain(list(certificates, "certificates"));
+        let mut issued: Vec<String> = all
+            .filter(|it| it["secret"].is_string())
+            .map(|it| string(it, "not_before").into())
+            .collect();
         issued.sort_unstable_by(|a, b| b.cmp(a));
-        Self { document, status, facts, issued }
+        Self {
+            document,
+            status,
+            facts,
+            issued,
+        }
     }
 
     /// The error of a watch, which keeps changes from the replica.
     fn source_error(&self) -> Option<&str> {
-        list(&self.status, "sources").iter().find_map(|source| source["last_error"].as_str())
+        list(&self.status, "sources")
+            .iter()
+            .find_map(|source| source["last_error"].as_str())
     }
 
     fn differences(&self, reference: &Self) -> Vec<String> {
-        let only_there = reference.facts.keys().filter(|subject| !self.facts.contains_key(*subject));
+        let only_there = reference
+            .facts
+            .keys()
+            .filter(|subject| !self.facts.contains_key(*subject));
         let describe = |answer: &Self, subject| match answer.facts.get(subject) {
-            Some(statements) => statements.iter().map(String::as_str).collect::<Vec<_>>().join(", "),
+            Some(statements) => statements
+                .iter()
+                .map(String::as_str)
+                .collect::<Vec<_>>()
+                .join(", "),
             None => "none".into(),
         };
-        let differing =
-            self.facts.keys().chain(only_there).filter(|it| self.facts.get(*it) != reference.facts.get(*it));
+        let differing = self
+            .facts
+            .keys()
+            .chain(only_there)
+            .filter(|it| self.facts.get(*it) != reference.facts.get(*it));
         differing
-            .map(|it| format!("{it}: {} instead of {}", describe(self, it), describe(reference, it)))
+            .map(|it| {
+                format!(
+                    "{it}: {} instead of {}",
+                    describe(self, it),
+                    describe(reference, it)
+                )
+            })
             .collect()
     }
 }
@@ -89,9 +120,14 @@ impl Comparison {
     pub fn of(cluster: &Cluster, path: &str, aspect: Aspect) -> anyhow::Result<Self> {
         let ask = async || {
             let answers = stream::iter(cluster.replicas().await?).map(async |replica| {
-                Answer::of(cluster, &replica, path, aspect).await.map(|answer| (replica, answer))
+                Answer::of(cluster, &replica, path, aspect)
+                    .await
+                    .map(|answer| (replica, answer))
             });
-            anyhow::Ok(Self { aspect, replicas: answers.buffered(CONCURRENT).try_collect().await? })
+            anyhow::Ok(Self {
+                aspect,
+                replicas: answers.buffered(CONCURRENT).try_collect().await?,
+            })
         };
         cluster.run(async {
             let first = ask().await?;
@@ -105,7 +141,9 @@ impl Comparison {
 
     pub fn agrees(&self) -> bool {
         let first = self.answered().next().map(|(_, answer)| &answer.facts);
-        self.replicas.iter().all(|(_, answer)| answer.as_ref().is_ok_and(|it| Some(&it.facts) == first))
+        self.replicas
+            .iter()
+            .all(|(_, answer)| answer.as_ref().is_ok_and(|it| Some(&it.facts) == first))
     }
 
     pub fn answers(&self) -> impl Iterator<Item = &Value> {
@@ -115,7 +153,15 @@ impl Comparison {
     pub fn json(&self) -> Value {
         let reference = self.reference().map(|(_, answer)| answer);
         let replicas = self.replicas.iter().map(|(replica, answer)| {
-            let (Replica { pod, node, is_ready, .. }, mut row) = (replica, serde_json::Map::new());
+            let (
+                Replica {
+                    pod,
+                    node,
+                    is_ready,
+                    ..
+                },
+                mut row,
+            ) = (replica, serde_json::Map::new());
             let mut add = |key: &str, value: Value| row.insert(key.into(), value);
             add("pod", json!(*pod.name));
             add("namespace", json!(*pod.namespace));
@@ -123,7 +169,10 @@ impl Comparison {
             add("ready", json!(is_ready));
             match answer {
                 Ok(answer) => {
-                    add("differences", json!(reference.map(|it| answer.differences(it))));
+                    add(
+                        "differences",
+                        json!(reference.map(|it| answer.differences(it))),
+                    );
                     add("answer", answer.document.clone())
                 }
                 Err(silence) => add("error", json!(silence)),
@@ -143,7 +192,10 @@ impl Comparison {
             text = table(&merged);
             text.line("");
         }
-        let is_fine = self.agrees() && self.answered().all(|(_, answer)| answer.source_error().is_none());
+        let is_fine = self.agrees()
+            && self
+                .answered()
+                .all(|(_, answer)| answer.source_error().is_none());
         match self.replicas.len() {
             _ if !is_fine || self.aspect == Aspect::Status => text.append(&self.table(reference)),
             1 => text.line("The gateway has 1 replica."),
@@ -156,13 +208,20 @@ impl Comparison {
         let mut table = Table::new(["REPLICA", "NODE", "STATE", "DETAILS"]);
         for (replica, answer) in &self.replicas {
             let (state, details) = match (answer, reference) {
-                (Ok(answer), Some((shown, reference))) => self.describe(answer, reference, replica == shown),
+                (Ok(answer), Some((shown, reference))) => {
+                    self.describe(answer, reference, replica == shown)
+                }
                 (Err(silence), _) => (Cell::new("silent", Tone::Bad), vec![silence.clone()]),
                 (Ok(_), None) => continue,
             };
             let mut details = details.into_iter();
             let first = details.next().unwrap_or_default();
-            table.add([replica.pod.to_string().into(), (&replica.node).into(), state, first.into()]);
+            table.add([
+                replica.pod.to_string().into(),
+                (&replica.node).into(),
+                state,
+                first.into(),
+            ]);
             details.for_each(|line| table.add(["".into(), "".into(), "".into(), line.into()]));
         }
         table.render(colors())
@@ -177,11 +236,25 @@ impl Comparison {
         };
         let more = details.drain(MAX_SHOWN.min(details.len())..).count();
         details.extend((more > 0).then(|| format!("{more} more differences are in --output json")));
-        details.extend(answer.source_error().map(|error| format!("it misses changes: {error}")));
-        details.extend(answer.status["not_ready_because"].as_str().map(|why| format!("not ready: {why}")));
+        details.extend(
+            answer
+                .source_error()
+                .map(|error| format!("it misses changes: {error}")),
+        );
+        details.extend(
+            answer.status["not_ready_because"]
+                .as_str()
+                .map(|why| format!("not ready: {why}")),
+        );
         if self.aspect == Aspect::Status {
-            let (status, role) =
-                (&answer.status, if answer.status["leader"] == true { ", leader" } else { "" });
+            let (status, role) = (
+                &answer.status,
+                if answer.status["leader"] == true {
+                    ", leader"
+                } else {
+                    ""
+                },
+            );
             details.push(format!(
                 "version {}, {} requests{role}",
                 string(status, "version"),
@@ -195,7 +268,10 @@ impl Comparison {
     /// holds the Lease.
     fn reference(&self) -> Option<(&Replica, &Answer)> {
         self.answered().rev().max_by_key(|(_, answer)| {
-            let agreeing = self.answered().filter(|(_, other)| other.facts == answer.facts).count();
+            let agreeing = self
+                .answered()
+                .filter(|(_, other)| other.facts == answer.facts)
+                .count();
             (
                 answer.status["ready"] == true,
                 answer.source_error().is_none(),
@@ -207,7 +283,9 @@ impl Comparison {
     }
 
     fn answered(&self) -> impl DoubleEndedIterator<Item = (&Replica, &Answer)> {
-        self.replicas.iter().filter_map(|(replica, answer)| Some((replica, answer.as_ref().ok()?)))
+        self.replicas
+            .iter()
+            .filter_map(|(replica, answer)| Some((replica, answer.as_ref().ok()?)))
     }
 }
 
@@ -227,27 +305,57 @@ mod tests {
             });
             (replica, answer.ok_or_else(|| "no response".into()))
         });
-        let comparison = Comparison { aspect: Aspect::Problems, replicas: replicas.collect() };
-        let reasons =
-            |answer: &Value| list(answer, "diagnostics").iter().map(|it| string(it, "reason")).collect();
-        (comparison.agrees(), comparison.text(&reasons).split_whitespace().collect::<Vec<_>>().join(" "))
+        let comparison = Comparison {
+            aspect: Aspect::Problems,
+            replicas: replicas.collect(),
+        };
+        let reasons = |answer: &Value| {
+            list(answer, "diagnostics")
+                .iter()
+                .map(|it| string(it, "reason"))
+                .collect()
+        };
+        (
+            comparison.agrees(),
+            comparison
+                .text(&reasons)
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" "),
+        )
     }
 
     #[test]
     fn the_majority_is_shown_and_the_others_are_named() {
         let serving = |serial| Some((json!([]), serial, json!({})));
-        assert_eq!(compare(&[serving("02"), serving("02")]), (true, "All 2 replicas agree.".into()));
+        assert_eq!(
+            compare(&[serving("02"), serving("02")]),
+            (true, "All 2 replicas agree.".into())
+        );
         let (agrees, text) = compare(&[serving("01"), serving("02"), None, serving("02")]);
-        assert!(!agrees && text.contains("edge/a differs Secret shop/tls: serial 01"), "{text}");
-        assert!(text.ends_with("edge/b shown edge/c silent no response edge/d agrees"), "{text}");
+        assert!(
+            !agrees && text.contains("edge/a differs Secret shop/tls: serial 01"),
+            "{text}"
+        );
+        assert!(
+            text.ends_with("edge/b shown edge/c silent no response edge/d agrees"),
+            "{text}"
+        );
         assert!(!compare(&[None]).0);
     }
 
     #[test]
     fn a_replica_with_working_watches_is_right() {
-        let cut_off = Some((json!([]), "01", json!({ "sources": [{ "last_error": "timed out" }] })));
+        let cut_off = Some((
+            json!([]),
+            "01",
+            json!({ "sources": [{ "last_error": "timed out" }] }),
+        ));
         let (_, text) = compare(&[cut_off.clone(), cut_off, Some((json!([]), "02", json!({})))]);
-        assert!(text.ends_with("it misses changes: timed out edge/c shown"), "{text}");
+        assert!(
+            text.ends_with("it misses changes: timed out edge/c shown"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -262,13 +370,28 @@ mod tests {
     #[test]
     fn problems_of_any_replica_are_listed_once() {
         let with = |reasons: &[&str]| {
-            Some((reasons.iter().map(|it| json!({ "reason": it })).collect(), "01", json!({})))
+            Some((
+                reasons.iter().map(|it| json!({ "reason": it })).collect(),
+                "01",
+                json!({}),
+            ))
         };
-        let all = compare(&[with(&["SeenLate"]), with(&["SeenLate", "AddressNotPublished"])]);
-        assert_eq!(all, (true, "SeenLate AddressNotPublished All 2 replicas agree.".into()));
+        let all = compare(&[
+            with(&["SeenLate"]),
+            with(&["SeenLate", "AddressNotPublished"]),
+        ]);
+        assert_eq!(
+            all,
+            (
+                true,
+                "SeenLate AddressNotPublished All 2 replicas agree.".into()
+            )
+        );
         let (agrees, text) = compare(&[with(&[]), with(&["MemoryLimit"])]);
         assert!(
-            !agrees && text.starts_with("MemoryLimit") && text.ends_with("MemoryLimit instead of none"),
+            !agrees
+                && text.starts_with("MemoryLimit")
+                && text.ends_with("MemoryLimit instead of none"),
             "{text}"
         );
     }

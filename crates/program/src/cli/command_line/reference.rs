@@ -20,7 +20,9 @@ const INTRODUCTION: &str = "# Commands
 
 /// The visible commands below `command`, depth first, with their full names.
 fn commands<'a>(command: &'a Command, name: &str) -> Vec<(String, &'a Command)> {
-    let visible = command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help");
+    let visible = command
+        .get_subcommands()
+        .filter(|it| !it.is_hide_set() && it.get_name() != "help");
     let with_children = |child: &'a Command| {
         let name = format!("{name} {}", child.get_name()).trim().to_owned();
         let children = commands(child, &name);
@@ -35,20 +37,42 @@ fn markdown() -> String {
     let (all, mut page) = (commands(&root, ""), INTRODUCTION.to_owned());
     for (name, command) in &all {
         let purpose = cell(command.get_about());
-        page += &format!("| [`{name}`](#{}) | {} |\n", name.replace(' ', "-"), purpose.trim_end_matches('.'));
+        page += &format!(
+            "| [`{name}`](#{}) | {} |\n",
+            name.replace(' ', "-"),
+            purpose.trim_end_matches('.')
+        );
     }
-    all.iter().for_each(|(name, command)| page += &section(name, command));
+    all.iter()
+        .for_each(|(name, command)| page += &section(name, command));
     page
 }
 
 fn section(name: &str, command: &Command) -> String {
     let is_nested = name.contains(' ');
-    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
-    let about: Vec<_> = about.split("\n\n").map(|it| format!("{}.", it.trim_end_matches('.'))).collect();
-    let usage = command.clone().render_usage().to_string().replace("Usage:", "");
-    let examples =
-        command.get_after_help().map(|it| format!("\n{it}").replace("Examples:\n", "")).unwrap_or_default();
-    let usage: Vec<_> = usage.lines().chain(examples.lines()).map(str::trim).collect();
+    let about = command
+        .get_long_about()
+        .or(command.get_about())
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let about: Vec<_> = about
+        .split("\n\n")
+        .map(|it| format!("{}.", it.trim_end_matches('.')))
+        .collect();
+    let usage = command
+        .clone()
+        .render_usage()
+        .to_string()
+        .replace("Usage:", "");
+    let examples = command
+        .get_after_help()
+        .map(|it| format!("\n{it}").replace("Examples:\n", ""))
+        .unwrap_or_default();
+    let usage: Vec<_> = usage
+        .lines()
+        .chain(examples.lines())
+        .map(str::trim)
+        .collect();
     let mut text = format!(
         "\n{} {name}\n\n{}\n```text\n{}\n```\n",
         if is_nested { "###" } else { "##" },
@@ -61,7 +85,11 @@ fn section(name: &str, command: &Command) -> String {
             || ["help", "version"].contains(&arg.get_id().as_str())
             || is_nested && arg.is_global_set())
     };
-    let rows: String = command.get_arguments().filter(is_listed).map(|arg| row(name, arg)).collect();
+    let rows: String = command
+        .get_arguments()
+        .filter(is_listed)
+        .map(|arg| row(name, arg))
+        .collect();
     if !rows.is_empty() {
         text += &format!("\n| argument | meaning |\n|---|---|\n{rows}");
     }
@@ -69,29 +97,55 @@ fn section(name: &str, command: &Command) -> String {
 }
 
 fn row(command: &str, arg: &Arg) -> String {
-    let value = arg.get_value_names().and_then(<[_]>::first).filter(|_| arg.get_action().takes_values());
+    let value = arg
+        .get_value_names()
+        .and_then(<[_]>::first)
+        .filter(|_| arg.get_action().takes_values());
     let value = value.map(ToString::to_string).unwrap_or_default();
-    let short = arg.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
+    let short = arg
+        .get_short()
+        .map(|short| format!("-{short}, "))
+        .unwrap_or_default();
     let name = match arg.get_long() {
         None => value,
         Some(long) if arg.is_require_equals_set() => format!("--{long}[=BOOL]"),
         Some(long) => format!("{short}--{long} {value}").trim_end().to_owned(),
     };
-    if let Some(key) = arg.get_long().filter(|long| command == "serve" && FLAGS.contains(long)) {
+    if let Some(key) = arg
+        .get_long()
+        .filter(|long| command == "serve" && FLAGS.contains(long))
+    {
         return format!("| `{name}` | The setting [`{key}`](settings.md#{key}). |\n");
     }
-    let mut meaning = cell(arg.get_long_help().or(arg.get_help())).trim_end_matches('.').to_owned() + ".";
+    let mut meaning = cell(arg.get_long_help().or(arg.get_help()))
+        .trim_end_matches('.')
+        .to_owned()
+        + ".";
     let takes_value = arg.get_action().takes_values();
-    let choices =
-        arg.get_possible_values().into_iter().filter(|_| takes_value && !arg.is_require_equals_set());
+    let choices = arg
+        .get_possible_values()
+        .into_iter()
+        .filter(|_| takes_value && !arg.is_require_equals_set());
     let defaults = arg.get_default_values().iter().filter(|_| takes_value);
     for (label, words) in [
         (
             "Values",
-            choices.filter(|it| !it.is_hide_set()).map(|it| it.get_name().to_owned()).collect::<Vec<_>>(),
+            choices
+                .filter(|it| !it.is_hide_set())
+                .map(|it| it.get_name().to_owned())
+                .collect::<Vec<_>>(),
         ),
-        ("Default", defaults.map(|it| it.display().to_string()).collect()),
-        ("Variable", arg.get_env().iter().map(|it| it.display().to_string()).collect()),
+        (
+            "Default",
+            defaults.map(|it| it.display().to_string()).collect(),
+        ),
+        (
+            "Variable",
+            arg.get_env()
+                .iter()
+                .map(|it| it.display().to_string())
+                .collect(),
+        ),
     ] {
         if !words.is_empty() {
             meaning += &format!(" {label}: `{}`.", words.join("`, `"));
@@ -102,9 +156,19 @@ fn row(command: &str, arg: &Arg) -> String {
 
 fn cell(text: Option<&impl ToString>) -> String {
     let text = text.map(ToString::to_string).unwrap_or_default();
-    let text = text.replace(" [default: ", ". Default: ").replace(" [env: ", ". Variable: ");
-    let text = if text.contains('[') { &text } else { text.trim_end_matches(']') };
-    text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|").replace('<', "&lt;")
+    let text = text
+        .replace(" [default: ", ". Default: ")
+        .replace(" [env: ", ". Variable: ");
+    let text = if text.contains('[') {
+        &text
+    } else {
+        text.trim_end_matches(']')
+    };
+    text.split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .replace('|', "\\|")
+        .replace('<', "&lt;")
 }
 
 #[test]
@@ -117,7 +181,10 @@ fn documentation_is_up_to_date() {
         std::fs::write(&path, &expected).unwrap();
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(found == expected, "docs/commands.md is stale: run cargo xtask generate pages");
+    assert!(
+        found == expected,
+        "docs/commands.md is stale: run cargo xtask generate pages"
+    );
 }
 
 #[test]

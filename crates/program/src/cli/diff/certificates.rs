@@ -15,19 +15,46 @@ use portcullis_store::objects::{Kind, ObjectName};
 use crate::cli::examine::{Examined, examine_batch, read};
 
 /// Each folder comes with its settings.
-pub(super) fn problems(old: (&Path, Settings), new: (&Path, Settings)) -> anyhow::Result<Vec<Diagnostic>> {
-    let (before, after) = (read(vec![old.0.into()], &old.1), read(vec![new.0.into()], &new.1));
-    let deleted: Vec<_> = objects(&before).difference(&objects(&after)).cloned().collect();
-    let Examined { mut store, compiled, .. } = examine_batch(before, old.1)?;
-    let deletions = deleted.into_iter().map(|(kind, name)| Event::Delete(kind, name));
-    after.events.into_iter().chain(deletions).for_each(|event| store.apply(event));
+pub(super) fn problems(
+    old: (&Path, Settings),
+    new: (&Path, Settings),
+) -> anyhow::Result<Vec<Diagnostic>> {
+    let (before, after) = (
+        read(vec![old.0.into()], &old.1),
+        read(vec![new.0.into()], &new.1),
+    );
+    let deleted: Vec<_> = objects(&before)
+        .difference(&objects(&after))
+        .cloned()
+        .collect();
+    let Examined {
+        mut store,
+        compiled,
+        ..
+    } = examine_batch(before, old.1)?;
+    let deletions = deleted
+        .into_iter()
+        .map(|(kind, name)| Event::Delete(kind, name));
+    after
+        .events
+        .into_iter()
+        .chain(deletions)
+        .for_each(|event| store.apply(event));
     let changes = store.take_changes();
-    Ok(preview(&store, &changes, &Arc::new(new.1), &compiled, now()))
+    Ok(preview(
+        &store,
+        &changes,
+        &Arc::new(new.1),
+        &compiled,
+        now(),
+    ))
 }
 
 fn objects(batch: &Batch) -> BTreeSet<(Kind, ObjectName)> {
     let named = batch.events.iter().filter_map(|event| match event {
-        Event::Apply(object) | Event::Close(object) => Some((object.kind(), object.metadata().name.clone())),
+        Event::Apply(object) | Event::Close(object) => {
+            Some((object.kind(), object.metadata().name.clone()))
+        }
         _ => None,
     });
     named.collect()

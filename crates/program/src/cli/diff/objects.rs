@@ -73,7 +73,12 @@ impl Folder {
     }
 
     fn read_file(&mut self, root: &Path, path: &Path) -> Result<(), DiffError> {
-        let read = || text::read(path).map_err(|source| DiffError::Read { path: path.to_owned(), source });
+        let read = || {
+            text::read(path).map_err(|source| DiffError::Read {
+                path: path.to_owned(),
+                source,
+            })
+        };
         match path
             .extension()
             .and_then(|extension| extension.to_str())
@@ -93,12 +98,17 @@ impl Folder {
     fn add_documents(&mut self, file: &Path, bytes: &[u8]) -> Result<(), DiffError> {
         let mut options = Expansion::default().options(bytes);
         (options.strict_booleans, options.with_snippet) = (true, false);
-        let documents: Vec<Json> =
-            serde_saphyr::from_slice_multiple_with_options(bytes, options).map_err(|error| {
-                let line = error.location().map_or(0, |location| location.line());
-                DiffError::Yaml { file: file.to_owned(), line }
-            })?;
-        documents.into_iter().try_for_each(|document| self.add_document(file, document))
+        let documents: Vec<Json> = serde_saphyr::from_slice_multiple_with_options(bytes, options)
+            .map_err(|error| {
+            let line = error.location().map_or(0, |location| location.line());
+            DiffError::Yaml {
+                file: file.to_owned(),
+                line,
+            }
+        })?;
+        documents
+            .into_iter()
+            .try_for_each(|document| self.add_document(file, document))
     }
 
     fn add_document(&mut self, file: &Path, mut document: Json) -> Result<(), DiffError> {
@@ -108,29 +118,52 @@ impl Folder {
         if is_compiled_policy(&document) {
             return self.add_compiled_policy(file, document);
         }
-        let kind = text(&document, "/kind").ok_or_else(|| missing_field(file, "kind"))?.to_owned();
+        let kind = text(&document, "/kind")
+            .ok_or_else(|| missing_field(file, "kind"))?
+            .to_owned();
         if kind.ends_with("List")
             && let Some(Json::Array(items)) = document.get_mut("items").map(Json::take)
         {
-            return items.into_iter().try_for_each(|item| self.add_document(file, item));
+            return items
+                .into_iter()
+                .try_for_each(|item| self.add_document(file, item));
         }
-        let name =
-            text(&document, "/metadata/name").ok_or_else(|| missing_field(file, "metadata.name"))?.to_owned();
+        let name = text(&document, "/metadata/name")
+            .ok_or_else(|| missing_field(file, "metadata.name"))?
+            .to_owned();
         let namespace = match text(&document, "/metadata/namespace") {
             Some(namespace) => namespace.to_owned(),
             None if CLUSTER_SCOPED.contains(&&*kind) => String::new(),
             None => "default".into(),
         };
         drop_server_fields(&mut document);
-        self.objects.insert(ObjectKey { kind, namespace, name }, document);
+        self.objects.insert(
+            ObjectKey {
+                kind,
+                namespace,
+                name,
+            },
+            document,
+        );
         Ok(())
     }
 
     /// A compiled policy (`Authorization`), which has its name at the top level.
     fn add_compiled_policy(&mut self, file: &Path, document: Json) -> Result<(), DiffError> {
-        let name = text(&document, "/name").ok_or_else(|| missing_field(file, "name"))?.to_owned();
-        let namespace = text(&document, "/namespace").unwrap_or("default").to_owned();
-        self.objects.insert(ObjectKey { kind: COMPILED_POLICY.into(), namespace, name }, document);
+        let name = text(&document, "/name")
+            .ok_or_else(|| missing_field(file, "name"))?
+            .to_owned();
+        let namespace = text(&document, "/namespace")
+            .unwrap_or("default")
+            .to_owned();
+        self.objects.insert(
+            ObjectKey {
+                kind: COMPILED_POLICY.into(),
+                namespace,
+                name,
+            },
+            document,
+        );
         Ok(())
     }
 
@@ -141,7 +174,9 @@ impl Folder {
             name: name.name.to_string(),
         };
         let data = self.objects.get(&key)?.get("data")?.as_object()?;
-        let entries = data.iter().filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
+        let entries = data
+            .iter()
+            .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
         Some(entries.collect())
     }
 
@@ -161,16 +196,26 @@ fn text<'a>(document: &'a Json, pointer: &str) -> Option<&'a str> {
 }
 
 fn missing_field(file: &Path, missing: &'static str) -> DiffError {
-    DiffError::MissingField { file: file.to_owned(), missing }
+    DiffError::MissingField {
+        file: file.to_owned(),
+        missing,
+    }
 }
 
-const CLUSTER_SCOPED: &[&str] =
-    &["GatewayClass", "IngressClass", "Namespace", "ClusterRole", "ClusterRoleBinding"];
+const CLUSTER_SCOPED: &[&str] = &[
+    "GatewayClass",
+    "IngressClass",
+    "Namespace",
+    "ClusterRole",
+    "ClusterRoleBinding",
+];
 
 fn is_compiled_policy(document: &Json) -> bool {
     let kind = document.get("kind");
     document.get("apiVersion").is_none()
-        && kind.map_or(document.get("name").is_some(), |kind| kind == COMPILED_POLICY)
+        && kind.map_or(document.get("name").is_some(), |kind| {
+            kind == COMPILED_POLICY
+        })
 }
 
 /// Removes fields that the API server adds.
@@ -179,7 +224,13 @@ fn drop_server_fields(document: &mut Json) {
         object.remove("status");
     }
     if let Some(metadata) = document.get_mut("metadata").and_then(Json::as_object_mut) {
-        for field in ["resourceVersion", "managedFields", "uid", "generation", "selfLink"] {
+        for field in [
+            "resourceVersion",
+            "managedFields",
+            "uid",
+            "generation",
+            "selfLink",
+        ] {
             metadata.remove(field);
         }
     }
@@ -199,7 +250,11 @@ fn compare<K: Clone + Ord, V: PartialEq>(
             (None, _) => (Kind::Added, Vec::new()),
             (_, None) => (Kind::Removed, Vec::new()),
         };
-        Some(ObjectChange { subject: subject(key.clone()), change, fields })
+        Some(ObjectChange {
+            subject: subject(key.clone()),
+            change,
+            fields,
+        })
     };
     keys.into_iter().filter_map(change).collect()
 }
@@ -216,13 +271,19 @@ fn changed_fields(path: &str, old: &Json, new: &Json, found: &mut Vec<String>) {
         (Json::Object(old), Json::Object(new)) if path.len() <= MAX_PATH_LENGTH => {
             let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
             for key in keys {
-                let (old, new) = (old.get(key).unwrap_or(&ABSENT), new.get(key).unwrap_or(&ABSENT));
+                let (old, new) = (
+                    old.get(key).unwrap_or(&ABSENT),
+                    new.get(key).unwrap_or(&ABSENT),
+                );
                 changed_fields(&member(path, key), old, new, found);
             }
         }
         (Json::Array(old), Json::Array(new)) if path.len() <= MAX_PATH_LENGTH => {
             for index in 0..old.len().max(new.len()) {
-                let (old, new) = (old.get(index).unwrap_or(&ABSENT), new.get(index).unwrap_or(&ABSENT));
+                let (old, new) = (
+                    old.get(index).unwrap_or(&ABSENT),
+                    new.get(index).unwrap_or(&ABSENT),
+                );
                 changed_fields(&format!("{path}[{index}]"), old, new, found);
             }
         }
@@ -243,10 +304,18 @@ impl ObjectChange {
     /// Such as `Ingress shop/web`.
     pub fn name(&self) -> String {
         match &self.subject {
-            Subject::Object(ObjectKey { kind, namespace, name }) if namespace.is_empty() => {
+            Subject::Object(ObjectKey {
+                kind,
+                namespace,
+                name,
+            }) if namespace.is_empty() => {
                 format!("{kind} {name}")
             }
-            Subject::Object(ObjectKey { kind, namespace, name }) => format!("{kind} {namespace}/{name}"),
+            Subject::Object(ObjectKey {
+                kind,
+                namespace,
+                name,
+            }) => format!("{kind} {namespace}/{name}"),
             Subject::PemFile(path) => format!("PEM file {path}"),
         }
     }

@@ -68,7 +68,11 @@ const INTEGERS: [&str; 5] = [
 /// `ingress` is the object of the diagnostic, if it is one.
 pub(super) fn is_alike(diagnostic: &Diagnostic, ingress: Option<&Ingress>) -> bool {
     let name = short(&diagnostic.field);
-    let value = || ingress.and_then(|ingress| annotation(ingress, name)).map(str::trim);
+    let value = || {
+        ingress
+            .and_then(|ingress| annotation(ingress, name))
+            .map(str::trim)
+    };
     match diagnostic.reason {
         _ if diagnostic.severity == Severity::Info => true,
         // As errors, they close a path or a host.
@@ -77,14 +81,20 @@ pub(super) fn is_alike(diagnostic: &Diagnostic, ingress: Option<&Ingress>) -> bo
         Reason::InvalidAnnotation if INTEGERS.contains(&name) => {
             value().is_some_and(|it| it.parse::<i64>().is_err())
         }
-        Reason::InvalidAnnotation if name == "proxy-body-size" => value().is_some_and(|it| !is_size(it)),
+        Reason::InvalidAnnotation if name == "proxy-body-size" => {
+            value().is_some_and(|it| !is_size(it))
+        }
         // nginx no longer has these modules.
-        Reason::UnsupportedAnnotation => ["enable-opentracing", "http2-push-preload"].contains(&name),
+        Reason::UnsupportedAnnotation => {
+            ["enable-opentracing", "http2-push-preload"].contains(&name)
+        }
         reason => REASONS.contains(&reason),
     }
 }
 
 fn is_size(text: &str) -> bool {
-    let number = text.strip_suffix(|unit| "bkmgBKMG".contains(unit)).unwrap_or(text);
+    let number = text
+        .strip_suffix(|unit| "bkmgBKMG".contains(unit))
+        .unwrap_or(text);
     !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
 }

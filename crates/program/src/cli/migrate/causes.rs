@@ -21,9 +21,14 @@ pub(super) struct CountedCause {
 pub(super) fn count(ingresses: &[IngressReport]) -> Vec<CountedCause> {
     let mut counts = BTreeMap::<_, usize>::new();
     for ingress in ingresses {
-        let causes =
-            ingress.differences.iter().flat_map(|it| it.causes.iter().map(|cause| (it.verdict, cause)));
-        causes.collect::<BTreeSet<_>>().into_iter().for_each(|key| *counts.entry(key).or_default() += 1);
+        let causes = ingress
+            .differences
+            .iter()
+            .flat_map(|it| it.causes.iter().map(|cause| (it.verdict, cause)));
+        causes
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .for_each(|key| *counts.entry(key).or_default() += 1);
     }
     let counted = |((verdict, cause), ingresses): ((_, &Cause), _)| CountedCause {
         verdict,
@@ -40,17 +45,33 @@ pub(super) fn of_diagnostic(diagnostic: &Diagnostic) -> Vec<Cause> {
     let mut subjects = Vec::new();
     for kind in ["directive", "variable"] {
         let start = format!("{kind} \"");
-        let names = diagnostic.message.split(&start).skip(1).filter_map(|it| it.split('"').next());
+        let names = diagnostic
+            .message
+            .split(&start)
+            .skip(1)
+            .filter_map(|it| it.split('"').next());
         subjects.extend(names.map(|name| format!("{kind} {name}")));
     }
-    if let Some((_, names)) =
-        diagnostic.message.split_once("directives are not supported and have no effect: ")
+    if let Some((_, names)) = diagnostic
+        .message
+        .split_once("directives are not supported and have no effect: ")
     {
-        subjects.extend(names.trim_end_matches('.').split(", ").map(|name| format!("directive {name}")));
+        subjects.extend(
+            names
+                .trim_end_matches('.')
+                .split(", ")
+                .map(|name| format!("directive {name}")),
+        );
     }
     if subjects.is_empty() {
         let parts = short(&diagnostic.field).split(['[', ']']).step_by(2);
         subjects.push(parts.collect());
     }
-    subjects.into_iter().map(|subject| Cause { reason: diagnostic.reason.as_str(), subject }).collect()
+    subjects
+        .into_iter()
+        .map(|subject| Cause {
+            reason: diagnostic.reason.as_str(),
+            subject,
+        })
+        .collect()
 }

@@ -33,11 +33,20 @@ impl<'a> Closure<'a> {
         let Served { host, route, .. } = served;
         let mut all = Vec::new();
         if !route.policy.is_challenge {
-            all.extend(snapshot.settings.unenforced_restrictions.iter().map(|key| Self::Setting(key)));
+            all.extend(
+                snapshot
+                    .settings
+                    .unenforced_restrictions
+                    .iter()
+                    .map(|key| Self::Setting(key)),
+            );
         }
         if route.policy.redirect != HttpsRedirect::Exempt {
             all.extend(
-                host.client_auth.iter().filter(|it| it.check().is_none()).map(|_| Self::ClientCertificates),
+                host.client_auth
+                    .iter()
+                    .filter(|it| it.check().is_none())
+                    .map(|_| Self::ClientCertificates),
             );
         }
         all.extend(
@@ -53,7 +62,10 @@ impl<'a> Closure<'a> {
             }),
             RouteAction::Fail => all.push(Self::Field(Cause::Path)),
             RouteAction::Forward(key)
-                if snapshot.clusters.get(key).is_some_and(|it| is_denied(snapshot, it)) =>
+                if snapshot
+                    .clusters
+                    .get(key)
+                    .is_some_and(|it| is_denied(snapshot, it)) =>
             {
                 all.push(Self::Policy);
             }
@@ -81,17 +93,20 @@ impl<'a> Closure<'a> {
                 key,
                 format!("The setting {key} is invalid or not supported: requests get 503."),
             ),
-            Self::Field(cause) => {
-                ("HostRefused", cause.name(), format!("Requests get 503 because of {}.", cause.name()))
-            }
+            Self::Field(cause) => (
+                "HostRefused",
+                cause.name(),
+                format!("Requests get 503 because of {}.", cause.name()),
+            ),
             Self::ClientCertificates => (
                 "HostRefused",
                 "auth-tls-secret",
                 "Client certificates cannot be verified: requests get 403.".into(),
             ),
             Self::Passthrough(name) => {
-                let message =
-                    format!("{name} cannot be enforced with ssl-passthrough: TLS connections are closed.");
+                let message = format!(
+                    "{name} cannot be enforced with ssl-passthrough: TLS connections are closed."
+                );
                 ("HostRefused", "ssl-passthrough", message)
             }
             Self::Policy => {
@@ -105,7 +120,10 @@ impl<'a> Closure<'a> {
 
 fn is_denied(snapshot: &Snapshot, cluster: &Cluster) -> bool {
     !cluster.endpoints.is_empty()
-        && cluster.endpoints.iter().all(|it| denial(snapshot, cluster, it, None).is_some())
+        && cluster
+            .endpoints
+            .iter()
+            .all(|it| denial(snapshot, cluster, it, None).is_some())
 }
 
 /// Whether a diagnostic means that requests fail although their routes exist, or that a rule has no route.
@@ -137,8 +155,16 @@ impl<'a> ServedPaths<'a> {
     pub fn missing(&self, ingress: &Ingress) -> Vec<String> {
         let mut urls = Vec::new();
         for rule in &ingress.rules {
-            let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or_default()) else { continue };
-            for path in rule.paths.iter().map(|it| if it.path.is_empty() { "/" } else { it.path.as_str() }) {
+            let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or_default()) else {
+                continue;
+            };
+            for path in rule.paths.iter().map(|it| {
+                if it.path.is_empty() {
+                    "/"
+                } else {
+                    it.path.as_str()
+                }
+            }) {
                 let canonical = canonical_path(path).unwrap_or_default();
                 if !self.0.contains(&(&host, path)) && !self.0.contains(&(&host, &*canonical)) {
                     urls.push(url(&host, !ingress.tls.is_empty(), path));

@@ -114,14 +114,20 @@ impl CompareArgs {
         let tls = self.tls()?;
         let (mut comparison, requests) = self.requests()?;
         runtime::current_thread()?.block_on(self.replay(&requests, &tls, &mut comparison));
-        self.output.render(&comparison, Comparison::to_text)?.print()?;
+        self.output
+            .render(&comparison, Comparison::to_text)?
+            .print()?;
         Ok(exit_code(comparison.differences.is_empty()))
     }
 
     fn tls(&self) -> anyhow::Result<ClientTls> {
         let Some(file) = &self.cacert else {
             let verified = || ClientTls::verified(Roots::Default);
-            return Ok(if self.insecure { ClientTls::unverified() } else { verified()? });
+            return Ok(if self.insecure {
+                ClientTls::unverified()
+            } else {
+                verified()?
+            });
         };
         let roots = text::read(file).with_context(|| format!("cannot read {}", file.display()))?;
         let unusable = || format!("{}: no certificates in PEM", file.display());
@@ -155,7 +161,10 @@ impl CompareArgs {
     }
 
     async fn replay(&self, requests: &[SafeRequest], tls: &ClientTls, comparison: &mut Comparison) {
-        let fields = COMPARED.into_iter().map(HeaderName::from_static).chain(self.headers.iter().cloned());
+        let fields = COMPARED
+            .into_iter()
+            .map(HeaderName::from_static)
+            .chain(self.headers.iter().cloned());
         let fields: Vec<_> = fields.collect();
         let end = Instant::now() + Duration::from_secs(self.time);
         let mut turns = interval(Duration::from_secs(1) / self.rate);
@@ -177,12 +186,14 @@ impl CompareArgs {
                 let unstable = differing(&old, &respond(&self.old).await);
                 different.retain(|part| !unstable.contains(part));
             }
-            comparison.differences.extend(different.into_iter().map(|part| Difference {
-                request: request.to_string(),
-                old: old.get(&part).cloned(),
-                new: new.get(&part).cloned(),
-                part,
-            }));
+            comparison
+                .differences
+                .extend(different.into_iter().map(|part| Difference {
+                    request: request.to_string(),
+                    old: old.get(&part).cloned(),
+                    new: new.get(&part).cloned(),
+                    part,
+                }));
         }
     }
 }
@@ -200,7 +211,11 @@ fn differing(old: &Parts, new: &Parts) -> BTreeSet<String> {
     if old.contains_key(NO_RESPONSE) || new.contains_key(NO_RESPONSE) {
         return [NO_RESPONSE.to_owned()].into();
     }
-    old.keys().chain(new.keys()).filter(|part| old.get(*part) != new.get(*part)).cloned().collect()
+    old.keys()
+        .chain(new.keys())
+        .filter(|part| old.get(*part) != new.get(*part))
+        .cloned()
+        .collect()
 }
 
 impl Comparison {
@@ -213,10 +228,19 @@ impl Comparison {
                 None => Cell::new("-", Tone::Faint),
             };
             // The request is only printed in its first row.
-            let request = if previous == difference.request { "" } else { &*difference.request };
+            let request = if previous == difference.request {
+                ""
+            } else {
+                &*difference.request
+            };
             previous = &difference.request;
             let part = Cell::new(&difference.part, Tone::Warning);
-            table.add([request.into(), part, value(&difference.old), value(&difference.new)]);
+            table.add([
+                request.into(),
+                part,
+                value(&difference.old),
+                value(&difference.new),
+            ]);
         }
         let mut text = Text::default();
         if !self.differences.is_empty() {
@@ -224,13 +248,27 @@ impl Comparison {
             text.line("");
         }
         let differing: BTreeSet<_> = self.differences.iter().map(|it| &it.request).collect();
-        let (compared, verb) =
-            (plural(self.compared, "request"), if differing.len() == 1 { "differs" } else { "differ" });
+        let (compared, verb) = (
+            plural(self.compared, "request"),
+            if differing.len() == 1 {
+                "differs"
+            } else {
+                "differ"
+            },
+        );
         text.line(format!("{compared} compared, {} {verb}", differing.len()));
         for (count, noun, what) in [
-            (self.unsafe_requests, "line", "skipped: the method is not GET or HEAD"),
+            (
+                self.unsafe_requests,
+                "line",
+                "skipped: the method is not GET or HEAD",
+            ),
             (self.unreadable, "line", "skipped: no valid request"),
-            (self.left_out, "request", "omitted because of --limit or --time"),
+            (
+                self.left_out,
+                "request",
+                "omitted because of --limit or --time",
+            ),
         ] {
             if count > 0 {
                 text.line(format!("{} {what}", plural(count, noun)));

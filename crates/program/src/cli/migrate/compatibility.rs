@@ -44,14 +44,27 @@ pub(super) struct Judge<'a> {
 }
 
 impl<'a> Judge<'a> {
-    pub fn new(examined: &'a Examined, controller: &'a Controller, settings: &'a [Diagnostic]) -> Self {
+    pub fn new(
+        examined: &'a Examined,
+        controller: &'a Controller,
+        settings: &'a [Diagnostic],
+    ) -> Self {
         let mut diagnostics = BTreeMap::<_, Vec<_>>::new();
         for diagnostic in &examined.diagnostics {
-            if let Some(ObjectRef { kind: Kind::Ingress, id }) = &diagnostic.object {
+            if let Some(ObjectRef {
+                kind: Kind::Ingress,
+                id,
+            }) = &diagnostic.object
+            {
                 diagnostics.entry(id.clone()).or_default().push(diagnostic);
             }
         }
-        Self { examined, controller, settings, diagnostics }
+        Self {
+            examined,
+            controller,
+            settings,
+            diagnostics,
+        }
     }
 
     /// Returns a report for each Ingress of the class, refused ones first, and the other Ingresses.
@@ -62,9 +75,14 @@ impl<'a> Judge<'a> {
         let (mut reports, mut skipped, mut culprits) = (Vec::new(), Vec::new(), HashMap::new());
         for ingress in &self.examined.ingresses {
             let name = &ingress.metadata.name;
-            let Some(set) = store.routes_of(name) else { continue };
+            let Some(set) = store.routes_of(name) else {
+                continue;
+            };
             if !is_served(store, &snapshot.settings, set) {
-                skipped.push(Skipped { name: name.clone(), class: class(set) });
+                skipped.push(Skipped {
+                    name: name.clone(),
+                    class: class(set),
+                });
                 continue;
             }
             let routes = served.get(name).map_or(&[][..], Vec::as_slice);
@@ -83,11 +101,20 @@ impl<'a> Judge<'a> {
             found.extend(self.of_settings(routes).chain(of_behavior(&case)));
             reports.push(self.report(name, found));
         }
-        for (name, diagnostics) in self.diagnostics.iter().filter(|(name, _)| store.routes_of(name).is_none())
+        for (name, diagnostics) in self
+            .diagnostics
+            .iter()
+            .filter(|(name, _)| store.routes_of(name).is_none())
         {
-            let errors = diagnostics.iter().filter(|it| it.severity == Severity::Error);
-            let found: Vec<_> =
-                errors.map(|it| ReportedDifference { verdict: Refused, ..reported(it) }).collect();
+            let errors = diagnostics
+                .iter()
+                .filter(|it| it.severity == Severity::Error);
+            let found: Vec<_> = errors
+                .map(|it| ReportedDifference {
+                    verdict: Refused,
+                    ..reported(it)
+                })
+                .collect();
             reports.extend((!found.is_empty()).then(|| self.report(name, found)));
         }
         reports.sort_by(|a, b| {
@@ -99,12 +126,17 @@ impl<'a> Judge<'a> {
 
     fn report(&self, name: &ObjectName, mut differences: Vec<ReportedDifference>) -> IngressReport {
         differences.sort_by_key(|it| it.verdict);
-        let file = self.examined.origins.file_of(&ObjectRef::new(Kind::Ingress, name));
+        let file = self
+            .examined
+            .origins
+            .file_of(&ObjectRef::new(Kind::Ingress, name));
         IngressReport {
             compatibility: differences.first().map_or(Unchanged, |it| it.verdict),
             namespace: name.namespace.clone(),
             name: name.name.clone(),
-            file: file.cloned().or_else(|| self.about(name).iter().find_map(|it| it.file.clone())),
+            file: file
+                .cloned()
+                .or_else(|| self.about(name).iter().find_map(|it| it.file.clone())),
             differences,
         }
     }
@@ -122,14 +154,21 @@ impl<'a> Judge<'a> {
             }
         }
         let own = self.about(case.set.name());
-        let different: Vec<_> = own.iter().copied().filter(|it| !is_alike(it, Some(case.ingress))).collect();
+        let different: Vec<_> = own
+            .iter()
+            .copied()
+            .filter(|it| !is_alike(it, Some(case.ingress)))
+            .collect();
         let listed = (MAX_REQUESTS / different.len().max(1)).max(1);
         let mut found = Vec::new();
         for diagnostic in different {
             // A route records only one of the annotations that close it.
-            let closes_too = diagnostic.severity == Severity::Error && diagnostic.message.contains(" 503");
+            let closes_too =
+                diagnostic.severity == Severity::Error && diagnostic.message.contains(" 503");
             let refuses = prevents_requests(diagnostic)
-                || closed.keys().any(|closure| closes_too || closure.is_explained_by(diagnostic));
+                || closed
+                    .keys()
+                    .any(|closure| closes_too || closure.is_explained_by(diagnostic));
             let mut row = ReportedDifference {
                 verdict: if refuses { Refused } else { Differs },
                 ..reported(diagnostic)
@@ -169,14 +208,26 @@ impl<'a> Judge<'a> {
         let hosts: BTreeSet<_> = routes.iter().map(|it| &it.host.pattern).collect();
         let mut explaining = Vec::new();
         for host in hosts {
-            let errors = culprits.entry(host.clone()).or_insert_with(|| self.errors_on(host));
-            explaining.extend(errors.iter().copied().filter(|it| closure.is_explained_by(it)));
+            let errors = culprits
+                .entry(host.clone())
+                .or_insert_with(|| self.errors_on(host));
+            explaining.extend(
+                errors
+                    .iter()
+                    .copied()
+                    .filter(|it| closure.is_explained_by(it)),
+            );
         }
         match explaining.iter().find(|it| !is_alike(it, None)) {
             None if !explaining.is_empty() => return None,
             None => {}
             Some(culprit) => {
-                row.message.extend(culprit.object.iter().map(|object| format!(" The cause is in {object}.")));
+                row.message.extend(
+                    culprit
+                        .object
+                        .iter()
+                        .map(|object| format!(" The cause is in {object}.")),
+                );
                 row.causes = causes::of_diagnostic(culprit);
             }
         }
@@ -187,16 +238,28 @@ impl<'a> Judge<'a> {
     fn errors_on(&self, host: &HostPattern) -> Vec<&'a Diagnostic> {
         let store = &self.examined.store;
         let aliasing = store.routes_with_alias(host);
-        let hosts = aliasing.iter().flat_map(|set| set.named_hosts()).chain([host]);
-        let all = hosts.flat_map(|host| store.routes_for(host)).flat_map(|set| self.about(set.name()));
-        all.copied().filter(|it| it.severity == Severity::Error).collect()
+        let hosts = aliasing
+            .iter()
+            .flat_map(|set| set.named_hosts())
+            .chain([host]);
+        let all = hosts
+            .flat_map(|host| store.routes_for(host))
+            .flat_map(|set| self.about(set.name()));
+        all.copied()
+            .filter(|it| it.severity == Severity::Error)
+            .collect()
     }
 
     fn of_settings(&self, routes: &[Served<'_>]) -> impl Iterator<Item = ReportedDifference> {
         self.settings.iter().filter_map(move |setting| {
-            let affected: Vec<_> =
-                routes.iter().filter(|it| settings::affects(setting, self.controller, it)).collect();
-            let message = format!("The setting {} has a different effect: see its row.", setting.field);
+            let affected: Vec<_> = routes
+                .iter()
+                .filter(|it| settings::affects(setting, self.controller, it))
+                .collect();
+            let message = format!(
+                "The setting {} has a different effect: see its row.",
+                setting.field
+            );
             let row = ReportedDifference::new(Differs, "SettingDiffers", &setting.field, message);
             (!affected.is_empty()).then(|| with_requests(row, affected.into_iter(), MAX_EXAMPLES))
         })
@@ -217,7 +280,10 @@ fn of_behavior(case: &Case<'_>) -> impl Iterator<Item = ReportedDifference> {
     OF_INGRESSES.iter().filter_map(move |it| {
         Some(ReportedDifference {
             requests: vec![(it.request)(case)?],
-            causes: vec![Cause { reason: it.reason, subject: it.subject.into() }],
+            causes: vec![Cause {
+                reason: it.reason,
+                subject: it.subject.into(),
+            }],
             ..ReportedDifference::new(Differs, it.reason, "", it.message.into())
         })
     })
@@ -226,15 +292,31 @@ fn of_behavior(case: &Case<'_>) -> impl Iterator<Item = ReportedDifference> {
 fn without_route(mut requests: Vec<String>) -> Option<ReportedDifference> {
     let more_requests = requests.len().saturating_sub(MAX_EXAMPLES);
     requests.truncate(MAX_EXAMPLES);
-    let row =
-        ReportedDifference::new(Refused, "PathNotServed", "spec.rules", "The path has no route.".into());
-    (!requests.is_empty()).then_some(ReportedDifference { requests, more_requests, ..row })
+    let row = ReportedDifference::new(
+        Refused,
+        "PathNotServed",
+        "spec.rules",
+        "The path has no route.".into(),
+    );
+    (!requests.is_empty()).then_some(ReportedDifference {
+        requests,
+        more_requests,
+        ..row
+    })
 }
 
 fn reported(diagnostic: &Diagnostic) -> ReportedDifference {
-    let Diagnostic { reason, field, message, .. } = diagnostic;
+    let Diagnostic {
+        reason,
+        field,
+        message,
+        ..
+    } = diagnostic;
     let row = ReportedDifference::new(Differs, reason.as_str(), short(field), message.clone());
-    ReportedDifference { causes: causes::of_diagnostic(diagnostic), ..row }
+    ReportedDifference {
+        causes: causes::of_diagnostic(diagnostic),
+        ..row
+    }
 }
 
 /// Names at most `listed` of the routes, and counts the others.
@@ -244,13 +326,28 @@ fn with_requests<'a>(
     listed: usize,
 ) -> ReportedDifference {
     let more_requests = routes.len().saturating_sub(listed);
-    ReportedDifference { requests: routes.take(listed).map(Served::own_url).collect(), more_requests, ..row }
+    ReportedDifference {
+        requests: routes.take(listed).map(Served::own_url).collect(),
+        more_requests,
+        ..row
+    }
 }
 
 /// The path that contains a field such as `spec.rules[0].http.paths[1].backend`.
 fn path_at<'a>(ingress: &'a Ingress, field: &str) -> Option<(&'a IngressRule, &'a IngressPath)> {
-    let (rule, rest) = field.strip_prefix("spec.rules[")?.split_once("].http.paths[")?;
+    let (rule, rest) = field
+        .strip_prefix("spec.rules[")?
+        .split_once("].http.paths[")?;
     let (rule, path): (usize, usize) = (rule.parse().ok()?, rest.split_once(']')?.0.parse().ok()?);
-    let rule = ingress.rules.get(ingress.rules.binary_search_by_key(&rule, |it| it.index).ok()?)?;
-    Some((rule, rule.paths.get(rule.paths.binary_search_by_key(&path, |it| it.index).ok()?)?))
+    let rule = ingress.rules.get(
+        ingress
+            .rules
+            .binary_search_by_key(&rule, |it| it.index)
+            .ok()?,
+    )?;
+    Some((
+        rule,
+        rule.paths
+            .get(rule.paths.binary_search_by_key(&path, |it| it.index).ok()?)?,
+    ))
 }

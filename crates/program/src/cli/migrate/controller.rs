@@ -26,7 +26,9 @@ impl Controller {
     /// Finds the Deployment or DaemonSet that runs ingress-nginx, for `class` if it is set.
     pub fn find(objects: &[Value], class: Option<&str>) -> anyhow::Result<Option<Self>> {
         let all = objects.iter().filter_map(Self::of_workload);
-        let found: Vec<_> = all.filter(|it| class.is_none_or(|class| class == it.class())).collect();
+        let found: Vec<_> = all
+            .filter(|it| class.is_none_or(|class| class == it.class()))
+            .collect();
         if let [first, others @ ..] = &found[..]
             && let Some(other) = others.iter().find(|other| other.class() != first.class())
         {
@@ -39,26 +41,41 @@ impl Controller {
     }
 
     fn of_workload(workload: &Value) -> Option<Self> {
-        let namespace = workload["metadata"]["namespace"].as_str().unwrap_or("default");
-        workload.pointer("/spec/template/spec/containers")?.as_array()?.iter().find_map(|container| {
-            let words = ["command", "args"].into_iter().filter_map(|list| container[list].as_array());
-            let mut words = words.flatten().filter_map(Value::as_str).peekable();
-            words.find(|word| *word == CONTROLLER)?;
-            let mut flags = BTreeMap::new();
-            while let Some(word) = words.next() {
-                let separate = || (word, words.next_if(|next| !next.starts_with('-')).unwrap_or("true"));
-                let (name, value) = word.split_once('=').unwrap_or_else(separate);
-                flags.insert(
-                    name.trim_start_matches('-').to_owned(),
-                    value.replace("$(POD_NAMESPACE)", namespace),
-                );
-            }
-            Some(Self {
-                flags,
-                config: BTreeMap::new(),
-                version: container["image"].as_str().and_then(version),
+        let namespace = workload["metadata"]["namespace"]
+            .as_str()
+            .unwrap_or("default");
+        workload
+            .pointer("/spec/template/spec/containers")?
+            .as_array()?
+            .iter()
+            .find_map(|container| {
+                let words = ["command", "args"]
+                    .into_iter()
+                    .filter_map(|list| container[list].as_array());
+                let mut words = words.flatten().filter_map(Value::as_str).peekable();
+                words.find(|word| *word == CONTROLLER)?;
+                let mut flags = BTreeMap::new();
+                while let Some(word) = words.next() {
+                    let separate = || {
+                        (
+                            word,
+                            words
+                                .next_if(|next| !next.starts_with('-'))
+                                .unwrap_or("true"),
+                        )
+                    };
+                    let (name, value) = word.split_once('=').unwrap_or_else(separate);
+                    flags.insert(
+                        name.trim_start_matches('-').to_owned(),
+                        value.replace("$(POD_NAMESPACE)", namespace),
+                    );
+                }
+                Some(Self {
+                    flags,
+                    config: BTreeMap::new(),
+                    version: container["image"].as_str().and_then(version),
+                })
             })
-        })
     }
 
     /// Whether the defaults of its version forbid snippet annotations, which the gateway allows by default.
@@ -69,7 +86,9 @@ impl Controller {
     }
 
     fn class(&self) -> &str {
-        self.flags.get("ingress-class").map_or("nginx", String::as_str)
+        self.flags
+            .get("ingress-class")
+            .map_or("nginx", String::as_str)
     }
 
     /// The object that a flag such as `configmap` refers to.
@@ -83,19 +102,34 @@ impl Controller {
     pub fn load(&mut self) -> anyhow::Result<(Loaded, Vec<Diagnostic>)> {
         let mut differences = Vec::new();
         self.flags.retain(|name, value| {
-            let Err(error) = parse([(name, &*value)]) else { return true };
-            let message = format!("{}. Remove or correct the flag: it prevents the start.", error.kind());
-            differences.push(difference(format!("--{name}"), Reason::UnsupportedFlag, message));
+            let Err(error) = parse([(name, &*value)]) else {
+                return true;
+            };
+            let message = format!(
+                "{}. Remove or correct the flag: it prevents the start.",
+                error.kind()
+            );
+            differences.push(difference(
+                format!("--{name}"),
+                Reason::UnsupportedFlag,
+                message,
+            ));
             false
         });
         let mut inputs = parse(&self.flags)?.inputs([]);
-        let name = self.object("configmap").unwrap_or_else(|| ObjectName::new("", "controller.config"));
-        let (templates, data): (BTreeMap<_, _>, _) =
-            self.config.clone().into_iter().partition(|(_, value)| is_template(value));
-        let message =
-            "contains a template, which only Helm expands, so its effect is not part of this report";
+        let name = self
+            .object("configmap")
+            .unwrap_or_else(|| ObjectName::new("", "controller.config"));
+        let (templates, data): (BTreeMap<_, _>, _) = self
+            .config
+            .clone()
+            .into_iter()
+            .partition(|(_, value)| is_template(value));
+        let message = "contains a template, which only Helm expands, so its effect is not part of this report";
         differences.extend(
-            templates.into_keys().map(|key| difference(key, Reason::TemplateNotExpanded, message.into())),
+            templates
+                .into_keys()
+                .map(|key| difference(key, Reason::TemplateNotExpanded, message.into())),
         );
         if self.flags.contains_key("publish-status-address") {
             let message = "has the addresses of ingress-nginx, so --write-values leaves it out";
@@ -116,9 +150,15 @@ fn version(image: &str) -> Option<(u32, u32)> {
     numbers.next()?.zip(numbers.next()?)
 }
 
-fn parse<'a>(flags: impl IntoIterator<Item = (&'a String, &'a String)>) -> Result<ServeArgs, clap::Error> {
-    let flags = flags.into_iter().map(|(name, value)| format!("--{name}={value}"));
-    let arguments = ["serve".to_owned(), format!("--{INGRESS_NGINX_DEFAULTS}")].into_iter().chain(flags);
+fn parse<'a>(
+    flags: impl IntoIterator<Item = (&'a String, &'a String)>,
+) -> Result<ServeArgs, clap::Error> {
+    let flags = flags
+        .into_iter()
+        .map(|(name, value)| format!("--{name}={value}"));
+    let arguments = ["serve".to_owned(), format!("--{INGRESS_NGINX_DEFAULTS}")]
+        .into_iter()
+        .chain(flags);
     ServeArgs::from_arg_matches(
         &ServeArgs::augment_args(Command::new("serve")).try_get_matches_from(arguments)?,
     )
@@ -134,7 +174,11 @@ pub(super) fn is_template(value: &str) -> bool {
 
 /// The entries of a mapping as strings, as Helm writes them into flags and ConfigMaps.
 pub(super) fn strings(map: &Value) -> BTreeMap<String, String> {
-    map.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), string(value))).collect()
+    map.as_object()
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key.clone(), string(value)))
+        .collect()
 }
 
 pub(super) fn string(value: &Value) -> String {

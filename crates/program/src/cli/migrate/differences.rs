@@ -559,9 +559,19 @@ mod tests {
     fn all_differences_are_tested_and_documented() {
         let tested = include_str!("../../../../../tests/golden/migrate/expected.json");
         let guide = include_str!("../../../../../docs/migrating-from-ingress-nginx.md");
-        for reason in OF_INGRESSES.iter().map(|it| it.reason).chain(GENERAL.iter().map(|it| it.reason)) {
-            assert!(tested.contains(&format!("\"reason\": \"{reason}\"")), "{reason}");
-            assert!(guide.contains(&format!("`{reason}`")), "the guide lacks {reason}");
+        for reason in OF_INGRESSES
+            .iter()
+            .map(|it| it.reason)
+            .chain(GENERAL.iter().map(|it| it.reason))
+        {
+            assert!(
+                tested.contains(&format!("\"reason\": \"{reason}\"")),
+                "{reason}"
+            );
+            assert!(
+                guide.contains(&format!("`{reason}`")),
+                "the guide lacks {reason}"
+            );
         }
     }
 }

@@ -31,7 +31,12 @@ pub(super) struct ConvertArgs {
     #[arg(long, value_name = "NAMESPACE/NAME", default_value = "portcullis/portcullis", value_parser = object_name, requires = "to")]
     gateway: ObjectName,
     /// GatewayClass of the Gateway, with --to
-    #[arg(long, value_name = "NAME", default_value = "portcullis", requires = "to")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "portcullis",
+        requires = "to"
+    )]
     gateway_class: String,
 }
 
@@ -41,16 +46,21 @@ pub(super) enum Api {
 }
 
 fn object_name(text: &str) -> Result<ObjectName, &'static str> {
-    let parts = text.split_once('/').filter(|(namespace, name)| is_label(namespace) && is_subdomain(name));
-    parts.map(|(namespace, name)| ObjectName::new(namespace, name)).ok_or("expected NAMESPACE/NAME")
+    let parts = text
+        .split_once('/')
+        .filter(|(namespace, name)| is_label(namespace) && is_subdomain(name));
+    parts
+        .map(|(namespace, name)| ObjectName::new(namespace, name))
+        .ok_or("expected NAMESPACE/NAME")
 }
 
 impl ConvertArgs {
     /// Prints the objects to standard output and problems to standard error.
     pub fn run(self, examined: Examined, unread: &[Diagnostic]) -> anyhow::Result<ExitCode> {
         // An unreadable file or Ingress may contain paths of any host.
-        if let Some(unread) =
-            unread.iter().find(|it| it.object.as_ref().is_none_or(|it| it.kind == Kind::Ingress))
+        if let Some(unread) = unread
+            .iter()
+            .find(|it| it.object.as_ref().is_none_or(|it| it.kind == Kind::Ingress))
         {
             anyhow::bail!("{unread}");
         }
@@ -67,7 +77,10 @@ impl ConvertArgs {
         for host in hosts {
             match converter.convert(host) {
                 Ok(converted) => {
-                    converted.warnings.iter().for_each(|it| errln!("warning: host {}: {it}", host.pattern));
+                    converted
+                        .warnings
+                        .iter()
+                        .for_each(|it| errln!("warning: host {}: {it}", host.pattern));
                     documents.add(&host.pattern, converted)?;
                 }
                 Err(reason) => {
@@ -79,7 +92,10 @@ impl ConvertArgs {
         let yaml = documents.into_yaml()?;
         Text::document(&yaml).print()?;
         // An error of the input, such as a missing Service, is one of the output too.
-        let was_valid = examined.diagnostics.iter().all(|it| it.severity < Severity::Error);
+        let was_valid = examined
+            .diagnostics
+            .iter()
+            .all(|it| it.severity < Severity::Error);
         let problems = self_check::problems(examined, &yaml, &self.gateway_class);
         self_check::print(&problems);
         if was_valid && problems.iter().any(|it| it.severity == Severity::Error) {

@@ -37,7 +37,10 @@ impl Input {
             Self::Folders(paths) => {
                 let (kinds, mut workloads) = (["Deployment", "DaemonSet"], Vec::new());
                 Directory::visit(paths.clone(), &kinds, &mut |object| {
-                    if object.get_str("kind").is_some_and(|kind| kinds.contains(&kind)) {
+                    if object
+                        .get_str("kind")
+                        .is_some_and(|kind| kinds.contains(&kind))
+                    {
                         workloads.extend(serde_json::to_value(object));
                     }
                 });
@@ -47,14 +50,20 @@ impl Input {
         }
     }
 
-    pub async fn config_map(&self, name: &ObjectName) -> anyhow::Result<Option<BTreeMap<String, String>>> {
+    pub async fn config_map(
+        &self,
+        name: &ObjectName,
+    ) -> anyhow::Result<Option<BTreeMap<String, String>>> {
         match self {
             Self::Folders(paths) => {
                 let mut data = None;
                 Directory::visit(paths.clone(), &[&name.name], &mut |object| {
                     if object.get_str("kind") == Some("ConfigMap")
                         && object.text_at(["metadata", "name"]) == Some(&*name.name)
-                        && object.text_at(["metadata", "namespace"]).unwrap_or("default") == &*name.namespace
+                        && object
+                            .text_at(["metadata", "namespace"])
+                            .unwrap_or("default")
+                            == &*name.namespace
                     {
                         data.get_or_insert_with(|| strings(&json!(object.get("data"))));
                     }
@@ -63,7 +72,9 @@ impl Input {
             }
             Self::Cluster(api) => {
                 let found = read_config_map(api, name).await;
-                Ok(found.with_context(|| format!("cannot read ConfigMap {name}"))?.map(|found| found.data))
+                Ok(found
+                    .with_context(|| format!("cannot read ConfigMap {name}"))?
+                    .map(|found| found.data))
             }
         }
     }
@@ -80,7 +91,10 @@ impl Input {
 /// The objects of a manifest that this command wrote, and the problems with their fields.
 pub(super) fn decode(text: &str) -> (Vec<Object>, Vec<Diagnostic>) {
     let content = decode_manifest(text.as_bytes(), &RandomState::new());
-    (content.objects.into_iter().map(|it| it.object).collect(), content.diagnostics)
+    (
+        content.objects.into_iter().map(|it| it.object).collect(),
+        content.diagnostics,
+    )
 }
 
 async fn workloads(api: &Api) -> anyhow::Result<Vec<Value>> {
@@ -88,8 +102,15 @@ async fn workloads(api: &Api) -> anyhow::Result<Vec<Value>> {
     for plural in ["deployments", "daemonsets"] {
         let mut list = List::new(api.clone(), Collection::new(&["apps/v1"], plural));
         loop {
-            let page = list.next_page().await.with_context(|| format!("cannot list {plural}"))?;
-            workloads.extend(page.objects.iter().filter_map(|it| serde_json::to_value(&it.document).ok()));
+            let page = list
+                .next_page()
+                .await
+                .with_context(|| format!("cannot list {plural}"))?;
+            workloads.extend(
+                page.objects
+                    .iter()
+                    .filter_map(|it| serde_json::to_value(&it.document).ok()),
+            );
             if page.completes.is_some() {
                 break;
             }
@@ -101,14 +122,24 @@ async fn workloads(api: &Api) -> anyhow::Result<Vec<Value>> {
 async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
     let (_settings, settings) = watch::channel(Arc::new(settings.clone()));
     let (sender, mut batches) = mpsc::channel(16);
-    tokio::task::spawn_local(Kubernetes { api, cache_options: None, settings }.run(sender));
+    tokio::task::spawn_local(
+        Kubernetes {
+            api,
+            cache_options: None,
+            settings,
+        }
+        .run(sender),
+    );
     let (mut all, mut errors) = (Batch::default(), BTreeMap::new());
     while !all.synced {
         let listed = async {
             while !all.synced {
                 let batch = batches.recv().await?;
                 errors.extend(
-                    batch.states.into_iter().map(|it| (it.name, it.last_error.filter(|_| !it.synced))),
+                    batch
+                        .states
+                        .into_iter()
+                        .map(|it| (it.name, it.last_error.filter(|_| !it.synced))),
                 );
                 all.events.extend(batch.events);
                 all.object_diagnostics.extend(batch.object_diagnostics);

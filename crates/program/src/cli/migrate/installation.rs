@@ -32,36 +32,73 @@ impl Installation {
         controller_class: Option<String>,
     ) -> anyhow::Result<Self> {
         let of_values = values.as_ref().map(Values::controller);
-        let class = ingress_class.as_ref().or_else(|| of_values.as_ref()?.flags.get("ingress-class"));
-        let found = input.controller(class.map(String::as_str)).await?.or(of_values);
+        let class = ingress_class
+            .as_ref()
+            .or_else(|| of_values.as_ref()?.flags.get("ingress-class"));
+        let found = input
+            .controller(class.map(String::as_str))
+            .await?
+            .or(of_values);
         let is_known = found.is_some();
         let (mut controller, mut values) = (found.unwrap_or_default(), values.unwrap_or_default());
-        controller.flags.extend(ingress_class.map(|class| ("ingress-class".into(), class)));
-        controller.flags.extend(controller_class.map(|class| ("controller-class".into(), class)));
+        controller
+            .flags
+            .extend(ingress_class.map(|class| ("ingress-class".into(), class)));
+        controller
+            .flags
+            .extend(controller_class.map(|class| ("controller-class".into(), class)));
 
         let mut differences = values.differences()?;
-        for flag in ["configmap", "tcp-services-configmap", "udp-services-configmap"] {
-            let Some(name) = controller.object(flag) else { continue };
+        for flag in [
+            "configmap",
+            "tcp-services-configmap",
+            "udp-services-configmap",
+        ] {
+            let Some(name) = controller.object(flag) else {
+                continue;
+            };
             match (input.config_map(&name).await?, flag.split_once('-')) {
                 (Some(data), None) => controller.config = data,
                 (Some(data), Some((protocol, _))) => values.set(protocol, json!(data)),
                 (None, _) => {
-                    let message =
-                        format!("ConfigMap {name} was not found, so its keys are not part of this report");
-                    differences.push(difference(format!("--{flag}"), Reason::ConfigMapNotFound, message));
+                    let message = format!(
+                        "ConfigMap {name} was not found, so its keys are not part of this report"
+                    );
+                    differences.push(difference(
+                        format!("--{flag}"),
+                        Reason::ConfigMapNotFound,
+                        message,
+                    ));
                 }
             }
         }
-        let (Loaded { mut settings, notices }, left_out) = controller.load()?;
+        let (
+            Loaded {
+                mut settings,
+                notices,
+            },
+            left_out,
+        ) = controller.load()?;
         differences.extend(left_out);
-        let notices = notices.iter().filter(|it| is_difference(it, &controller)).map(Notice::diagnostic);
-        differences
-            .extend(notices.map(|it| Diagnostic { severity: it.severity.max(Severity::Warning), ..it }));
+        let notices = notices
+            .iter()
+            .filter(|it| is_difference(it, &controller))
+            .map(Notice::diagnostic);
+        differences.extend(notices.map(|it| Diagnostic {
+            severity: it.severity.max(Severity::Warning),
+            ..it
+        }));
         if !is_known {
             // The flags are unknown, so report as much as possible.
             settings.enable_ssl_passthrough = true;
         }
-        Ok(Self { controller, values, is_known, settings, differences })
+        Ok(Self {
+            controller,
+            values,
+            is_known,
+            settings,
+            differences,
+        })
     }
 
     /// Compiles the objects of the input as the gateway of this installation would.
@@ -77,9 +114,14 @@ impl Installation {
         }
         let mut batch = input.objects(&settings).await?;
         // An object that cannot be read is reported as such, not as its stand-in.
-        batch.events.retain(|event| !matches!(event, Event::Close(_)));
+        batch
+            .events
+            .retain(|event| !matches!(event, Event::Close(_)));
         // First, so that objects of the input replace them.
-        let of_chart = of_chart.iter().flat_map(|it| decode(&it.to_string()).0).map(Event::Apply);
+        let of_chart = of_chart
+            .iter()
+            .flat_map(|it| decode(&it.to_string()).0)
+            .map(Event::Apply);
         batch.events = of_chart.chain(batch.events).collect();
         examine_batch(batch, settings)
     }
@@ -87,7 +129,10 @@ impl Installation {
     /// Returns the values file for the chart of Portcullis.
     pub fn values(&self, store: &Store) -> anyhow::Result<String> {
         let (mut values, mut settings) = (self.values.clone(), self.settings.clone());
-        if store.ingress_class(&settings.ingress_class).is_some_and(|class| class.default) {
+        if store
+            .ingress_class(&settings.ingress_class)
+            .is_some_and(|class| class.default)
+        {
             values.set("controller.ingressClassResource.default", json!(true));
             // No default class exists between the removal of ingress-nginx and the next upgrade.
             settings.watch_ingress_without_class = true;

@@ -10,11 +10,23 @@ const KINDS: [(&[&str], &str, &str); 9] = [
     (ENVOY, "clienttrafficpolicies", "ClientTrafficPolicy"),
     (ENVOY, "backendtrafficpolicies", "BackendTrafficPolicy"),
     (ENVOY, "envoyextensionpolicies", "EnvoyExtensionPolicy"),
-    (&["gateway.kgateway.dev/v1alpha1"], "trafficpolicies", "TrafficPolicy"),
+    (
+        &["gateway.kgateway.dev/v1alpha1"],
+        "trafficpolicies",
+        "TrafficPolicy",
+    ),
     (&["kuadrant.io/v1"], "authpolicies", "AuthPolicy"),
     (&["kuadrant.io/v1"], "ratelimitpolicies", "RateLimitPolicy"),
-    (&["networking.gke.io/v1"], "gcpbackendpolicies", "GCPBackendPolicy"),
-    (&["security.istio.io/v1"], "requestauthentications", "RequestAuthentication"),
+    (
+        &["networking.gke.io/v1"],
+        "gcpbackendpolicies",
+        "GCPBackendPolicy",
+    ),
+    (
+        &["security.istio.io/v1"],
+        "requestauthentications",
+        "RequestAuthentication",
+    ),
 ];
 const ENVOY: &[&str] = &["gateway.envoyproxy.io/v1alpha1"];
 
@@ -43,7 +55,11 @@ async fn list(
     let mut list = List::new(api.clone(), Collection::new(versions, plural));
     loop {
         let page = list.next_page().await?;
-        found.extend(page.objects.iter().filter_map(|it| unenforced(page.api_version, kind, &it.document)));
+        found.extend(
+            page.objects
+                .iter()
+                .filter_map(|it| unenforced(page.api_version, kind, &it.document)),
+        );
         if page.completes.is_some() {
             return Ok(());
         }

@@ -37,11 +37,17 @@ impl Report {
     pub fn is_failure(&self) -> bool {
         self.of(Compatibility::Refused).next().is_some()
             || !self.unread.is_empty()
-            || self.settings.iter().chain(&self.peers).any(|it| it.severity == Severity::Error)
+            || self
+                .settings
+                .iter()
+                .chain(&self.peers)
+                .any(|it| it.severity == Severity::Error)
     }
 
     fn of(&self, compatibility: Compatibility) -> impl Iterator<Item = &IngressReport> {
-        self.ingresses.iter().filter(move |it| it.compatibility == compatibility)
+        self.ingresses
+            .iter()
+            .filter(move |it| it.compatibility == compatibility)
     }
 
     /// The lists of diagnostics that are not empty, with their titles in text and in Markdown.
@@ -51,13 +57,17 @@ impl Report {
             (["NOT READ", "Not read"], &self.unread),
             (["TLS PEERS", "TLS peers"], &self.peers),
         ];
-        all.into_iter().filter(|(_, diagnostics)| !diagnostics.is_empty())
+        all.into_iter()
+            .filter(|(_, diagnostics)| !diagnostics.is_empty())
     }
 
     fn summary(&self) -> String {
-        let [refused, different, unchanged] =
-            [Compatibility::Refused, Compatibility::Differs, Compatibility::Unchanged]
-                .map(|compatibility| self.of(compatibility).count());
+        let [refused, different, unchanged] = [
+            Compatibility::Refused,
+            Compatibility::Differs,
+            Compatibility::Unchanged,
+        ]
+        .map(|compatibility| self.of(compatibility).count());
         let all = self.ingresses.len();
         let noun = if all == 1 { "Ingress" } else { "Ingresses" };
         format!("{all} {noun}: {refused} refused, {different} different, {unchanged} unchanged")
@@ -72,18 +82,33 @@ impl Report {
                 class => format!("class {class} (see --ingress-class): {}", names.join(", ")),
             }
         };
-        self.skipped.chunk_by(|a, b| a.class == b.class).map(describe).collect()
+        self.skipped
+            .chunk_by(|a, b| a.class == b.class)
+            .map(describe)
+            .collect()
     }
 
     pub fn to_markdown(&self) -> String {
         // Writing to a string cannot fail.
-        let mut out = format!("# From ingress-nginx to Portcullis\n\n{}.\n", self.summary());
+        let mut out = format!(
+            "# From ingress-nginx to Portcullis\n\n{}.\n",
+            self.summary()
+        );
         if !self.causes.is_empty() {
             out += "\n## Causes\n\n";
         }
         for it in &self.causes {
-            let verdict = if it.verdict == Compatibility::Refused { "refused" } else { "different" };
-            let _ = writeln!(out, "- {} {verdict}: {}", it.ingresses, escaped(&it.cause.title()));
+            let verdict = if it.verdict == Compatibility::Refused {
+                "refused"
+            } else {
+                "different"
+            };
+            let _ = writeln!(
+                out,
+                "- {} {verdict}: {}",
+                it.ingresses,
+                escaped(&it.cause.title())
+            );
         }
         for (compatibility, title) in [
             (Compatibility::Refused, "Refused"),
@@ -103,13 +128,15 @@ impl Report {
         }
         if !self.settings.is_empty() {
             out += "\n## Settings\n\n";
-            self.settings
-                .iter()
-                .for_each(|it| _ = writeln!(out, "- {}: {}", code(&it.field), escaped(&it.message)));
+            self.settings.iter().for_each(|it| {
+                _ = writeln!(out, "- {}: {}", code(&it.field), escaped(&it.message))
+            });
         }
         if !self.skipped.is_empty() {
             out += "\n## Skipped\n\n";
-            self.skipped_classes().iter().for_each(|it| _ = writeln!(out, "- {}", escaped(it)));
+            self.skipped_classes()
+                .iter()
+                .for_each(|it| _ = writeln!(out, "- {}", escaped(it)));
         }
         out += "\n## For every Ingress\n\n";
         for it in self.general {
@@ -117,14 +144,20 @@ impl Report {
         }
         for ([_, title], diagnostics) in self.notes() {
             let _ = writeln!(out, "\n## {title}\n");
-            diagnostics.iter().for_each(|it| _ = writeln!(out, "- {}", escaped(&it.to_string())));
+            diagnostics
+                .iter()
+                .for_each(|it| _ = writeln!(out, "- {}", escaped(&it.to_string())));
         }
         out
     }
 }
 
 fn verdict_of(setting: &Diagnostic) -> Compatibility {
-    if setting.severity == Severity::Error { Compatibility::Refused } else { Compatibility::Differs }
+    if setting.severity == Severity::Error {
+        Compatibility::Refused
+    } else {
+        Compatibility::Differs
+    }
 }
 
 impl Cause {
@@ -139,10 +172,21 @@ impl Cause {
 
 /// Inline code in Markdown. Names and paths can contain any character.
 fn code(text: &str) -> String {
-    let text: String = text.chars().map(|char| if is_unprintable(char) { ' ' } else { char }).collect();
-    let longest = text.split(|char| char != '`').map(str::len).max().unwrap_or(0);
+    let text: String = text
+        .chars()
+        .map(|char| if is_unprintable(char) { ' ' } else { char })
+        .collect();
+    let longest = text
+        .split(|char| char != '`')
+        .map(str::len)
+        .max()
+        .unwrap_or(0);
     let fence = "`".repeat(1 + longest);
-    let gap = if text.starts_with('`') || text.ends_with('`') { " " } else { "" };
+    let gap = if text.starts_with('`') || text.ends_with('`') {
+        " "
+    } else {
+        ""
+    };
     format!("{fence}{gap}{text}{gap}{fence}")
 }
 

@@ -20,7 +20,10 @@ impl<'a> Served<'a> {
         let mut served = HashMap::<_, Vec<_>>::new();
         for host in sorted_hosts(snapshot) {
             for (kind, _, route) in host.routes.entries() {
-                served.entry(&route.owner).or_default().push(Served { host, kind, route });
+                served
+                    .entry(&route.owner)
+                    .or_default()
+                    .push(Served { host, kind, route });
             }
         }
         served
@@ -38,7 +41,11 @@ impl<'a> Served<'a> {
 pub(super) fn sorted_hosts(snapshot: &Snapshot) -> Vec<&Host> {
     let mut patterns: Vec<_> = snapshot.hosts.patterns().collect();
     patterns.sort();
-    patterns.iter().filter_map(|pattern| snapshot.hosts.get(pattern)).map(|host| &**host).collect()
+    patterns
+        .iter()
+        .filter_map(|pattern| snapshot.hosts.get(pattern))
+        .map(|host| &**host)
+        .collect()
 }
 
 /// Wildcard hosts are printed as patterns.
@@ -52,12 +59,21 @@ pub(super) fn url(host: &HostPattern, has_tls: bool, path: &str) -> String {
 
 /// The annotation without its prefix, or the path of another field.
 pub(super) fn short(field: &str) -> &str {
-    let annotation = field.strip_prefix("metadata.annotations[").map(|it| it.trim_matches(['"', ']']));
-    annotation.map_or(field, |key| key.split_once('/').map_or(key, |(_, name)| name))
+    let annotation = field
+        .strip_prefix("metadata.annotations[")
+        .map(|it| it.trim_matches(['"', ']']));
+    annotation.map_or(field, |key| {
+        key.split_once('/').map_or(key, |(_, name)| name)
+    })
 }
 
 /// `name` is the name without its prefix. An empty value counts as none.
 pub(super) fn annotation<'a>(ingress: &'a Ingress, name: &str) -> Option<&'a str> {
-    let mut all = ingress.metadata.annotations.iter().filter(|(_, value)| !value.is_empty());
-    all.find(|(key, _)| key.split_once('/').is_some_and(|(_, it)| it == name)).map(|(_, value)| &**value)
+    let mut all = ingress
+        .metadata
+        .annotations
+        .iter()
+        .filter(|(_, value)| !value.is_empty());
+    all.find(|(key, _)| key.split_once('/').is_some_and(|(_, it)| it == name))
+        .map(|(_, value)| &**value)
 }

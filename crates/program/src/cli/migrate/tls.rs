@@ -25,7 +25,12 @@ pub(super) struct TlsArgs {
 impl TlsArgs {
     /// Empty without these flags.
     pub async fn run(&self, snapshot: &Snapshot) -> anyhow::Result<Vec<Diagnostic>> {
-        let mut found = self.access_log.as_deref().map(clients::count).transpose()?.unwrap_or_default();
+        let mut found = self
+            .access_log
+            .as_deref()
+            .map(clients::count)
+            .transpose()?
+            .unwrap_or_default();
         if self.try_backends {
             found.extend(backends::try_all(snapshot).await);
         }
@@ -41,5 +46,9 @@ pub(super) fn of_groups(controller: &Controller) -> Option<Diagnostic> {
          only those cannot connect: count them with --access-log",
         lacking.first()?
     );
-    Some(difference("ssl-ciphers".into(), Reason::CipherGroups, message))
+    Some(difference(
+        "ssl-ciphers".into(),
+        Reason::CipherGroups,
+        message,
+    ))
 }

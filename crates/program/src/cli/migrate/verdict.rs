@@ -58,20 +58,39 @@ pub(super) struct Cause {
 impl ReportedDifference {
     /// Without requests. The field is the cause.
     pub fn new(verdict: Compatibility, reason: &'static str, field: &str, message: String) -> Self {
-        let causes = vec![Cause { reason, subject: field.into() }];
-        Self { verdict, field: field.into(), reason, message, requests: Vec::new(), more_requests: 0, causes }
+        let causes = vec![Cause {
+            reason,
+            subject: field.into(),
+        }];
+        Self {
+            verdict,
+            field: field.into(),
+            reason,
+            message,
+            requests: Vec::new(),
+            more_requests: 0,
+            causes,
+        }
     }
 
     /// The message, with the annotation if it does not name it.
     pub fn text(&self) -> String {
-        let is_clear =
-            self.requests.is_empty() || self.field.starts_with("spec") || self.message.contains(&self.field);
-        if is_clear { self.message.clone() } else { format!("{}: {}", self.field, self.message) }
+        let is_clear = self.requests.is_empty()
+            || self.field.starts_with("spec")
+            || self.message.contains(&self.field);
+        if is_clear {
+            self.message.clone()
+        } else {
+            format!("{}: {}", self.field, self.message)
+        }
     }
 
     /// The first request and the number of others. The field if there is no request.
     pub fn request(&self) -> String {
-        match (self.requests.first(), self.requests.len() + self.more_requests) {
+        match (
+            self.requests.first(),
+            self.requests.len() + self.more_requests,
+        ) {
             (None, _) => self.field.clone(),
             (Some(one), 1) => one.clone(),
             (Some(first), all) => format!("{first} and {} more", all - 1),

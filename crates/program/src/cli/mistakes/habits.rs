@@ -4,8 +4,10 @@ use std::path::Path;
 
 pub const NO_FILE_SERVER: &str = "Portcullis is no file server: start one, such as python3 -m http.server 3000, and then \
                                   portcullis proxy app.localhost 3000";
-const PROXY: &str = "write the host and its target without flags: portcullis proxy app.localhost 3000";
-const SERVE: &str = "to run the gateway: portcullis serve DIR, or portcullis proxy app.localhost 3000";
+const PROXY: &str =
+    "write the host and its target without flags: portcullis proxy app.localhost 3000";
+const SERVE: &str =
+    "to run the gateway: portcullis serve DIR, or portcullis proxy app.localhost 3000";
 const CHECK: &str = "to validate manifests: portcullis check DIR";
 const RELOAD: &str = "changed files apply without a reload; to start a new generation: portcullis restart; \
          to stop: Ctrl-C or SIGTERM";
@@ -17,7 +19,8 @@ const FOREGROUND: &str = "the gateway stays in the foreground and stops with Ctr
 const TRAEFIK: &str = "routes and certificates come from manifests: portcullis serve DIR, or portcullis \
          serve --source kubernetes";
 const PAGE: &str = "the status page of a running gateway is at http://localhost:10254/";
-const PORTS: &str = "there are two ports, --http-port and --https-port, on the addresses of --bind-address";
+const PORTS: &str =
+    "there are two ports, --http-port and --https-port, on the addresses of --bind-address";
 const OWN_CERTIFICATE: &str = "put the certificate and its key beside the manifests, as NAME.crt and NAME.key, and use portcullis \
                                serve DIR; portcullis proxy --save FILE writes manifests";
 
@@ -40,14 +43,23 @@ const COMMANDS: &[(&str, &str)] = &[
         "get list ls ps routes sites",
         "to list what a running gateway serves: portcullis hosts, or portcullis certs",
     ),
-    ("describe inspect debug trace", "to see the steps of a request: portcullis explain URL"),
-    ("doctor errors events diagnose", "to see what fails and how to repair it: portcullis problems"),
+    (
+        "describe inspect debug trace",
+        "to see the steps of a request: portcullis explain URL",
+    ),
+    (
+        "doctor errors events diagnose",
+        "to see what fails and how to repair it: portcullis problems",
+    ),
     (
         "log logs",
         "the gateway logs to its standard output and error; to see what fails: portcullis \
          problems",
     ),
-    ("health healthcheck ping info top", "to query a running gateway: portcullis status"),
+    (
+        "health healthcheck ping info top",
+        "to query a running gateway: portcullis status",
+    ),
     ("dashboard ui admin", PAGE),
     (
         "init new generate",
@@ -58,18 +70,35 @@ const COMMANDS: &[(&str, &str)] = &[
         "portcullis migrate reads the objects of ingress-nginx; for other proxies, start with \
          portcullis proxy --save FILE",
     ),
-    ("install", "to install the root of the local CA: portcullis trust; for a cluster, use the Helm chart"),
-    ("untrust uninstall", "to remove the root of the local CA: portcullis trust --remove"),
-    ("renew", "to order a certificate again: portcullis certs renew HOST"),
+    (
+        "install",
+        "to install the root of the local CA: portcullis trust; for a cluster, use the Helm chart",
+    ),
+    (
+        "untrust uninstall",
+        "to remove the root of the local CA: portcullis trust --remove",
+    ),
+    (
+        "renew",
+        "to order a certificate again: portcullis certs renew HOST",
+    ),
     ("version", VERSION),
 ];
 
 /// Commands, flags and advice. `-` is the program without a command. The first match applies.
 const FLAGS: &[(&str, &str, &str)] = &[
-    ("- serve", "-t -T --test --dry-run --validate --check", CHECK),
+    (
+        "- serve",
+        "-t -T --test --dry-run --validate --check",
+        CHECK,
+    ),
     ("-", "-s", RELOAD),
     ("-", "-v", VERSION),
-    ("- serve proxy", "-d -g --daemon --detach --background", FOREGROUND),
+    (
+        "- serve proxy",
+        "-d -g --daemon --detach --background",
+        FOREGROUND,
+    ),
     (
         "- serve",
         "-c -f --config --configFile --configfile --config-file --conf --file --filename \
@@ -93,7 +122,11 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "--from --to --target --backend --upstream --domain",
         "to serve a host without manifests: portcullis proxy app.localhost 3000",
     ),
-    ("proxy", "--from --to --target --backend --upstream --domain --host", PROXY),
+    (
+        "proxy",
+        "--from --to --target --backend --upstream --domain --host",
+        PROXY,
+    ),
     (
         "proxy",
         "-p --port",
@@ -110,7 +143,11 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "--email --acme --letsencrypt --certificatesresolvers* --certificatesResolvers*",
         "for public certificates: --acme-email you@example.com",
     ),
-    ("serve proxy", "--cert --key --tls-cert* --tls-key* --ssl-cert* --ssl-key*", OWN_CERTIFICATE),
+    (
+        "serve proxy",
+        "--cert --key --tls-cert* --tls-key* --ssl-cert* --ssl-key*",
+        OWN_CERTIFICATE,
+    ),
     (
         "serve",
         "--tls --ssl --https --self-signed --internal-certs",
@@ -127,9 +164,21 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "leave it out: the certificate of an https:// target on this machine is not verified",
     ),
     ("serve proxy", "--root --browse", NO_FILE_SERVER),
-    ("serve proxy", "-w --watch --reload", "leave it out: changed files always apply without a reload"),
-    ("serve", "--debug --verbose --log.level", "for a detailed log: --log-level debug"),
-    ("proxy", "-v --debug --verbose", "for a detailed log, set PORTCULLIS_LOG_LEVEL=debug"),
+    (
+        "serve proxy",
+        "-w --watch --reload",
+        "leave it out: changed files always apply without a reload",
+    ),
+    (
+        "serve",
+        "--debug --verbose --log.level",
+        "for a detailed log: --log-level debug",
+    ),
+    (
+        "proxy",
+        "-v --debug --verbose",
+        "for a detailed log, set PORTCULLIS_LOG_LEVEL=debug",
+    ),
     (
         "serve",
         "-n --namespace",
@@ -140,8 +189,16 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "--context",
         "select the cluster with kubectl config use-context, or with --kubeconfig FILE",
     ),
-    ("migrate", "-A --all-namespaces -n --namespace", "portcullis migrate --cluster reads all namespaces"),
-    ("check", "--cluster -A -n --namespace", "check reads files; for a running gateway: portcullis problems"),
+    (
+        "migrate",
+        "-A --all-namespaces -n --namespace",
+        "portcullis migrate --cluster reads all namespaces",
+    ),
+    (
+        "check",
+        "--cluster -A -n --namespace",
+        "check reads files; for a running gateway: portcullis problems",
+    ),
     (
         "problems hosts explain certs status check diff migrate policy ca",
         "-o --json --format",
@@ -157,24 +214,35 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "-n --namespace -A --all-namespaces --context --kubeconfig --cluster",
         "this command signals one gateway: run it in each pod with kubectl exec",
     ),
-    ("explain", "-k -v -i -I -L -s", "explain sends no request, and has only -X and -H of curl"),
+    (
+        "explain",
+        "-k -v -i -I -L -s",
+        "explain sends no request, and has only -X and -H of curl",
+    ),
 ];
 
 const QUERIES: &str = "problems hosts explain certs status restart";
 
 fn contains(words: &str, word: &str) -> bool {
-    words
-        .split(' ')
-        .any(|known| known.strip_suffix('*').map_or(known == word, |prefix| word.starts_with(prefix)))
+    words.split(' ').any(|known| {
+        known
+            .strip_suffix('*')
+            .map_or(known == word, |prefix| word.starts_with(prefix))
+    })
 }
 
 pub fn command(word: &str) -> Option<&'static str> {
-    COMMANDS.iter().find(|(words, _)| contains(words, word)).map(|(_, advice)| *advice)
+    COMMANDS
+        .iter()
+        .find(|(words, _)| contains(words, word))
+        .map(|(_, advice)| *advice)
 }
 
 pub fn flag(command: &str, flag: &str) -> Option<&'static str> {
     let command = if command.is_empty() { "-" } else { command };
-    let row = FLAGS.iter().find(|(commands, flags, _)| contains(commands, command) && contains(flags, flag));
+    let row = FLAGS
+        .iter()
+        .find(|(commands, flags, _)| contains(commands, command) && contains(flags, flag));
     row.map(|(.., advice)| *advice)
 }
 
@@ -200,20 +268,27 @@ pub fn extra_word(command: &str) -> Option<&'static str> {
             "this command queries a running gateway; for files: portcullis check DIR; for one \
          host: portcullis explain URL"
         }
-        "demo" => "the demo has its own backends; for your server: portcullis proxy app.localhost 3000",
+        "demo" => {
+            "the demo has its own backends; for your server: portcullis proxy app.localhost 3000"
+        }
         "certs" => "portcullis certs lists all certificates; for one host: portcullis explain URL",
         "trust" => {
             "portcullis trust installs the root of the local CA, which covers all its hosts; \
          --remove removes it"
         }
-        "explain" => "write one URL, and a method with -X: portcullis explain -X POST https://app.localhost/",
+        "explain" => {
+            "write one URL, and a method with -X: portcullis explain -X POST https://app.localhost/"
+        }
         _ => return None,
     })
 }
 
 pub fn file(path: &Path) -> Option<&'static str> {
     let name = path.file_name()?.to_str()?;
-    if contains("Caddyfile nginx.conf default.conf haproxy.cfg traefik.toml", name) {
+    if contains(
+        "Caddyfile nginx.conf default.conf haproxy.cfg traefik.toml",
+        name,
+    ) {
         Some(
             "Portcullis reads Kubernetes manifests, not the configuration of another proxy. To \
          write first ones: portcullis proxy app.localhost 3000 --save site/app.yaml",

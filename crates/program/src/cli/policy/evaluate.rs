@@ -53,7 +53,9 @@ const UNSPECIFIED: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 pub(super) fn run(args: EvaluateArgs, output: Format) -> anyhow::Result<ExitCode> {
     if args.connections.as_deref() == Some(Path::new("-")) && args.input.is_stdin() {
-        return Ok(wrong_usage("policies and connections cannot both come from stdin"));
+        return Ok(wrong_usage(
+            "policies and connections cannot both come from stdin",
+        ));
     }
     let documents = args.input.read(args.workload.default_namespace())?;
     let mesh = args.input.mesh();
@@ -93,16 +95,26 @@ json!({ "policy": policy.name.to_string(), "action": policy.action.as_str(), "ma
     result
 }
 
-fn print_decision(policies: &WorkloadPolicies, connection: &ConnectionAttributes<'_>) -> anyhow::Result<()> {
+fn print_decision(
+    policies: &WorkloadPolicies,
+    connection: &ConnectionAttributes<'_>,
+) -> anyhow::Result<()> {
     let decision = policies.decide(connection);
-    let word = if decision.allowed { "allowed" } else { "denied" };
+    let word = if decision.allowed {
+        "allowed"
+    } else {
+        "denied"
+    };
     let policy = decision.policy.map_or("none".into(), ToString::to_string);
     let mut text = Text::from_line(word);
     text.line(format!("  policy: {policy}"));
     text.line(format!("  reason: {decision}"));
     for (policy, matches) in policies.dry_run(connection) {
         let matches = if matches { "matches" } else { "does not match" };
-        text.line(format!("  dry run: {} {} {matches}", policy.action, policy.name));
+        text.line(format!(
+            "  dry run: {} {} {matches}",
+            policy.action, policy.name
+        ));
     }
     print(&text)
 }
@@ -113,14 +125,24 @@ fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<Ex
     let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut out = Text::default();
     let mut code = ExitCode::SUCCESS;
-    for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
+    for (at, line) in text
+        .lines()
+        .enumerate()
+        .filter(|(_, line)| !line.trim().is_empty())
+    {
         match serde_json::from_str::<Line>(line) {
             Ok(line) => out.append(&Text::json_line(&policies.decide(&line.connection()))?),
             Err(error) => {
                 code = ExitCode::FAILURE;
-                errln!("error: {}:{}: invalid connection: {error}", path.display(), at + 1);
+                errln!(
+                    "error: {}:{}: invalid connection: {error}",
+                    path.display(),
+                    at + 1
+                );
                 let reason = format!("invalid connection: {error}");
-                out.append(&Text::json_line(&json!({"allowed": false, "policy": null, "reason": reason}))?);
+                out.append(&Text::json_line(
+                    &json!({"allowed": false, "policy": null, "reason": reason}),
+                )?);
             }
         }
     }
@@ -141,7 +163,12 @@ struct Line {
 
 impl Line {
     fn connection(&self) -> ConnectionAttributes<'_> {
-        let Self { principal, source, destination, port } = self;
+        let Self {
+            principal,
+            source,
+            destination,
+            port,
+        } = self;
         ConnectionAttributes {
             principal: principal.as_ref(),
             source: *source,

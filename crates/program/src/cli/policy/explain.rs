@@ -11,15 +11,24 @@ use serde_json::{Value, json};
 use super::workload::Workload;
 use crate::cli::output::Text;
 
-pub(super) fn explain(policies: &Policies, workload: &Workload, applicable: &WorkloadPolicies) -> Text {
+pub(super) fn explain(
+    policies: &Policies,
+    workload: &Workload,
+    applicable: &WorkloadPolicies,
+) -> Text {
     let mut out = Text::from_iter([&*capitalised(&workload.to_string()), "", "Transport"]);
-    for (port, accepts, because) in transport(&policies.transport(&workload.namespace, &workload.labels)) {
+    for (port, accepts, because) in
+        transport(&policies.transport(&workload.namespace, &workload.labels))
+    {
         out.line(format!("  {port:<16} {accepts:<19} {because}"));
     }
     out.line("");
     out.line("Authorization");
     let mut allow = false;
-    for policy in applicable.policies().filter(|policy| !is_in_transport_section(policies, policy)) {
+    for policy in applicable
+        .policies()
+        .filter(|policy| !is_in_transport_section(policies, policy))
+    {
         allow |= policy.action == Action::Allow && !policy.dry_run;
         out.append(&authorization(policies, policy));
     }
@@ -31,17 +40,28 @@ pub(super) fn explain(policies: &Policies, workload: &Workload, applicable: &Wor
     out
 }
 
-pub(super) fn to_json(policies: &Policies, workload: &Workload, applicable: &WorkloadPolicies) -> Value {
+pub(super) fn to_json(
+    policies: &Policies,
+    workload: &Workload,
+    applicable: &WorkloadPolicies,
+) -> Value {
     let transport = policies.transport(&workload.namespace, &workload.labels);
     let entry = |port: Option<u16>, strict: bool, source: Option<&PeerAuthentication>| {
         let source = source.map(|pa| pa.metadata.name.to_string());
         json!({ "port": port, "plaintext": !strict, "peer_authentication": source })
     };
-    let ports =
-        transport.ports().map(|(pa, port, mode)| entry(Some(port), mode == MtlsMode::Strict, Some(pa)));
-    let ports: Value = ports.chain([entry(None, transport.strict(), transport.base)]).collect();
-    let listed = applicable.policies().filter(|policy| !is_in_transport_section(policies, policy));
-    let has_allow = applicable.policies().any(|policy| policy.action == Action::Allow && !policy.dry_run);
+    let ports = transport
+        .ports()
+        .map(|(pa, port, mode)| entry(Some(port), mode == MtlsMode::Strict, Some(pa)));
+    let ports: Value = ports
+        .chain([entry(None, transport.strict(), transport.base)])
+        .collect();
+    let listed = applicable
+        .policies()
+        .filter(|policy| !is_in_transport_section(policies, policy));
+    let has_allow = applicable
+        .policies()
+        .any(|policy| policy.action == Action::Allow && !policy.dry_run);
     let name = workload.name.as_ref().map(|name| &name.name);
     json!({
         "workload": { "namespace": workload.namespace, "name": name, "labels": workload.labels },
@@ -53,23 +73,44 @@ pub(super) fn to_json(policies: &Policies, workload: &Workload, applicable: &Wor
 
 /// Returns port, accepted connections and reason.
 fn transport(transport: &Transport<'_>) -> Vec<(String, &'static str, String)> {
-    let accepts = |strict: bool| if strict { "mTLS only" } else { "mTLS and plaintext" };
+    let accepts = |strict: bool| {
+        if strict {
+            "mTLS only"
+        } else {
+            "mTLS and plaintext"
+        }
+    };
     let mut lines = Vec::new();
     for (pa, port, port_mode) in transport.ports() {
-        let because = because(pa, &format!("spec.portLevelMtls.{port} {}", mode(port_mode)));
-        lines.push((format!("port {port}"), accepts(port_mode == MtlsMode::Strict), because));
+        let because = because(
+            pa,
+            &format!("spec.portLevelMtls.{port} {}", mode(port_mode)),
+        );
+        lines.push((
+            format!("port {port}"),
+            accepts(port_mode == MtlsMode::Strict),
+            because,
+        ));
     }
     let base = match transport.base {
         Some(pa) => because(pa, &format!("spec.mtls.mode {}", mode(pa.mode))),
         None => "no PeerAuthentication sets a mode; PERMISSIVE is the default".into(),
     };
-    let name = if lines.is_empty() { "every port" } else { "any other port" };
+    let name = if lines.is_empty() {
+        "every port"
+    } else {
+        "any other port"
+    };
     lines.push((name.into(), accepts(transport.strict()), base));
     lines
 }
 
 fn because(pa: &PeerAuthentication, field: &str) -> String {
-    let refused = if pa.refused { " (invalid, applied as STRICT)" } else { "" };
+    let refused = if pa.refused {
+        " (invalid, applied as STRICT)"
+    } else {
+        ""
+    };
     format!("PeerAuthentication {}, {field}{refused}", pa.metadata.name)
 }
 
@@ -84,7 +125,8 @@ fn mode(mode: MtlsMode) -> &'static str {
 
 /// Policies converted from PeerAuthentications are already covered in the section "Transport".
 fn is_in_transport_section(policies: &Policies, policy: &Authorization) -> bool {
-    let converted = *policy.name.name == *STATIC_STRICT || policy.name.name.starts_with(CONVERTED_PREFIX);
+    let converted =
+        *policy.name.name == *STATIC_STRICT || policy.name.name.starts_with(CONVERTED_PREFIX);
     converted && policies.authorizations().contains_key(&policy.name)
 }
 
@@ -104,8 +146,10 @@ fn authorization(policies: &Policies, policy: &Authorization) -> Text {
         (false, true) => "; dry run, not enforced",
         (false, false) => "",
     };
-    let mut out =
-        Text::from_line(format!("  {} by {kind} {}, for {scope}{note}", policy.action, policy.name));
+    let mut out = Text::from_line(format!(
+        "  {} by {kind} {}, for {scope}{note}",
+        policy.action, policy.name
+    ));
     if policy.groups.is_empty() {
         out.line("    no connection");
     }
@@ -116,8 +160,9 @@ fn authorization(policies: &Policies, policy: &Authorization) -> Text {
 }
 
 fn describe_group(group: &Group) -> String {
-    let never =
-        |rule: &Rule| !rule.matches.is_empty() && rule.matches.iter().all(|one| one.conditions.is_empty());
+    let never = |rule: &Rule| {
+        !rule.matches.is_empty() && rule.matches.iter().all(|one| one.conditions.is_empty())
+    };
     if group.rules.iter().any(never) {
         return "no connection: a rule requires HTTP attributes, which transport policies do not support"
             .into();
@@ -150,13 +195,25 @@ fn describe_condition(condition: &Condition) -> String {
         Values::SourceIps(networks) => ("the source address", words(networks)),
         Values::DestinationIps(networks) => ("the destination address", words(networks)),
         Values::DestinationPorts(ports) => ("the port", words(ports)),
-        Values::Namespaces(texts) => ("the peer's namespace", texts.iter().map(describe_text).collect()),
-        Values::Principals(texts) => ("the peer's principal", texts.iter().map(describe_text).collect()),
-        Values::TrustDomains(texts) => ("the peer's trust domain", texts.iter().map(describe_text).collect()),
+        Values::Namespaces(texts) => (
+            "the peer's namespace",
+            texts.iter().map(describe_text).collect(),
+        ),
+        Values::Principals(texts) => (
+            "the peer's principal",
+            texts.iter().map(describe_text).collect(),
+        ),
+        Values::TrustDomains(texts) => (
+            "the peer's trust domain",
+            texts.iter().map(describe_text).collect(),
+        ),
         Values::Request(matches) => ("the request", words(matches)),
         Values::ServiceAccounts(accounts) => (
             "the peer's service account",
-            accounts.iter().map(|account| format!("{}/{}", account.namespace, account.name)).collect(),
+            accounts
+                .iter()
+                .map(|account| format!("{}/{}", account.namespace, account.name))
+                .collect(),
         ),
     };
     match (condition.negated, &*values) {
@@ -181,5 +238,10 @@ fn describe_text(text: &StringMatch) -> String {
 
 fn capitalised(text: &str) -> String {
     let mut letters = text.chars();
-    letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
+    letters
+        .next()
+        .map(|first| first.to_ascii_uppercase())
+        .into_iter()
+        .chain(letters)
+        .collect()
 }

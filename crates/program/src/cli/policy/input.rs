@@ -13,8 +13,8 @@ use portcullis_snapshot::policies::{Authorization, Scope};
 use portcullis_store::manifest::Expansion;
 use portcullis_store::manifest::files::Listing;
 use portcullis_store::objects::{
-    AuthorizationPolicy, Decoded, Diagnostics, Kind, Metadata, Object, ObjectName, PeerAuthentication,
-    policy_document,
+    AuthorizationPolicy, Decoded, Diagnostics, Kind, Metadata, Object, ObjectName,
+    PeerAuthentication, policy_document,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -32,20 +32,37 @@ pub(super) struct Documents {
 impl Documents {
     /// Adds the file of the object.
     pub fn with_file(&self, diagnostic: &Diagnostic) -> Diagnostic {
-        let file = diagnostic.object.as_ref().and_then(|object| self.files.get(object)).cloned();
-        Diagnostic { file: diagnostic.file.clone().or(file), ..diagnostic.clone() }
+        let file = diagnostic
+            .object
+            .as_ref()
+            .and_then(|object| self.files.get(object))
+            .cloned();
+        Diagnostic {
+            file: diagnostic.file.clone().or(file),
+            ..diagnostic.clone()
+        }
     }
 
     /// Metadata and selectors of the objects to compile.
     pub fn objects(&self) -> impl Iterator<Item = (&Metadata, &BTreeMap<String, String>)> {
-        let peer = self.peer_authentications.iter().map(|object| (&object.metadata, &object.selector));
-        peer.chain(self.authorization_policies.iter().map(|object| (&object.metadata, &object.selector)))
+        let peer = self
+            .peer_authentications
+            .iter()
+            .map(|object| (&object.metadata, &object.selector));
+        peer.chain(
+            self.authorization_policies
+                .iter()
+                .map(|object| (&object.metadata, &object.selector)),
+        )
     }
 }
 
 /// Reads all documents. An invalid document results in a diagnostic, invalid YAML in an error.
 pub(super) fn read(paths: &[PathBuf], default_namespace: &str) -> anyhow::Result<Documents> {
-    let mut reading = Reading { default_namespace, ..Reading::default() };
+    let mut reading = Reading {
+        default_namespace,
+        ..Reading::default()
+    };
     let stdin = [PathBuf::from("-")];
     for path in if paths.is_empty() { &stdin[..] } else { paths } {
         for file in files(path)? {
@@ -72,7 +89,9 @@ fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     }
     let mut listing = Listing::of([path]);
     match listing.unreadable.pop() {
-        Some((path, error)) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+        Some((path, error)) => {
+            Err(error).with_context(|| format!("cannot read {}", path.display()))
+        }
         None => Ok(listing.manifests().cloned().collect()),
     }
 }
@@ -91,7 +110,11 @@ struct Reading<'a> {
 
 impl Reading<'_> {
     fn file(&mut self, path: &Path) -> anyhow::Result<()> {
-        let name = if path.as_os_str() == "-" { PathBuf::from("stdin") } else { path.to_owned() };
+        let name = if path.as_os_str() == "-" {
+            PathBuf::from("stdin")
+        } else {
+            path.to_owned()
+        };
         let text = read_text(path).with_context(|| format!("cannot read {}", name.display()))?;
         let values = parse(&text).with_context(|| format!("cannot read {}", name.display()))?;
         self.file = Arc::new(name);
@@ -107,11 +130,16 @@ impl Reading<'_> {
 
     fn document(&mut self, document: &Element<'_>) {
         if let Element::List(documents) = document {
-            return documents.iter().for_each(|document| self.document(document));
+            return documents
+                .iter()
+                .for_each(|document| self.document(document));
         }
         match (document.get_str("apiVersion"), document.get_str("kind")) {
             (_, Some(kind)) if kind.ends_with("List") => {
-                document.items_at(["items"]).iter().for_each(|item| self.document(item));
+                document
+                    .items_at(["items"])
+                    .iter()
+                    .for_each(|item| self.document(item));
             }
             (Some(version), Some(kind @ ("PeerAuthentication" | "AuthorizationPolicy")))
                 if Kind::PeerAuthentication.api_versions().contains(&version) =>
@@ -120,7 +148,8 @@ impl Reading<'_> {
             }
             (version, Some(kind @ ("PeerAuthentication" | "AuthorizationPolicy"))) => {
                 let version = version.unwrap_or_default();
-                let message = format!("unknown apiVersion '{version}' of {kind}: use security.istio.io/v1");
+                let message =
+                    format!("unknown apiVersion '{version}' of {kind}: use security.istio.io/v1");
                 self.add_diagnostic("apiVersion", Reason::UnknownVersion, message);
             }
             (_, None | Some("Authorization")) => self.authorization(document),
@@ -129,13 +158,21 @@ impl Reading<'_> {
     }
 
     fn policy(&mut self, version: &str, kind: &str, document: &Element<'_>) {
-        if document.text_at(["metadata", "name"]).is_none_or(str::is_empty) {
+        if document
+            .text_at(["metadata", "name"])
+            .is_none_or(str::is_empty)
+        {
             let message = format!("the {kind} has no name and is ignored");
             return self.add_diagnostic("metadata.name", Reason::MissingName, message);
         }
         let mut diagnostics = Diagnostics::new();
-        let decoded =
-            Object::decode_within(self.default_namespace, version, kind, document, &mut diagnostics);
+        let decoded = Object::decode_within(
+            self.default_namespace,
+            version,
+            kind,
+            document,
+            &mut diagnostics,
+        );
         self.documents.diagnostics.extend(diagnostics.into_list());
         match decoded {
             Decoded::Object(Object::PeerAuthentication(object))
@@ -160,7 +197,8 @@ impl Reading<'_> {
             self.documents.files.insert(object, self.file.clone());
         } else {
             let message = "duplicate object, ignored: the first one is used";
-            let duplicate = Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message);
+            let duplicate =
+                Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message);
             self.documents.diagnostics.push(duplicate);
         }
         new
@@ -172,31 +210,42 @@ impl Reading<'_> {
                 self.documents.authorizations.push(Arc::new(policy));
             }
             Ok(policy) => {
-                let message =
-                    format!("duplicate Authorization {}, ignored: the first one is used", policy.name);
+                let message = format!(
+                    "duplicate Authorization {}, ignored: the first one is used",
+                    policy.name
+                );
                 self.add_diagnostic("name", Reason::Duplicate, message);
             }
             Err(error) => {
                 let name = name_of(document);
-                let message = format!("Authorization {name} denies all connections: {}", error.problem);
+                let message = format!(
+                    "Authorization {name} denies all connections: {}",
+                    error.problem
+                );
                 self.add_diagnostic(&error.field, Reason::InvalidAuthorization, message);
-                self.documents.authorizations.push(Arc::new(Authorization::closed(
-                    name,
-                    Scope::Global,
-                    false,
-                )));
+                self.documents
+                    .authorizations
+                    .push(Arc::new(Authorization::closed(name, Scope::Global, false)));
             }
         }
     }
 
     fn add_diagnostic(&mut self, field: &str, reason: Reason, message: String) {
-        self.documents.diagnostics.push(Diagnostic::general(Severity::Error, field, reason, message));
+        self.documents.diagnostics.push(Diagnostic::general(
+            Severity::Error,
+            field,
+            reason,
+            message,
+        ));
     }
 
     fn finish(mut self) -> Documents {
         if !self.ignored.is_empty() {
-            let kinds: Vec<String> =
-                self.ignored.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+            let kinds: Vec<String> = self
+                .ignored
+                .iter()
+                .map(|(kind, count)| format!("{count} {kind}"))
+                .collect();
             self.documents.diagnostics.push(Diagnostic::general(
                 Severity::Info,
                 "",
@@ -212,7 +261,11 @@ impl Reading<'_> {
 /// Text that only starts like JSON is parsed as YAML.
 fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let json = || serde_json::Deserializer::from_str(text).into_iter().collect::<Result<Vec<Value>, _>>();
+    let json = || {
+        serde_json::Deserializer::from_str(text)
+            .into_iter()
+            .collect::<Result<Vec<Value>, _>>()
+    };
     let yaml = || {
         let mut options = Expansion::default().options(text.as_bytes());
         options.strict_booleans = true;

@@ -41,7 +41,9 @@ impl WorkloadArgs {
 
     /// Namespace of documents without one: that of the workload, or `default`.
     pub fn default_namespace(&self) -> &str {
-        self.workload.as_ref().map_or(DEFAULT_NAMESPACE, |workload| &workload.namespace)
+        self.workload
+            .as_ref()
+            .map_or(DEFAULT_NAMESPACE, |workload| &workload.namespace)
     }
 
     pub fn has_labels(&self) -> bool {
@@ -53,14 +55,22 @@ impl WorkloadArgs {
     pub fn select(&self, documents: &Documents, mesh: &Mesh) -> Result<Workload, String> {
         if let Some(name) = &self.workload {
             let labels = self.labels().clone();
-            return Ok(Workload { namespace: name.namespace.to_string(), name: Some(name.clone()), labels });
+            return Ok(Workload {
+                namespace: name.namespace.to_string(),
+                name: Some(name.clone()),
+                labels,
+            });
         }
         let namespace = common_namespace(documents, mesh)?;
         let labels = match &self.labels {
             Some(labels) => labels.0.clone(),
             None => common_labels(documents)?,
         };
-        Ok(Workload { name: None, namespace, labels })
+        Ok(Workload {
+            name: None,
+            namespace,
+            labels,
+        })
     }
 }
 
@@ -89,16 +99,19 @@ fn common_namespace(documents: &Documents, mesh: &Mesh) -> Result<String, String
     match (namespaces.next(), namespaces.next()) {
         (None, _) => Ok(DEFAULT_NAMESPACE.into()),
         (Some(only), None) => Ok(only.into()),
-        (Some(_), Some(_)) => {
-            Err("the policies are in several namespaces: select the workload with --workload".into())
-        }
+        (Some(_), Some(_)) => Err(
+            "the policies are in several namespaces: select the workload with --workload".into(),
+        ),
     }
 }
 
 fn common_labels(documents: &Documents) -> Result<BTreeMap<String, String>, String> {
     let mut labels = BTreeMap::new();
     for (key, value) in documents.objects().flat_map(|(_, selector)| selector) {
-        if labels.insert(key.clone(), value.clone()).is_some_and(|other| other != *value) {
+        if labels
+            .insert(key.clone(), value.clone())
+            .is_some_and(|other| other != *value)
+        {
             return Err(format!(
                 "the policies select different values of label '{key}': select the workload with \
                  --workload and --labels"
@@ -114,7 +127,11 @@ impl fmt::Display for Workload {
             Some(name) => write!(f, "workload {name}")?,
             None => write!(f, "a workload of namespace {}", self.namespace)?,
         }
-        let labels: Vec<String> = self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let labels: Vec<String> = self
+            .labels
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
         if labels.is_empty() {
             f.write_str(" without labels")
         } else {

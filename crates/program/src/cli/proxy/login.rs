@@ -50,13 +50,20 @@ impl LoginArgs {
             ("oidc-allow", self.oidc_allow.as_deref()),
             ("oidc-scopes", self.oidc_scopes.as_deref()),
         ];
-        let annotations: Vec<_> =
-            given.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).collect();
-        annotations.iter().try_for_each(|(name, value)| check(name, value))?;
-        let secret =
-            fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        let annotations: Vec<_> = given
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?.to_owned())))
+            .collect();
+        annotations
+            .iter()
+            .try_for_each(|(name, value)| check(name, value))?;
+        let secret = fs::read_to_string(file)
+            .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         if id.trim().is_empty() || secret.trim().is_empty() {
-            return Err(format!("--oidc-client-id and {} must not be empty", file.display()));
+            return Err(format!(
+                "--oidc-client-id and {} must not be empty",
+                file.display()
+            ));
         }
         let mut key = [0; 32];
         aws_lc_rs::rand::fill(&mut key).map_err(|_| "cannot generate a cookie secret")?;
@@ -65,9 +72,15 @@ impl LoginArgs {
             ("client-secret", secret.trim()),
             ("cookie-secret", &HEXLOWER.encode(&key)),
         ];
-        let data = data.map(|(name, value)| format!("  {name}: {}\n", json!(value))).concat();
-        let secret = format!("apiVersion: v1\nkind: Secret\nmetadata:\n  name: {name}\nstringData:\n{data}");
-        Ok(Some(Login { annotations, secret }))
+        let data = data
+            .map(|(name, value)| format!("  {name}: {}\n", json!(value)))
+            .concat();
+        let secret =
+            format!("apiVersion: v1\nkind: Secret\nmetadata:\n  name: {name}\nstringData:\n{data}");
+        Ok(Some(Login {
+            annotations,
+            secret,
+        }))
     }
 }
 
@@ -76,9 +89,14 @@ fn check(name: &str, value: &str) -> Result<(), String> {
     let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("default", "site"));
     // An empty annotation would count as not set.
     let given = [(format!("{OWN_PREFIX}/{name}"), format!("{value} "))].into();
-    if annotations::read(&object, &given, &AnnotationOptions::default(), &[]).diagnostics.is_empty() {
+    if annotations::read(&object, &given, &AnnotationOptions::default(), &[])
+        .diagnostics
+        .is_empty()
+    {
         return Ok(());
     }
-    let expects = annotations::rows().find(|row| row.name == name).map_or("valid", |row| row.expects);
+    let expects = annotations::rows()
+        .find(|row| row.name == name)
+        .map_or("valid", |row| row.expects);
     Err(format!("--{name} must be {expects}"))
 }

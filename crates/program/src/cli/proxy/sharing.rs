@@ -49,7 +49,9 @@ pub struct Options {
 impl Options {
     /// Why a gateway with the options `running` would serve the sites differently.
     pub fn difference(&self, running: &Self) -> Option<&'static str> {
-        if (&self.acme_email, &self.acme_directory) != (&running.acme_email, &running.acme_directory) {
+        if (&self.acme_email, &self.acme_directory)
+            != (&running.acme_email, &running.acme_directory)
+        {
             Some("it has another --acme-email or --acme-directory")
         } else if self.addresses != running.addresses {
             Some("it has another --bind-address")
@@ -58,7 +60,10 @@ impl Options {
         } else if self.local_ca && !running.local_ca {
             Some("it was started without the local CA")
         } else {
-            let is_ordered = self.acme_addresses.iter().all(|it| running.acme_addresses.contains(it));
+            let is_ordered = self
+                .acme_addresses
+                .iter()
+                .all(|it| running.acme_addresses.contains(it));
             (!is_ordered).then_some("it orders no certificate for this address")
         }
     }
@@ -93,10 +98,17 @@ impl Server {
 
     fn start_for(user: Uid, folder: &Path, offer: Offer, own: Sites) -> io::Result<Arc<Self>> {
         let members = Mutex::new(Some(BTreeMap::new()));
-        let server = Arc::new(Self { manifests: folder.join("manifests"), offer, user, members });
+        let server = Arc::new(Self {
+            manifests: folder.join("manifests"),
+            offer,
+            user,
+            members,
+        });
         server.add(0, own, None)?;
         // Some file systems have no sockets. There, each command runs a gateway of its own.
-        let Ok(listener) = at_socket(folder, UnixListener::bind) else { return Ok(server) };
+        let Ok(listener) = at_socket(folder, UnixListener::bind) else {
+            return Ok(server);
+        };
         let shared = server.clone();
         thread::Builder::new().name("sites".into()).spawn(move || {
             for (stream, number) in listener.incoming().zip(1..) {
@@ -116,7 +128,13 @@ impl Server {
 
     /// Disconnects the other commands, and accepts no more.
     pub fn close(&self) {
-        for connection in self.members().take().into_iter().flatten().filter_map(|(_, it)| it.connection) {
+        for connection in self
+            .members()
+            .take()
+            .into_iter()
+            .flatten()
+            .filter_map(|(_, it)| it.connection)
+        {
             let _ = connection.shutdown(Shutdown::Both);
         }
     }
@@ -131,7 +149,12 @@ impl Server {
         if send(stream, &added.as_ref().map_err(ToString::to_string)).is_ok() && added.is_ok() {
             let _ = io::copy(&mut stream, &mut io::sink());
         }
-        if self.members().as_mut().and_then(|members| members.remove(&number)).is_some() {
+        if self
+            .members()
+            .as_mut()
+            .and_then(|members| members.remove(&number))
+            .is_some()
+        {
             fs::remove_file(self.file(number))?;
         }
         Ok(())
@@ -144,8 +167,14 @@ impl Server {
         connection: Option<UnixStream>,
     ) -> io::Result<()> {
         let mut members = self.members();
-        let members = members.as_mut().ok_or_else(|| io::Error::other("it is stopping: try again"))?;
-        if let Some(host) = members.values().flat_map(|it| &it.hosts).find(|host| hosts.contains(host)) {
+        let members = members
+            .as_mut()
+            .ok_or_else(|| io::Error::other("it is stopping: try again"))?;
+        if let Some(host) = members
+            .values()
+            .flat_map(|it| &it.hosts)
+            .find(|host| hosts.contains(host))
+        {
             return Err(io::Error::other(format!(
                 "it already serves {host}: stop the command for that host, or choose another name"
             )));
@@ -176,7 +205,10 @@ impl Client {
         let stream = at_socket(folder, UnixStream::connect)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Self { offer: receive(&stream)?, stream })
+        Ok(Self {
+            offer: receive(&stream)?,
+            stream,
+        })
     }
 
     /// Returns the connection, which closes when the gateway stops.
@@ -209,17 +241,30 @@ mod tests {
     use super::*;
 
     fn sites(host: &str, bytes: u64) -> Sites {
-        Sites { hosts: vec![host.into()], manifests: "#".repeat(usize::try_from(bytes).unwrap()) }
+        Sites {
+            hosts: vec![host.into()],
+            manifests: "#".repeat(usize::try_from(bytes).unwrap()),
+        }
     }
 
     fn start(user: Uid, folder: &Path) -> Arc<Server> {
-        let offer = Offer { ports: Ports { http: 1, https: 2, admin: 3 }, options: Options::default() };
+        let offer = Offer {
+            ports: Ports {
+                http: 1,
+                https: 2,
+                admin: 3,
+            },
+            options: Options::default(),
+        };
         Server::start_for(user, folder, offer, sites("a.test", 1)).unwrap()
     }
 
     #[test]
     fn only_the_same_user_gets_an_offer() {
-        for (user, is_served) in [(geteuid(), true), (Uid::from_raw(geteuid().as_raw() + 1), false)] {
+        for (user, is_served) in [
+            (geteuid(), true),
+            (Uid::from_raw(geteuid().as_raw() + 1), false),
+        ] {
             let folder = tempfile::tempdir().unwrap();
             let _server = start(user, folder.path());
             assert_eq!(Client::connect(folder.path()).is_ok(), is_served);
@@ -228,14 +273,24 @@ mod tests {
 
     #[test]
     fn messages_are_limited_but_paths_are_not() {
-        let folder = tempfile::Builder::new().prefix(&"a".repeat(120)).tempdir().unwrap();
+        let folder = tempfile::Builder::new()
+            .prefix(&"a".repeat(120))
+            .tempdir()
+            .unwrap();
         let server = start(geteuid(), folder.path());
-        let add = |host, bytes| Client::connect(folder.path()).unwrap().add(&sites(host, bytes));
+        let add = |host, bytes| {
+            Client::connect(folder.path())
+                .unwrap()
+                .add(&sites(host, bytes))
+        };
         assert!(add("b.test", MAX_MESSAGE).is_err());
         let _added = add("b.test", 100_000).unwrap();
         assert_eq!(fs::read_dir(server.manifests()).unwrap().count(), 2);
         server.close();
-        assert!(Client::connect(folder.path()).is_err(), "a gateway that stops takes no sites");
+        assert!(
+            Client::connect(folder.path()).is_err(),
+            "a gateway that stops takes no sites"
+        );
     }
 
     #[test]
@@ -243,12 +298,30 @@ mod tests {
         let (running, address) = (Options::default(), vec![IpAddr::from([192, 0, 2, 1])]);
         assert_eq!(running.difference(&running), None);
         for wanted in [
-            Options { addresses: address.clone(), ..Options::default() },
-            Options { acme_email: Some("a@example.com".into()), ..Options::default() },
-            Options { acme_directory: Some("https://ca.test/".into()), ..Options::default() },
-            Options { acme_addresses: address, ..Options::default() },
-            Options { local_ca: true, ..Options::default() },
-            Options { variables: "a".into(), ..Options::default() },
+            Options {
+                addresses: address.clone(),
+                ..Options::default()
+            },
+            Options {
+                acme_email: Some("a@example.com".into()),
+                ..Options::default()
+            },
+            Options {
+                acme_directory: Some("https://ca.test/".into()),
+                ..Options::default()
+            },
+            Options {
+                acme_addresses: address,
+                ..Options::default()
+            },
+            Options {
+                local_ca: true,
+                ..Options::default()
+            },
+            Options {
+                variables: "a".into(),
+                ..Options::default()
+            },
         ] {
             assert!(wanted.difference(&running).is_some(), "{wanted:?}");
         }

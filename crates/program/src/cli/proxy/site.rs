@@ -62,14 +62,25 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
             parse_place(host).map_err(|reason| format!("host {}: {reason}", quoted(host)))?;
         // Not quoted, because a URL can contain a password.
         let target = match socket_path(target) {
-            Some(path) => path.map_err(|error| error.to_string()).and_then(ProxyTarget::of_socket),
+            Some(path) => path
+                .map_err(|error| error.to_string())
+                .and_then(ProxyTarget::of_socket),
             None => ProxyTarget::parse(target).map_err(str::to_owned),
         };
         let target = target.map_err(|reason| format!("target of {host}{prefix}: {reason}"))?;
-        if sites.iter().any(|site| site.host == host && site.prefix == prefix) {
-            return Err(format!("{host}{prefix} has two targets: give one another path, as in {host}/other"));
+        if sites
+            .iter()
+            .any(|site| site.host == host && site.prefix == prefix)
+        {
+            return Err(format!(
+                "{host}{prefix} has two targets: give one another path, as in {host}/other"
+            ));
         }
-        sites.push(Site { host, prefix, target });
+        sites.push(Site {
+            host,
+            prefix,
+            target,
+        });
     }
     Ok(sites)
 }
@@ -82,15 +93,19 @@ fn misplaced(words: &[String]) -> Option<String> {
         Some(format!("{reason}: write portcullis proxy {host} {target}"))
     };
     match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [target, host, ..] if !is_host(target) && is_target(target) && is_host(host) && !is_target(host) => {
+        [target, host, ..]
+            if !is_host(target) && is_target(target) && is_host(host) && !is_target(host) =>
+        {
             write("expected a name first, then its target", host, target)
         }
         [host, "to" | "->" | "=>" | "=", target, ..] if is_host(host) && is_target(target) => {
             write("the target follows its host directly", host, target)
         }
-        [first, second, target] if is_host(first) && is_host(second) && is_target(target) => {
-            write("each host needs its own target", first, &format!("{target} {second} {target}"))
-        }
+        [first, second, target] if is_host(first) && is_host(second) && is_target(target) => write(
+            "each host needs its own target",
+            first,
+            &format!("{target} {second} {target}"),
+        ),
         [word] => match word.rsplit_once([':', '=']) {
             Some((host, port))
                 if host != "localhost"
@@ -100,9 +115,11 @@ fn misplaced(words: &[String]) -> Option<String> {
             {
                 write("the host and its target are two words", host, port)
             }
-            Some((outer, port)) if outer.parse::<u16>().is_ok() && is_target(port) => {
-                write("the host name is missing", "app.localhost", &format!("{port} --https-port {outer}"))
-            }
+            Some((outer, port)) if outer.parse::<u16>().is_ok() && is_target(port) => write(
+                "the host name is missing",
+                "app.localhost",
+                &format!("{port} --https-port {outer}"),
+            ),
             _ if is_target(word) && !is_host(word) => {
                 write("the host name is missing", "app.localhost", word)
             }
@@ -119,12 +136,17 @@ fn parse_place(text: &str) -> Result<(HostPattern, String), String> {
             "write only the name, without http://: it is served over HTTPS, and HTTP redirects there".into(),
         );
     }
-    let text = text.strip_prefix("https://").unwrap_or(text).trim_end_matches('/');
+    let text = text
+        .strip_prefix("https://")
+        .unwrap_or(text)
+        .trim_end_matches('/');
     let (host, prefix) = text.split_at(text.find('/').unwrap_or(text.len()));
     let host = parse_host(host)?;
     let is_plain = |segment: &str| {
         !matches!(segment, "" | "." | "..")
-            && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~@".contains(&byte))
+            && segment
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-._~@".contains(&byte))
     };
     if !prefix.split('/').skip(1).all(is_plain) {
         return Err(format!(
@@ -146,10 +168,15 @@ fn parse_host(text: &str) -> Result<HostPattern, String> {
         return Err("write one name, then its target, and repeat that for each host".into());
     }
     if !text.is_ascii() {
-        return Err("write an international name in its ASCII form (Punycode), which starts with xn--".into());
+        return Err(
+            "write an international name in its ASCII form (Punycode), which starts with xn--"
+                .into(),
+        );
     }
     if text.contains(':') && !is_address(text) {
-        return Err("write only the name, and set the port of the gateway with --https-port".into());
+        return Err(
+            "write only the name, and set the port of the gateway with --https-port".into(),
+        );
     }
     HostPattern::parse(text).map_err(|error| error.to_string())
 }
@@ -168,7 +195,9 @@ impl ProxyTarget {
         }
         let url = match text.strip_prefix(':').unwrap_or(text) {
             // A name, because development servers listen on either 127.0.0.1 or ::1.
-            port if port.bytes().all(|byte| byte.is_ascii_digit()) => format!("http://localhost:0{port}"),
+            port if port.bytes().all(|byte| byte.is_ascii_digit()) => {
+                format!("http://localhost:0{port}")
+            }
             url if url.contains("://") => url.to_owned(),
             authority if authority.contains([':', '/']) => format!("http://{authority}"),
             _ => {
@@ -185,15 +214,29 @@ impl ProxyTarget {
         };
         let (authority, host) = url.authority().zip(url.host()).ok_or(EXPECTED)?;
         if url.path() != "/" || url.query().is_some() || authority.as_str().contains('@') {
-            return Err("the URL must not have a path, a query or a user name: requests keep their own path");
+            return Err(
+                "the URL must not have a path, a query or a user name: requests keep their own path",
+            );
         }
-        let port = if authority.as_str() == host { Some(default_port) } else { url.port_u16() };
+        let port = if authority.as_str() == host {
+            Some(default_port)
+        } else {
+            url.port_u16()
+        };
         let port = port.filter(|port| *port != 0).ok_or(EXPECTED)?;
-        Ok(Self { https, host: HostName::new(host).map_err(|_| EXPECTED)?, port, socket: None })
+        Ok(Self {
+            https,
+            host: HostName::new(host).map_err(|_| EXPECTED)?,
+            port,
+            socket: None,
+        })
     }
 
     fn of_socket(path: &str) -> Result<Self, String> {
-        Ok(Self { socket: Some(path.to_owned()), ..Self::parse("80")? })
+        Ok(Self {
+            socket: Some(path.to_owned()),
+            ..Self::parse("80")?
+        })
     }
 
     fn bare_host(&self) -> &str {
@@ -203,23 +246,35 @@ impl ProxyTarget {
     pub fn is_local(&self) -> bool {
         let is_own = |address: IpAddr| address.is_loopback() || address.is_unspecified();
         self.socket.is_none()
-            && (is_within(self.bare_host(), "localhost") || self.bare_host().parse().is_ok_and(is_own))
+            && (is_within(self.bare_host(), "localhost")
+                || self.bare_host().parse().is_ok_and(is_own))
     }
 
     fn external_name(&self) -> String {
-        if self.socket.is_some() { self.url() } else { self.bare_host().to_owned() }
+        if self.socket.is_some() {
+            self.url()
+        } else {
+            self.bare_host().to_owned()
+        }
     }
 
     pub fn url(&self) -> String {
         if let Some(path) = &self.socket {
             return format!("unix:{path}");
         }
-        format!("{}://{}:{}", if self.https { "https" } else { "http" }, self.host, self.port)
+        format!(
+            "{}://{}:{}",
+            if self.https { "https" } else { "http" },
+            self.host,
+            self.port
+        )
     }
 
     fn annotations(&self) -> Vec<(&'static str, &str)> {
         let mut annotations = vec![("proxy-body-size", "0")];
-        let unset = TIMEOUTS.into_iter().filter(|(_, variable)| std::env::var_os(variable).is_none());
+        let unset = TIMEOUTS
+            .into_iter()
+            .filter(|(_, variable)| std::env::var_os(variable).is_none());
         annotations.extend(unset.map(|(annotation, _)| (annotation, YEAR_IN_SECONDS)));
         if self.https {
             annotations.push(("backend-protocol", "HTTPS"));
@@ -233,8 +288,14 @@ impl ProxyTarget {
 }
 
 pub fn manifests(sites: &[Site], shared: Shared<'_>) -> String {
-    let sites = sites.iter().zip(1..).map(|(site, number)| site.manifest(number, shared));
-    sites.chain(shared.login.map(|login| login.secret.clone())).collect::<Vec<_>>().join("---\n")
+    let sites = sites
+        .iter()
+        .zip(1..)
+        .map(|(site, number)| site.manifest(number, shared));
+    sites
+        .chain(shared.login.map(|login| login.secret.clone()))
+        .collect::<Vec<_>>()
+        .join("---\n")
 }
 
 impl Site {
@@ -245,19 +306,51 @@ impl Site {
 
     /// Not `rewrite-target`, which would turn all paths of the host into regular expressions.
     fn stripping(&self) -> [(&'static str, String); 2] {
-        let rewrite = format!("rewrite ^{}/?(.*) /$1 break;", self.prefix.replace('.', "[.]"));
-        [("configuration-snippet", rewrite), ("x-forwarded-prefix", self.prefix.clone())]
+        let rewrite = format!(
+            "rewrite ^{}/?(.*) /$1 break;",
+            self.prefix.replace('.', "[.]")
+        );
+        [
+            ("configuration-snippet", rewrite),
+            ("x-forwarded-prefix", self.prefix.clone()),
+        ]
     }
 
-    fn manifest(&self, number: usize, Shared { login, strip_prefix, suffix }: Shared<'_>) -> String {
-        let path = if self.prefix.is_empty() { "/" } else { &self.prefix };
+    fn manifest(
+        &self,
+        number: usize,
+        Shared {
+            login,
+            strip_prefix,
+            suffix,
+        }: Shared<'_>,
+    ) -> String {
+        let path = if self.prefix.is_empty() {
+            "/"
+        } else {
+            &self.prefix
+        };
         let stripping = (strip_prefix && path != "/").then(|| self.stripping());
-        let (host, target, port) = (&self.host, json!(self.target.external_name()), self.target.port);
+        let (host, target, port) = (
+            &self.host,
+            json!(self.target.external_name()),
+            self.target.port,
+        );
         // The number keeps names unique that differ only in punctuation or after the length limit.
-        let label = host.to_string().replace('*', "wildcard").replace(['.', '_'], "-");
-        let name = format!("site-{label:.0$}-{number}{suffix}", 50 - suffix.len().min(8));
-        let line = |(key, value): (&str, &str)| format!("\n    portcullis.dev/{key}: {}", json!(value));
-        let further = stripping.iter().flatten().chain(login.iter().flat_map(|login| &login.annotations));
+        let label = host
+            .to_string()
+            .replace('*', "wildcard")
+            .replace(['.', '_'], "-");
+        let name = format!(
+            "site-{label:.0$}-{number}{suffix}",
+            50 - suffix.len().min(8)
+        );
+        let line =
+            |(key, value): (&str, &str)| format!("\n    portcullis.dev/{key}: {}", json!(value));
+        let further = stripping
+            .iter()
+            .flatten()
+            .chain(login.iter().flat_map(|login| &login.annotations));
         let further = further.map(|(key, value)| (*key, value.as_str()));
         let annotations = self.target.annotations().into_iter().chain(further);
         let annotations: String = annotations.map(line).collect();
@@ -307,7 +400,16 @@ mod tests {
         ] {
             assert_eq!(ProxyTarget::parse(text).unwrap().url(), url);
         }
-        for text in ["", "0", "65536", "a.test", "a:x", "ftp://a", "http://a/b", "http://u:p@a"] {
+        for text in [
+            "",
+            "0",
+            "65536",
+            "a.test",
+            "a:x",
+            "ftp://a",
+            "http://a/b",
+            "http://u:p@a",
+        ] {
             assert!(ProxyTarget::parse(text).is_err(), "{text}");
         }
     }
@@ -318,22 +420,41 @@ mod tests {
             parse(&["a.test".into(), target.into()]).map(|it| manifests(&it, Shared::default()))
         };
         assert!(
-            manifest("unix:/run/a\"b.sock").unwrap().ends_with("externalName: \"unix:/run/a\\\"b.sock\"\n")
+            manifest("unix:/run/a\"b.sock")
+                .unwrap()
+                .ends_with("externalName: \"unix:/run/a\\\"b.sock\"\n")
         );
-        assert!(manifest("unix:a.sock").unwrap_err().contains("must be absolute"));
+        assert!(
+            manifest("unix:a.sock")
+                .unwrap_err()
+                .contains("must be absolute")
+        );
     }
 
     #[test]
     fn a_host_can_have_a_plain_prefix() {
         let prefix = |text| parse_place(text).map(|(_, prefix)| prefix);
-        for (text, expected) in
-            [("a.test/", ""), ("https://a.test/api/", "/api"), ("::1/v1.2/@b", "/v1.2/@b")]
-        {
+        for (text, expected) in [
+            ("a.test/", ""),
+            ("https://a.test/api/", "/api"),
+            ("::1/v1.2/@b", "/v1.2/@b"),
+        ] {
             assert_eq!(prefix(text).as_deref(), Ok(expected));
         }
-        for text in ["a.test/api/*", "a.test//api", "a.test/a/..", "a.test/a?b", "a.test/$1", "a.test/a%2Fb"]
-        {
-            assert!(prefix(text).unwrap_err().contains("a plain prefix such as a.test/api"), "{text}");
+        for text in [
+            "a.test/api/*",
+            "a.test//api",
+            "a.test/a/..",
+            "a.test/a?b",
+            "a.test/$1",
+            "a.test/a%2Fb",
+        ] {
+            assert!(
+                prefix(text)
+                    .unwrap_err()
+                    .contains("a plain prefix such as a.test/api"),
+                "{text}"
+            );
         }
     }
 

@@ -13,7 +13,10 @@ use rustix::io::Errno;
 /// Folder for additional roots and the program that rebuilds the bundle: Fedora, Arch, SUSE, Debian and Alpine.
 const SYSTEM: [(&str, &str); 4] = [
     ("etc/pki/ca-trust/source/anchors", "update-ca-trust"),
-    ("etc/ca-certificates/trust-source/anchors", "update-ca-trust"),
+    (
+        "etc/ca-certificates/trust-source/anchors",
+        "update-ca-trust",
+    ),
     ("etc/pki/trust/anchors", "update-ca-certificates"),
     ("usr/local/share/ca-certificates", "update-ca-certificates"),
 ];
@@ -33,7 +36,10 @@ const NSS_DATABASE: &str = "cert9.db";
 const CERTUTIL: &str = "certutil";
 
 pub enum TrustStore {
-    Folder { path: PathBuf, refresh: Option<&'static str> },
+    Folder {
+        path: PathBuf,
+        refresh: Option<&'static str>,
+    },
     Nss(PathBuf),
 }
 
@@ -44,16 +50,31 @@ pub struct Step {
 
 impl TrustStore {
     pub fn at(path: PathBuf) -> Self {
-        if path.join(NSS_DATABASE).exists() { Self::Nss(path) } else { Self::Folder { path, refresh: None } }
+        if path.join(NSS_DATABASE).exists() {
+            Self::Nss(path)
+        } else {
+            Self::Folder {
+                path,
+                refresh: None,
+            }
+        }
     }
 
     pub fn of_system(root: &Path) -> Option<Self> {
-        let (folder, refresh) = SYSTEM.into_iter().find(|(folder, _)| root.join(folder).is_dir())?;
-        Some(Self::Folder { path: root.join(folder), refresh: Some(refresh) })
+        let (folder, refresh) = SYSTEM
+            .into_iter()
+            .find(|(folder, _)| root.join(folder).is_dir())?;
+        Some(Self::Folder {
+            path: root.join(folder),
+            refresh: Some(refresh),
+        })
     }
 
     pub fn of_browsers(home: &Path) -> impl Iterator<Item = Self> {
-        let entries = BROWSERS.iter().filter_map(|folder| fs::read_dir(home.join(folder)).ok()).flatten();
+        let entries = BROWSERS
+            .iter()
+            .filter_map(|folder| fs::read_dir(home.join(folder)).ok())
+            .flatten();
         entries
             .flatten()
             .map(|entry| entry.path())
@@ -64,12 +85,21 @@ impl TrustStore {
     pub fn installation(&self, ca: &LocalCa) -> Vec<Step> {
         match self {
             Self::Folder { path, refresh } => {
-                let copy = Step::new("install").arg("-m644").arg(&ca.root_file).arg(file_in(path, ca));
+                let copy = Step::new("install")
+                    .arg("-m644")
+                    .arg(&ca.root_file)
+                    .arg(file_in(path, ca));
                 in_folder(path, copy, refresh.map(Step::new))
             }
             // `C,,` trusts the root for TLS servers only.
             Self::Nss(path) => {
-                vec![certutil("-A", path, ca).arg("-t").arg("C,,").arg("-i").arg(&ca.root_file)]
+                vec![
+                    certutil("-A", path, ca)
+                        .arg("-t")
+                        .arg("C,,")
+                        .arg("-i")
+                        .arg(&ca.root_file),
+                ]
             }
         }
     }
@@ -78,9 +108,11 @@ impl TrustStore {
     pub fn removal(&self, ca: &LocalCa) -> Vec<Step> {
         match self {
             Self::Folder { path, .. } if !file_in(path, ca).exists() => Vec::new(),
-            Self::Folder { path, refresh } => {
-                in_folder(path, Step::new("rm").arg(file_in(path, ca)), refresh.map(refresh_after_removal))
-            }
+            Self::Folder { path, refresh } => in_folder(
+                path,
+                Step::new("rm").arg(file_in(path, ca)),
+                refresh.map(refresh_after_removal),
+            ),
             Self::Nss(path) => match certutil("-L", path, ca).command().output() {
                 Ok(listed) if !listed.status.success() => Vec::new(),
                 _ => vec![certutil("-D", path, ca)],
@@ -96,23 +128,37 @@ fn file_in(folder: &Path, ca: &LocalCa) -> PathBuf {
 fn in_folder(folder: &Path, change: Step, refresh: Option<Step>) -> Vec<Step> {
     let needs_root = access(folder, Access::WRITE_OK) == Err(Errno::ACCESS);
     let steps = [change].into_iter().chain(refresh);
-    steps.map(|step| if needs_root { step.with_sudo() } else { step }).collect()
+    steps
+        .map(|step| if needs_root { step.with_sudo() } else { step })
+        .collect()
 }
 
 /// Without `--fresh`, Debian keeps its links to the removed file.
 fn refresh_after_removal(program: &'static str) -> Step {
-    if program == "update-ca-certificates" { Step::new(program).arg("--fresh") } else { Step::new(program) }
+    if program == "update-ca-certificates" {
+        Step::new(program).arg("--fresh")
+    } else {
+        Step::new(program)
+    }
 }
 
 fn certutil(action: &str, database: &Path, ca: &LocalCa) -> Step {
     let mut location = OsString::from("sql:");
     location.push(database);
-    Step::new(CERTUTIL).arg(action).arg("-d").arg(location).arg("-n").arg(&ca.name)
+    Step::new(CERTUTIL)
+        .arg(action)
+        .arg("-d")
+        .arg(location)
+        .arg("-n")
+        .arg(&ca.name)
 }
 
 impl Step {
     fn new(program: &'static str) -> Self {
-        Self { program, arguments: Vec::new() }
+        Self {
+            program,
+            arguments: Vec::new(),
+        }
     }
 
     fn arg(mut self, argument: impl AsRef<OsStr>) -> Self {
@@ -121,7 +167,9 @@ impl Step {
     }
 
     fn with_sudo(self) -> Self {
-        self.arguments.into_iter().fold(Self::new("sudo").arg(self.program), Self::arg)
+        self.arguments
+            .into_iter()
+            .fold(Self::new("sudo").arg(self.program), Self::arg)
     }
 
     fn command(&self) -> Command {
@@ -131,10 +179,14 @@ impl Step {
     }
 
     pub fn run(&self) -> anyhow::Result<()> {
-        let status = self.command().status().with_context(|| match self.program {
-            CERTUTIL => "cannot run certutil (install the package libnss3-tools or nss-tools)".to_owned(),
-            program => format!("cannot run {program}"),
-        })?;
+        let status = self
+            .command()
+            .status()
+            .with_context(|| match self.program {
+                CERTUTIL => "cannot run certutil (install the package libnss3-tools or nss-tools)"
+                    .to_owned(),
+                program => format!("cannot run {program}"),
+            })?;
         ensure!(status.success(), "`{self}` failed with {status}");
         Ok(())
     }
@@ -143,7 +195,9 @@ impl Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.program)?;
-        self.arguments.iter().try_for_each(|argument| write!(f, " {}", argument.display()))
+        self.arguments
+            .iter()
+            .try_for_each(|argument| write!(f, " {}", argument.display()))
     }
 }
 
@@ -157,14 +211,25 @@ mod tests {
         let ca = LocalCa::open(root.path()).unwrap();
         assert!(TrustStore::of_system(root.path()).is_none());
         for (folder, expected) in [
-            ("usr/local/share/ca-certificates", "sudo update-ca-certificates"),
+            (
+                "usr/local/share/ca-certificates",
+                "sudo update-ca-certificates",
+            ),
             ("etc/pki/ca-trust/source/anchors", "sudo update-ca-trust"),
         ] {
             fs::create_dir_all(root.path().join(folder)).unwrap();
-            let steps = TrustStore::of_system(root.path()).unwrap().installation(&ca);
-            let lines: Vec<_> = steps.into_iter().map(|step| step.with_sudo().to_string()).collect();
+            let steps = TrustStore::of_system(root.path())
+                .unwrap()
+                .installation(&ca);
+            let lines: Vec<_> = steps
+                .into_iter()
+                .map(|step| step.with_sudo().to_string())
+                .collect();
             assert!(lines[0].starts_with("sudo install -m644 /"), "{lines:?}");
-            assert!(lines[0].ends_with(&format!("{folder}/{}.crt", ca.name)), "{lines:?}");
+            assert!(
+                lines[0].ends_with(&format!("{folder}/{}.crt", ca.name)),
+                "{lines:?}"
+            );
             assert_eq!(lines[1..], [expected]);
         }
     }

@@ -3,11 +3,17 @@ use proptest::prelude::*;
 use super::*;
 
 fn killed() -> Ended {
-    Ended { reason: "killed by signal 9".into(), code: None }
+    Ended {
+        reason: "killed by signal 9".into(),
+        code: None,
+    }
 }
 
 fn failed(reason: &str) -> Ended {
-    Ended { reason: reason.into(), code: Some(1) }
+    Ended {
+        reason: reason.into(),
+        code: Some(1),
+    }
 }
 
 /// A lifecycle whose first generation serves.
@@ -42,7 +48,10 @@ fn after_a_failed_candidate_the_old_generation_keeps_serving() {
     assert_eq!(lifecycle.state(1), Some(GenerationState::Serving));
 
     assert_eq!(lifecycle.restart(), [Action::Start(3, Role::Candidate)]);
-    assert_eq!(lifecycle.timed_out(3, "not ready".into()), [Action::Kill(3)]);
+    assert_eq!(
+        lifecycle.timed_out(3, "not ready".into()),
+        [Action::Kill(3)]
+    );
     assert_eq!(lifecycle.ended(3, &killed(), now), []);
     assert_eq!(lifecycle.last_error(), Some("not ready"));
 
@@ -55,7 +64,10 @@ fn after_a_failed_candidate_the_old_generation_keeps_serving() {
 fn a_new_restart_replaces_the_candidate_of_the_previous_one() {
     let mut lifecycle = serving(Instant::now());
     lifecycle.restart();
-    assert_eq!(lifecycle.restart(), [Action::Kill(2), Action::Start(3, Role::Candidate)]);
+    assert_eq!(
+        lifecycle.restart(),
+        [Action::Kill(2), Action::Start(3, Role::Candidate)]
+    );
     assert_eq!(lifecycle.ready(2, Instant::now()), [], "too late");
     assert_eq!(lifecycle.cancel_restart(), [Action::Kill(3)]);
     assert_eq!(lifecycle.last_error(), None);
@@ -68,13 +80,22 @@ fn repeated_crashes_back_off() {
     let mut number = 1;
     for milliseconds in [0, 100, 200, 400, 800, 1600, 3200, 5000, 5000] {
         let delay = Duration::from_millis(milliseconds);
-        assert_eq!(lifecycle.ended(number, &killed(), now), [Action::ReplaceIn(delay)]);
+        assert_eq!(
+            lifecycle.ended(number, &killed(), now),
+            [Action::ReplaceIn(delay)]
+        );
         number += 1;
-        assert_eq!(lifecycle.replace(), [Action::Start(number, Role::Replacement)]);
+        assert_eq!(
+            lifecycle.replace(),
+            [Action::Start(number, Role::Replacement)]
+        );
         lifecycle.ready(number, now);
     }
     let later = now + STABLE;
-    assert_eq!(lifecycle.ended(number, &killed(), later), [Action::ReplaceIn(Duration::ZERO)]);
+    assert_eq!(
+        lifecycle.ended(number, &killed(), later),
+        [Action::ReplaceIn(Duration::ZERO)]
+    );
 }
 
 #[test]
@@ -93,7 +114,11 @@ fn a_crash_is_reported_until_another_generation_serves() {
     assert_eq!(lifecycle.last_error(), Some("killed by signal 9"));
     lifecycle.replace();
     lifecycle.ready(4, now);
-    assert_eq!(lifecycle.last_error(), Some("port in use"), "the restart is still missing");
+    assert_eq!(
+        lifecycle.last_error(),
+        Some("port in use"),
+        "the restart is still missing"
+    );
 }
 
 #[test]
@@ -101,7 +126,10 @@ fn a_crash_during_a_restart_starts_a_replacement_beside_the_candidate() {
     let now = Instant::now();
     let mut lifecycle = serving(now);
     lifecycle.restart();
-    assert_eq!(lifecycle.ended(1, &killed(), now), [Action::ReplaceIn(Duration::ZERO)]);
+    assert_eq!(
+        lifecycle.ended(1, &killed(), now),
+        [Action::ReplaceIn(Duration::ZERO)]
+    );
     assert_eq!(lifecycle.replace(), [Action::Start(3, Role::Replacement)]);
     assert_eq!(lifecycle.ready(2, now), [Action::Serve(2), Action::Kill(3)]);
 
@@ -125,7 +153,10 @@ fn a_restart_during_the_first_start_follows_it() {
     let mut lifecycle = Lifecycle::default();
     lifecycle.start();
     assert_eq!(lifecycle.restart(), []);
-    assert_eq!(lifecycle.ready(1, now), [Action::Serve(1), Action::Start(2, Role::Candidate)]);
+    assert_eq!(
+        lifecycle.ready(1, now),
+        [Action::Serve(1), Action::Start(2, Role::Candidate)]
+    );
     assert_eq!(lifecycle.ready(2, now), [Action::Serve(2)], "once");
 }
 
@@ -153,7 +184,10 @@ fn after_a_crash_before_the_first_connection_the_old_generation_keeps_serving() 
     let mut lifecycle = serving(now);
     lifecycle.restart();
     lifecycle.ready(2, now);
-    assert_eq!(lifecycle.ended(2, &killed(), now), [Action::ReplaceIn(Duration::ZERO)]);
+    assert_eq!(
+        lifecycle.ended(2, &killed(), now),
+        [Action::ReplaceIn(Duration::ZERO)]
+    );
     assert_eq!(lifecycle.state(1), Some(GenerationState::Serving));
 }
 
@@ -161,12 +195,21 @@ fn after_a_crash_before_the_first_connection_the_old_generation_keeps_serving() 
 fn a_failed_first_start_exits_with_the_code_of_the_generation() {
     let mut lifecycle = Lifecycle::default();
     lifecycle.start();
-    let usage = Ended { reason: "wrong usage".into(), code: Some(2) };
-    assert_eq!(lifecycle.ended(1, &usage, Instant::now()), [Action::Exit(Exit::Failed(2))]);
+    let usage = Ended {
+        reason: "wrong usage".into(),
+        code: Some(2),
+    };
+    assert_eq!(
+        lifecycle.ended(1, &usage, Instant::now()),
+        [Action::Exit(Exit::Failed(2))]
+    );
 
     let mut lifecycle = Lifecycle::default();
     lifecycle.start();
-    assert_eq!(lifecycle.ended(1, &killed(), Instant::now()), [Action::ReplaceIn(Duration::ZERO)]);
+    assert_eq!(
+        lifecycle.ended(1, &killed(), Instant::now()),
+        [Action::ReplaceIn(Duration::ZERO)]
+    );
     assert_eq!(lifecycle.replace(), [Action::Start(2, Role::First)]);
 }
 
@@ -178,7 +221,10 @@ fn shutdown_drains_and_a_second_request_kills() {
     assert_eq!(lifecycle.stop(), [Action::Drain(1), Action::Kill(2)]);
     assert_eq!(lifecycle.ended(2, &killed(), now), []);
     assert_eq!(lifecycle.stop(), [Action::Kill(1)]);
-    assert_eq!(lifecycle.ended(1, &killed(), now), [Action::Exit(Exit::Stopped)]);
+    assert_eq!(
+        lifecycle.ended(1, &killed(), now),
+        [Action::Exit(Exit::Stopped)]
+    );
 }
 
 #[derive(Clone, Debug)]

@@ -41,9 +41,21 @@ pub struct CopiedBody {
 
 impl Copying {
     pub fn new(body: RequestBody, share: Share) -> (Self, CopiedBody) {
-        let copy = Copied { data: VecDeque::new(), behind: 0, share, end: None, reader: None };
+        let copy = Copied {
+            data: VecDeque::new(),
+            behind: 0,
+            share,
+            end: None,
+            reader: None,
+        };
         let (copy, left) = (Rc::new(RefCell::new(copy)), body.size_hint().exact());
-        (Self { body, copy: copy.clone() }, CopiedBody { copy, left })
+        (
+            Self {
+                body,
+                copy: copy.clone(),
+            },
+            CopiedBody { copy, left },
+        )
     }
 
     pub fn poll_frame(
@@ -73,7 +85,9 @@ impl Drop for Copying {
 
 impl Copied {
     fn add(&mut self, data: Option<&Bytes>) {
-        let Some(data) = data.filter(|_| self.end.is_none()) else { return };
+        let Some(data) = data.filter(|_| self.end.is_none()) else {
+            return;
+        };
         self.behind += data.len();
         if self.behind > MAX_BEHIND || !self.share.grow(size_of::<Bytes>() + data.len()) {
             self.data = VecDeque::new();
@@ -124,6 +138,7 @@ impl CopiedBody {
     }
 
     pub fn size_hint(&self) -> SizeHint {
-        self.left.map_or_else(SizeHint::default, SizeHint::with_exact)
+        self.left
+            .map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

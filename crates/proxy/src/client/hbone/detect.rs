@@ -55,7 +55,10 @@ mod tests {
     fn classifies_the_first_bytes() {
         for (bytes, expected) in [
             ("GET / HTTP/1.1\r\nHost: a\r\n\r\n", Some(Detected::Http1)),
-            (&format!("GET /{}", "a".repeat(MAX_BYTES)), Some(Detected::Http1)),
+            (
+                &format!("GET /{}", "a".repeat(MAX_BYTES)),
+                Some(Detected::Http1),
+            ),
             ("PRI * HTTP/2.0\r\n\r\nSM", Some(Detected::Http2)),
             ("PRI * HTTP/2.0", None),
             ("GET /a", None),

@@ -31,7 +31,11 @@ impl TunnelRefusal {
 
     pub fn unavailable(message: impl Into<String>) -> Self {
         let (status, reason) = (StatusCode::SERVICE_UNAVAILABLE, "upstream_unavailable");
-        Self { status, reason, message: message.into() }
+        Self {
+            status,
+            reason,
+            message: message.into(),
+        }
     }
 
     pub fn exhausted(budget: Exhausted) -> Self {
@@ -43,16 +47,27 @@ impl TunnelRefusal {
 
     pub(super) fn policy_changed() -> Self {
         let message = "a policy change of the workload denies this client".to_owned();
-        Self { status: StatusCode::UNAUTHORIZED, reason: "policy_changed", message }
+        Self {
+            status: StatusCode::UNAUTHORIZED,
+            reason: "policy_changed",
+            message,
+        }
     }
 
     pub(super) fn bad_target(error: TargetError) -> Self {
-        Self { status: StatusCode::BAD_REQUEST, reason: error.name(), message: error.to_string() }
+        Self {
+            status: StatusCode::BAD_REQUEST,
+            reason: error.name(),
+            message: error.to_string(),
+        }
     }
 
     /// Returns the length of the body.
     pub(super) fn send(self, response: &mut ResponseStream) -> u64 {
-        let content_type = (CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+        let content_type = (
+            CONTENT_TYPE,
+            HeaderValue::from_static("text/plain; charset=utf-8"),
+        );
         let mut text = Bytes::from(self.message + "\n");
         let length = text.len() as u64;
         // If the client has closed the connection or has no window for one line, it gets no text.

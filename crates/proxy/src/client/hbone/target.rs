@@ -72,7 +72,11 @@ pub struct LocalPorts<'a> {
 impl LocalPorts<'_> {
     fn is_own(&self, address: SocketAddr) -> bool {
         let here = address.ip() == self.at.ip() || address.ip().is_loopback();
-        let mut own = self.settings.listeners().map(|(_, port)| port).chain([self.at.port()]);
+        let mut own = self
+            .settings
+            .listeners()
+            .map(|(_, port)| port)
+            .chain([self.at.port()]);
         here && own.any(|port| port == address.port())
     }
 }
@@ -87,18 +91,29 @@ impl TunnelTarget {
         let Some((name, address)) = service_of(authority, services) else {
             return PodTarget::find(authority, workloads, local_ports).map(Self::Pod);
         };
-        let port = services.port(&name, address.port()).ok_or(TargetError::UnknownService)?;
-        let is_waypoint =
-            workloads.waypoints.get(&name).is_some_and(|it| matches!(**it, Waypoint::Own { .. }));
+        let port = services
+            .port(&name, address.port())
+            .ok_or(TargetError::UnknownService)?;
+        let is_waypoint = workloads
+            .waypoints
+            .get(&name)
+            .is_some_and(|it| matches!(**it, Waypoint::Own { .. }));
         check_endpoints(&port.cluster, is_waypoint, workloads, local_ports)?;
-        let verifies_tokens = workloads.waypoints.get(&name).is_some_and(|it| it.routes().is_some());
+        let verifies_tokens = workloads
+            .waypoints
+            .get(&name)
+            .is_some_and(|it| it.routes().is_some());
         let protocol = match port.protocol {
             _ if !is_waypoint => AppProtocol::Tcp,
             // The client could otherwise have its requests relayed as bytes, with a forged token or identity.
             AppProtocol::Detect if verifies_tokens => AppProtocol::Http,
             protocol => protocol,
         };
-        Ok(Self::Service(ServiceTarget { name, address, protocol }))
+        Ok(Self::Service(ServiceTarget {
+            name,
+            address,
+            protocol,
+        }))
     }
 }
 
@@ -110,10 +125,21 @@ fn service_of(authority: &str, services: &MeshServices) -> Option<(ObjectName, S
     let (host, port) = authority.rsplit_once(':')?;
     let host = host.to_ascii_lowercase();
     let mut labels = host.split('.');
-    let (name, namespace, "svc") = (labels.next()?, labels.next()?, labels.next()?) else { return None };
+    let (name, namespace, "svc") = (labels.next()?, labels.next()?, labels.next()?) else {
+        return None;
+    };
     let name = ObjectName::new(namespace, name);
-    let ip = services.by_name.get(&name).and_then(|service| service.address);
-    Some((name, SocketAddr::new(ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), port.parse().ok()?)))
+    let ip = services
+        .by_name
+        .get(&name)
+        .and_then(|service| service.address);
+    Some((
+        name,
+        SocketAddr::new(
+            ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            port.parse().ok()?,
+        ),
+    ))
 }
 
 /// A Service never leads to a port of the gateway. Unless it chose the gateway as its waypoint, it must consist of
@@ -125,17 +151,24 @@ fn check_endpoints(
     local_ports: LocalPorts<'_>,
 ) -> Result<(), TargetError> {
     let addresses = || {
-        cluster.endpoints.iter().filter_map(|endpoint| match **endpoint {
-            Endpoint::Address(address) => Some(address),
-            Endpoint::Name { .. } | Endpoint::Resolved(_) | Endpoint::Unix(_) => None,
-        })
+        cluster
+            .endpoints
+            .iter()
+            .filter_map(|endpoint| match **endpoint {
+                Endpoint::Address(address) => Some(address),
+                Endpoint::Name { .. } | Endpoint::Resolved(_) | Endpoint::Unix(_) => None,
+            })
     };
     if addresses().any(|address| local_ports.is_own(address)) {
         return Err(TargetError::Recursion);
     }
     let is_pod = |address: SocketAddr| workloads.only_at(address.ip()).is_some();
     let is_allowed = is_waypoint || cluster.endpoints.is_empty() || addresses().any(is_pod);
-    if is_allowed { Ok(()) } else { Err(TargetError::UnknownWorkload) }
+    if is_allowed {
+        Ok(())
+    } else {
+        Err(TargetError::UnknownWorkload)
+    }
 }
 
 impl PodTarget {
@@ -151,13 +184,21 @@ impl PodTarget {
         if NODE_PROXY_PORTS.contains(&address.port()) || local_ports.is_own(address) {
             return Err(TargetError::Recursion);
         }
-        let found = workloads.by_address.get(&address.ip()).ok_or(TargetError::UnknownWorkload)?;
+        let found = workloads
+            .by_address
+            .get(&address.ip())
+            .ok_or(TargetError::UnknownWorkload)?;
         if found.iter().any(|workload| workload.host_network) {
             return Err(TargetError::Node);
         }
-        let pod =
-            found.iter().find_map(|workload| workload.pod.as_ref()).ok_or(TargetError::UnknownWorkload)?;
-        Ok(Self { address, namespace: pod.namespace.clone() })
+        let pod = found
+            .iter()
+            .find_map(|workload| workload.pod.as_ref())
+            .ok_or(TargetError::UnknownWorkload)?;
+        Ok(Self {
+            address,
+            namespace: pod.namespace.clone(),
+        })
     }
 }
 
@@ -169,7 +210,9 @@ mod tests {
 
     fn workloads() -> Workloads {
         let mut workloads = Workloads::default();
-        for (address, host_network) in [("10.0.0.1", false), ("fd00::1", false), ("192.0.2.7", true)] {
+        for (address, host_network) in
+            [("10.0.0.1", false), ("fd00::1", false), ("192.0.2.7", true)]
+        {
             let workload = Workload {
                 pod: Some(ObjectName::new("app", "web-0")),
                 principal: None,
@@ -177,7 +220,9 @@ mod tests {
                 hbone: false,
                 policies: Arc::default(),
             };
-            workloads.by_address.insert(address.parse().unwrap(), [workload].into());
+            workloads
+                .by_address
+                .insert(address.parse().unwrap(), [workload].into());
         }
         workloads
     }
@@ -189,7 +234,10 @@ mod tests {
             validating_webhook: "0.0.0.0:9443".parse().ok(),
             ..Settings::default()
         };
-        let local_ports = LocalPorts { at: "10.0.0.1:25008".parse().unwrap(), settings: &settings };
+        let local_ports = LocalPorts {
+            at: "10.0.0.1:25008".parse().unwrap(),
+            settings: &settings,
+        };
         PodTarget::find(authority, &workloads(), local_ports).map(|target| {
             assert_eq!(&*target.namespace, "app");
             target.address

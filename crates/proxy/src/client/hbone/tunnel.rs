@@ -81,10 +81,33 @@ enum State {
 }
 
 impl<B: Backend> Tunnel<B> {
-    pub fn new(TunnelStream { receive, send, unread, .. }: TunnelStream, backend: B) -> Self {
-        let upload = Upload { stream: receive, data: unread, state: State::Open, bytes: 0 };
-        let download = Download { stream: send, data: Bytes::new(), state: State::Open, bytes: 0 };
-        Self { backend, upload, download, copied: false }
+    pub fn new(
+        TunnelStream {
+            receive,
+            send,
+            unread,
+            ..
+        }: TunnelStream,
+        backend: B,
+    ) -> Self {
+        let upload = Upload {
+            stream: receive,
+            data: unread,
+            state: State::Open,
+            bytes: 0,
+        };
+        let download = Download {
+            stream: send,
+            data: Bytes::new(),
+            state: State::Open,
+            bytes: 0,
+        };
+        Self {
+            backend,
+            upload,
+            download,
+            copied: false,
+        }
     }
 
     /// Ready when both directions are closed.
@@ -122,14 +145,20 @@ impl<B: Backend> Tunnel<B> {
         match error {
             TunnelError::Client => {}
             TunnelError::Backend => self.download.stream.reset(ErrorCode::CONNECT_ERROR),
-            TunnelError::PolicyChanged | TunnelError::Idle => self.download.stream.reset(ErrorCode::CANCEL),
+            TunnelError::PolicyChanged | TunnelError::Idle => {
+                self.download.stream.reset(ErrorCode::CANCEL)
+            }
         }
         self.backend.reset();
     }
 }
 
 impl Upload {
-    fn poll(&mut self, cx: &mut Context<'_>, backend: &mut impl Backend) -> Poll<Result<(), TunnelError>> {
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        backend: &mut impl Backend,
+    ) -> Poll<Result<(), TunnelError>> {
         loop {
             if self.data.has_remaining() {
                 let written = ready!(Pin::new(&mut *backend).poll_write(cx, &self.data));
@@ -144,7 +173,8 @@ impl Upload {
             match self.state {
                 State::Closed => return Poll::Ready(Ok(())),
                 State::Closing => {
-                    ready!(Pin::new(&mut *backend).poll_shutdown(cx)).map_err(|_| TunnelError::Backend)?;
+                    ready!(Pin::new(&mut *backend).poll_shutdown(cx))
+                        .map_err(|_| TunnelError::Backend)?;
                     self.state = State::Closed;
                 }
                 State::Open => match &mut self.stream {
@@ -161,7 +191,11 @@ impl Upload {
 }
 
 impl Download {
-    fn poll(&mut self, cx: &mut Context<'_>, backend: &mut impl Backend) -> Poll<Result<(), TunnelError>> {
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        backend: &mut impl Backend,
+    ) -> Poll<Result<(), TunnelError>> {
         loop {
             if !self.data.is_empty() {
                 let sent = ready!(self.stream.poll_send(cx, &mut self.data, false));

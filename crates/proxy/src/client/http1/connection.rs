@@ -88,8 +88,13 @@ pub struct Http1RequestBody {
 
 impl Http1Connection {
     pub fn new(stream: ClientStream, deadlines: &Deadlines) -> Rc<Self> {
-        let io =
-            Io { stream, input: BytesMut::new(), is_large: false, eof: false, queues: Queues::default() };
+        let io = Io {
+            stream,
+            input: BytesMut::new(),
+            is_large: false,
+            eof: false,
+            queues: Queues::default(),
+        };
         let body = BodyState {
             decoder: Decoder::Length(0),
             pause: deadlines.deadline(Duration::ZERO),
@@ -113,7 +118,10 @@ impl Http1Connection {
 
     /// Returns 0 at the end of the stream.
     pub fn poll_read_head(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        self.io.borrow_mut().poll_read_head(cx).map_ok(|read| self.count_received(read))
+        self.io
+            .borrow_mut()
+            .poll_read_head(cx)
+            .map_ok(|read| self.count_received(read))
     }
 
     fn count_received(&self, read: usize) -> usize {
@@ -137,11 +145,18 @@ impl Http1Connection {
         let mut written = 0;
         while written < head.len() + data.len() {
             let first = head.get(written..).unwrap_or_default();
-            let second = data.get(written.saturating_sub(head.len())..).unwrap_or_default();
+            let second = data
+                .get(written.saturating_sub(head.len())..)
+                .unwrap_or_default();
             let slices = [IoSlice::new(first), IoSlice::new(second)];
-            let slices = if first.is_empty() { &slices[1..] } else { &slices[..] };
-            let step =
-                poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_write_vectored(cx, slices));
+            let slices = if first.is_empty() {
+                &slices[1..]
+            } else {
+                &slices[..]
+            };
+            let step = poll_fn(|cx| {
+                Pin::new(&mut self.io.borrow_mut().stream).poll_write_vectored(cx, slices)
+            });
             match step.await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 n => {
@@ -229,11 +244,15 @@ impl Http1Connection {
         body.pause_limit = pause_limit;
         body.pause_limit_after_response = pause_limit;
         body.is_waiting = false;
-        self.continue_pending.set(head.expect_continue && !body.decoder.is_end());
+        self.continue_pending
+            .set(head.expect_continue && !body.decoder.is_end());
     }
 
     pub fn request_body(self: &Rc<Self>) -> Http1RequestBody {
-        Http1RequestBody { connection: self.clone(), exchange: self.exchange.get() }
+        Http1RequestBody {
+            connection: self.clone(),
+            exchange: self.exchange.get(),
+        }
     }
 
     /// Invalidates the [`Http1RequestBody`] of the current request.
@@ -276,7 +295,10 @@ impl Http1Connection {
         Some((io.stream, io.input))
     }
 
-    pub fn poll_body(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+    pub fn poll_body(
+        &self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         let frame = self.poll_body_frame(cx);
         if let Poll::Ready(Some(Err(_))) = &frame {
             self.body.borrow_mut().decoder = Decoder::Broken;
@@ -284,7 +306,10 @@ impl Http1Connection {
         frame
     }
 
-    fn poll_body_frame(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+    fn poll_body_frame(
+        &self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         let body = &mut *self.body.borrow_mut();
         let mut io = self.io.borrow_mut();
         if self.continue_pending.get() {
@@ -294,7 +319,9 @@ impl Http1Connection {
         loop {
             match body.decoder.decode(&mut io.input)? {
                 Some(Decoded::Data(data)) => return Poll::Ready(Some(Ok(Frame::data(data)))),
-                Some(Decoded::End(trailers)) => return Poll::Ready(trailers.map(Frame::trailers).map(Ok)),
+                Some(Decoded::End(trailers)) => {
+                    return Poll::Ready(trailers.map(Frame::trailers).map(Ok));
+                }
                 None => {}
             }
             match io.poll_read(cx, buffers::read_size(READ_BODY)) {
@@ -303,7 +330,9 @@ impl Http1Connection {
                     self.count_received(read);
                     body.is_waiting = false;
                 }
-                Poll::Ready(Err(error)) => return Poll::Ready(Some(Err(RequestBodyError::Io(error)))),
+                Poll::Ready(Err(error)) => {
+                    return Poll::Ready(Some(Err(RequestBodyError::Io(error))));
+                }
                 Poll::Pending => {
                     if !std::mem::replace(&mut body.is_waiting, true) {
                         body.pause.reset(body.pause_limit);
@@ -345,7 +374,11 @@ impl Io {
             self.input.reserve(room);
             self.is_large = true;
         }
-        let read = ready!(poll_read_buf(Pin::new(&mut self.stream), cx, &mut self.input))?;
+        let read = ready!(poll_read_buf(
+            Pin::new(&mut self.stream),
+            cx,
+            &mut self.input
+        ))?;
         self.eof = read == 0;
         Poll::Ready(Ok(read))
     }
@@ -367,7 +400,9 @@ impl Decoder {
             Self::Length(0) => Ok(Some(Decoded::End(None))),
             Self::Length(_) if input.is_empty() => Ok(None),
             Self::Length(left) => {
-                let take = usize::try_from(*left).unwrap_or(usize::MAX).min(input.len());
+                let take = usize::try_from(*left)
+                    .unwrap_or(usize::MAX)
+                    .min(input.len());
                 *left -= take as u64;
                 Ok(Some(Decoded::Data(input.split_to(take).freeze())))
             }

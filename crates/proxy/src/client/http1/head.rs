@@ -93,7 +93,9 @@ impl HeadError {
             Self::TargetTooLong => "target_too_long",
             Self::Version => "bad_version",
             Self::Expect => "bad_expectation",
-            Self::BareLineFeed | Self::RequestLine | Self::Field | Self::SloppyField => "malformed_head",
+            Self::BareLineFeed | Self::RequestLine | Self::Field | Self::SloppyField => {
+                "malformed_head"
+            }
             Self::ContentLength | Self::TransferEncoding => "bad_framing",
             Self::Host => "bad_host",
             Self::BodyTimeout => "client_body",
@@ -132,7 +134,11 @@ pub fn take_head(
 ) -> Result<Option<Head>, HeadError> {
     skip_empty_lines(input, scanned);
     let Some(end) = find_end(input, scanned)? else {
-        return if input.len() > limits.bytes { Err(HeadError::TooLarge) } else { Ok(None) };
+        return if input.len() > limits.bytes {
+            Err(HeadError::TooLarge)
+        } else {
+            Ok(None)
+        };
     };
     if end > limits.bytes {
         return Err(HeadError::TooLarge);
@@ -173,41 +179,68 @@ fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize>, HeadErro
 fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
     let mut fields = [const { std::mem::MaybeUninit::uninit() }; MAX_FIELDS];
     let mut request = httparse::Request::new(&mut []);
-    let fields = fields.get_mut(..limits.fields.min(MAX_FIELDS)).unwrap_or_default();
-    match httparse::ParserConfig::default().parse_request_with_uninit_headers(&mut request, &head, fields) {
+    let fields = fields
+        .get_mut(..limits.fields.min(MAX_FIELDS))
+        .unwrap_or_default();
+    match httparse::ParserConfig::default().parse_request_with_uninit_headers(
+        &mut request,
+        &head,
+        fields,
+    ) {
         Ok(Status::Complete(_)) => {}
         // The head is complete, because its end was found.
         Ok(Status::Partial) => return Err(HeadError::Field),
         Err(httparse::Error::TooManyHeaders) => return Err(HeadError::TooManyFields),
         Err(httparse::Error::Version) if names_http(&head) => return Err(HeadError::Version),
         Err(httparse::Error::Version) => return Err(HeadError::RequestLine),
-        Err(httparse::Error::Token | httparse::Error::NewLine) => return Err(HeadError::RequestLine),
+        Err(httparse::Error::Token | httparse::Error::NewLine) => {
+            return Err(HeadError::RequestLine);
+        }
         Err(_) => return parse_sloppy(&head, limits),
     }
-    let version = if request.version == Some(1) { Version::HTTP_11 } else { Version::HTTP_10 };
+    let version = if request.version == Some(1) {
+        Version::HTTP_11
+    } else {
+        Version::HTTP_10
+    };
     let method = request.method.unwrap_or_default();
     let method = Method::from_bytes(method.as_bytes()).map_err(|_| HeadError::RequestLine)?;
     let (target, original_target) = parse_target(&head, request.path.unwrap_or_default())?;
     let headers = Fields::parsed(&head, request.headers).ok_or(HeadError::Field)?;
-    let received = limits.keeps_case.then(|| Box::new(ReceivedHead(head.clone())));
-    Ok(Head { original_target, received, ..finish(method, target, version, headers)? })
+    let received = limits
+        .keeps_case
+        .then(|| Box::new(ReceivedHead(head.clone())));
+    Ok(Head {
+        original_target,
+        received,
+        ..finish(method, target, version, headers)?
+    })
 }
 
 #[cold]
 fn parse_sloppy(head: &[u8], limits: HeadLimits) -> Result<Head, HeadError> {
     let repaired = sloppy::repaired(head).ok_or(HeadError::Field)?;
-    if limits.is_tolerant { parse(repaired.into(), limits) } else { Err(HeadError::SloppyField) }
+    if limits.is_tolerant {
+        parse(repaired.into(), limits)
+    } else {
+        Err(HeadError::SloppyField)
+    }
 }
 
 /// Whether the request line ends with an HTTP version, supported or not.
 fn names_http(head: &[u8]) -> bool {
     let line = head.split(|byte| *byte == b'\r').next().unwrap_or_default();
-    line.rsplit(|byte| *byte == b' ').next().is_some_and(|version| version.starts_with(b"HTTP/"))
+    line.rsplit(|byte| *byte == b' ')
+        .next()
+        .is_some_and(|version| version.starts_with(b"HTTP/"))
 }
 
 /// Parses `target`, which must be a slice of `head`. Also returns the original text if `Uri` cannot hold it.
 /// Fragments are rejected, because `Uri` would drop them silently.
-pub fn parse_target(head: &Bytes, target: &str) -> Result<(Uri, Option<OriginalTarget>), HeadError> {
+pub fn parse_target(
+    head: &Bytes,
+    target: &str,
+) -> Result<(Uri, Option<OriginalTarget>), HeadError> {
     if target.len() > MAX_TARGET {
         return Err(HeadError::TargetTooLong);
     }
@@ -219,7 +252,10 @@ pub fn parse_target(head: &Bytes, target: &str) -> Result<(Uri, Option<OriginalT
         Err(_) => escaped(target).map(|uri| {
             // Only the origin form (RFC 9112, section 3.2.1) can be forwarded unchanged.
             let is_origin_form = target.starts_with('/');
-            (uri, is_origin_form.then(|| OriginalTarget(head.slice_ref(target.as_bytes()))))
+            (
+                uri,
+                is_origin_form.then(|| OriginalTarget(head.slice_ref(target.as_bytes()))),
+            )
         }),
     }
 }
@@ -243,7 +279,12 @@ fn escaped(target: &str) -> Result<Uri, HeadError> {
     Uri::try_from(escaped).map_err(|_| HeadError::RequestLine)
 }
 
-fn finish(method: Method, target: Uri, version: Version, headers: Fields) -> Result<Head, HeadError> {
+fn finish(
+    method: Method,
+    target: Uri,
+    version: Version,
+    headers: Fields,
+) -> Result<Head, HeadError> {
     let http11 = version == Version::HTTP_11;
     let hosts = headers.get_all(HOST).count();
     if hosts > 1 || (http11 && hosts == 0) {

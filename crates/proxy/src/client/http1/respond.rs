@@ -70,9 +70,20 @@ pub(super) async fn respond(
     }
     let (body, start) = (response.body_mut(), connection.written());
     let needs_reset = framing == Framing::Close;
-    let mut client =
-        ResponseWriter { connection, deadlines, pause_limit, body, head, start, end: start, needs_reset };
-    client.send(request, framing, keep_alive).await.map(|()| keep_alive)
+    let mut client = ResponseWriter {
+        connection,
+        deadlines,
+        pause_limit,
+        body,
+        head,
+        start,
+        end: start,
+        needs_reset,
+    };
+    client
+        .send(request, framing, keep_alive)
+        .await
+        .map(|()| keep_alive)
 }
 
 /// RFC 9112, section 6.3.
@@ -98,7 +109,8 @@ fn framing(request: &RequestInfo, response: &Response<impl DownloadBody>) -> Fra
 
 fn set_connection<B>(response: &mut Response<B>, version: Version, keep_alive: bool) {
     // A sender of Upgrade must list it in Connection (RFC 9110, section 7.8).
-    let upgrades = response.status() == StatusCode::UPGRADE_REQUIRED && response.headers().contains(UPGRADE);
+    let upgrades =
+        response.status() == StatusCode::UPGRADE_REQUIRED && response.headers().contains(UPGRADE);
     let options = match (upgrades, keep_alive) {
         _ if response.status() == StatusCode::SWITCHING_PROTOCOLS => "upgrade",
         (true, true) => "upgrade",
@@ -107,7 +119,9 @@ fn set_connection<B>(response: &mut Response<B>, version: Version, keep_alive: b
         (false, true) if version == Version::HTTP_10 => "keep-alive",
         (false, true) => return,
     };
-    response.headers_mut().insert(CONNECTION, HeaderValue::from_static(options));
+    response
+        .headers_mut()
+        .insert(CONNECTION, HeaderValue::from_static(options));
 }
 
 fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
@@ -117,7 +131,11 @@ fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
     out.push(b' ');
     out.extend_from_slice(match response.extensions().get() {
         Some(ReasonPhrase(status, phrase)) if *status == response.status() => phrase,
-        _ => response.status().canonical_reason().unwrap_or("").as_bytes(),
+        _ => response
+            .status()
+            .canonical_reason()
+            .unwrap_or("")
+            .as_bytes(),
     });
     out.extend_from_slice(b"\r\n");
     let mut has_date = false;
@@ -129,9 +147,11 @@ fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
         }
     }
     match framing {
-        Framing::Length(length) => {
-            write_field(&mut out, "content-length", itoa::Buffer::new().format(length).as_bytes())
-        }
+        Framing::Length(length) => write_field(
+            &mut out,
+            "content-length",
+            itoa::Buffer::new().format(length).as_bytes(),
+        ),
         Framing::Chunked => write_field(&mut out, "transfer-encoding", b"chunked"),
         Framing::None | Framing::Close => {}
     }
@@ -143,7 +163,9 @@ fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
 }
 
 /// Returns the next frame if it is available, otherwise `None`.
-async fn next_frame_now<B: DownloadBody>(body: &mut B) -> Option<Option<Result<Frame<Bytes>, B::Error>>> {
+async fn next_frame_now<B: DownloadBody>(
+    body: &mut B,
+) -> Option<Option<Result<Frame<Bytes>, B::Error>>> {
     poll_fn(|cx| match Pin::new(&mut *body).poll_frame(cx) {
         Poll::Ready(frame) => Poll::Ready(Some(frame)),
         Poll::Pending => Poll::Ready(None),
@@ -186,7 +208,9 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
                         self.next_frame().await?
                     }
                 };
-                let Some(frame) = frame.transpose()? else { break };
+                let Some(frame) = frame.transpose()? else {
+                    break;
+                };
                 match frame.into_data() {
                     Ok(data) if data.is_empty() => {}
                     Ok(data) if framing == Framing::Chunked => {
@@ -245,7 +269,11 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
             }
             connection.poll_emptied(cx, SendQueue::unsent, &mut stall, self.deadlines)
         });
-        if is_delivered.await { Ok(()) } else { Err(self.abandon()) }
+        if is_delivered.await {
+            Ok(())
+        } else {
+            Err(self.abandon())
+        }
     }
 
     /// For a client that has stopped reading.
@@ -326,7 +354,10 @@ mod tests {
             }
             let mut response = Response::from(response.body(()).unwrap());
             set_connection(&mut response, version, keep_alive);
-            response.headers().get(CONNECTION).map(|options| options.to_str().unwrap().to_owned())
+            response
+                .headers()
+                .get(CONNECTION)
+                .map(|options| options.to_str().unwrap().to_owned())
         };
         for (status, upgrade, version, keep_alive, expected) in [
             (200, false, Version::HTTP_11, true, None),
@@ -338,7 +369,11 @@ mod tests {
             (426, false, Version::HTTP_11, true, None),
         ] {
             let found = options(status, upgrade, version, keep_alive);
-            assert_eq!(found.as_deref(), expected, "{status} {upgrade} {version:?} {keep_alive}");
+            assert_eq!(
+                found.as_deref(),
+                expected,
+                "{status} {upgrade} {version:?} {keep_alive}"
+            );
         }
     }
 }

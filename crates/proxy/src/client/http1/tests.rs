@@ -41,12 +41,18 @@ impl DownloadBody for Full<Bytes> {
 impl Service for Echo {
     type Body = Full<Bytes>;
 
-    async fn call(&self, request: Request<RequestBody>, _: Option<&Interim>) -> Response<Full<Bytes>> {
+    async fn call(
+        &self,
+        request: Request<RequestBody>,
+        _: Option<&Interim>,
+    ) -> Response<Full<Bytes>> {
         let line = format!("{} {}", request.method(), request.uri());
         self.seen.borrow_mut().push(line.clone());
         if let Some(kept) = self.kept.take() {
-            let rest =
-                kept.collect().await.map(|rest| String::from_utf8_lossy(&rest.to_bytes()).into_owned());
+            let rest = kept
+                .collect()
+                .await
+                .map(|rest| String::from_utf8_lossy(&rest.to_bytes()).into_owned());
             let text = rest.unwrap_or_else(|error| error.to_string());
             return Response::new(Full::from(Bytes::from(text)));
         }
@@ -77,7 +83,12 @@ impl Service for Echo {
 
     fn limits(&self) -> ClientLimits {
         ClientLimits {
-            head: HeadLimits { bytes: 4096, fields: 20, keeps_case: false, is_tolerant: false },
+            head: HeadLimits {
+                bytes: 4096,
+                fields: 20,
+                keeps_case: false,
+                is_tolerant: false,
+            },
             requests: u32::MAX,
             header_timeout: Duration::from_millis(300),
             keep_alive: Duration::from_millis(300),
@@ -85,7 +96,12 @@ impl Service for Echo {
         }
     }
 
-    async fn upgraded(&self, _: impl UpgradedClient, _: BytesMut, tunnel: Infallible) -> io::Result<()> {
+    async fn upgraded(
+        &self,
+        _: impl UpgradedClient,
+        _: BytesMut,
+        tunnel: Infallible,
+    ) -> io::Result<()> {
         match tunnel {}
     }
 }
@@ -123,7 +139,11 @@ async fn talk(echo: Rc<Echo>, input: &[&str]) -> String {
 }
 
 fn statuses(answer: &str) -> Vec<&str> {
-    answer.split("HTTP/1.1 ").skip(1).filter_map(|part| part.get(..3)).collect()
+    answer
+        .split("HTTP/1.1 ")
+        .skip(1)
+        .filter_map(|part| part.get(..3))
+        .collect()
 }
 
 #[tokio::test]
@@ -147,9 +167,15 @@ async fn serves_pipelined_requests_in_order() {
 
 #[tokio::test]
 async fn skips_unread_bodies() {
-    let echo = Rc::new(Echo { early: true, ..Echo::default() });
+    let echo = Rc::new(Echo {
+        early: true,
+        ..Echo::default()
+    });
     let smuggled = "GET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n";
-    let request = format!("POST /1 HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n", smuggled.len());
+    let request = format!(
+        "POST /1 HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n",
+        smuggled.len()
+    );
     let next = "GET /2 HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let answer = talk(echo.clone(), &[&request, smuggled, next]).await;
     assert_eq!(statuses(&answer), ["200", "200"], "{answer}");
@@ -158,7 +184,11 @@ async fn skips_unread_bodies() {
 
 #[tokio::test]
 async fn a_kept_body_cannot_read_the_next_request() {
-    let echo = Rc::new(Echo { early: true, keeping: true, ..Echo::default() });
+    let echo = Rc::new(Echo {
+        early: true,
+        keeping: true,
+        ..Echo::default()
+    });
     let first = "POST /1 HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n\r\n";
     let next = "POST /2 HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 6\r\n\r\n";
     let answer = talk(echo, &[first, "rest", next, "secret"]).await;
@@ -175,7 +205,10 @@ async fn sends_100_continue_only_if_the_body_is_read() {
     let answer = talk(Rc::default(), &[head, "hi"]).await;
     assert_eq!(statuses(&answer), ["100", "200"], "{answer}");
 
-    let echo = Rc::new(Echo { early: true, ..Echo::default() });
+    let echo = Rc::new(Echo {
+        early: true,
+        ..Echo::default()
+    });
     let answer = talk(echo, &[head]).await;
     assert_eq!(statuses(&answer), ["200"], "{answer}");
     assert!(answer.contains("connection: close"));
@@ -189,7 +222,11 @@ async fn closes_the_connection_after_invalid_requests() {
         "GET / HTTP/1.1\r\nHost: a\nX: y\r\n\r\n",
     ] {
         let echo = Rc::new(Echo::default());
-        let answer = talk(echo.clone(), &[input, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n"]).await;
+        let answer = talk(
+            echo.clone(),
+            &[input, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n"],
+        )
+        .await;
         assert_eq!(statuses(&answer), ["400"], "{input:?}: {answer}");
         assert!(!echo.seen.borrow().iter().any(|line| line.contains("next")));
     }
@@ -202,13 +239,21 @@ async fn closes_slow_and_idle_connections() {
     assert_eq!(talk(Rc::default(), &["GET / HT"]).await, "");
     let idle = talk(Rc::default(), &["GET / HTTP/1.1\r\nHost: a\r\n\r\n"]).await;
     assert_eq!(statuses(&idle), ["200"]);
-    let slow = talk(Rc::default(), &["POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nx"]).await;
+    let slow = talk(
+        Rc::default(),
+        &["POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nx"],
+    )
+    .await;
     assert_eq!(statuses(&slow), ["400"], "{slow}");
 }
 
 #[tokio::test]
 async fn http_1_0_has_no_chunks_and_no_keep_alive() {
-    let answer = talk(Rc::default(), &["GET /old HTTP/1.0\r\n\r\nGET /next HTTP/1.0\r\n\r\n"]).await;
+    let answer = talk(
+        Rc::default(),
+        &["GET /old HTTP/1.0\r\n\r\nGET /next HTTP/1.0\r\n\r\n"],
+    )
+    .await;
     assert_eq!(statuses(&answer), ["200"]);
     assert!(answer.ends_with("GET /old []"), "{answer}");
 }

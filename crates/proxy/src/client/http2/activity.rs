@@ -74,7 +74,8 @@ impl Activity {
         if now.since(self.since.get()) >= PERIOD {
             self.since.set(now);
             self.cancelled.set(0);
-            self.opened.set(u32::try_from(self.open.get()).unwrap_or(u32::MAX));
+            self.opened
+                .set(u32::try_from(self.open.get()).unwrap_or(u32::MAX));
         }
         let cancelled = self.cancelled.get() + 1;
         self.cancelled.set(cancelled);
@@ -127,7 +128,11 @@ impl Activity {
     }
 
     pub fn abuse(&self) -> Option<Abuse> {
-        if self.connection.is_shed() { Some(Abuse::Memory) } else { self.abuse.get() }
+        if self.connection.is_shed() {
+            Some(Abuse::Memory)
+        } else {
+            self.abuse.get()
+        }
     }
 }
 
@@ -163,7 +168,11 @@ mod tests {
             (100, 150, true),
             (5000, 510, true),
         ] {
-            assert_eq!(is_refused(60, answered, cancelled), refused, "{cancelled} of {answered}");
+            assert_eq!(
+                is_refused(60, answered, cancelled),
+                refused,
+                "{cancelled} of {answered}"
+            );
         }
     }
 }

@@ -32,8 +32,19 @@ pub struct Timing {
 }
 
 impl From<ClientLimits> for Timing {
-    fn from(ClientLimits { header_timeout, keep_alive, body_timeout, .. }: ClientLimits) -> Self {
-        Self { header_timeout, keep_alive, pause_limit: body_timeout }
+    fn from(
+        ClientLimits {
+            header_timeout,
+            keep_alive,
+            body_timeout,
+            ..
+        }: ClientLimits,
+    ) -> Self {
+        Self {
+            header_timeout,
+            keep_alive,
+            pause_limit: body_timeout,
+        }
     }
 }
 
@@ -132,7 +143,9 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
         match self.connection.poll(cx, |request| streams.serve(request)) {
             Poll::Ready(http2::End::Finished) => return Poll::Ready(End::Finished),
             Poll::Ready(http2::End::Lost) => return Poll::Ready(End::Lost),
-            Poll::Ready(http2::End::Violation(violation)) => return Poll::Ready(self.explain(violation)),
+            Poll::Ready(http2::End::Violation(violation)) => {
+                return Poll::Ready(self.explain(violation));
+            }
             Poll::Pending => {}
         }
         if let Some(abuse) = self.find_abuse(cx) {
@@ -164,7 +177,10 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
 
     /// How long a client without open streams has to answer the GOAWAY.
     fn last_pause(&self) -> Duration {
-        self.timing.keep_alive.min(self.timing.pause_limit).max(Duration::from_secs(1))
+        self.timing
+            .keep_alive
+            .min(self.timing.pause_limit)
+            .max(Duration::from_secs(1))
     }
 
     /// Sends a GOAWAY if the connection must end. Returns `Some` if it must close at once.
@@ -176,7 +192,9 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
         }
         if !matches!(self.state, State::Refusing { .. }) && activity.has_cancelled_too_many() {
             self.connection.refuse_streams();
-            self.end(State::Refusing { requests: self.connection.requests() + LAST_REQUESTS });
+            self.end(State::Refusing {
+                requests: self.connection.requests() + LAST_REQUESTS,
+            });
         }
         if self.state != State::Open {
             return None;

@@ -7,10 +7,17 @@ use crate::http2::{Config, ReceiveLimits, Windows};
 /// Flow-control window of a stream whose data is read, in bytes.
 pub const STREAM_WINDOW: u32 = 256 * 1024;
 /// Requests start with a smaller window, because a client can fill that of each stream.
-pub const REQUEST_WINDOWS: Windows =
-    Windows { initial: 64 * 1024, largest: STREAM_WINDOW, spare: 1024 * 1024 };
+pub const REQUEST_WINDOWS: Windows = Windows {
+    initial: 64 * 1024,
+    largest: STREAM_WINDOW,
+    spare: 1024 * 1024,
+};
 /// Tunnels are open for a long time, so a spare window would stay with the first few.
-pub const TUNNEL_WINDOWS: Windows = Windows { initial: STREAM_WINDOW, largest: STREAM_WINDOW, spare: 0 };
+pub const TUNNEL_WINDOWS: Windows = Windows {
+    initial: STREAM_WINDOW,
+    largest: STREAM_WINDOW,
+    spare: 0,
+};
 
 /// Taken from the settings when the connection starts.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +37,14 @@ impl Http2Limits {
     }
 
     pub fn config(&self, windows: Windows) -> Config {
-        let limits = ReceiveLimits { streams: self.streams, header_bytes: self.header_bytes };
-        Config { limits, windows, extended_connect: self.extended_connect }
+        let limits = ReceiveLimits {
+            streams: self.streams,
+            header_bytes: self.header_bytes,
+        };
+        Config {
+            limits,
+            windows,
+            extended_connect: self.extended_connect,
+        }
     }
 }

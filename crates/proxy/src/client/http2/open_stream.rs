@@ -30,7 +30,9 @@ impl<S: Service> OpenStream<S> {
 
     /// Counts a request that the client cancelled before the response started.
     pub fn count_cancelled(&self) {
-        self.0.activity.count_cancelled(self.0.worker.deadlines.now());
+        self.0
+            .activity
+            .count_cancelled(self.0.worker.deadlines.now());
     }
 }
 

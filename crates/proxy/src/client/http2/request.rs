@@ -38,14 +38,19 @@ pub fn read_head(
     }
     let host = || head.headers.get(HOST).and_then(|host| host.to_str().ok());
     if let Some(second) = &head.second_host {
-        let second = second.to_str().ok().and_then(|host| canonical_host(host).ok());
+        let second = second
+            .to_str()
+            .ok()
+            .and_then(|host| canonical_host(host).ok());
         if second.is_none() || second != host().and_then(|host| canonical_host(host).ok()) {
             return Err(HeadError::Host);
         }
     }
     let (mut request, is_extended_connect) = (Request::new(()), head.is_extended_connect());
     *request.uri_mut() = if head.method == Method::CONNECT && !is_extended_connect {
-        host().and_then(|host| Uri::try_from(host).ok()).ok_or(HeadError::Host)?
+        host()
+            .and_then(|host| Uri::try_from(host).ok())
+            .ok_or(HeadError::Host)?
     } else {
         let path = std::str::from_utf8(&head.path).map_err(|_| HeadError::RequestLine)?;
         // RFC 9113, section 8.3.1.
@@ -74,7 +79,10 @@ pub fn read_head(
 #[cold]
 fn to_upgrade(request: &mut Request<()>) -> Result<(), HeadError> {
     let headers = request.headers_mut();
-    if !headers.get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket")) {
+    if !headers
+        .get(UPGRADE)
+        .is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
+    {
         return Err(HeadError::Protocol);
     }
     for (name, value) in [
@@ -157,7 +165,10 @@ impl<S: RequestStream> StreamBody<S> {
         }
         // A client cannot send while its credit waits behind the responses of other streams.
         let position = self.stream.progress();
-        if self.waiting_since.is_none_or(|since| position >= since + MIN_PROGRESS) {
+        if self
+            .waiting_since
+            .is_none_or(|since| position >= since + MIN_PROGRESS)
+        {
             self.waiting_since = Some(position);
             self.pause.reset(self.pause_limit);
         }
@@ -165,7 +176,10 @@ impl<S: RequestStream> StreamBody<S> {
         Poll::Ready(Some(Err(RequestBodyError::TimedOut)))
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+    fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         if !self.data_ended {
             if let Some(data) = ready!(self.stream.poll_data(cx)?) {
                 self.left = self.left.map(|left| left.saturating_sub(data.len() as u64));
@@ -173,7 +187,11 @@ impl<S: RequestStream> StreamBody<S> {
             }
             self.data_ended = true;
         }
-        Poll::Ready(self.stream.take_trailers().map(|trailers| Ok(Frame::trailers(trailers))))
+        Poll::Ready(
+            self.stream
+                .take_trailers()
+                .map(|trailers| Ok(Frame::trailers(trailers))),
+        )
     }
 
     pub fn is_end_stream(&self) -> bool {
@@ -181,6 +199,7 @@ impl<S: RequestStream> StreamBody<S> {
     }
 
     pub fn size_hint(&self) -> SizeHint {
-        self.left.map_or_else(SizeHint::default, SizeHint::with_exact)
+        self.left
+            .map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

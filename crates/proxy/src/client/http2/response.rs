@@ -53,13 +53,23 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
         deadlines: &'a Deadlines,
         pause_limit: Duration,
     ) -> Self {
-        Self { response, body, data: Bytes::new(), stall: Stall::new(pause_limit), deadlines, progress }
+        Self {
+            response,
+            body,
+            data: Bytes::new(),
+            stall: Stall::new(pause_limit),
+            deadlines,
+            progress,
+        }
     }
 
     pub async fn send(&mut self) -> Outcome<(), B> {
         self.moved();
         loop {
-            match poll_fn(|cx| self.poll_frame(cx)).await?.map(Frame::into_data) {
+            match poll_fn(|cx| self.poll_frame(cx))
+                .await?
+                .map(Frame::into_data)
+            {
                 // An empty frame can end the body, which the next poll shows.
                 Some(Ok(data)) if data.is_empty() => {}
                 Some(Ok(data)) => {
@@ -72,7 +82,9 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
                     }
                 }
                 Some(Err(frame)) => {
-                    break self.response.send_trailers(&frame.into_trailers().unwrap_or_default())?;
+                    break self
+                        .response
+                        .send_trailers(&frame.into_trailers().unwrap_or_default())?;
                 }
                 None => break poll_fn(|cx| self.poll_send(cx, true)).await?,
             }
@@ -84,7 +96,10 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Outcome<Option<Frame<Bytes>>, B>> {
         match Pin::new(&mut self.body).poll_frame(cx) {
             Poll::Ready(frame) => Poll::Ready(frame.transpose().map_err(SendError::Broken)),
-            Poll::Pending => self.response.poll_reset(cx).map(|_| Err(SendError::ByClient)),
+            Poll::Pending => self
+                .response
+                .poll_reset(cx)
+                .map(|_| Err(SendError::ByClient)),
         }
     }
 
@@ -112,7 +127,10 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
     }
 
     fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<Outcome<(), B>> {
-        ready!(self.stall.poll(cx, self.deadlines, || self.response.progress()));
+        ready!(
+            self.stall
+                .poll(cx, self.deadlines, || self.response.progress())
+        );
         Poll::Ready(Err(SendError::Stalled))
     }
 

@@ -40,21 +40,32 @@ pub fn spawn<S: Service + 'static, B: RequestStream + 'static, R: ResponseStream
 {
     let (open, connection) = (OpenStream::enter(connection), connection.clone());
     // Boxed, because the runtime moves the future several times and it is several kilobytes.
-    let mut serving = Some(pin_in_place(|| async move { serve(&open, &mut request).await }));
-    tokio::task::spawn_local(poll_fn(move |cx| match (connection.activity.abuse(), &mut serving) {
-        (None, Some(stream)) => stream.as_mut().poll(cx),
-        (Some(abuse), stream) => {
-            connection.worker.journal.abort(stream.take(), abuse.name(R::VERSION));
-            Poll::Ready(())
+    let mut serving = Some(pin_in_place(
+        || async move { serve(&open, &mut request).await },
+    ));
+    tokio::task::spawn_local(poll_fn(move |cx| {
+        match (connection.activity.abuse(), &mut serving) {
+            (None, Some(stream)) => stream.as_mut().poll(cx),
+            (Some(abuse), stream) => {
+                connection
+                    .worker
+                    .journal
+                    .abort(stream.take(), abuse.name(R::VERSION));
+                Poll::Ready(())
+            }
+            (None, None) => Poll::Ready(()),
         }
-        (None, None) => Poll::Ready(()),
     }));
 }
 
 /// Takes head and body. The request is passed by reference, because an `async fn` stores a value twice.
 async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     open: &OpenStream<S>,
-    http2::Request { head, body, response }: &mut http2::Request<B, R>,
+    http2::Request {
+        head,
+        body,
+        response,
+    }: &mut http2::Request<B, R>,
 ) where
     StreamBody<B>: Into<RequestBody>,
 {
@@ -64,8 +75,12 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     if response.is_reset() {
         return open.count_cancelled();
     }
-    let ClientLimits { body_timeout: pause_limit, requests, head: HeadLimits { is_tolerant, .. }, .. } =
-        service.limits();
+    let ClientLimits {
+        body_timeout: pause_limit,
+        requests,
+        head: HeadLimits { is_tolerant, .. },
+        ..
+    } = service.limits();
     connection.activity.count_request(requests);
     let (mut progress, mut bodiless, mut malformed) = (None, false, false);
     let length = head.as_ref().ok().and_then(|head| head.length);
@@ -84,7 +99,11 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
                     Some(body) => {
                         let body = StreamBody::new(body, length, deadlines, pause_limit);
                         progress = Some(body.progress().clone());
-                        if length == Some(0) { read_empty_body(body).await } else { Ok(body.into()) }
+                        if length == Some(0) {
+                            read_empty_body(body).await
+                        } else {
+                            Ok(body.into())
+                        }
                     }
                     // `Empty` can be sent again on a retry.
                     None => Ok(RequestBody::Empty),
@@ -92,8 +111,9 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
                 match (body, expects_continue(head.headers())) {
                     (Ok(body), Ok(expects)) => {
                         let interim = Interim::default();
-                        let call =
-                            pin!(service.call(head.map(|()| body), (!is_websocket).then_some(&interim)));
+                        let call = pin!(
+                            service.call(head.map(|()| body), (!is_websocket).then_some(&interim))
+                        );
                         let awaited = progress.as_deref().filter(|_| expects);
                         match response_of(call, &interim, response, awaited).await {
                             Some(answer) => answer,
@@ -120,13 +140,18 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
             *body = None;
         }
         let (status, headers, body) = finish_head(answer, bodiless);
-        if response.send_head(status, &headers, body.is_none()).is_err() {
+        if response
+            .send_head(status, &headers, body.is_none())
+            .is_err()
+        {
             return open.count_cancelled();
         }
         body
     };
     if let Some(body) = body {
-        let sent = ResponseSender::new(response, body, progress, deadlines, pause_limit).send().await;
+        let sent = ResponseSender::new(response, body, progress, deadlines, pause_limit)
+            .send()
+            .await;
         match sent {
             Ok(()) => {}
             Err(SendError::ByClient) => return,
@@ -159,7 +184,10 @@ async fn response_of<B>(
         }
         // A backend may accept the request before it reads the body.
         let is_refused = || matches!(&called, Poll::Ready(answer) if !answer.status().is_success());
-        if awaited.take_if(|progress| progress.body_requested.get() && !is_refused()).is_some() {
+        if awaited
+            .take_if(|progress| progress.body_requested.get() && !is_refused())
+            .is_some()
+        {
             // Like above.
             let _ = response.send_head(StatusCode::CONTINUE, &Fields::new(), false);
         }
@@ -184,15 +212,31 @@ async fn linger(response: &mut impl ResponseStream, deadlines: &Deadlines, timeo
 }
 
 /// Waits for the end of a body with Content-Length 0. Invalid data is then detected before the request is forwarded.
-async fn read_empty_body<B: RequestStream>(mut body: StreamBody<B>) -> Result<RequestBody, RequestBodyError> {
-    while poll_fn(|cx| body.poll_frame(cx)).await.transpose()?.is_some() {}
+async fn read_empty_body<B: RequestStream>(
+    mut body: StreamBody<B>,
+) -> Result<RequestBody, RequestBodyError> {
+    while poll_fn(|cx| body.poll_frame(cx))
+        .await
+        .transpose()?
+        .is_some()
+    {}
     Ok(RequestBody::Empty)
 }
 
 /// Returns no body if the stream ends with the head.
 #[inline]
-fn finish_head<B: DownloadBody>(response: Response<B>, bodiless: bool) -> (StatusCode, Fields, Option<B>) {
-    let (ResponseParts { status, mut headers, .. }, body) = response.into_parts();
+fn finish_head<B: DownloadBody>(
+    response: Response<B>,
+    bodiless: bool,
+) -> (StatusCode, Fields, Option<B>) {
+    let (
+        ResponseParts {
+            status,
+            mut headers,
+            ..
+        },
+        body,
+    ) = response.into_parts();
     let bodiless = bodiless || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
     if !headers.contains(CONTENT_LENGTH)
         && let Some(length @ 1..) = body.size_hint().exact()

@@ -22,7 +22,10 @@ use crate::response_stream::{Abort, ResponseStream};
 
 /// Whether [`serve`] handles this response to a handshake. Any other is sent like that to an ordinary request.
 pub fn takes_stream<B>(answer: &Response<B>) -> bool {
-    matches!(answer.status(), StatusCode::SWITCHING_PROTOCOLS | StatusCode::MISDIRECTED_REQUEST)
+    matches!(
+        answer.status(),
+        StatusCode::SWITCHING_PROTOCOLS | StatusCode::MISDIRECTED_REQUEST
+    )
 }
 
 /// Boxed, to keep the future of ordinary requests small.
@@ -41,7 +44,8 @@ pub fn serve<'a, S: Service>(
         if !head.headers.contains(DATE) {
             head.headers.insert(DATE, date::now());
         }
-        send.send_head(StatusCode::OK, &head.headers, false).map(|()| tunnel)
+        send.send_head(StatusCode::OK, &head.headers, false)
+            .map(|()| tunnel)
     });
     Box::pin(async move {
         match accepted {
@@ -63,7 +67,10 @@ async fn relay<S: Service>(
     if connection.websockets.have_their_share() {
         connection.activity.retire();
     }
-    let relayed = connection.service.upgraded(&mut client, BytesMut::new(), tunnel).await;
+    let relayed = connection
+        .service
+        .upgraded(&mut client, BytesMut::new(), tunnel)
+        .await;
     // Many backends close TLS without `close_notify`. A reset could discard their last messages.
     if relayed.is_err_and(|error| error.kind() == ErrorKind::UnexpectedEof) {
         let timeout = connection.service.limits().body_timeout;
@@ -75,7 +82,10 @@ async fn relay<S: Service>(
 
 /// Replaces a 421, after which Chromium repeats any request except a WebSocket handshake. It does repeat a refused
 /// stream, and after GOAWAY it needs a new connection for that.
-async fn redirect_to_new_connection<S: Service>(open: &OpenStream<S>, send: &mut impl ResponseStream) {
+async fn redirect_to_new_connection<S: Service>(
+    open: &OpenStream<S>,
+    send: &mut impl ResponseStream,
+) {
     open.connection().activity.retire();
     // The task of the connection sends GOAWAY first.
     tokio::task::yield_now().await;

@@ -12,7 +12,11 @@ pub struct WebSockets {
 impl WebSockets {
     /// `streams` is the limit of concurrent streams.
     pub fn new(are_allowed: bool, streams: u32) -> Self {
-        Self { are_allowed, open: Cell::new(0), share: streams.div_ceil(2) }
+        Self {
+            are_allowed,
+            open: Cell::new(0),
+            share: streams.div_ceil(2),
+        }
     }
 
     pub fn enter(&self) {

@@ -21,7 +21,8 @@ const LINGER: Duration = Duration::from_secs(10);
 /// Requests that a client may still send after the final GOAWAY.
 const LAST_REQUESTS: u64 = 1000;
 
-pub const TOO_MANY_REJECTED: Violation = ErrorCode::ExcessiveLoad.because("too many requests after GOAWAY");
+pub const TOO_MANY_REJECTED: Violation =
+    ErrorCode::ExcessiveLoad.because("too many requests after GOAWAY");
 
 pub struct Lifetime {
     drain: DrainWatch,
@@ -93,9 +94,10 @@ impl Lifetime {
             // Each request has its own timeouts.
             (true, _) => (Awaited::Responses, Duration::MAX),
             (false, true) => (Awaited::Acknowledgments, self.delivery_timeout),
-            (false, false) => {
-                (Awaited::Close, reading_time(connection.quic.written()).clamp(LINGER, self.delivery_timeout))
-            }
+            (false, false) => (
+                Awaited::Close,
+                reading_time(connection.quic.written()).clamp(LINGER, self.delivery_timeout),
+            ),
         };
         let is_new = self.awaited.replace(awaited) != Some(awaited);
         if is_new || self.deadline.poll_passed(cx).is_ready() {
@@ -107,7 +109,12 @@ impl Lifetime {
         self.deadline.poll_passed(cx).map(Ok)
     }
 
-    fn must_end(&mut self, connection: &Http3Connection, activity: &Activity, cx: &mut Context<'_>) -> bool {
+    fn must_end(
+        &mut self,
+        connection: &Http3Connection,
+        activity: &Activity,
+        cx: &mut Context<'_>,
+    ) -> bool {
         if activity.is_retired() || activity.has_cancelled_too_many() {
             return true;
         }

@@ -75,7 +75,11 @@ impl Backend {
 
     /// Waits for [`Self::end_stalls`].
     pub async fn stall(&self) {
-        self.0.stalls.acquire().await.expect_err("there are no permits");
+        self.0
+            .stalls
+            .acquire()
+            .await
+            .expect_err("there are no permits");
     }
 
     pub fn end_stalls(&self) {
@@ -90,7 +94,10 @@ impl Backend {
             self.stall().await;
         }
         while let Some(frame) = body.frame().await {
-            let data = frame.map_err(|error| format!("after {read} bytes: {error}"))?.into_data().unwrap();
+            let data = frame
+                .map_err(|error| format!("after {read} bytes: {error}"))?
+                .into_data()
+                .unwrap();
             if data != content(index, read, data.len()) {
                 return Err(format!("wrong data at {read}"));
             }
@@ -98,7 +105,11 @@ impl Backend {
             counter.0.set(Some(read));
             stream.upload.wait_to_read(data.len()).await;
         }
-        if read == stream.upload.length { Ok(()) } else { Err(format!("ends after {read} bytes")) }
+        if read == stream.upload.length {
+            Ok(())
+        } else {
+            Err(format!("ends after {read} bytes"))
+        }
     }
 }
 
@@ -124,7 +135,12 @@ impl Service for Backend {
         {
             self.fault(format!("upload of stream {index}: {error}"));
         }
-        Response::new(Content { backend: self.clone(), index, written: 0, pause: None })
+        Response::new(Content {
+            backend: self.clone(),
+            index,
+            written: 0,
+            pause: None,
+        })
     }
 
     fn refuse(&self, error: HeadError, _: Version) -> Response<Content> {
@@ -138,14 +154,24 @@ impl Service for Backend {
     fn limits(&self) -> ClientLimits {
         let (header_timeout, body_timeout) = (self.0.plan.limit, self.0.plan.pause_limit);
         let keep_alive = Duration::from_secs(75);
-        ClientLimits { header_timeout, body_timeout, keep_alive, ..ClientLimits::new(&Settings::default()) }
+        ClientLimits {
+            header_timeout,
+            body_timeout,
+            keep_alive,
+            ..ClientLimits::new(&Settings::default())
+        }
     }
 
     fn panicked(&self) {
         self.fault("the task of a stream panicked".into());
     }
 
-    async fn upgraded(&self, _: impl UpgradedClient, _: BytesMut, tunnel: Infallible) -> io::Result<()> {
+    async fn upgraded(
+        &self,
+        _: impl UpgradedClient,
+        _: BytesMut,
+        tunnel: Infallible,
+    ) -> io::Result<()> {
         match tunnel {}
     }
 }
@@ -168,8 +194,12 @@ impl Body for Content {
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let (plan, index, written) = (self.backend.0.plan.clone(), self.index, self.written);
         let transfer = &plan.streams[index].download;
-        let length @ 1.. = transfer.chunk.min(transfer.length - written) else { return Poll::Ready(None) };
-        let pause = || async move { plan.streams[index].download.wait_to_write(length).await }.boxed_local();
+        let length @ 1.. = transfer.chunk.min(transfer.length - written) else {
+            return Poll::Ready(None);
+        };
+        let pause = || {
+            async move { plan.streams[index].download.wait_to_write(length).await }.boxed_local()
+        };
         ready!(self.pause.get_or_insert_with(pause).poll_unpin(cx));
         (self.pause, self.written) = (None, written + length);
         self.backend.counters(index).written.set(Some(self.written));

@@ -31,14 +31,22 @@ fn streams_are_independent() {
 async fn simulate(seed: u64) -> Vec<String> {
     let world = World::new(Plan::new(seed, 1));
     let (stream, socket, wire) = link::connect(world.plan.link_rate);
-    let (worker, backend, drain) = (world.worker.clone(), world.backend.clone(), world.drain.watch());
+    let (worker, backend, drain) = (
+        world.worker.clone(),
+        world.backend.clone(),
+        world.drain.watch(),
+    );
     let limits = Http2Limits::new(&Settings::default());
     let server = spawn_local(async move { serve(&worker, socket, backend, limits, drain).await });
 
     let plan = world.plan.clone();
     let mut builder = h2::client::Builder::new();
-    builder.initial_window_size(plan.stream_window).initial_connection_window_size(plan.connection_window);
-    builder.max_concurrent_reset_streams(1000).reset_stream_duration(plan.limit);
+    builder
+        .initial_window_size(plan.stream_window)
+        .initial_connection_window_size(plan.connection_window);
+    builder
+        .max_concurrent_reset_streams(1000)
+        .reset_stream_duration(plan.limit);
     let (requests, mut connection) = builder.handshake(stream).await.unwrap();
     let start = Instant::now();
     spawn_local(async move {
@@ -53,7 +61,12 @@ async fn simulate(seed: u64) -> Vec<String> {
         connection.await
     });
 
-    let client = Http2 { world: &world, requests, wire, opened: RefCell::default() };
+    let client = Http2 {
+        world: &world,
+        requests,
+        wire,
+        opened: RefCell::default(),
+    };
     tokio::select! {
         biased;
         () = world.run(&client) => client.check_credit().await,
@@ -61,7 +74,9 @@ async fn simulate(seed: u64) -> Vec<String> {
     }
     drop(client);
     if !matches!(timeout(world.plan.limit, server).await, Ok(Ok(()))) {
-        world.backend.fault("the server does not end with its client".into());
+        world
+            .backend
+            .fault("the server does not end with its client".into());
     }
     world.backend.take_faults()
 }
@@ -93,11 +108,19 @@ impl Http2<'_> {
                 let [received, sent] =
                     [&wire.to_server, &wire.to_client].map(|it| *it.data.get(id).unwrap_or(&0));
                 let chunk = self.world.plan.streams[*index].download.chunk;
-                uploads += counters.read.get().map_or(0, |read| received.saturating_sub(read + 64 * KIB));
-                downloads += counters.written.get().map_or(0, |written| written.saturating_sub(sent + chunk));
+                uploads += counters
+                    .read
+                    .get()
+                    .map_or(0, |read| received.saturating_sub(read + 64 * KIB));
+                downloads += counters
+                    .written
+                    .get()
+                    .map_or(0, |written| written.saturating_sub(sent + chunk));
             }
             if uploads > 1024 * KIB || downloads > 144 * KIB {
-                return format!("the server buffers {uploads} bytes of uploads and {downloads} of downloads");
+                return format!(
+                    "the server buffers {uploads} bytes of uploads and {downloads} of downloads"
+                );
             }
         }
     }
@@ -105,11 +128,18 @@ impl Http2<'_> {
     /// Without streams, the client must have its first window again, except for less than one update.
     async fn check_credit(&self) {
         sleep(self.world.plan.pause_limit).await;
-        let Wire { to_client, to_server, .. } = &*self.wire.borrow();
+        let Wire {
+            to_client,
+            to_server,
+            ..
+        } = &*self.wire.borrow();
         let returned = to_client.credit - to_client.first_credit.unwrap_or(0);
         let is_conserved = (returned..returned + 512 * KIB).contains(&to_server.total);
         if !is_conserved && !self.world.drain.started() {
-            self.world.backend.fault(format!("credit for {returned} of {} bytes", to_server.total));
+            self.world.backend.fault(format!(
+                "credit for {returned} of {} bytes",
+                to_server.total
+            ));
         }
     }
 }
@@ -125,23 +155,41 @@ impl Client for Http2<'_> {
             request = request.header("priority", priority);
         }
         let mut requests = self.requests.clone().ready().await.map_err(text)?;
-        let (head, upload) =
-            requests.send_request(request.body(()).unwrap(), stream.upload.length == 0).map_err(text)?;
+        let (head, upload) = requests
+            .send_request(request.body(()).unwrap(), stream.upload.length == 0)
+            .map_err(text)?;
         let sent = self.wire.borrow().to_client.total;
-        self.opened
-            .borrow_mut()
-            .insert(index, Opened { id: head.stream_id().into(), at: Instant::now(), sent });
-        Ok((upload, Response { head, body: None, unreleased: 0 }))
+        self.opened.borrow_mut().insert(
+            index,
+            Opened {
+                id: head.stream_id().into(),
+                at: Instant::now(),
+                sent,
+            },
+        );
+        Ok((
+            upload,
+            Response {
+                head,
+                body: None,
+                unreleased: 0,
+            },
+        ))
     }
 
     fn completed(&self, index: usize) {
         let (plan, opened) = (&self.world.plan, &self.opened.borrow()[&index]);
         // The network carries this much while the request and the response are on their way.
         let allowed = 256 * KIB + plan.link_rate / 20;
-        let (before, took) = (self.wire.borrow().to_client.total - opened.sent, opened.at.elapsed());
+        let (before, took) = (
+            self.wire.borrow().to_client.total - opened.sent,
+            opened.at.elapsed(),
+        );
         let is_late = before > allowed || took > duration(allowed, plan.link_rate) * 2;
         if plan.streams[index].behavior == Behavior::Probe && is_late {
-            self.world.backend.fault(format!("a small response took {took:?}, behind {before} bytes"));
+            self.world.backend.fault(format!(
+                "a small response took {took:?}, behind {before} bytes"
+            ));
         }
     }
 }
@@ -155,11 +203,15 @@ impl Upload for SendStream<Bytes> {
         while !data.is_empty() {
             self.reserve_capacity(data.len());
             if self.capacity() == 0 {
-                poll_fn(|cx| self.poll_capacity(cx)).await.ok_or("the stream has closed")?.map_err(text)?;
+                poll_fn(|cx| self.poll_capacity(cx))
+                    .await
+                    .ok_or("the stream has closed")?
+                    .map_err(text)?;
                 continue;
             }
             let piece = data.split_to(self.capacity().min(data.len()));
-            self.send_data(piece, last && data.is_empty()).map_err(text)?;
+            self.send_data(piece, last && data.is_empty())
+                .map_err(text)?;
         }
         Ok(())
     }
@@ -177,7 +229,9 @@ impl Download for Response {
             Some(body) => body,
             none => none.insert((&mut self.head).await.map_err(text)?.into_body()),
         };
-        body.flow_control().release_capacity(self.unreleased).map_err(text)?;
+        body.flow_control()
+            .release_capacity(self.unreleased)
+            .map_err(text)?;
         let data = body.data().await.transpose().map_err(text)?;
         self.unreleased = data.as_ref().map_or(0, Bytes::len);
         Ok(data)

@@ -35,21 +35,42 @@ async fn simulate(seed: u64) -> Vec<String> {
     let mut config = ClientConfig::new(client_tls());
     config.transport_config(transport.into());
     let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
-    let quic = endpoint.connect_with(config, address, "a.example").unwrap().await.unwrap();
-    world.run(&Http3 { plan: &world.plan, quic }).await;
+    let quic = endpoint
+        .connect_with(config, address, "a.example")
+        .unwrap()
+        .await
+        .unwrap();
+    world
+        .run(&Http3 {
+            plan: &world.plan,
+            quic,
+        })
+        .await;
     world.backend.take_faults()
 }
 
 /// Serves the first connection.
 fn listen(world: &World, socket: UdpSocket) {
-    let socket = EndpointSocket { socket, number: 0, secret: GroupSecret::generate().unwrap() };
+    let socket = EndpointSocket {
+        socket,
+        number: 0,
+        secret: GroupSecret::generate().unwrap(),
+    };
     let mut endpoint = QuicEndpoint::new(socket, server_tls()).unwrap();
-    let parts = Cell::new(Some((world.worker.clone(), world.backend.clone(), world.drain.watch())));
+    let parts = Cell::new(Some((
+        world.worker.clone(),
+        world.backend.clone(),
+        world.drain.watch(),
+    )));
     spawn_local(async move {
         loop {
             let received = endpoint.receive(|attempt| {
-                let Some((worker, backend, drain)) = parts.take() else { return false };
-                let mut quic = attempt.accept(&transport_limits(&Settings::default())).unwrap();
+                let Some((worker, backend, drain)) = parts.take() else {
+                    return false;
+                };
+                let mut quic = attempt
+                    .accept(&transport_limits(&Settings::default()))
+                    .unwrap();
                 spawn_local(async move {
                     quic.handshake().await.unwrap();
                     Server::new(&worker, quic, backend, drain).serve().await;
@@ -72,11 +93,16 @@ impl Client for Http3<'_> {
 
     async fn open(&self, index: usize) -> Result<(Request, Response), String> {
         let (stream, path) = (&self.plan.streams[index], format!("/{index}"));
-        let fields =
-            [(":method", "POST"), (":scheme", "https"), (":authority", "a.example"), (":path", &path)];
+        let fields = [
+            (":method", "POST"),
+            (":scheme", "https"),
+            (":authority", "a.example"),
+            (":path", &path),
+        ];
         let mut block = vec![0, 0];
-        for (name, value) in
-            fields.into_iter().chain(stream.priority.as_deref().map(|value| ("priority", value)))
+        for (name, value) in fields
+            .into_iter()
+            .chain(stream.priority.as_deref().map(|value| ("priority", value)))
         {
             for (form, prefix, text) in [(0x20, 3, name), (0, 7, value)] {
                 encode_integer(form, prefix, text.len(), &mut block);
@@ -84,9 +110,20 @@ impl Client for Http3<'_> {
             }
         }
         let (request, response) = self.quic.open_bi().await.map_err(text)?;
-        let mut request = Request { stream: request, is_finished: false };
-        request.write(HEADERS, &block, stream.upload.length == 0).await?;
-        Ok((request, Response { stream: response, frames: FrameReader::default() }))
+        let mut request = Request {
+            stream: request,
+            is_finished: false,
+        };
+        request
+            .write(HEADERS, &block, stream.upload.length == 0)
+            .await?;
+        Ok((
+            request,
+            Response {
+                stream: response,
+                frames: FrameReader::default(),
+            },
+        ))
     }
 }
 
@@ -105,7 +142,11 @@ impl Request {
         frame::write(kind, &mut bytes, |output| output.extend(payload));
         self.stream.write_all(&bytes).await.map_err(text)?;
         self.is_finished = last;
-        if last { self.stream.finish().map_err(text) } else { Ok(()) }
+        if last {
+            self.stream.finish().map_err(text)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -119,7 +160,9 @@ impl Drop for Request {
     /// quinn would end the stream, possibly inside a frame.
     fn drop(&mut self) {
         if !self.is_finished {
-            let _ = self.stream.reset(u32::from(ErrorCode::RequestCancelled).into());
+            let _ = self
+                .stream
+                .reset(u32::from(ErrorCode::RequestCancelled).into());
         }
     }
 }
@@ -134,10 +177,15 @@ impl Download for Response {
         let mut data = Vec::new();
         while data.is_empty() {
             let mut buffer = vec![0; 32 * 1024];
-            let Some(length) = self.stream.read(&mut buffer).await.map_err(text)? else { return Ok(None) };
+            let Some(length) = self.stream.read(&mut buffer).await.map_err(text)? else {
+                return Ok(None);
+            };
             let mut input = Bytes::from(buffer).slice(..length);
             while let Some(piece) = self.frames.read(&mut input) {
-                if let Piece::Payload { kind: DATA, bytes, .. } = piece {
+                if let Piece::Payload {
+                    kind: DATA, bytes, ..
+                } = piece
+                {
                     data.extend_from_slice(&bytes);
                 }
             }

@@ -11,7 +11,9 @@ use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, BytesMut};
 use portcullis_net::send_queue::SendQueue;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, ReadHalf, duplex, split};
+use tokio::io::{
+    AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, ReadHalf, duplex, split,
+};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -36,7 +38,10 @@ pub struct Wire {
 
 impl Wire {
     fn wake(&mut self) {
-        self.wakers.iter_mut().filter_map(Option::take).for_each(Waker::wake);
+        self.wakers
+            .iter_mut()
+            .filter_map(Option::take)
+            .for_each(Waker::wake);
     }
 }
 
@@ -55,13 +60,22 @@ pub struct Frames {
 impl Frames {
     fn add(&mut self, bytes: &[u8]) {
         self.partial.extend_from_slice(bytes);
-        if self.partial.starts_with(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n") {
+        if self
+            .partial
+            .starts_with(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        {
             self.partial.advance(24);
         }
         while let Some(mut head) = self.partial.get(..9) {
-            let (length, kind, _, stream) =
-                (head.get_uint(3) as usize, head.get_u8(), head.get_u8(), head.get_u32());
-            let Some(mut payload) = self.partial.get(9..9 + length) else { break };
+            let (length, kind, _, stream) = (
+                head.get_uint(3) as usize,
+                head.get_u8(),
+                head.get_u8(),
+                head.get_u32(),
+            );
+            let Some(mut payload) = self.partial.get(9..9 + length) else {
+                break;
+            };
             match (kind, stream) {
                 (0, _) => {
                     *self.data.entry(stream).or_default() += length;
@@ -88,7 +102,14 @@ pub struct Socket {
 pub fn connect(rate: usize) -> (DuplexStream, Socket, Rc<RefCell<Wire>>) {
     let (client, server) = duplex(RECEIVE_BUFFER);
     let ((input, mut output), wire) = (split(server), Rc::<RefCell<Wire>>::default());
-    let sides = (client, Socket { input, wire: wire.clone() }, wire.clone());
+    let sides = (
+        client,
+        Socket {
+            input,
+            wire: wire.clone(),
+        },
+        wire.clone(),
+    );
     let segment = (rate / 100).max(4096);
     spawn_local(async move {
         let poll_segment = |cx: &mut Context<'_>| {
@@ -135,15 +156,26 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.input).poll_read(cx, buffer))?;
-        self.wire.borrow_mut().to_server.add(&buffer.filled()[before..]);
+        self.wire
+            .borrow_mut()
+            .to_server
+            .add(&buffer.filled()[before..]);
         Poll::Ready(Ok(()))
     }
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let wire = &mut *self.wire.borrow_mut();
-        let room = if wire.is_short { SHORT_SEND_BUFFER } else { SEND_BUFFER } - wire.queue.len();
+        let room = if wire.is_short {
+            SHORT_SEND_BUFFER
+        } else {
+            SEND_BUFFER
+        } - wire.queue.len();
         if room == 0 {
             wire.wakers[0] = Some(cx.waker().clone());
             return Poll::Pending;

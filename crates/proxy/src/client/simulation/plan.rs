@@ -87,7 +87,8 @@ pub fn content(stream: usize, position: usize, length: usize) -> Bytes {
         Rng::with_seed(1).fill(&mut period);
         period.repeat(20).into()
     });
-    TEXT.slice((stream * 1009 + position) % PERIOD..).slice(..length)
+    TEXT.slice((stream * 1009 + position) % PERIOD..)
+        .slice(..length)
 }
 
 /// A number in this range whose order of magnitude is uniform.
@@ -108,7 +109,9 @@ impl Plan {
         // Readers return credit before the timeout of the server.
         let rate = |random: &mut Rng, window: usize| {
             let slowest = (window / 3).max(50_000);
-            random.bool().then(|| between(random, slowest, 50_000_000) * speed as usize)
+            random
+                .bool()
+                .then(|| between(random, slowest, 50_000_000) * speed as usize)
         };
         let transfer = |random: &mut Rng, length: usize, reader_window: Option<usize>| Transfer {
             length,
@@ -132,17 +135,26 @@ impl Plan {
                 _ if random.bool() => (0, between(random, longest / 8, longest)),
                 _ => (between(random, 1, longest), between(random, 1, longest)),
             };
-            let priority = format!("u={}{}", random.u8(0..8), if random.bool() { ", i" } else { "" });
+            let priority = format!(
+                "u={}{}",
+                random.u8(0..8),
+                if random.bool() { ", i" } else { "" }
+            );
             Stream {
-                start: if random.bool() { Duration::ZERO } else { moment(random) },
+                start: if random.bool() {
+                    Duration::ZERO
+                } else {
+                    moment(random)
+                },
                 priority: random.bool().then_some(priority),
                 upload: transfer(random, upload, Some(0)),
                 download: transfer(random, download, has_room.then_some(largest_window)),
                 behavior,
             }
         };
-        let mut window_changes: Vec<_> =
-            (0..random.u8(0..4)).map(|_| (moment(random), window(random))).collect();
+        let mut window_changes: Vec<_> = (0..random.u8(0..4))
+            .map(|_| (moment(random), window(random)))
+            .collect();
         window_changes.sort();
         Self {
             streams: (0..count).map(|_| stream(random)).collect(),
@@ -151,7 +163,11 @@ impl Plan {
             } else {
                 between(random, 200_000, 50_000_000)
             },
-            connection_window: if has_room { 1 << 30 } else { between(random, 65_535, 1 << 20) as u32 },
+            connection_window: if has_room {
+                1 << 30
+            } else {
+                between(random, 65_535, 1 << 20) as u32
+            },
             stream_window: window(random),
             window_changes,
             drain: random.bool().then(|| moment(random)),

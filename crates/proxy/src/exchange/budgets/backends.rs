@@ -60,17 +60,31 @@ impl Backends {
 
     #[cold]
     fn add(&self, key: &Arc<ClusterKey>) -> Rc<Backend> {
-        let of_namespace =
-            self.namespaces.borrow_mut().entry(key.service.namespace.clone()).or_default().clone();
-        let backend = Rc::new(Backend { of_namespace, total: self.total.clone(), ..Backend::default() });
-        self.backends.borrow_mut().insert(key.clone(), backend.clone());
+        let of_namespace = self
+            .namespaces
+            .borrow_mut()
+            .entry(key.service.namespace.clone())
+            .or_default()
+            .clone();
+        let backend = Rc::new(Backend {
+            of_namespace,
+            total: self.total.clone(),
+            ..Backend::default()
+        });
+        self.backends
+            .borrow_mut()
+            .insert(key.clone(), backend.clone());
         backend
     }
 
     /// Replaces the estimates of memory with the sums of `requests`.
     pub fn set_held<'a>(&self, requests: impl Iterator<Item = (&'a InFlight, usize)>) {
-        self.backends.borrow().values().for_each(|backend| backend.held.set(0));
-        requests.for_each(|(InFlight(backend), bytes)| backend.held.set(backend.held.get() + bytes));
+        self.backends
+            .borrow()
+            .values()
+            .for_each(|backend| backend.held.set(0));
+        requests
+            .for_each(|(InFlight(backend), bytes)| backend.held.set(backend.held.get() + bytes));
     }
 
     /// Forgets unused backends. Calls `report` for those that were refused a request, with their requests in flight.
@@ -82,7 +96,9 @@ impl Backends {
             backend.finished_before.set(backend.finished.take());
             backend.recently_finished() > 0 || backend.requests() > 0
         });
-        self.namespaces.borrow_mut().retain(|_, count| Rc::strong_count(count) > 1);
+        self.namespaces
+            .borrow_mut()
+            .retain(|_, count| Rc::strong_count(count) > 1);
     }
 }
 
@@ -97,7 +113,8 @@ impl Backend {
         let (own, of_namespace) = (self.requests.get(), self.of_namespace.get());
         own + of_namespace < free.saturating_sub(slots / RESERVE) * HELD_PER_FREE
             || own * FEW + of_namespace / HELD_PER_FREE_IF_FEW < free
-            || own < self.recently_finished().min(FEW_IF_FINISHING) && of_namespace < free * HELD_PER_FREE
+            || own < self.recently_finished().min(FEW_IF_FINISHING)
+                && of_namespace < free * HELD_PER_FREE
             || max_connections <= UNDIVIDED && of_namespace < 4 * UNDIVIDED
     }
 
@@ -116,7 +133,9 @@ impl Backend {
 
     #[inline]
     pub fn enter(self: Rc<Self>) -> InFlight {
-        self.counts().into_iter().for_each(|count| count.set(count.get() + 1));
+        self.counts()
+            .into_iter()
+            .for_each(|count| count.set(count.get() + 1));
         InFlight(self)
     }
 
@@ -128,6 +147,9 @@ impl Backend {
 impl Drop for InFlight {
     fn drop(&mut self) {
         self.0.finished.set(self.0.finished.get() + 1);
-        self.0.counts().into_iter().for_each(|count| count.set(count.get() - 1));
+        self.0
+            .counts()
+            .into_iter()
+            .for_each(|count| count.set(count.get() - 1));
     }
 }

@@ -20,7 +20,10 @@ pub struct FilePool {
 impl FilePool {
     pub fn new(per_worker: usize, workers: usize) -> Self {
         let pooled = per_worker / POOLED_FRACTION;
-        Self { owned_by_each: per_worker - pooled, free: AtomicUsize::new(pooled * workers) }
+        Self {
+            owned_by_each: per_worker - pooled,
+            free: AtomicUsize::new(pooled * workers),
+        }
     }
 
     /// Takes up to `wanted` files, and returns their number.
@@ -42,7 +45,10 @@ pub struct FileQuota {
 
 impl FileQuota {
     pub fn new(pool: Arc<FilePool>) -> Self {
-        Self { limit: Cell::new(pool.owned_by_each), pool }
+        Self {
+            limit: Cell::new(pool.owned_by_each),
+            pool,
+        }
     }
 
     #[inline]

@@ -33,7 +33,9 @@ impl Pressure {
     ];
 
     pub fn of(used: u64, limit: u64) -> Self {
-        let reached = Self::STEPS.into_iter().rfind(|(step, _)| used >= step.starts_at(limit));
+        let reached = Self::STEPS
+            .into_iter()
+            .rfind(|(step, _)| used >= step.starts_at(limit));
         reached.map_or(Self::None, |(step, _)| step)
     }
 
@@ -54,7 +56,9 @@ impl Pressure {
             Self::SmallBuffers => "buffers are small",
             Self::FewIdleConnections => "idle connections may be closed",
             Self::FewRequests => "requests for the busiest backends may get 503",
-            Self::ClosingConnections => "connections that hold much memory may be closed, stalled ones first",
+            Self::ClosingConnections => {
+                "connections that hold much memory may be closed, stalled ones first"
+            }
         }
     }
 }
@@ -117,7 +121,12 @@ impl Reading {
     /// ones are spared longer: in a burst, the memory is more likely that of connections that no survey has seen yet.
     pub fn allows_closing(&self, highest: &Footprint, held: usize) -> bool {
         (highest.is_stalled || self.is_critical())
-            && held > if highest.is_small() { self.share() / 4 } else { self.kept() }
+            && held
+                > if highest.is_small() {
+                    self.share() / 4
+                } else {
+                    self.kept()
+                }
     }
 
     pub fn is_critical(&self) -> bool {
@@ -126,7 +135,11 @@ impl Reading {
 
     /// One worker's part of what is left until connections are closed.
     pub fn room(&self) -> usize {
-        self.per_worker(Pressure::ClosingConnections.starts_at(self.limit).saturating_sub(self.used))
+        self.per_worker(
+            Pressure::ClosingConnections
+                .starts_at(self.limit)
+                .saturating_sub(self.used),
+        )
     }
 
     fn per_worker(&self, bytes: u64) -> usize {

@@ -31,7 +31,10 @@ pub struct Capacity {
 /// A plain number limits only the worker.
 impl From<usize> for Capacity {
     fn from(worker: usize) -> Self {
-        Self { worker, process: usize::MAX }
+        Self {
+            worker,
+            process: usize::MAX,
+        }
     }
 }
 
@@ -53,22 +56,40 @@ pub struct Share {
 
 impl Shares {
     pub fn part_of(process: Arc<Mutex<Held>>) -> Self {
-        Self(Rc::new(Accounts { worker: RefCell::default(), process: Some(process) }))
+        Self(Rc::new(Accounts {
+            worker: RefCell::default(),
+            process: Some(process),
+        }))
     }
 
-    pub fn take(&self, namespace: &Arc<str>, amount: usize, capacity: impl Into<Capacity>) -> Option<Share> {
+    pub fn take(
+        &self,
+        namespace: &Arc<str>,
+        amount: usize,
+        capacity: impl Into<Capacity>,
+    ) -> Option<Share> {
         let mut share = self.empty(namespace, capacity);
         share.grow(amount).then_some(share)
     }
 
     pub fn empty(&self, namespace: &Arc<str>, capacity: impl Into<Capacity>) -> Share {
-        Share { pool: self.0.clone(), namespace: namespace.clone(), capacity: capacity.into(), amount: 0 }
+        Share {
+            pool: self.0.clone(),
+            namespace: namespace.clone(),
+            capacity: capacity.into(),
+            amount: 0,
+        }
     }
 }
 
 impl Accounts {
     fn lock_process(&self) -> Option<MutexGuard<'_, Held>> {
-        Some(self.process.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(
+            self.process
+                .as_ref()?
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
     }
 }
 
@@ -127,7 +148,10 @@ impl Share {
         }
 
         self.amount -= amount;
-        self.pool.worker.borrow_mut().remove(&self.namespace, amount);
+        self.pool
+            .worker
+            .borrow_mut()
+            .remove(&self.namespace, amount);
         if let Some(mut process) = self.pool.lock_process() {
             process.remove(&self.namespace, amount);
         }
@@ -153,7 +177,9 @@ mod tests {
         let pool = Shares::default();
         let held = ["a", "b", "c"].map(|namespace| fill(&pool, namespace));
         assert_eq!(held.each_ref().map(Vec::len), [800, 160, 32]);
-        assert!(pool.take(&"d".into(), 9, 1000).is_none() && pool.take(&"d".into(), 8, 1000).is_some());
+        assert!(
+            pool.take(&"d".into(), 9, 1000).is_none() && pool.take(&"d".into(), 8, 1000).is_some()
+        );
         drop(held);
         assert!(pool.0.worker.borrow().by_namespace.is_empty());
         assert_eq!(fill(&pool, "c").len(), 800);
@@ -169,6 +195,11 @@ mod tests {
             first.extend(fill(&pool, "a"));
             second.extend(fill(&pool, "b"));
         }
-        assert!(first.len().abs_diff(second.len()) < 10, "{} and {}", first.len(), second.len());
+        assert!(
+            first.len().abs_diff(second.len()) < 10,
+            "{} and {}",
+            first.len(),
+            second.len()
+        );
     }
 }

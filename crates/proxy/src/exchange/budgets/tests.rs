@@ -13,12 +13,20 @@ use super::*;
 const MAX_CONNECTIONS: usize = 16_384;
 
 fn with_files(limit: usize) -> Budgets {
-    Budgets::new(Arc::default(), Deadlines::new(), ProcessPools::new(FileLimit(limit).of_worker(1), 1))
+    Budgets::new(
+        Arc::default(),
+        Deadlines::new(),
+        ProcessPools::new(FileLimit(limit).of_worker(1), 1),
+    )
 }
 
 fn with_memory(percent: u64) -> Budgets {
     let budgets = with_files(1 << 20);
-    let reading = Reading { limit: 256 << 20, used: (256 << 20) * percent / 100, ..Reading::unlimited() };
+    let reading = Reading {
+        limit: 256 << 20,
+        used: (256 << 20) * percent / 100,
+        ..Reading::unlimited()
+    };
     budgets.set_memory(reading, reading.pressure());
     budgets
 }
@@ -37,7 +45,9 @@ fn request(budgets: &Budgets, backend: &Arc<ClusterKey>) -> Option<(Rc<OpenConne
     if budgets.is_full(MAX_CONNECTIONS) {
         return None;
     }
-    let connection = budgets.connections.add([192, 0, 2, 1].into(), None, &budgets.deadlines);
+    let connection = budgets
+        .connections
+        .add([192, 0, 2, 1].into(), None, &budgets.deadlines);
     budgets.stats.connections.enter();
     connection.set_busy();
     let admitted = budgets.admit(backend, MAX_CONNECTIONS).ok();
@@ -52,15 +62,24 @@ fn request(budgets: &Budgets, backend: &Arc<ClusterKey>) -> Option<(Rc<OpenConne
 fn hung_backends_leave_room_for_a_healthy_one() {
     for files in [1024, 20_000, 1 << 20] {
         let in_one = Vec::from_iter((0..8).map(|number| ("a".to_owned(), number.to_string())));
-        let in_several = Vec::from_iter((0..8).map(|number| (number.to_string(), "web".to_owned())));
+        let in_several =
+            Vec::from_iter((0..8).map(|number| (number.to_string(), "web".to_owned())));
         for hung in [&in_one[..1], &in_one, &in_several] {
             let budgets = &with_files(files);
             let fill = |key| from_fn(move || request(budgets, &key));
-            let held: Vec<_> =
-                hung.iter().flat_map(|(namespace, name)| fill(backend(namespace, name))).collect();
+            let held: Vec<_> = hung
+                .iter()
+                .flat_map(|(namespace, name)| fill(backend(namespace, name)))
+                .collect();
             assert!(2 * held.len() < files * 7 / 8 && held.len() < MAX_CONNECTIONS);
-            assert!(request(budgets, &backend("a", "healthy")).is_some(), "{files} {hung:?}");
-            assert!(request(budgets, &backend("c", "healthy")).is_some(), "{files} {hung:?}");
+            assert!(
+                request(budgets, &backend("a", "healthy")).is_some(),
+                "{files} {hung:?}"
+            );
+            assert!(
+                request(budgets, &backend("c", "healthy")).is_some(),
+                "{files} {hung:?}"
+            );
         }
     }
 }
@@ -72,7 +91,9 @@ fn a_backend_that_answers_has_a_reserve_beside_sixteen_that_hang() {
         let key = backend("a", &name);
         from_fn(move || request(budgets, &key))
     };
-    let _hung: Vec<_> = (0..16).flat_map(|number| fill(number.to_string())).collect();
+    let _hung: Vec<_> = (0..16)
+        .flat_map(|number| fill(number.to_string()))
+        .collect();
     let healthy = backend("a", "healthy");
     assert_eq!(streams(budgets, &healthy).len(), 1);
     (0..8).for_each(|_| drop(budgets.admit(&healthy, MAX_CONNECTIONS).ok().unwrap()));
@@ -84,8 +105,9 @@ fn a_backend_that_answers_has_a_reserve_beside_sixteen_that_hang() {
 #[test]
 fn a_namespace_with_many_hung_backends_leaves_room_for_others() {
     let budgets = with_files(4096);
-    let held: Vec<_> =
-        (0..5000).flat_map(|number| streams(&budgets, &backend("a", &number.to_string()))).collect();
+    let held: Vec<_> = (0..5000)
+        .flat_map(|number| streams(&budgets, &backend("a", &number.to_string())))
+        .collect();
     assert!(held.len() < budgets.files.usable());
     assert!(streams(&budgets, &backend("b", "healthy")).len() > 10);
 }
@@ -93,10 +115,23 @@ fn a_namespace_with_many_hung_backends_leaves_room_for_others() {
 #[test]
 fn one_backend_may_have_most_connections() {
     let (budgets, key) = (with_files(1 << 20), backend("a", "chat"));
-    assert_eq!(from_fn(|| request(&budgets, &key)).collect::<Vec<_>>().len(), 12_743);
-    assert_eq!(streams(&with_files(1 << 20), &key).len(), 7 * MAX_CONNECTIONS);
+    assert_eq!(
+        from_fn(|| request(&budgets, &key))
+            .collect::<Vec<_>>()
+            .len(),
+        12_743
+    );
+    assert_eq!(
+        streams(&with_files(1 << 20), &key).len(),
+        7 * MAX_CONNECTIONS
+    );
     let small = with_files(1024);
-    assert_eq!(from_fn(|| small.admit(&key, 1).ok()).collect::<Vec<_>>().len(), 128);
+    assert_eq!(
+        from_fn(|| small.admit(&key, 1).ok())
+            .collect::<Vec<_>>()
+            .len(),
+        128
+    );
 }
 
 #[test]
@@ -125,35 +160,60 @@ fn load_is_shed_in_order() {
         (99, (false, false, true, MIN_REQUESTS)),
     ] {
         let budgets = with_memory(percent);
-        let (encoder, mirror) =
-            (budgets.take_encoder(&namespace, MIB, Uncompressed), budgets.take_mirror(&namespace));
+        let (encoder, mirror) = (
+            budgets.take_encoder(&namespace, MIB, Uncompressed),
+            budgets.take_mirror(&namespace),
+        );
         let stalled = budgets.admit(&key, MAX_CONNECTIONS).unwrap();
         budgets.set_held([(&stalled, 100 * MIB)].into_iter());
         drop(stalled);
         let held = streams(&budgets, &key);
         assert_eq!(
-            (encoder.is_some(), mirror.is_some(), buffers::are_small(), held.len()),
+            (
+                encoder.is_some(),
+                mirror.is_some(),
+                buffers::are_small(),
+                held.len()
+            ),
             expected,
             "{percent}"
         );
         assert!(streams(&budgets, &backend("b", "holds-little")).len() > 1000);
         // Idle tunnels hold nothing that a survey sees.
-        assert_eq!(streams(&budgets, &backend("c", "chat")).len() < 2000, percent > 80, "{percent}");
+        assert_eq!(
+            streams(&budgets, &backend("c", "chat")).len() < 2000,
+            percent > 80,
+            "{percent}"
+        );
     }
 }
 
 #[test]
 fn connections_are_closed_only_if_they_hold_much_together_and_moving_ones_last() {
-    let [one_request, download, stalled] =
-        [(2 * OPEN, false), (OPEN + BLOCKED, false), (OPEN + BLOCKED, true)]
-            .map(|(bytes, is_stalled)| Footprint { bytes, is_stalled, rank: bytes });
+    let [one_request, download, stalled] = [
+        (2 * OPEN, false),
+        (OPEN + BLOCKED, false),
+        (OPEN + BLOCKED, true),
+    ]
+    .map(|(bytes, is_stalled)| Footprint {
+        bytes,
+        is_stalled,
+        rank: bytes,
+    });
     let closes = |percent: u64, highest: Footprint, count| {
         let (limit, used) = (256 << 20, (256 << 20) * percent / 100);
-        Reading { limit, used, workers: 2, ..Reading::unlimited() }
-            .allows_closing(&highest, count * highest.bytes)
+        Reading {
+            limit,
+            used,
+            workers: 2,
+            ..Reading::unlimited()
+        }
+        .allows_closing(&highest, count * highest.bytes)
     };
     assert!(
-        !closes(95, one_request, 1000) && closes(95, one_request, 1100) && !closes(84, one_request, 9000)
+        !closes(95, one_request, 1000)
+            && closes(95, one_request, 1100)
+            && !closes(84, one_request, 9000)
     );
     assert!(!closes(81, stalled, 30) && closes(81, stalled, 31));
     assert!(!closes(84, download, 500) && closes(86, download, 500));
@@ -163,16 +223,22 @@ fn connections_are_closed_only_if_they_hold_much_together_and_moving_ones_last()
 fn buffers_shrink_with_the_number_of_requests() {
     let (budgets, key) = (with_memory(10), backend("a", "video"));
     let read_size_with = |count| {
-        let _held: Vec<_> = (0..count).map(|_| budgets.admit(&key, MAX_CONNECTIONS).ok().unwrap()).collect();
+        let _held: Vec<_> = (0..count)
+            .map(|_| budgets.admit(&key, MAX_CONNECTIONS).ok().unwrap())
+            .collect();
         buffers::read_size(MIB)
     };
-    assert_eq!([20, 100, 500, 20].map(read_size_with), [MIB, 64 << 10, 16 << 10, MIB]);
+    assert_eq!(
+        [20, 100, 500, 20].map(read_size_with),
+        [MIB, 64 << 10, 16 << 10, MIB]
+    );
 }
 
 #[test]
 fn encoders_and_mirrors_have_a_total() {
     let (first, second) = ("a".into(), "b".into());
-    for (budgets, encoders, mirrors) in [(with_files(1 << 20), 90, 100), (with_memory(10), 52, 100)] {
+    for (budgets, encoders, mirrors) in [(with_files(1 << 20), 90, 100), (with_memory(10), 52, 100)]
+    {
         let held: Vec<_> = from_fn(|| budgets.take_encoder(&first, MIB, Uncompressed)).collect();
         let copies: Vec<_> = from_fn(|| budgets.take_mirror(&first)).collect();
         assert_eq!((held.len(), copies.len()), (encoders, mirrors));
@@ -181,6 +247,14 @@ fn encoders_and_mirrors_have_a_total() {
                 && budgets.take_mirror(&second).is_some()
         );
     }
-    assert!(with_files(1024).take_encoder(&first, 200 * MIB, Uncompressed).is_some());
-    assert!(with_memory(10).take_encoder(&first, 200 * MIB, Uncompressed).is_none());
+    assert!(
+        with_files(1024)
+            .take_encoder(&first, 200 * MIB, Uncompressed)
+            .is_some()
+    );
+    assert!(
+        with_memory(10)
+            .take_encoder(&first, 200 * MIB, Uncompressed)
+            .is_none()
+    );
 }

@@ -25,7 +25,11 @@ fn decodes_extensions_and_trailers() {
     let input = b"5;a=b\r\nhello\r\n6\r\n world\r\n0\r\nX-Sum: 1\r\n\r\nGET /";
     for cut in 1..=input.len() {
         let (data, trailers, left) = decode(input, cut).unwrap();
-        assert_eq!((&*data, &*left), (&b"hello world"[..], &b"GET /"[..]), "cut every {cut}");
+        assert_eq!(
+            (&*data, &*left),
+            (&b"hello world"[..], &b"GET /"[..]),
+            "cut every {cut}"
+        );
         assert_eq!(trailers["x-sum"], "1");
     }
 }
@@ -34,7 +38,11 @@ fn decodes_extensions_and_trailers() {
 fn accepts_whitespace_in_extensions() {
     for line in ["3;a = b", "3 ;a=b", "3\t; a\t=\t\"b c\" ; d", "3 ;a = b\t"] {
         let body = format!("{line}\r\nabc\r\n0 ; z = y\r\n\r\n");
-        assert_eq!(decode(body.as_bytes(), 7), Ok((b"abc".to_vec(), HeaderMap::new(), Vec::new())), "{line}");
+        assert_eq!(
+            decode(body.as_bytes(), 7),
+            Ok((b"abc".to_vec(), HeaderMap::new(), Vec::new())),
+            "{line}"
+        );
     }
 }
 
@@ -77,7 +85,10 @@ fn accepts_padded_chunk_sizes_from_backends_only() {
     let padded = b"3  \r\nabc\r\n0 \r\n\r\n";
     let mut input = BytesMut::from(&padded[..]);
     let mut decoder = ChunkDecoder::of_response(false);
-    assert_eq!(decoder.decode(&mut input), Ok(Some(Decoded::Data(Bytes::from_static(b"abc")))));
+    assert_eq!(
+        decoder.decode(&mut input),
+        Ok(Some(Decoded::Data(Bytes::from_static(b"abc"))))
+    );
     assert_eq!(decoder.decode(&mut input), Ok(Some(Decoded::End(None))));
     assert!(decode(padded, padded.len()).is_err());
 }

@@ -53,10 +53,15 @@ impl ExchangeRegistry {
     pub fn take_unchecked_grants(&self, revision: u64) -> Vec<OpenGrant> {
         let (mut unchecked, mut checked) = (Vec::new(), Checked::NoGrants);
         for (key, exchange) in self.0.exchanges.borrow_mut().iter_mut() {
-            let Some((grant, last)) = &mut exchange.grant else { continue };
+            let Some((grant, last)) = &mut exchange.grant else {
+                continue;
+            };
             checked = Checked::AllAt(revision);
             if last.replace(revision) != Some(revision) {
-                unchecked.push(OpenGrant { key, grant: grant.clone() });
+                unchecked.push(OpenGrant {
+                    key,
+                    grant: grant.clone(),
+                });
             }
         }
         self.0.checked.set(checked);
@@ -66,12 +71,22 @@ impl ExchangeRegistry {
     /// Closes the exchange, if it is still open.
     pub fn revoke(&self, OpenGrant { key, grant }: &OpenGrant) {
         let mut exchanges = self.0.exchanges.borrow_mut();
-        let Some(exchange) = exchanges.get_mut(*key) else { return };
-        if exchange.grant.take_if(|(own, _)| Rc::ptr_eq(own, grant)).is_some() {
+        let Some(exchange) = exchanges.get_mut(*key) else {
+            return;
+        };
+        if exchange
+            .grant
+            .take_if(|(own, _)| Rc::ptr_eq(own, grant))
+            .is_some()
+        {
             let (source, object) = (exchange.peer.source, &grant.route.owner);
             tracing::info!(%source, %object, "request closed: its API key or password was removed");
             exchange.denied = true;
-            exchange.waker.take().into_iter().for_each(|waker| waker.wake());
+            exchange
+                .waker
+                .take()
+                .into_iter()
+                .for_each(|waker| waker.wake());
         }
     }
 }

@@ -6,7 +6,9 @@ use std::rc::Rc;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::mesh_services::Waypoint;
-use portcullis_snapshot::policies::{ConnectionAttributes, Reason, RequestAttributes, WorkloadPolicies};
+use portcullis_snapshot::policies::{
+    ConnectionAttributes, Reason, RequestAttributes, WorkloadPolicies,
+};
 use portcullis_tls::mesh::MeshClient;
 
 /// An HBONE tunnel to a Service.
@@ -29,8 +31,16 @@ pub(super) struct ServiceExchange {
 
 impl ServiceExchange {
     /// `None` if the Service has no waypoint.
-    pub fn policies<'s>(&self, snapshot: &'s Snapshot) -> Result<Option<&'s WorkloadPolicies>, Reason> {
-        match snapshot.workloads.waypoints.get(&self.tunnel.service).map(|waypoint| &**waypoint) {
+    pub fn policies<'s>(
+        &self,
+        snapshot: &'s Snapshot,
+    ) -> Result<Option<&'s WorkloadPolicies>, Reason> {
+        match snapshot
+            .workloads
+            .waypoints
+            .get(&self.tunnel.service)
+            .map(|waypoint| &**waypoint)
+        {
             None => Ok(None),
             Some(Waypoint::Other) => Err(Reason::OtherWaypoint),
             Some(Waypoint::Own { http, tcp, .. }) => {
@@ -40,9 +50,19 @@ impl ServiceExchange {
     }
 
     pub fn to_service(&self) -> ConnectionAttributes<'_> {
-        let ServiceTunnel { address, peer, client, .. } = &*self.tunnel;
+        let ServiceTunnel {
+            address,
+            peer,
+            client,
+            ..
+        } = &*self.tunnel;
         let principal = client.as_ref().map(|client| &client.id);
-        ConnectionAttributes { principal, source: peer.ip(), destination: address.ip(), port: address.port() }
+        ConnectionAttributes {
+            principal,
+            source: peer.ip(),
+            destination: address.ip(),
+            port: address.port(),
+        }
     }
 
     /// The connection that the policies of a pod see. Behind a waypoint it comes from the gateway, with two
@@ -54,15 +74,25 @@ impl ServiceExchange {
         from_client: ConnectionAttributes<'a>,
     ) -> ConnectionAttributes<'a> {
         let namespace = &self.tunnel.service.namespace;
-        let mut pods =
-            snapshot.workloads.at(from_client.destination, namespace).iter().filter_map(|it| it.pod.as_ref());
+        let mut pods = snapshot
+            .workloads
+            .at(from_client.destination, namespace)
+            .iter()
+            .filter_map(|it| it.pod.as_ref());
         let vouches = from_client.principal.is_some()
             && matches!(self.policies(snapshot), Ok(Some(_)))
             && pods.all(|pod| pod.namespace == *namespace);
         if !vouches {
             return from_client;
         }
-        let principal = snapshot.hbone.as_ref().and_then(|own| own.identity.as_ref());
-        ConnectionAttributes { principal, source: self.tunnel.local, ..from_client }
+        let principal = snapshot
+            .hbone
+            .as_ref()
+            .and_then(|own| own.identity.as_ref());
+        ConnectionAttributes {
+            principal,
+            source: self.tunnel.local,
+            ..from_client
+        }
     }
 }

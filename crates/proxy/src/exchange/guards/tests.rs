@@ -2,8 +2,8 @@ use std::future::poll_fn;
 
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_snapshot::policies::{
-    Action, Authorization, Condition, Group, Match, PolicySet, Rule, STATIC_STRICT, Scope, StringMatch,
-    Values, WorkloadPolicies,
+    Action, Authorization, Condition, Group, Match, PolicySet, Rule, STATIC_STRICT, Scope,
+    StringMatch, Values, WorkloadPolicies,
 };
 use portcullis_snapshot::workloads::Workload;
 use rustls_pki_types::CertificateDer;
@@ -21,7 +21,10 @@ fn snapshot(change_count: u64, strict: bool) -> Snapshot {
     snapshot.workloads.change_count = change_count;
     for (address, strict) in [("10.0.0.1", strict), ("10.0.0.2", false)] {
         let policies = WorkloadPolicies::new(strict.then(no_plaintext));
-        snapshot.workloads.by_address.insert(address.parse().unwrap(), [workload(policies)].into());
+        snapshot
+            .workloads
+            .by_address
+            .insert(address.parse().unwrap(), [workload(policies)].into());
     }
     snapshot
 }
@@ -29,27 +32,50 @@ fn snapshot(change_count: u64, strict: bool) -> Snapshot {
 /// Denies clients without an identity, like the mode `STRICT`.
 fn no_plaintext() -> Arc<Authorization> {
     let values = Values::Principals([StringMatch::Presence].into());
-    let conditions = [Condition { negated: true, values }].into();
-    let rule = Rule { matches: [Match { conditions }].into() };
+    let conditions = [Condition {
+        negated: true,
+        values,
+    }]
+    .into();
+    let rule = Rule {
+        matches: [Match { conditions }].into(),
+    };
     Arc::new(Authorization {
         name: ObjectName::new("istio-system", STATIC_STRICT),
         scope: Scope::WorkloadSelector,
         action: Action::Deny,
-        groups: [Group { rules: [rule].into() }].into(),
+        groups: [Group {
+            rules: [rule].into(),
+        }]
+        .into(),
         dry_run: false,
     })
 }
 
 fn workload(policies: WorkloadPolicies) -> Workload {
     let policies = Arc::new(policies);
-    Workload { pod: None, principal: None, host_network: false, hbone: false, policies }
+    Workload {
+        pod: None,
+        principal: None,
+        host_network: false,
+        hbone: false,
+        policies,
+    }
 }
 
 fn plain() -> Peer {
-    Peer { source: [192, 0, 2, 1].into(), client: None, connection: None }
+    Peer {
+        source: [192, 0, 2, 1].into(),
+        client: None,
+        connection: None,
+    }
 }
 
-fn authorize(guard: &ExchangeGuard, snapshot: &Snapshot, address: &str) -> Result<PolicyDecision, Denial> {
+fn authorize(
+    guard: &ExchangeGuard,
+    snapshot: &Snapshot,
+    address: &str,
+) -> Result<PolicyDecision, Denial> {
     guard.authorize(snapshot, address.parse().unwrap(), &NAMESPACE.into())
 }
 
@@ -60,8 +86,11 @@ async fn is_denied(guard: &ExchangeGuard) -> bool {
 #[tokio::test]
 async fn policy_changes_close_denied_exchanges_only() {
     let registry = ExchangeRegistry::default();
-    let (first, twin, other) =
-        (registry.register(plain()), registry.register(plain()), registry.register(plain()));
+    let (first, twin, other) = (
+        registry.register(plain()),
+        registry.register(plain()),
+        registry.register(plain()),
+    );
     let authenticated = registry.register(Peer {
         client: Some(Rc::new(MeshClient::new(
             SpiffeId::parse("spiffe://cluster.local/ns/app/sa/web").unwrap(),
@@ -78,10 +107,22 @@ async fn policy_changes_close_denied_exchanges_only() {
     registry.reauthorize(&open, NOW);
     assert!(!is_denied(&first).await);
 
-    registry.reauthorize(&Snapshot { revision: 2, ..snapshot(1, true) }, NOW);
-    assert!(!is_denied(&first).await, "only a new change count causes work");
+    registry.reauthorize(
+        &Snapshot {
+            revision: 2,
+            ..snapshot(1, true)
+        },
+        NOW,
+    );
+    assert!(
+        !is_denied(&first).await,
+        "only a new change count causes work"
+    );
     registry.reauthorize(&snapshot(2, true), NOW);
-    assert!(is_denied(&first).await, "independent of the dropped exchange");
+    assert!(
+        is_denied(&first).await,
+        "independent of the dropped exchange"
+    );
     assert!(!is_denied(&other).await);
     assert!(!is_denied(&authenticated).await);
     drop((first, other, authenticated));
@@ -94,7 +135,9 @@ async fn reauthorization_wakes_denied_exchanges() {
     let guard = registry.register(plain());
     authorize(&guard, &snapshot(1, false), "10.0.0.1:80").unwrap();
     let strict = snapshot(2, true);
-    tokio::join!(poll_fn(|cx| guard.poll_denied(cx)), async { registry.reauthorize(&strict, NOW) });
+    tokio::join!(poll_fn(|cx| guard.poll_denied(cx)), async {
+        registry.reauthorize(&strict, NOW)
+    });
 }
 
 #[test]
@@ -102,7 +145,12 @@ fn keeps_exchanges_without_an_endpoint() {
     let registry = ExchangeRegistry::default();
     let guard = registry.register(plain());
     registry.reauthorize(&snapshot(1, true), NOW);
-    assert_eq!(authorize(&guard, &snapshot(1, true), "10.0.0.1:80").unwrap_err().reason, Reason::Denied);
+    assert_eq!(
+        authorize(&guard, &snapshot(1, true), "10.0.0.1:80")
+            .unwrap_err()
+            .reason,
+        Reason::Denied
+    );
 }
 
 #[test]
@@ -127,15 +175,40 @@ fn denies_service_addresses_with_policies() {
     let guard = registry.register(plain());
     let mut open = snapshot(1, false);
     let service = "10.96.0.1".parse().unwrap();
-    open.workloads.services.insert(service, [Arc::from("shop")].into());
-    assert!(authorize(&guard, &open, "10.96.0.1:80").is_ok(), "there are no policies");
+    open.workloads
+        .services
+        .insert(service, [Arc::from("shop")].into());
+    assert!(
+        authorize(&guard, &open, "10.96.0.1:80").is_ok(),
+        "there are no policies"
+    );
     let mut guarded = open.clone();
-    guarded.workloads.by_namespace.insert("shop".into(), Arc::default());
-    assert_eq!(authorize(&guard, &guarded, "10.96.0.1:80").unwrap_err().reason, Reason::Undecidable);
+    guarded
+        .workloads
+        .by_namespace
+        .insert("shop".into(), Arc::default());
+    assert_eq!(
+        authorize(&guard, &guarded, "10.96.0.1:80")
+            .unwrap_err()
+            .reason,
+        Reason::Undecidable
+    );
     assert!(guarded.workloads.may_guard(service, "istio-system"));
-    assert!(!guarded.workloads.may_guard("10.96.0.2".parse().unwrap(), "istio-system"));
-    assert!(snapshot(1, true).workloads.may_guard("10.0.0.1".parse().unwrap(), "istio-system"));
-    assert!(!open.workloads.may_guard("10.0.0.1".parse().unwrap(), "istio-system"));
+    assert!(
+        !guarded
+            .workloads
+            .may_guard("10.96.0.2".parse().unwrap(), "istio-system")
+    );
+    assert!(
+        snapshot(1, true)
+            .workloads
+            .may_guard("10.0.0.1".parse().unwrap(), "istio-system")
+    );
+    assert!(
+        !open
+            .workloads
+            .may_guard("10.0.0.1".parse().unwrap(), "istio-system")
+    );
 }
 
 #[test]
@@ -151,13 +224,20 @@ fn counts_dry_run_results_without_enforcing_them() {
         dry_run: true,
     });
     let workload = workload(WorkloadPolicies::new([policy]));
-    tried.workloads.by_address.insert([10, 0, 0, 1].into(), [workload].into());
+    tried
+        .workloads
+        .by_address
+        .insert([10, 0, 0, 1].into(), [workload].into());
     for _ in 0..2 {
         assert!(authorize(&guard, &tried, "10.0.0.1:80").is_ok());
     }
     let stats = PolicyStats::default();
     registry.flush(&stats);
-    let said = DryRunResult { policy: ObjectName::new(NAMESPACE, "tried"), action: "DENY", matches: true };
+    let said = DryRunResult {
+        policy: ObjectName::new(NAMESPACE, "tried"),
+        action: "DENY",
+        matches: true,
+    };
     assert_eq!(stats.read_dry_run(), [(said, 2)].into());
 }
 
@@ -169,32 +249,52 @@ fn a_missing_strict_policy_denies_plaintext() {
     let policies = PolicySet::default().workload(NAMESPACE, &[key]);
     assert_eq!(policies.dangling().len(), 1);
     let workload = workload(policies);
-    dangling.workloads.by_address.insert([10, 0, 0, 1].into(), [workload].into());
+    dangling
+        .workloads
+        .by_address
+        .insert([10, 0, 0, 1].into(), [workload].into());
     let anonymous = registry.register(plain());
     let denial = authorize(&anonymous, &dangling, "10.0.0.1:80").unwrap_err();
     assert_eq!(denial.reason, Reason::DanglingStrict);
     let id = SpiffeId::parse("spiffe://cluster.local/ns/app/sa/web").unwrap();
-    let known = registry.register(Peer { client: Some(Rc::new(MeshClient::new(id, &[]))), ..plain() });
+    let known = registry.register(Peer {
+        client: Some(Rc::new(MeshClient::new(id, &[]))),
+        ..plain()
+    });
     assert!(authorize(&known, &dangling, "10.0.0.1:80").is_ok());
 }
 
 /// Returns a client whose certificate expires at `end`, in Unix seconds.
 fn client(end: i64) -> Peer {
     let authority = Authority::new("mesh");
-    let pem = authority.leaf(&["web.test"]).valid(end - 3600, end).issue().leaf_pem;
+    let pem = authority
+        .leaf(&["web.test"])
+        .valid(end - 3600, end)
+        .issue()
+        .leaf_pem;
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let id = SpiffeId::parse("spiffe://cluster.local/ns/app/sa/web").unwrap();
-    Peer { client: Some(Rc::new(MeshClient::new(id, &[certificate]))), ..plain() }
+    Peer {
+        client: Some(Rc::new(MeshClient::new(id, &[certificate]))),
+        ..plain()
+    }
 }
 
 #[tokio::test]
 async fn only_new_exchanges_need_a_valid_certificate() {
-    let (registry, open, present) = (ExchangeRegistry::default(), snapshot(1, false), clock::seconds());
+    let (registry, open, present) = (
+        ExchangeRegistry::default(),
+        snapshot(1, false),
+        clock::seconds(),
+    );
     let lasting = registry.register(client(i64::try_from(present).unwrap() + 3600));
     registry.reauthorize(&open, present + 3601);
     assert!(!is_denied(&lasting).await && registry.time_to_next_expiry(present + 3601).is_none());
     let late = registry.register(client(i64::try_from(present).unwrap() - 1));
-    assert_eq!(authorize(&late, &open, "10.0.0.1:80").unwrap_err().reason, Reason::Untrusted);
+    assert_eq!(
+        authorize(&late, &open, "10.0.0.1:80").unwrap_err().reason,
+        Reason::Untrusted
+    );
 }
 
 #[tokio::test]
@@ -204,17 +304,27 @@ async fn a_setting_closes_connections_when_the_client_certificate_expires() {
     let present = clock::seconds();
     assert_eq!(registry.time_to_next_expiry(present), None);
     let end = present + 3600;
-    let [first, later] = [end, end + 60].map(|end| registry.register(client(end.try_into().unwrap())));
+    let [first, later] =
+        [end, end + 60].map(|end| registry.register(client(end.try_into().unwrap())));
     assert!(authorize(&first, &open, "10.0.0.1:80").is_ok());
     registry.reauthorize(&open, present);
-    assert_eq!(registry.time_to_next_expiry(end - 9), Some(Duration::from_secs(10)));
+    assert_eq!(
+        registry.time_to_next_expiry(end - 9),
+        Some(Duration::from_secs(10))
+    );
     registry.reauthorize(&open, end);
     assert!(!is_denied(&first).await, "valid in its last second");
     registry.reauthorize(&open, end + 1);
     assert!(is_denied(&first).await && !is_denied(&later).await);
-    assert_eq!(registry.time_to_next_expiry(end + 1), Some(Duration::from_secs(60)));
+    assert_eq!(
+        registry.time_to_next_expiry(end + 1),
+        Some(Duration::from_secs(60))
+    );
 
     let ended = registry.register(client(i64::try_from(present).unwrap() - 1));
     assert_eq!(ended.check(&open).unwrap_err().reason, Reason::Untrusted);
-    assert_eq!(authorize(&ended, &open, "10.0.0.1:80").unwrap_err().reason, Reason::Untrusted);
+    assert_eq!(
+        authorize(&ended, &open, "10.0.0.1:80").unwrap_err().reason,
+        Reason::Untrusted
+    );
 }

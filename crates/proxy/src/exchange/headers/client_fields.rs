@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::Fields;
 
-use super::{X_FORWARDED_FOR, X_FORWARDED_PORT, X_FORWARDED_PROTO, X_FORWARDED_SCHEME, X_REAL_IP, X_SCHEME};
+use super::{
+    X_FORWARDED_FOR, X_FORWARDED_PORT, X_FORWARDED_PROTO, X_FORWARDED_SCHEME, X_REAL_IP, X_SCHEME,
+};
 use crate::exchange::field_line::write_field;
 
 #[derive(Default)]
@@ -35,21 +37,35 @@ impl ClientFields {
     }
 
     fn of(fields: Vec<(HeaderName, HeaderValue)>) -> Self {
-        let length = fields.iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum();
+        let length = fields
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + 4)
+            .sum();
         let mut lines = Vec::with_capacity(length);
         for (name, value) in &fields {
             write_field(&mut lines, name.as_str(), value.as_bytes());
         }
-        Self { fields, lines, ..Self::default() }
+        Self {
+            fields,
+            lines,
+            ..Self::default()
+        }
     }
 
     fn with_fields(&self, fields: Vec<(HeaderName, HeaderValue)>) -> Self {
-        Self { is_proxied: self.is_proxied, connection_has_tls: self.connection_has_tls, ..Self::of(fields) }
+        Self {
+            is_proxied: self.is_proxied,
+            connection_has_tls: self.connection_has_tls,
+            ..Self::of(fields)
+        }
     }
 
     /// Returns a copy for which `AUTO_HTTP` follows the connection.
     pub fn on_connection(&self, has_tls: bool) -> Self {
-        Self { connection_has_tls: Some(has_tls), ..self.and(&[]) }
+        Self {
+            connection_has_tls: Some(has_tls),
+            ..self.and(&[])
+        }
     }
 
     /// Whether a backend with `AUTO_HTTP` is reached with TLS.
@@ -72,7 +88,8 @@ impl ClientFields {
     /// Returns a copy with one more value in the list of a field. `None` if `name` is not one of the fields.
     pub fn extended(&self, name: &HeaderName, value: &HeaderValue) -> Option<Self> {
         let (_, first) = self.fields.iter().find(|(known, _)| known == name)?;
-        let joined = HeaderValue::from_bytes(&[first.as_bytes(), b", ", value.as_bytes()].concat()).ok()?;
+        let joined =
+            HeaderValue::from_bytes(&[first.as_bytes(), b", ", value.as_bytes()].concat()).ok()?;
         self.with(name, Some(&joined))
     }
 
@@ -88,7 +105,9 @@ impl ClientFields {
     }
 
     pub fn is_https(&self) -> bool {
-        self.fields.iter().any(|(name, value)| name == X_FORWARDED_PROTO && value == "https")
+        self.fields
+            .iter()
+            .any(|(name, value)| name == X_FORWARDED_PROTO && value == "https")
     }
 
     pub fn lines(&self) -> &[u8] {
@@ -97,7 +116,8 @@ impl ClientFields {
 
     /// Replaces fields with the same names.
     pub fn insert_into(&self, headers: &mut Fields) {
-        self.iter().for_each(|(name, value)| headers.insert(name, value));
+        self.iter()
+            .for_each(|(name, value)| headers.insert(name, value));
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &(HeaderName, HeaderValue)> {

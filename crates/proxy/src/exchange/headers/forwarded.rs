@@ -8,7 +8,8 @@ use portcullis_base::fields::{Fields, Value};
 
 use super::client_fields::ClientFields;
 use super::{
-    X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PORT, X_FORWARDED_PROTO, X_ORIGINAL_FORWARDED_FOR,
+    X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PORT, X_FORWARDED_PROTO,
+    X_ORIGINAL_FORWARDED_FOR,
 };
 
 /// Client information from a trusted proxy, if `use-forwarded-headers` is enabled.
@@ -26,7 +27,10 @@ pub struct ForwardedInfo {
 pub fn forwarded_info(headers: &Fields, client: &HeaderName, trusted: &[IpNet]) -> ForwardedInfo {
     // A proxy appends to the line of the client, so what the client wrote must not invalidate the line.
     let lines = |name: &HeaderName| -> Vec<_> {
-        headers.get_all(name).map(|value| String::from_utf8_lossy(value.as_bytes())).collect()
+        headers
+            .get_all(name)
+            .map(|value| String::from_utf8_lossy(value.as_bytes()))
+            .collect()
     };
     let port = first(headers, X_FORWARDED_PORT);
     ForwardedInfo {
@@ -34,14 +38,23 @@ pub fn forwarded_info(headers: &Fields, client: &HeaderName, trusted: &[IpNet]) 
         https: forwarded_https(headers),
         host: first(headers, X_FORWARDED_HOST),
         port: port.filter(|port| port.as_bytes().iter().all(u8::is_ascii_digit)),
-        chain: HeaderValue::from_str(&lines(&X_FORWARDED_FOR).join(", ")).ok().filter(|it| !it.is_empty()),
+        chain: HeaderValue::from_str(&lines(&X_FORWARDED_FOR).join(", "))
+            .ok()
+            .filter(|it| !it.is_empty()),
     }
 }
 
 /// The entries of the field with the client address; `None` for one that is not an address.
-pub fn claimed_addresses(headers: &Fields, field: &HeaderName) -> impl Iterator<Item = Option<IpAddr>> {
-    let entries = headers.get_all(field).flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
-    let entries = entries.map(<[u8]>::trim_ascii).filter(|entry| !entry.is_empty());
+pub fn claimed_addresses(
+    headers: &Fields,
+    field: &HeaderName,
+) -> impl Iterator<Item = Option<IpAddr>> {
+    let entries = headers
+        .get_all(field)
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    let entries = entries
+        .map(<[u8]>::trim_ascii)
+        .filter(|entry| !entry.is_empty());
     entries.map(|entry| parse_address(str::from_utf8(entry).ok()?))
 }
 
@@ -51,23 +64,35 @@ pub fn forwarded_https(headers: &Fields) -> Option<bool> {
 
 fn first(headers: &Fields, name: HeaderName) -> Option<HeaderValue> {
     let value = headers.get(name)?.to_str().ok()?;
-    HeaderValue::from_str(value.split(',').next()?.trim()).ok().filter(|value| !value.is_empty())
+    HeaderValue::from_str(value.split(',').next()?.trim())
+        .ok()
+        .filter(|value| !value.is_empty())
 }
 
 /// Some proxies send the scheme of the WebSocket URL.
 fn is_secure(scheme: &HeaderValue) -> bool {
-    [&b"https"[..], b"wss"].iter().any(|secure| scheme.as_bytes().eq_ignore_ascii_case(secure))
+    [&b"https"[..], b"wss"]
+        .iter()
+        .any(|secure| scheme.as_bytes().eq_ignore_ascii_case(secure))
 }
 
 impl ForwardedInfo {
     /// Combines the headers of the proxy with the connection; headers take precedence. `port` is the port in the Host
     /// header. `full` appends the address of the proxy to the received `X-Forwarded-For`; otherwise the field has
     /// only the client address.
-    pub fn fields(&self, connection: &ConnectionInfo, port: Option<u16>, full: bool) -> ClientFields {
-        let client = self.client.and_then(|client| HeaderValue::from_str(&client.to_string()).ok());
+    pub fn fields(
+        &self,
+        connection: &ConnectionInfo,
+        port: Option<u16>,
+        full: bool,
+    ) -> ClientFields {
+        let client = self
+            .client
+            .and_then(|client| HeaderValue::from_str(&client.to_string()).ok());
         let client = client.as_ref().unwrap_or(&connection.peer);
         let chain = self.chain.as_ref().filter(|_| full).and_then(|chain| {
-            HeaderValue::from_bytes(&[chain.as_bytes(), b", ", connection.peer.as_bytes()].concat()).ok()
+            HeaderValue::from_bytes(&[chain.as_bytes(), b", ", connection.peer.as_bytes()].concat())
+                .ok()
         });
         let https = self.https.unwrap_or(connection.https);
         let port = || HeaderValue::from(connection.port(https, port));
@@ -82,8 +107,11 @@ impl ForwardedInfo {
 /// that sent `X-Forwarded-For`. The description only tells clients apart, and does not identify them.
 pub fn proxied_client(headers: &Fields, fields: &ClientFields) -> Option<Box<[u8]>> {
     let claimed = headers.get(X_ORIGINAL_FORWARDED_FOR).map(Value::as_bytes);
-    (fields.is_proxied || claimed.is_some())
-        .then(|| [fields.lines(), claimed.unwrap_or_default()].concat().into())
+    (fields.is_proxied || claimed.is_some()).then(|| {
+        [fields.lines(), claimed.unwrap_or_default()]
+            .concat()
+            .into()
+    })
 }
 
 /// Client information from the connection.
@@ -113,10 +141,15 @@ impl ConnectionInfo {
 /// not an address, the last valid one is returned.
 pub(super) fn client_of(chain: &[impl AsRef<str>], trusted: &[IpNet]) -> Option<IpAddr> {
     let mut client = None;
-    for entry in
-        chain.iter().rev().flat_map(|line| line.as_ref().rsplit([',', ' ', '\t'])).filter(|it| !it.is_empty())
+    for entry in chain
+        .iter()
+        .rev()
+        .flat_map(|line| line.as_ref().rsplit([',', ' ', '\t']))
+        .filter(|it| !it.is_empty())
     {
-        let Some(address) = parse_address(entry) else { break };
+        let Some(address) = parse_address(entry) else {
+            break;
+        };
         client = Some(address);
         if !is_trusted(address, trusted) {
             break;
@@ -127,9 +160,16 @@ pub(super) fn client_of(chain: &[impl AsRef<str>], trusted: &[IpNet]) -> Option<
 
 /// Accepts brackets and a port. IPv4-mapped IPv6 addresses become IPv4 addresses.
 fn parse_address(text: &str) -> Option<IpAddr> {
-    let bare = text.strip_prefix('[').and_then(|rest| rest.split_once(']')).map(|(address, _)| address);
+    let bare = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.split_once(']'))
+        .map(|(address, _)| address);
     let address = bare.unwrap_or(text).parse().ok();
-    let address = address.or_else(|| text.parse::<std::net::SocketAddr>().ok().map(|socket| socket.ip()))?;
+    let address = address.or_else(|| {
+        text.parse::<std::net::SocketAddr>()
+            .ok()
+            .map(|socket| socket.ip())
+    })?;
     Some(address.to_canonical())
 }
 

@@ -49,8 +49,11 @@ pub fn new_request_id() -> HeaderValue {
 /// Like [`new_request_id`], for variables: pages use `$request_id` as a nonce.
 pub fn unpredictable() -> HeaderValue {
     let mut bits = [0; 16];
-    let id = aws_lc_rs::rand::fill(&mut bits).map(|()| format!("{:032x}", u128::from_ne_bytes(bits)));
-    id.ok().and_then(|id| HeaderValue::try_from(id).ok()).unwrap_or_else(new_request_id)
+    let id =
+        aws_lc_rs::rand::fill(&mut bits).map(|()| format!("{:032x}", u128::from_ne_bytes(bits)));
+    id.ok()
+        .and_then(|id| HeaderValue::try_from(id).ok())
+        .unwrap_or_else(new_request_id)
 }
 
 /// Formats eight digits at once, one per byte of a word.
@@ -71,25 +74,51 @@ mod tests {
     fn settled(sent: &[&str], generate: bool) -> Vec<String> {
         let mut headers = Fields::new();
         for id in sent {
-            headers.append(X_REQUEST_ID, HeaderValue::from_bytes(id.as_bytes()).unwrap());
+            headers.append(
+                X_REQUEST_ID,
+                HeaderValue::from_bytes(id.as_bytes()).unwrap(),
+            );
         }
         let logged = ensure(&mut headers, generate).map(Value::owned);
         assert_eq!(logged, headers.get(X_REQUEST_ID).map(Value::owned));
-        headers.get_all(X_REQUEST_ID).map(|id| id.to_str().unwrap().to_owned()).collect()
+        headers
+            .get_all(X_REQUEST_ID)
+            .map(|id| id.to_str().unwrap().to_owned())
+            .collect()
     }
 
     #[test]
     fn keeps_valid_ids_from_clients() {
         let long = "a".repeat(MAX_LENGTH);
-        for id in ["7", "b9a7b7e0-6c1f-4a53-9d55-0a4dbb0f6a3c", "|a1+/b2==.c3.", &long] {
+        for id in [
+            "7",
+            "b9a7b7e0-6c1f-4a53-9d55-0a4dbb0f6a3c",
+            "|a1+/b2==.c3.",
+            &long,
+        ] {
             assert_eq!(settled(&[id], true), [id]);
             assert_eq!(settled(&[id], false), [id]);
         }
         assert_eq!(settled(&["one", "two"], true), ["one"]);
         let too_long = "a".repeat(MAX_LENGTH + 1);
-        for id in ["", "a b", "a,b", "a\"b", "a\\b", "a;b", "${jndi:x}", "<b>", "\u{e9}", "a\tb", &too_long] {
+        for id in [
+            "",
+            "a b",
+            "a,b",
+            "a\"b",
+            "a\\b",
+            "a;b",
+            "${jndi:x}",
+            "<b>",
+            "\u{e9}",
+            "a\tb",
+            &too_long,
+        ] {
             let new = settled(&[id], true);
-            assert!(new.len() == 1 && new[0].len() == 32 && new[0] != id, "{id:?}: {new:?}");
+            assert!(
+                new.len() == 1 && new[0].len() == 32 && new[0] != id,
+                "{id:?}: {new:?}"
+            );
             assert!(settled(&[id], false).is_empty(), "{id:?}");
         }
     }

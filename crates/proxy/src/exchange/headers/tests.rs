@@ -10,7 +10,10 @@ use crate::testing::fields::name;
 fn headers(fields: &[(&str, &str)]) -> Fields {
     let mut map = Fields::new();
     for (name, value) in fields {
-        map.append(HeaderName::from_bytes(name.as_bytes()).unwrap(), HeaderValue::from_str(value).unwrap());
+        map.append(
+            HeaderName::from_bytes(name.as_bytes()).unwrap(),
+            HeaderValue::from_str(value).unwrap(),
+        );
     }
     map
 }
@@ -40,10 +43,23 @@ fn removes_hop_by_hop_fields() {
 
 #[test]
 fn upgrades_need_both_fields_and_exclude_h2c() {
-    let websocket = [("Connection", "keep-alive, Upgrade"), ("Upgrade", "websocket")];
-    assert_eq!(strip_request(&mut headers(&websocket), false), Some(HeaderValue::from_static("websocket")));
-    assert_eq!(strip_request(&mut headers(&[("Upgrade", "websocket")]), false), None);
-    let h2c = [("Connection", "Upgrade, HTTP2-Settings"), ("Upgrade", "h2c"), ("HTTP2-Settings", "x")];
+    let websocket = [
+        ("Connection", "keep-alive, Upgrade"),
+        ("Upgrade", "websocket"),
+    ];
+    assert_eq!(
+        strip_request(&mut headers(&websocket), false),
+        Some(HeaderValue::from_static("websocket"))
+    );
+    assert_eq!(
+        strip_request(&mut headers(&[("Upgrade", "websocket")]), false),
+        None
+    );
+    let h2c = [
+        ("Connection", "Upgrade, HTTP2-Settings"),
+        ("Upgrade", "h2c"),
+        ("HTTP2-Settings", "x"),
+    ];
     let mut map = headers(&h2c);
     assert_eq!(strip_request(&mut map, false), None);
     assert!(map.is_empty());
@@ -51,7 +67,12 @@ fn upgrades_need_both_fields_and_exclude_h2c() {
 
 #[test]
 fn removes_variants_of_managed_fields() {
-    let fields = [("x_forwarded_for", "1"), ("X.Real.IP", "1"), ("my_field", "1"), ("my.field", "1")];
+    let fields = [
+        ("x_forwarded_for", "1"),
+        ("X.Real.IP", "1"),
+        ("my_field", "1"),
+        ("my.field", "1"),
+    ];
     let mut map = headers(&fields);
     strip_request(&mut map, false);
     assert_eq!(names(&map), ["my.field"]);
@@ -62,7 +83,10 @@ fn removes_variants_of_managed_fields() {
 
 #[test]
 fn uses_the_rightmost_untrusted_address() {
-    let trusted: Vec<IpNet> = vec!["10.0.0.0/8".parse().unwrap(), "2001:db8::/32".parse().unwrap()];
+    let trusted: Vec<IpNet> = vec![
+        "10.0.0.0/8".parse().unwrap(),
+        "2001:db8::/32".parse().unwrap(),
+    ];
     for (chain, client) in [
         (&["1.2.3.4"][..], Some("1.2.3.4")),
         (&["6.6.6.6, 1.2.3.4, 10.0.0.1"], Some("1.2.3.4")),
@@ -77,7 +101,11 @@ fn uses_the_rightmost_untrusted_address() {
         (&[""], None),
         (&[], None),
     ] {
-        assert_eq!(client_of(chain, &trusted), client.map(|ip| ip.parse().unwrap()), "{chain:?}");
+        assert_eq!(
+            client_of(chain, &trusted),
+            client.map(|ip| ip.parse().unwrap()),
+            "{chain:?}"
+        );
     }
 }
 
@@ -93,8 +121,14 @@ fn renames_or_removes_client_information() {
         ("Forwarded", "for=6.6.6.6"),
     ]);
     strip_request(&mut map, false);
-    assert_eq!(names(&map), ["x-original-forwarded-for", "x-original-forwarded-host"]);
-    assert_eq!(map.get(X_ORIGINAL_FORWARDED_FOR).unwrap(), "6.6.6.6, 7.7.7.7");
+    assert_eq!(
+        names(&map),
+        ["x-original-forwarded-for", "x-original-forwarded-host"]
+    );
+    assert_eq!(
+        map.get(X_ORIGINAL_FORWARDED_FOR).unwrap(),
+        "6.6.6.6, 7.7.7.7"
+    );
     assert_eq!(map.get(X_ORIGINAL_FORWARDED_HOST).unwrap(), "evil.example");
 }
 
@@ -142,7 +176,11 @@ fn detects_support_for_trailers() {
 
 #[test]
 fn http1_and_http2_client_fields_are_equal() {
-    let connection = ConnectionInfo { peer: HeaderValue::from_static("192.0.2.1"), port: None, https: true };
+    let connection = ConnectionInfo {
+        peer: HeaderValue::from_static("192.0.2.1"),
+        port: None,
+        https: true,
+    };
     let claimed = ForwardedInfo {
         client: Some("198.51.100.7".parse().unwrap()),
         https: Some(false),
@@ -151,8 +189,18 @@ fn http1_and_http2_client_fields_are_equal() {
     };
     for (fields, client, chain, proto) in [
         (connection.fields(443), "192.0.2.1", "192.0.2.1", "https"),
-        (claimed.fields(&connection, None, false), "198.51.100.7", "198.51.100.7", "http"),
-        (claimed.fields(&connection, None, true), "198.51.100.7", "6.6.6.6, 198.51.100.7, 192.0.2.1", "http"),
+        (
+            claimed.fields(&connection, None, false),
+            "198.51.100.7",
+            "198.51.100.7",
+            "http",
+        ),
+        (
+            claimed.fields(&connection, None, true),
+            "198.51.100.7",
+            "6.6.6.6, 198.51.100.7, 192.0.2.1",
+            "http",
+        ),
     ] {
         let mut map = headers(&[("X-Real-IP", "6.6.6.6")]);
         fields.insert_into(&mut map);
@@ -160,37 +208,61 @@ fn http1_and_http2_client_fields_are_equal() {
             [X_REAL_IP, X_FORWARDED_FOR, X_SCHEME].map(|name| map.get(name).unwrap()),
             [client, chain, proto]
         );
-        let lines: String =
-            map.iter().map(|(name, value)| format!("{name}: {}\r\n", value.to_str().unwrap())).collect();
+        let lines: String = map
+            .iter()
+            .map(|(name, value)| format!("{name}: {}\r\n", value.to_str().unwrap()))
+            .collect();
         assert_eq!(std::str::from_utf8(fields.lines()).unwrap(), lines);
     }
 }
 
 #[test]
 fn parses_x_forwarded_proto() {
-    for (proto, https) in
-        [("https", true), ("HTTPS, http", true), ("wss", true), ("http", false), ("ws", false)]
-    {
-        let claimed = forwarded_info(&headers(&[("X-Forwarded-Proto", proto)]), &X_FORWARDED_FOR, &[]);
+    for (proto, https) in [
+        ("https", true),
+        ("HTTPS, http", true),
+        ("wss", true),
+        ("http", false),
+        ("ws", false),
+    ] {
+        let claimed = forwarded_info(
+            &headers(&[("X-Forwarded-Proto", proto)]),
+            &X_FORWARDED_FOR,
+            &[],
+        );
         assert_eq!(claimed.https, Some(https), "{proto}");
     }
 }
 
 #[test]
 fn selects_the_port() {
-    let connection =
-        |port, https| ConnectionInfo { peer: HeaderValue::from_static("192.0.2.1"), port, https };
-    let port = |connection: ConnectionInfo, claimed: Option<(Option<bool>, Option<&'static str>)>, named| {
+    let connection = |port, https| ConnectionInfo {
+        peer: HeaderValue::from_static("192.0.2.1"),
+        port,
+        https,
+    };
+    let port = |connection: ConnectionInfo,
+                claimed: Option<(Option<bool>, Option<&'static str>)>,
+                named| {
         let fields = match claimed {
             None => connection.fields(connection.port(connection.https, named)),
             Some((https, port)) => {
                 let port = port.map(HeaderValue::from_static);
-                ForwardedInfo { https, port, ..ForwardedInfo::default() }.fields(&connection, named, false)
+                ForwardedInfo {
+                    https,
+                    port,
+                    ..ForwardedInfo::default()
+                }
+                .fields(&connection, named, false)
             }
         };
         let mut map = Fields::new();
         fields.insert_into(&mut map);
-        map.get(X_FORWARDED_PORT).unwrap().to_str().unwrap().to_owned()
+        map.get(X_FORWARDED_PORT)
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .to_owned()
     };
     for (proxied, https, claimed, named, expected) in [
         (None, false, None, None, "80"),
@@ -227,7 +299,11 @@ fn split_cookies_count_once() {
         (200, 10, true),
         (200, 0, false),
     ] {
-        assert_eq!(exceeds(&request(cookies, others), 10), is_too_much, "{cookies} {others}");
+        assert_eq!(
+            exceeds(&request(cookies, others), 10),
+            is_too_much,
+            "{cookies} {others}"
+        );
     }
 }
 
@@ -249,8 +325,16 @@ fn responses_lose_te() {
 
 #[test]
 fn empty_lines_add_no_separator_to_cookies() {
-    for (lines, joined) in [(&["", "a=1", "", "b=2", ""][..], "a=1; b=2"), (&["", ""], "")] {
-        let mut map = headers(&lines.iter().map(|line| ("cookie", *line)).collect::<Vec<_>>());
+    for (lines, joined) in [
+        (&["", "a=1", "", "b=2", ""][..], "a=1; b=2"),
+        (&["", ""], ""),
+    ] {
+        let mut map = headers(
+            &lines
+                .iter()
+                .map(|line| ("cookie", *line))
+                .collect::<Vec<_>>(),
+        );
         join_cookies(&mut map);
         assert_eq!(map.get_all(COOKIE).collect::<Vec<_>>(), [joined]);
     }
@@ -262,5 +346,8 @@ fn appends_via() {
     let mut map = headers(&[("Via", "1.0 fred")]);
     via.append_to(&mut map, Version::HTTP_2);
     via.append_to(&mut map, Version::HTTP_11);
-    assert_eq!(map.get_all(name("via")).collect::<Vec<_>>(), ["1.0 fred", "2 edge", "1.1 edge"]);
+    assert_eq!(
+        map.get_all(name("via")).collect::<Vec<_>>(),
+        ["1.0 fred", "2 edge", "1.1 edge"]
+    );
 }

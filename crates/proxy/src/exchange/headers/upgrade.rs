@@ -20,15 +20,23 @@ struct Protocol<'a> {
 impl<'a> Protocol<'a> {
     /// `None` if the protocol carries HTTP, or is malformed: a backend could read that as any protocol.
     fn opaque(text: &'a str) -> Option<Self> {
-        let (name, version) = text.split_once('/').map_or((text, None), |(name, rest)| (name, Some(rest)));
+        let (name, version) = text
+            .split_once('/')
+            .map_or((text, None), |(name, rest)| (name, Some(rest)));
         let family = name.split('-').next()?;
-        let carries_http = CARRIERS_OF_HTTP.iter().any(|known| family.eq_ignore_ascii_case(known));
-        (is_token(name) && version.is_none_or(is_token) && !carries_http).then_some(Self { name, version })
+        let carries_http = CARRIERS_OF_HTTP
+            .iter()
+            .any(|known| family.eq_ignore_ascii_case(known));
+        (is_token(name) && version.is_none_or(is_token) && !carries_http)
+            .then_some(Self { name, version })
     }
 
     fn matches(&self, other: &Protocol<'_>) -> bool {
         self.name.eq_ignore_ascii_case(other.name)
-            && self.version.zip(other.version).is_none_or(|(own, other)| own.eq_ignore_ascii_case(other))
+            && self
+                .version
+                .zip(other.version)
+                .is_none_or(|(own, other)| own.eq_ignore_ascii_case(other))
     }
 }
 
@@ -41,7 +49,13 @@ fn is_token(text: &str) -> bool {
 fn protocols(headers: &Fields) -> Option<Vec<Protocol<'_>>> {
     let mut protocols = Vec::new();
     for line in headers.get_all(UPGRADE) {
-        for text in line.to_str().ok()?.split(',').map(str::trim).filter(|text| !text.is_empty()) {
+        for text in line
+            .to_str()
+            .ok()?
+            .split(',')
+            .map(str::trim)
+            .filter(|text| !text.is_empty())
+        {
             protocols.push(Protocol::opaque(text)?);
         }
     }
@@ -60,9 +74,13 @@ pub fn offer(request: &Fields) -> Option<HeaderValue> {
 
 /// Whether a 101 response switches only to protocols that the request offered.
 pub fn is_agreed(request: &Fields, response: &Fields) -> bool {
-    protocols(request).zip(protocols(response)).is_some_and(|(offered, chosen)| {
-        chosen.iter().all(|chosen| offered.iter().any(|offered| offered.matches(chosen)))
-    })
+    protocols(request)
+        .zip(protocols(response))
+        .is_some_and(|(offered, chosen)| {
+            chosen
+                .iter()
+                .all(|chosen| offered.iter().any(|offered| offered.matches(chosen)))
+        })
 }
 
 #[cfg(test)]
@@ -70,17 +88,34 @@ mod tests {
     use super::*;
 
     fn fields(lines: &[&str]) -> Fields {
-        lines.iter().map(|line| (UPGRADE, line.parse::<HeaderValue>().unwrap())).collect()
+        lines
+            .iter()
+            .map(|line| (UPGRADE, line.parse::<HeaderValue>().unwrap()))
+            .collect()
     }
 
     #[test]
     fn protocols_that_carry_http_are_not_offered() {
-        let carriers =
-            ["TLS/1.0", "tls/1.3", "TLS", "SSL/3.0", "h2c", "H2C", "h2c-14", "h2", "h3", "HTTP/2.0"];
-        let malformed = ["\"h2c\"", "h2c;q=1", "x h2c", "TLS /1.0", "x/TLS/1.0", "/", "h2c\u{a0}"];
+        let carriers = [
+            "TLS/1.0", "tls/1.3", "TLS", "SSL/3.0", "h2c", "H2C", "h2c-14", "h2", "h3", "HTTP/2.0",
+        ];
+        let malformed = [
+            "\"h2c\"",
+            "h2c;q=1",
+            "x h2c",
+            "TLS /1.0",
+            "x/TLS/1.0",
+            "/",
+            "h2c\u{a0}",
+        ];
         for protocol in carriers.into_iter().chain(malformed) {
             let list = format!("websocket,\t{protocol} ,");
-            for lines in [&[protocol][..], &[&list], &["websocket", protocol], &[protocol, "websocket"]] {
+            for lines in [
+                &[protocol][..],
+                &[&list],
+                &["websocket", protocol],
+                &[protocol, "websocket"],
+            ] {
                 assert_eq!(offer(&fields(lines)), None, "{lines:?}");
             }
         }
@@ -89,7 +124,14 @@ mod tests {
 
     #[test]
     fn other_protocols_are_offered() {
-        for line in ["websocket", "WebSocket", "SPDY/3.1", "tcp", "tailscale-control-protocol", "a/1, b"] {
+        for line in [
+            "websocket",
+            "WebSocket",
+            "SPDY/3.1",
+            "tcp",
+            "tailscale-control-protocol",
+            "a/1, b",
+        ] {
             assert_eq!(offer(&fields(&[line])).unwrap(), line);
         }
         assert_eq!(offer(&fields(&["a", "b"])).unwrap(), "a, b");
@@ -97,11 +139,19 @@ mod tests {
 
     #[test]
     fn a_response_may_only_choose_from_the_offer() {
-        let agrees = |chosen: &[&str]| is_agreed(&fields(&["websocket, SPDY/3.1"]), &fields(chosen));
+        let agrees =
+            |chosen: &[&str]| is_agreed(&fields(&["websocket, SPDY/3.1"]), &fields(chosen));
         for chosen in ["WebSocket", "websocket/13", "spdy/3.1", "SPDY"] {
             assert!(agrees(&[chosen]), "{chosen}");
         }
-        for chosen in [&[][..], &[""], &["tcp"], &["SPDY/2"], &["websocket, h2c"], &["websocket", "tcp"]] {
+        for chosen in [
+            &[][..],
+            &[""],
+            &["tcp"],
+            &["SPDY/2"],
+            &["websocket, h2c"],
+            &["websocket", "tcp"],
+        ] {
             assert!(!agrees(chosen), "{chosen:?}");
         }
         assert!(!is_agreed(&fields(&["h2c"]), &fields(&["h2c"])));

@@ -17,7 +17,12 @@ impl ViaEntry {
     /// Returns `None` if `pseudonym` is not valid in a header.
     pub fn new(pseudonym: &str) -> Option<Self> {
         let entry = |version: &str| HeaderValue::from_str(&format!("{version} {pseudonym}")).ok();
-        Some(Self { http10: entry("1.0")?, http11: entry("1.1")?, http2: entry("2")?, http3: entry("3")? })
+        Some(Self {
+            http10: entry("1.0")?,
+            http11: entry("1.1")?,
+            http2: entry("2")?,
+            http3: entry("3")?,
+        })
     }
 
     /// `version` is the HTTP version in which the message was received.

@@ -33,7 +33,9 @@ pub fn new_key() -> Option<HeaderValue> {
 pub fn is_accepted(request: &Fields, response: &Fields) -> bool {
     request.get(SEC_WEBSOCKET_KEY).is_some_and(|key| {
         let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), GUID].concat());
-        response.get_all(SEC_WEBSOCKET_ACCEPT).eq([&BASE64_STANDARD.encode(hash)])
+        response
+            .get_all(SEC_WEBSOCKET_ACCEPT)
+            .eq([&BASE64_STANDARD.encode(hash)])
     })
 }
 
@@ -47,7 +49,10 @@ mod tests {
         let key = HeaderValue::from_static("dGhlIHNhbXBsZSBub25jZQ==");
         let request = Fields::from_iter([(SEC_WEBSOCKET_KEY, key)]);
         let response = |lines: &[&str]| -> Fields {
-            lines.iter().map(|line| (SEC_WEBSOCKET_ACCEPT, line.parse::<HeaderValue>().unwrap())).collect()
+            lines
+                .iter()
+                .map(|line| (SEC_WEBSOCKET_ACCEPT, line.parse::<HeaderValue>().unwrap()))
+                .collect()
         };
         assert!(is_accepted(&request, &response(&[ACCEPT])));
         for lines in [&[][..], &[""], &[&ACCEPT.to_lowercase()], &[ACCEPT, ACCEPT]] {

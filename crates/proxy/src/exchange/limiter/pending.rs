@@ -55,7 +55,12 @@ pub struct Batch {
 impl Digest {
     /// Replicas of different releases must get the same result. The rate is part of it, because the arrival time of a
     /// slow rate would block clients long after the rate was raised.
-    pub fn new(limit: RateLimit<'_>, object: LimitedObject<'_>, client: IpAddr, value: &[u8]) -> Self {
+    pub fn new(
+        limit: RateLimit<'_>,
+        object: LimitedObject<'_>,
+        client: IpAddr,
+        value: &[u8],
+    ) -> Self {
         let address = match client {
             _ if !value.is_empty() => [0; 16],
             IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
@@ -63,15 +68,28 @@ impl Digest {
         };
         let mut context = Context::new(&SHA256);
         context.update(
-            [limit.kind as u64, limit.rate.interval, limit.rate.burst].map(u64::to_be_bytes).as_flattened(),
+            [limit.kind as u64, limit.rate.interval, limit.rate.burst]
+                .map(u64::to_be_bytes)
+                .as_flattened(),
         );
         context.update(&address);
-        for text in [object.kind.as_str(), &object.name.namespace, &object.name.name] {
+        for text in [
+            object.kind.as_str(),
+            &object.name.namespace,
+            &object.name.name,
+        ] {
             context.update(&(text.len() as u64).to_be_bytes());
             context.update(text.as_bytes());
         }
         context.update(value);
-        Self(context.finish().as_ref().first_chunk().copied().unwrap_or_default())
+        Self(
+            context
+                .finish()
+                .as_ref()
+                .first_chunk()
+                .copied()
+                .unwrap_or_default(),
+        )
     }
 }
 
@@ -84,16 +102,30 @@ impl Pending {
         if !self.is_enabled.load(Ordering::Relaxed) {
             return;
         }
-        let (shard, cost) = (&mut *self.shard(digest), Duration::from_nanos(rate.interval));
+        let (shard, cost) = (
+            &mut *self.shard(digest),
+            Duration::from_nanos(rate.interval),
+        );
         let clients = match shard.namespaces.get_mut(namespace) {
             Some(clients) => clients,
             None => shard.namespaces.entry(namespace.clone()).or_default(),
         };
-        let room = if shard.clients < MAX_CLIENTS { MAX_PER_NAMESPACE } else { RESERVED_PER_NAMESPACE };
+        let room = if shard.clients < MAX_CLIENTS {
+            MAX_PER_NAMESPACE
+        } else {
+            RESERVED_PER_NAMESPACE
+        };
         if let Some(usage) = clients.get_mut(&digest) {
             (usage.requests, usage.cost) = (usage.requests + 1, usage.cost.saturating_add(cost));
         } else if clients.len() < room {
-            clients.insert(digest, Usage { requests: 1, cost, first: now });
+            clients.insert(
+                digest,
+                Usage {
+                    requests: 1,
+                    cost,
+                    first: now,
+                },
+            );
             shard.clients += 1;
         } else {
             shard.overflow += 1;
@@ -102,7 +134,10 @@ impl Pending {
 
     pub(super) fn cost(&self, namespace: &str, digest: Digest) -> Duration {
         let shard = self.shard(digest);
-        let usage = shard.namespaces.get(namespace).and_then(|clients| clients.get(&digest));
+        let usage = shard
+            .namespaces
+            .get(namespace)
+            .and_then(|clients| clients.get(&digest));
         usage.map_or(Duration::ZERO, |usage| usage.cost)
     }
 
@@ -112,20 +147,30 @@ impl Pending {
             let shard = mem::take(&mut *shard.lock().unwrap_or_else(PoisonError::into_inner));
             batch.overflow += shard.overflow;
             for (namespace, clients) in shard.namespaces {
-                batch.namespaces.entry(namespace).or_default().extend(clients);
+                batch
+                    .namespaces
+                    .entry(namespace)
+                    .or_default()
+                    .extend(clients);
             }
         }
         batch
     }
 
     fn shard(&self, Digest([first, ..]): Digest) -> MutexGuard<'_, Shard> {
-        self.shards[usize::from(first) % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+        self.shards[usize::from(first) % SHARDS]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Batch {
     pub fn requests(&self) -> u64 {
-        self.namespaces.values().flatten().map(|(_, usage)| usage.requests).sum()
+        self.namespaces
+            .values()
+            .flatten()
+            .map(|(_, usage)| usage.requests)
+            .sum()
     }
 }
 
@@ -140,13 +185,27 @@ mod tests {
     use super::*;
 
     fn digest(namespace: &str, name: &str, client: &str, value: &str) -> Digest {
-        digest_of(Kind::Ingress, &ObjectName::new(namespace, name), client, value)
+        digest_of(
+            Kind::Ingress,
+            &ObjectName::new(namespace, name),
+            client,
+            value,
+        )
     }
 
     fn digest_of(kind: Kind, name: &ObjectName, client: &str, value: &str) -> Digest {
-        let limits = Limits::new(&StatedLimits { per_second: 1, ..StatedLimits::default() }).unwrap();
+        let limits = Limits::new(&StatedLimits {
+            per_second: 1,
+            ..StatedLimits::default()
+        })
+        .unwrap();
         let limit = limits.rates().next().unwrap();
-        Digest::new(limit, LimitedObject { kind, name }, client.parse().unwrap(), value.as_bytes())
+        Digest::new(
+            limit,
+            LimitedObject { kind, name },
+            client.parse().unwrap(),
+            value.as_bytes(),
+        )
     }
 
     #[test]
@@ -163,15 +222,26 @@ mod tests {
         assert_eq!(HashSet::from(all).len(), all.len());
         assert_eq!(digest("a", "bc", "192.0.2.1", "d"), all[0]);
         // Another result splits the counts during a rolling update.
-        assert_eq!(u128::from_be_bytes(all[0].0), 0x2402_18ad_a3e9_0142_0c86_76c9_ff49_b9b8);
+        assert_eq!(
+            u128::from_be_bytes(all[0].0),
+            0x2402_18ad_a3e9_0142_0c86_76c9_ff49_b9b8
+        );
     }
 
     #[test]
     fn a_batch_has_room_for_busy_namespaces_and_for_others_during_a_flood() {
         let (pending, now) = (Pending::default(), Instant::now());
         let add = |namespace: &str, clients: u128| {
-            let (namespace, rate) = (Arc::<str>::from(namespace), Rate { interval: 1, burst: 0 });
-            (0..clients).for_each(|client| pending.add(&namespace, Digest(client.to_le_bytes()), rate, now));
+            let (namespace, rate) = (
+                Arc::<str>::from(namespace),
+                Rate {
+                    interval: 1,
+                    burst: 0,
+                },
+            );
+            (0..clients).for_each(|client| {
+                pending.add(&namespace, Digest(client.to_le_bytes()), rate, now)
+            });
         };
         add("without-server", 1);
         pending.set_enabled(true);

@@ -23,9 +23,18 @@ pub struct Set {
 
 impl Set {
     /// If a request would exceed the burst, returns the time until one is allowed. Otherwise its arrival time.
-    pub fn check(&mut self, key: u64, owner: Owner, rate: Rate, now: u64) -> Result<&mut u64, Duration> {
+    pub fn check(
+        &mut self,
+        key: u64,
+        owner: Owner,
+        rate: Rate,
+        now: u64,
+    ) -> Result<&mut u64, Duration> {
         let arrival = self.arrival(key, owner, now);
-        let most = rate.burst.saturating_add(rate.interval).saturating_mul(MAX_OWED_BURSTS);
+        let most = rate
+            .burst
+            .saturating_add(rate.interval)
+            .saturating_mul(MAX_OWED_BURSTS);
         *arrival = (*arrival).clamp(now, now.saturating_add(most));
         match *arrival - now {
             early if early > rate.burst => Err(Duration::from_nanos(early - rate.burst)),
@@ -35,7 +44,8 @@ impl Set {
 
     /// Like [`Self::check`], and counts the request if it is allowed.
     pub fn charge(&mut self, key: u64, owner: Owner, rate: Rate, now: u64) -> Result<(), Duration> {
-        self.check(key, owner, rate, now).map(|arrival| *arrival = arrival.saturating_add(rate.interval))
+        self.check(key, owner, rate, now)
+            .map(|arrival| *arrival = arrival.saturating_add(rate.interval))
     }
 
     /// Never moves the arrival time back.
@@ -49,16 +59,24 @@ impl Set {
     /// Each with the time until it is idle.
     pub fn clients(&self, now: u64) -> impl Iterator<Item = (u64, Owner, Duration)> {
         (0..WAYS).map(move |at| {
-            (self.keys[at], self.owners[at], Duration::from_nanos(self.arrivals[at].saturating_sub(now)))
+            (
+                self.keys[at],
+                self.owners[at],
+                Duration::from_nanos(self.arrivals[at].saturating_sub(now)),
+            )
         })
     }
 
     fn arrival(&mut self, key: u64, owner: Owner, now: u64) -> &mut u64 {
-        let at = self.keys.iter().position(|known| *known == key).unwrap_or_else(|| {
-            let at = self.replaceable(owner, now);
-            (self.keys[at], self.arrivals[at]) = (key, 0);
-            at
-        });
+        let at = self
+            .keys
+            .iter()
+            .position(|known| *known == key)
+            .unwrap_or_else(|| {
+                let at = self.replaceable(owner, now);
+                (self.keys[at], self.arrivals[at]) = (key, 0);
+                at
+            });
         self.owners[at] = owner;
         &mut self.arrivals[at]
     }
@@ -66,10 +84,18 @@ impl Set {
     /// An idle client, or else the one that is closest to idle in the namespace with the most. A flood of new keys thus
     /// replaces clients of its own namespace, however long its rate keeps them.
     fn replaceable(&self, newcomer: Owner, now: u64) -> usize {
-        let held = |owner| self.owners.iter().chain([&newcomer]).filter(|other| **other == owner).count();
+        let held = |owner| {
+            self.owners
+                .iter()
+                .chain([&newcomer])
+                .filter(|other| **other == owner)
+                .count()
+        };
         let idle = self.arrivals.iter().position(|arrival| *arrival <= now);
-        idle.or_else(|| (0..WAYS).min_by_key(|at| (Reverse(held(self.owners[*at])), self.arrivals[*at])))
-            .unwrap_or(0)
+        idle.or_else(|| {
+            (0..WAYS).min_by_key(|at| (Reverse(held(self.owners[*at])), self.arrivals[*at]))
+        })
+        .unwrap_or(0)
     }
 }
 
@@ -77,10 +103,15 @@ impl Set {
 mod tests {
     use super::*;
 
-    const RATE: Rate = Rate { interval: 1_000, burst: 10_000 };
+    const RATE: Rate = Rate {
+        interval: 1_000,
+        burst: 10_000,
+    };
 
     fn admitted(set: &mut Set, key: u64) -> usize {
-        (0..100).filter(|_| set.charge(key, 1, RATE, 0).is_ok()).count()
+        (0..100)
+            .filter(|_| set.charge(key, 1, RATE, 0).is_ok())
+            .count()
     }
 
     #[test]
@@ -105,7 +136,13 @@ mod tests {
 
     #[test]
     fn a_flood_of_one_namespace_does_not_evict_the_clients_of_another() {
-        let (mut set, slow) = (Set::default(), Rate { interval: u64::MAX / 2, burst: 0 });
+        let (mut set, slow) = (
+            Set::default(),
+            Rate {
+                interval: u64::MAX / 2,
+                burst: 0,
+            },
+        );
         for (client, flood) in [(1, 100..200), (2, 200..300), (3, 300..400)] {
             assert_eq!(admitted(&mut set, client), 11);
             flood.for_each(|key| assert!(set.charge(key, 2, slow, 0).is_ok()));

@@ -7,19 +7,34 @@ const START: u64 = 1_800_000_000;
 
 fn provider(namespace: &str, id: impl ToString) -> Provider {
     let (namespace, id) = (namespace.into(), id.to_string().into());
-    Provider { issuer: "https://a.test".into(), namespace, id, keys: KeySource::Discovery, tls: None }
+    Provider {
+        issuer: "https://a.test".into(),
+        namespace,
+        id,
+        keys: KeySource::Discovery,
+        tls: None,
+    }
 }
 
 fn documents(signer: &Signer) -> Documents {
-    Documents::new(KeySet::from_json(signer.key_set().as_bytes()).unwrap(), None)
+    Documents::new(
+        KeySet::from_json(signer.key_set().as_bytes()).unwrap(),
+        None,
+    )
 }
 
 fn fetched(documents: Documents) -> Fetched {
-    Fetched { documents: Some(documents), error: None }
+    Fetched {
+        documents: Some(documents),
+        error: None,
+    }
 }
 
 fn failed() -> Fetched {
-    Fetched { documents: None, error: Some("no response".into()) }
+    Fetched {
+        documents: None,
+        error: Some("no response".into()),
+    }
 }
 
 fn fill(providers: &Providers, provider: &Provider, documents: Documents, now: u64) {
@@ -41,11 +56,18 @@ fn requests_share_a_fetch_and_pause_after_a_failure() {
     let (providers, provider) = (Providers::default(), provider("a", 1));
     let at = |seconds| providers.look_up(&provider, None, START + seconds);
     let first = at(0);
-    assert_eq!((describe(&first), describe(&at(0))), (("waits", true), ("waits", false)));
+    assert_eq!(
+        (describe(&first), describe(&at(0))),
+        (("waits", true), ("waits", false))
+    );
     providers.finish(&provider, first.1.unwrap(), failed(), START);
     assert_eq!(describe(&at(RETRY - 1)), ("none", false));
     assert_eq!(describe(&at(RETRY)), ("waits", true));
-    assert_eq!(describe(&at(RETRY)), ("waits", true), "the worker of the last fetch has dropped it");
+    assert_eq!(
+        describe(&at(RETRY)),
+        ("waits", true),
+        "the worker of the last fetch has dropped it"
+    );
 }
 
 #[test]
@@ -63,7 +85,12 @@ fn keys_are_refreshed_in_the_background_and_outlast_an_outage() {
 
     fill(&providers, &provider, documents(&signer), START + 2 * year);
     assert_eq!(first.strong_count(), 1, "the same keys keep the caches");
-    fill(&providers, &provider, documents(&Signer::new("k")), START + 3 * year);
+    fill(
+        &providers,
+        &provider,
+        documents(&Signer::new("k")),
+        START + 3 * year,
+    );
     assert_eq!(first.strong_count(), 0);
 }
 
@@ -74,24 +101,57 @@ fn unknown_keys_cause_one_fetch_in_an_interval() {
     let old = Arc::downgrade(&providers.current(&provider).unwrap());
     let at = |seconds| providers.look_up(&provider, Some(&old), START + seconds);
     let first = at(0);
-    assert_eq!((describe(&first), describe(&at(0))), (("waits", true), ("waits", false)));
-    assert_eq!(describe(&providers.look_up(&provider, None, START)), ("keys", false));
-    providers.finish(&provider, first.1.unwrap(), fetched(documents(&signer)), START);
+    assert_eq!(
+        (describe(&first), describe(&at(0))),
+        (("waits", true), ("waits", false))
+    );
+    assert_eq!(
+        describe(&providers.look_up(&provider, None, START)),
+        ("keys", false)
+    );
+    providers.finish(
+        &provider,
+        first.1.unwrap(),
+        fetched(documents(&signer)),
+        START,
+    );
     assert_eq!(describe(&at(UNKNOWN_KEY_INTERVAL - 1)), ("keys", false));
     let fetch = at(UNKNOWN_KEY_INTERVAL).1.unwrap();
-    providers.finish(&provider, fetch, fetched(documents(&Signer::new("new"))), START + UNKNOWN_KEY_INTERVAL);
-    assert_eq!(describe(&at(3 * UNKNOWN_KEY_INTERVAL)), ("keys", false), "there are newer ones already");
+    providers.finish(
+        &provider,
+        fetch,
+        fetched(documents(&Signer::new("new"))),
+        START + UNKNOWN_KEY_INTERVAL,
+    );
+    assert_eq!(
+        describe(&at(3 * UNKNOWN_KEY_INTERVAL)),
+        ("keys", false),
+        "there are newer ones already"
+    );
 }
 
 #[test]
 fn a_namespace_with_too_many_documents_displaces_only_its_own() {
     let (providers, signer) = (Providers::default(), Signer::new("k"));
-    let sized = |size| Documents { size, ..documents(&signer) };
+    let sized = |size| Documents {
+        size,
+        ..documents(&signer)
+    };
     // A discovery document and eight RSA keys.
-    let ordinary: Vec<_> = (0..2000).map(|number| provider(&format!("n{number}"), 1)).collect();
-    ordinary.iter().for_each(|it| fill(&providers, it, sized(6000), START));
-    (1..=200)
-        .for_each(|number| fill(&providers, &provider("greedy", number), sized(256 << 10), START + number));
+    let ordinary: Vec<_> = (0..2000)
+        .map(|number| provider(&format!("n{number}"), 1))
+        .collect();
+    ordinary
+        .iter()
+        .for_each(|it| fill(&providers, it, sized(6000), START));
+    (1..=200).for_each(|number| {
+        fill(
+            &providers,
+            &provider("greedy", number),
+            sized(256 << 10),
+            START + number,
+        )
+    });
     assert!(providers.lock().bytes <= MAX_BYTES);
     assert!(ordinary.iter().all(|it| providers.current(it).is_some()));
     assert_eq!(

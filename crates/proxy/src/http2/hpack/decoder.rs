@@ -34,7 +34,11 @@ impl From<Malformed> for Violation {
 
 impl Decoder {
     /// Calls `accept` for each field with its size.
-    pub fn decode(&mut self, block: &[u8], mut accept: impl FnMut(&Field, usize)) -> Result<(), Malformed> {
+    pub fn decode(
+        &mut self,
+        block: &[u8],
+        mut accept: impl FnMut(&Field, usize),
+    ) -> Result<(), Malformed> {
         let mut rest = block;
         while let [first @ 0x20..0x40, ..] = *rest {
             let size = integer(&mut rest, first, 5)?;
@@ -68,11 +72,20 @@ impl Decoder {
         Ok(())
     }
 
-    fn literal(&mut self, rest: &mut &[u8], first: u8, prefix: u32) -> Result<(Field, usize), Malformed> {
+    fn literal(
+        &mut self,
+        rest: &mut &[u8],
+        first: u8,
+        prefix: u32,
+    ) -> Result<(Field, usize), Malformed> {
         let index = integer(rest, first, prefix)?;
         let [mut name_text, mut value_text] = mem::take(&mut self.text);
         let name = match index.checked_sub(static_table::LENGTH + 1) {
-            Some(index) => self.table.get(index).map(|(field, _)| field.name()).ok_or(Malformed)?,
+            Some(index) => self
+                .table
+                .get(index)
+                .map(|(field, _)| field.name())
+                .ok_or(Malformed)?,
             None if index > 0 => static_table::name(index).ok_or(Malformed)?,
             None => Name::parse(string(rest, &mut name_text)?),
         };
@@ -123,7 +136,10 @@ pub fn integer(rest: &mut &[u8], first: u8, prefix: u32) -> Result<usize, Malfor
 }
 
 /// RFC 7541, section 5.2. `decoded` is a buffer for Huffman-coded text.
-fn string<'a, 'b: 'a>(rest: &mut &'b [u8], decoded: &'a mut Vec<u8>) -> Result<&'a [u8], Malformed> {
+fn string<'a, 'b: 'a>(
+    rest: &mut &'b [u8],
+    decoded: &'a mut Vec<u8>,
+) -> Result<&'a [u8], Malformed> {
     let first = *rest.first().ok_or(Malformed)?;
     let length = integer(rest, first, 7)?;
     let (text, after) = rest.split_at_checked(length).ok_or(Malformed)?;

@@ -72,7 +72,9 @@ impl Encoder {
                 output.extend(status.as_str().as_bytes());
             }
         }
-        headers.iter().for_each(|(name, value)| self.field(name, value, output));
+        headers
+            .iter()
+            .for_each(|(name, value)| self.field(name, value, output));
     }
 
     /// Starts a block with the pseudo-header fields. `target` has the path and whether the scheme is `https`; CONNECT
@@ -109,7 +111,9 @@ impl Encoder {
 
     pub fn encode_trailers(&mut self, trailers: &HeaderMap, output: &mut Vec<u8>) {
         self.start(output);
-        trailers.iter().for_each(|(name, value)| self.field(name, value.as_value(), output));
+        trailers
+            .iter()
+            .for_each(|(name, value)| self.field(name, value.as_value(), output));
     }
 
     fn start(&mut self, output: &mut Vec<u8>) {
@@ -125,7 +129,13 @@ impl Encoder {
     pub fn field(&mut self, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
         let size = name.as_str().len() + value.len() + OVERHEAD;
         if value.is_sensitive() || value.len() > MAX_INDEXED || size > self.limit {
-            return literal(if value.is_sensitive() { 0x10 } else { 0 }, 4, name, value, output);
+            return literal(
+                if value.is_sensitive() { 0x10 } else { 0 },
+                4,
+                name,
+                value,
+                output,
+            );
         }
         let hash = hash(name, value);
         let slot = hash as usize % RECENT;
@@ -137,8 +147,11 @@ impl Encoder {
         // Distance from the newest entry.
         let age = self.added.wrapping_sub(known.number) as usize;
         if known.number > 0
-            && let Some((known_name, known_value)) =
-                self.table.len().checked_sub(age + 1).and_then(|place| self.table.get(place))
+            && let Some((known_name, known_value)) = self
+                .table
+                .len()
+                .checked_sub(age + 1)
+                .and_then(|place| self.table.get(place))
             && known_name == name
             && value == known_value
         {
@@ -171,7 +184,10 @@ fn hash(name: &HeaderName, value: Value<'_>) -> u32 {
 fn ends(text: &[u8]) -> [u64; 2] {
     match (text.first_chunk(), text.last_chunk()) {
         (Some(first), Some(last)) => [u64::from_le_bytes(*first), u64::from_le_bytes(*last)],
-        _ => [text.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)), 0],
+        _ => [
+            text.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)),
+            0,
+        ],
     }
 }
 

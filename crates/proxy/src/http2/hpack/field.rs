@@ -47,9 +47,8 @@ impl Name {
             b":path" => Self::Path,
             b":protocol" => Self::Protocol,
             b":status" => Self::Status,
-            b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => {
-                Self::Malformed(name.len())
-            }
+            b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding"
+            | b"upgrade" => Self::Malformed(name.len()),
             // The only other character than those of a token that `from_lowercase` accepts.
             _ if name.contains(&b'"') => Self::Quoted(name.len()),
             _ => HeaderName::from_lowercase(name).map_or(Self::Malformed(name.len()), Self::Header),
@@ -75,13 +74,17 @@ impl Name {
             Self::Scheme => is_http(value).then_some(Field::Scheme),
             Self::Authority => text(value).map(Field::Authority),
             Self::Path => (!value.is_empty()).then(|| Field::Path(Bytes::copy_from_slice(value))),
-            Self::Protocol => text(value).filter(|value| !value.is_empty()).map(Field::Protocol),
-            Self::Header(name) if *name == TE && !value.trim_ascii().eq_ignore_ascii_case(b"trailers") => {
+            Self::Protocol => text(value)
+                .filter(|value| !value.is_empty())
+                .map(Field::Protocol),
+            Self::Header(name)
+                if *name == TE && !value.trim_ascii().eq_ignore_ascii_case(b"trailers") =>
+            {
                 None
             }
-            Self::Header(name) => {
-                text(value).map(|value| Field::Header(name.clone(), value)).or_else(|| padded(name, value))
-            }
+            Self::Header(name) => text(value)
+                .map(|value| Field::Header(name.clone(), value))
+                .or_else(|| padded(name, value)),
             Self::Status => StatusCode::from_bytes(value).ok().map(Field::Status),
             Self::Quoted(_) | Self::Malformed(_) => None,
         };
@@ -104,8 +107,13 @@ fn text(value: &[u8]) -> Option<HeaderValue> {
 #[cold]
 fn padded(name: &HeaderName, value: &[u8]) -> Option<Field> {
     // Rejects the whitespace other than spaces and tabs.
-    HeaderValue::from_bytes(value).ok().filter(|_| name != CONTENT_LENGTH && name != HOST)?;
-    Some(Field::Padded(name.clone(), HeaderValue::from_bytes(value.trim_ascii()).ok()?))
+    HeaderValue::from_bytes(value)
+        .ok()
+        .filter(|_| name != CONTENT_LENGTH && name != HOST)?;
+    Some(Field::Padded(
+        name.clone(),
+        HeaderValue::from_bytes(value.trim_ascii()).ok()?,
+    ))
 }
 
 impl Field {

@@ -33,8 +33,11 @@ struct Codes {
 }
 
 const CODES: Codes = {
-    let mut codes =
-        Codes { symbols: [0; 256], first: [(0, 0); MAX_CODE_LENGTH + 1], end: [0; MAX_CODE_LENGTH + 1] };
+    let mut codes = Codes {
+        symbols: [0; 256],
+        first: [(0, 0); MAX_CODE_LENGTH + 1],
+        end: [0; MAX_CODE_LENGTH + 1],
+    };
     let (mut code, mut place, mut length) = (0u32, 0, 1);
     while length <= MAX_CODE_LENGTH {
         let unit = 1 << (32 - length);
@@ -108,7 +111,9 @@ pub fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
 fn long(window: u32) -> Option<(u8, u8)> {
     let length = (SHORT_BITS + 1..=MAX_CODE_LENGTH).find(|length| window < CODES.end[*length])?;
     let (first, place) = CODES.first[length];
-    let symbol = CODES.symbols.get((place + ((window - first) >> (32 - length))) as usize)?;
+    let symbol = CODES
+        .symbols
+        .get((place + ((window - first) >> (32 - length))) as usize)?;
     Some((*symbol, length as u8))
 }
 
@@ -121,8 +126,10 @@ pub mod tests {
         let code = |byte: u8| {
             let length = LENGTHS[usize::from(byte)];
             let before = |other: &u8| (LENGTHS[usize::from(*other)], *other) < (length, byte);
-            let sum: u64 =
-                (0..=255).filter(before).map(|other| 1 << (30 - LENGTHS[usize::from(other)])).sum();
+            let sum: u64 = (0..=255)
+                .filter(before)
+                .map(|other| 1 << (30 - LENGTHS[usize::from(other)]))
+                .sum();
             (sum >> (30 - length), length)
         };
         let mut bits: Vec<bool> = Vec::new();
@@ -131,6 +138,8 @@ pub mod tests {
             bits.extend((0..length).rev().map(|bit| code >> bit & 1 == 1));
         }
         bits.resize(bits.len().next_multiple_of(8), true);
-        bits.chunks(8).map(|byte| byte.iter().fold(0, |sum, bit| sum << 1 | u8::from(*bit))).collect()
+        bits.chunks(8)
+            .map(|byte| byte.iter().fold(0, |sum, bit| sum << 1 | u8::from(*bit)))
+            .collect()
     }
 }

@@ -81,15 +81,22 @@ pub fn field(index: usize) -> Option<(Field, usize)> {
         2 => (Field::Method(Method::GET), 7 + 3 + OVERHEAD),
         3 => (Field::Method(Method::POST), 7 + 4 + OVERHEAD),
         4 => (Field::Path(Bytes::from_static(b"/")), 5 + 1 + OVERHEAD),
-        5 => (Field::Path(Bytes::from_static(b"/index.html")), 5 + 11 + OVERHEAD),
+        5 => (
+            Field::Path(Bytes::from_static(b"/index.html")),
+            5 + 11 + OVERHEAD,
+        ),
         6 => (Field::Scheme, 7 + 4 + OVERHEAD),
         7 => (Field::Scheme, 7 + 5 + OVERHEAD),
-        _ if (FIRST_STATUS..FIRST_HEADER).contains(&index) => {
-            (Field::Status(*STATUSES.get(index - FIRST_STATUS)?), 7 + 3 + OVERHEAD)
-        }
+        _ if (FIRST_STATUS..FIRST_HEADER).contains(&index) => (
+            Field::Status(*STATUSES.get(index - FIRST_STATUS)?),
+            7 + 3 + OVERHEAD,
+        ),
         ACCEPT_ENCODING => {
             let value = HeaderValue::from_static("gzip, deflate");
-            (Field::Header(header::ACCEPT_ENCODING, value), 15 + 13 + OVERHEAD)
+            (
+                Field::Header(header::ACCEPT_ENCODING, value),
+                15 + 13 + OVERHEAD,
+            )
         }
         _ => name(index)?.with(b""),
     })
@@ -143,5 +150,8 @@ pub fn index_of(name: &HeaderName) -> Option<u8> {
 
 /// Returns the index of `:status` with this value.
 pub fn index_of_status(status: StatusCode) -> Option<u8> {
-    STATUSES.iter().position(|known| *known == status).map(|place| (FIRST_STATUS + place) as u8)
+    STATUSES
+        .iter()
+        .position(|known| *known == status)
+        .map(|place| (FIRST_STATUS + place) as u8)
 }

@@ -14,12 +14,21 @@ fn decode(decoder: &mut Decoder, block: &[u8]) -> Result<Vec<Field>, Malformed> 
 }
 
 fn bytes(hex: &str) -> Vec<u8> {
-    let digits: Vec<u8> = hex.chars().filter_map(|c| Some(c.to_digit(16)? as u8)).collect();
-    digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    let digits: Vec<u8> = hex
+        .chars()
+        .filter_map(|c| Some(c.to_digit(16)? as u8))
+        .collect();
+    digits
+        .chunks(2)
+        .map(|pair| pair[0] << 4 | pair[1])
+        .collect()
 }
 
 fn header(name: &'static str, value: &'static str) -> Field {
-    Field::Header(HeaderName::from_static(name), HeaderValue::from_static(value))
+    Field::Header(
+        HeaderName::from_static(name),
+        HeaderValue::from_static(value),
+    )
 }
 
 /// RFC 7541, appendix C.4: requests with Huffman encoding that share a dynamic table.
@@ -28,16 +37,46 @@ fn decodes_the_examples_of_the_rfc() {
     let mut decoder = Decoder::default();
     let host = Field::Authority(HeaderValue::from_static("www.example.com"));
     let root = Field::Path("/".into());
-    let first = decode(&mut decoder, &bytes("8286 8441 8cf1 e3c2 e5f2 3a6b a0ab 90f4 ff")).unwrap();
-    assert_eq!(first, [Field::Method(Method::GET), Field::Scheme, root.clone(), host.clone()]);
+    let first = decode(
+        &mut decoder,
+        &bytes("8286 8441 8cf1 e3c2 e5f2 3a6b a0ab 90f4 ff"),
+    )
+    .unwrap();
+    assert_eq!(
+        first,
+        [
+            Field::Method(Method::GET),
+            Field::Scheme,
+            root.clone(),
+            host.clone()
+        ]
+    );
     let second = decode(&mut decoder, &bytes("8286 84be 5886 a8eb 1064 9cbf")).unwrap();
     let no_cache = header("cache-control", "no-cache");
-    assert_eq!(second, [Field::Method(Method::GET), Field::Scheme, root, host.clone(), no_cache]);
+    assert_eq!(
+        second,
+        [
+            Field::Method(Method::GET),
+            Field::Scheme,
+            root,
+            host.clone(),
+            no_cache
+        ]
+    );
     let third = "8287 85bf 4088 25a8 49e9 5ba9 7d7f 8925 a849 e95b b8e8 b4bf";
     let third = decode(&mut decoder, &bytes(third)).unwrap();
     let index = Field::Path("/index.html".into());
     let custom = header("custom-key", "custom-value");
-    assert_eq!(third, [Field::Method(Method::GET), Field::Scheme, index, host, custom]);
+    assert_eq!(
+        third,
+        [
+            Field::Method(Method::GET),
+            Field::Scheme,
+            index,
+            host,
+            custom
+        ]
+    );
 }
 
 #[test]
@@ -54,7 +93,11 @@ fn rejects_invalid_blocks() {
         "0081 60 00",     // padding that is not of ones
         "0084 ffff ffff", // the end-of-string symbol
     ] {
-        assert_eq!(decode(&mut Decoder::default(), &bytes(block)), Err(Malformed), "{block}");
+        assert_eq!(
+            decode(&mut Decoder::default(), &bytes(block)),
+            Err(Malformed),
+            "{block}"
+        );
     }
 }
 
@@ -62,9 +105,15 @@ fn rejects_invalid_blocks() {
 fn applies_table_size_updates() {
     let mut decoder = Decoder::default();
     decode(&mut decoder, &bytes("4001 6101 62 4001 6301 64")).unwrap();
-    assert_eq!(decode(&mut decoder, &bytes("be bf")).unwrap(), [header("c", "d"), header("a", "b")]);
+    assert_eq!(
+        decode(&mut decoder, &bytes("be bf")).unwrap(),
+        [header("c", "d"), header("a", "b")]
+    );
     // 34 bytes: enough for one entry.
-    assert_eq!(decode(&mut decoder, &bytes("3f03 be")).unwrap(), [header("c", "d")]);
+    assert_eq!(
+        decode(&mut decoder, &bytes("3f03 be")).unwrap(),
+        [header("c", "d")]
+    );
     assert_eq!(decode(&mut decoder, &bytes("bf")), Err(Malformed));
     decode(&mut decoder, &bytes("20")).unwrap();
     assert_eq!(decode(&mut decoder, &bytes("be")), Err(Malformed));
@@ -76,7 +125,10 @@ fn keeps_malformed_fields_in_the_table() {
     let mut decoder = Decoder::default();
     let bad_value = Field::Malformed(Name::Header(HeaderName::from_static("a")));
     let block = bytes("4001 6101 00 be 7e01 62");
-    assert_eq!(decode(&mut decoder, &block).unwrap(), [bad_value.clone(), bad_value, header("a", "b")]);
+    assert_eq!(
+        decode(&mut decoder, &block).unwrap(),
+        [bad_value.clone(), bad_value, header("a", "b")]
+    );
 }
 
 #[test]
@@ -93,18 +145,31 @@ fn indexes_fields_that_were_sent_twice() {
     }
     let id = 1 + 1 + "x-request-id".len() + 1 + 1;
     let text = 1 + 1 + "x-served-by".len() + 1 + "backend".len();
-    assert_eq!(lengths, [1 + text + id, 1 + text + id, 1 + 1 + id, 1 + 1 + id]);
+    assert_eq!(
+        lengths,
+        [1 + text + id, 1 + text + id, 1 + 1 + id, 1 + 1 + id]
+    );
 }
 
 type TestResponse = (u16, Vec<(String, String)>, Option<u32>);
 
 fn responses() -> impl Strategy<Value = Vec<TestResponse>> {
-    let name =
-        prop_oneof!["[a-f]{1,3}", Just("server".to_owned()), Just("x-long-name-of-a-field".to_owned())];
+    let name = prop_oneof![
+        "[a-f]{1,3}",
+        Just("server".to_owned()),
+        Just("x-long-name-of-a-field".to_owned())
+    ];
     let value = prop_oneof!["[a-c]{0,2}", "[ -~]{0,40}", "x{1000}"];
     let fields = prop::collection::vec((name, value), 0..8);
     let table = prop::option::weighted(0.1, prop_oneof![0..200u32, Just(4096), Just(1 << 20)]);
-    prop::collection::vec((prop::sample::select(vec![200, 204, 404, 503]), fields, table), 1..40)
+    prop::collection::vec(
+        (
+            prop::sample::select(vec![200, 204, 404, 503]),
+            fields,
+            table,
+        ),
+        1..40,
+    )
 }
 
 proptest! {

@@ -35,7 +35,14 @@ pub struct Scheduler {
 impl Default for Scheduler {
     fn default() -> Self {
         let (turns, waiting, allowed, delivering) = Default::default();
-        Self { turns, capacity: MAX_QUEUED, skipped: 0, waiting, allowed, delivering }
+        Self {
+            turns,
+            capacity: MAX_QUEUED,
+            skipped: 0,
+            waiting,
+            allowed,
+            delivering,
+        }
     }
 }
 
@@ -65,14 +72,31 @@ impl Http2State {
         last: bool,
     ) -> Poll<Result<usize, Reset>> {
         let id = self.writable(key)?;
-        let Some(stream) = self.streams.get_mut(key) else { return Poll::Pending };
-        let Scheduler { turns, capacity, skipped, waiting, allowed, .. } = &mut self.scheduler;
+        let Some(stream) = self.streams.get_mut(key) else {
+            return Poll::Pending;
+        };
+        let Scheduler {
+            turns,
+            capacity,
+            skipped,
+            waiting,
+            allowed,
+            ..
+        } = &mut self.scheduler;
         stream.place.wanted = data.len();
         let is_free = waiting.is_empty() && allowed.is_empty() && self.output.len() < *capacity;
         let has_turn = is_free || stream.allowance > 0;
         let skips = !has_turn && !stream.waits && stream.place.is_small() && *skipped < SKIPPING;
-        let room = if has_turn || skips { self.send_window.room() } else { 0 };
-        let length = data.len().min(MAX_PAYLOAD).min(stream.send_window.room()).min(room);
+        let room = if has_turn || skips {
+            self.send_window.room()
+        } else {
+            0
+        };
+        let length = data
+            .len()
+            .min(MAX_PAYLOAD)
+            .min(stream.send_window.room())
+            .min(room);
         if length == 0 && !data.is_empty() {
             stream.watch(cx);
             // A stream whose own window is closed waits for that alone.
@@ -97,7 +121,8 @@ impl Http2State {
         let piece = data.split_to(length);
         stream.place.wanted = data.len();
         let ends = last && data.is_empty();
-        self.output.data(if ends { frame::END_STREAM } else { 0 }, id, piece);
+        self.output
+            .data(if ends { frame::END_STREAM } else { 0 }, id, piece);
         self.budget.add_sent();
         if ends {
             self.end_sent(key);
@@ -110,29 +135,50 @@ impl Http2State {
     /// connection must then be polled again after the streams, so that one that does not send delays no other.
     #[inline]
     pub fn next_round(&mut self) -> bool {
-        (!self.scheduler.waiting.is_empty() || !self.scheduler.allowed.is_empty()) && self.divide_room()
+        (!self.scheduler.waiting.is_empty() || !self.scheduler.allowed.is_empty())
+            && self.divide_room()
     }
 
     fn divide_room(&mut self) -> bool {
-        let Scheduler { turns, capacity, skipped, waiting, allowed, .. } = &mut self.scheduler;
+        let Scheduler {
+            turns,
+            capacity,
+            skipped,
+            waiting,
+            allowed,
+            ..
+        } = &mut self.scheduler;
         let streams = &mut self.streams;
         for key in allowed.drain(..) {
-            streams.get_mut(key).into_iter().for_each(|stream| stream.allowance = 0);
+            streams
+                .get_mut(key)
+                .into_iter()
+                .for_each(|stream| stream.allowance = 0);
         }
-        let mut room = capacity.saturating_sub(self.output.len()).min(self.send_window.room());
+        let mut room = capacity
+            .saturating_sub(self.output.len())
+            .min(self.send_window.room());
         if room == 0 {
             return false;
         }
         *skipped = 0;
         turns.order(waiting, |key| streams[*key].place);
-        let Some((first, others)) = waiting.split_first() else { return false };
-        let peers =
-            others.iter().take_while(|key| streams[**key].place.is_peer_of(&streams[*first].place)).count();
+        let Some((first, others)) = waiting.split_first() else {
+            return false;
+        };
+        let peers = others
+            .iter()
+            .take_while(|key| streams[**key].place.is_peer_of(&streams[*first].place))
+            .count();
         let share = MAX_PAYLOAD.max(room / (1 + peers));
         for key in waiting.iter().take(1 + peers) {
             let stream = &mut streams[*key];
             // A stream without peers may continue with its next data.
-            stream.allowance = if peers == 0 { room } else { stream.place.wanted.min(share) };
+            stream.allowance = if peers == 0 {
+                room
+            } else {
+                stream.place.wanted.min(share)
+            };
             stream.waits = false;
             stream.wake();
             allowed.push(*key);
@@ -150,15 +196,28 @@ impl Http2State {
     pub fn progress(&mut self, key: usize) -> u64 {
         self.delivery.request_measurement();
         self.wake();
-        let Some(stream) = self.streams.get(key) else { return 0 };
-        self.delivery.progress(if stream.waits { u64::MAX } else { stream.position })
+        let Some(stream) = self.streams.get(key) else {
+            return 0;
+        };
+        self.delivery.progress(if stream.waits {
+            u64::MAX
+        } else {
+            stream.position
+        })
     }
 
     /// Bytes of the stream that may not have left the gateway.
     #[inline]
     pub fn undelivered(&self, key: usize) -> u64 {
-        let stream = self.streams.get(key).filter(|stream| stream.place.sent > UNTRACKED);
-        stream.map_or(0, |stream| self.delivery.missing(stream.position).min(stream.place.sent))
+        let stream = self
+            .streams
+            .get(key)
+            .filter(|stream| stream.place.sent > UNTRACKED);
+        stream.map_or(0, |stream| {
+            self.delivery
+                .missing(stream.position)
+                .min(stream.place.sent)
+        })
     }
 
     /// Ready when nothing is [undelivered](Self::undelivered), or the connection has ended.
@@ -167,7 +226,10 @@ impl Http2State {
         if self.undelivered(key) == 0 || self.delivery.has_ended {
             return Poll::Ready(());
         }
-        self.streams.get_mut(key).into_iter().for_each(|stream| stream.watch(cx));
+        self.streams
+            .get_mut(key)
+            .into_iter()
+            .for_each(|stream| stream.watch(cx));
         if !self.scheduler.delivering.contains(&key) {
             self.scheduler.delivering.push(key);
             self.wake();
@@ -179,7 +241,9 @@ impl Http2State {
     pub fn measure(&mut self, unsent: u64) {
         self.delivery.measure(unsent + self.output.len() as u64);
         self.scheduler.delivering.retain(|key| {
-            let Some(stream) = self.streams.get(*key) else { return false };
+            let Some(stream) = self.streams.get(*key) else {
+                return false;
+            };
             let is_over = self.delivery.missing(stream.position) == 0 || self.delivery.has_ended;
             if is_over {
                 stream.wake();

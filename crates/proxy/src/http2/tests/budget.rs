@@ -7,7 +7,13 @@ fn window_update(stream: u32) -> Vec<u8> {
 }
 
 fn is_flood(end: Poll<End>) -> bool {
-    matches!(end, Poll::Ready(End::Violation(Violation { code: ErrorCode::ENHANCE_YOUR_CALM, .. })))
+    matches!(
+        end,
+        Poll::Ready(End::Violation(Violation {
+            code: ErrorCode::ENHANCE_YOUR_CALM,
+            ..
+        }))
+    )
 }
 
 #[test]
@@ -21,13 +27,24 @@ fn limits_control_frames() {
     ] {
         let mut server = Server::new(&[]);
         let _request = server.request(1, &post(), 0);
-        let stream = if matches!(kind, PING | SETTINGS) { 0 } else { 1 };
+        let stream = if matches!(kind, PING | SETTINGS) {
+            0
+        } else {
+            1
+        };
         // The request earns 20 frames.
         for number in 0..1020 {
-            assert_eq!(server.send(frame(kind, 0, stream, payload)), Poll::Pending, "{kind}: {number}");
+            assert_eq!(
+                server.send(frame(kind, 0, stream, payload)),
+                Poll::Pending,
+                "{kind}: {number}"
+            );
             server.frames();
         }
-        assert!(is_flood(server.send(frame(kind, 0, stream, payload))), "{kind}");
+        assert!(
+            is_flood(server.send(frame(kind, 0, stream, payload))),
+            "{kind}"
+        );
     }
 }
 
@@ -36,7 +53,10 @@ fn allows_uploads_in_small_frames() {
     let mut server = Server::new(&[]);
     let mut body = server.request(1, &post(), 0).body.unwrap();
     for _ in 0..50 {
-        assert_eq!(server.send(frame(DATA, 0, 1, b"x").repeat(1000)), Poll::Pending);
+        assert_eq!(
+            server.send(frame(DATA, 0, 1, b"x").repeat(1000)),
+            Poll::Pending
+        );
         assert_eq!(received(&mut body).len(), 1000);
         server.frames();
     }
@@ -50,9 +70,20 @@ fn allows_frequent_window_updates() {
     let mut request = server.request(1, &get("a.example", "/"), END_STREAM);
     for number in 0..5000 {
         let mut data = Bytes::from_static(&[b'x'; 4096]);
-        assert!(request.response.poll_send(&mut context(), &mut data, false).is_ready(), "{number}");
+        assert!(
+            request
+                .response
+                .poll_send(&mut context(), &mut data, false)
+                .is_ready(),
+            "{number}"
+        );
         server.frames();
-        let answered = [window_update(0), window_update(1), frame(PING, 0, 0, &[0; 8])].concat();
+        let answered = [
+            window_update(0),
+            window_update(1),
+            frame(PING, 0, 0, &[0; 8]),
+        ]
+        .concat();
         assert_eq!(server.send(answered), Poll::Pending, "{number}");
     }
 }

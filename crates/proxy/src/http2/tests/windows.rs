@@ -6,7 +6,12 @@ use std::time::Duration;
 use super::*;
 
 fn update(stream: u32, growth: u32) -> Frame {
-    Frame { kind: WINDOW_UPDATE, flags: 0, stream, payload: growth.to_be_bytes().to_vec() }
+    Frame {
+        kind: WINDOW_UPDATE,
+        flags: 0,
+        stream,
+        payload: growth.to_be_bytes().to_vec(),
+    }
 }
 
 /// Sends DATA in frames of 10,000 bytes.
@@ -39,9 +44,15 @@ fn streams_that_are_read_share_the_spare_window() {
     let (first, credit) = start_reading(&mut server, 1);
     assert_eq!(credit, [update(1, 250_000)]);
     let others = [3, 5].map(|stream| start_reading(&mut server, stream));
-    assert_eq!([&others[0].1, &others[1].1], [&[update(3, 100_000)], &[update(5, 50_000)]]);
+    assert_eq!(
+        [&others[0].1, &others[1].1],
+        [&[update(3, 100_000)], &[update(5, 50_000)]]
+    );
     drop(first);
-    assert_eq!(start_reading(&mut server, 7).1, [reset(1, ErrorCode::CANCEL), update(7, 250_000)]);
+    assert_eq!(
+        start_reading(&mut server, 7).1,
+        [reset(1, ErrorCode::CANCEL), update(7, 250_000)]
+    );
 }
 
 #[test]
@@ -50,7 +61,10 @@ fn the_window_of_the_connection_covers_all_streams_and_no_more() {
     let mut fill = |stream| {
         let mut request = server.request(stream, &post(), 0);
         // A stream that has ended no longer counts as concurrent.
-        request.response.send_head(StatusCode::OK, &Fields::new(), true).unwrap();
+        request
+            .response
+            .send_head(StatusCode::OK, &Fields::new(), true)
+            .unwrap();
         (upload(&mut server, stream, 10, END_STREAM), request)
     };
     let held: Vec<_> = (0..105).map(|number| fill(2 * number + 1)).collect();
@@ -58,7 +72,10 @@ fn the_window_of_the_connection_covers_all_streams_and_no_more() {
     let (end, _) = fill(211);
     assert!(matches!(
         end,
-        Poll::Ready(End::Violation(Violation { code: ErrorCode::FLOW_CONTROL_ERROR, .. }))
+        Poll::Ready(End::Violation(Violation {
+            code: ErrorCode::FLOW_CONTROL_ERROR,
+            ..
+        }))
     ));
 }
 
@@ -87,7 +104,10 @@ impl Distant {
         let mut server = Server::new(&[]);
         tokio::time::advance(round_trip).await;
         let _ = server.send(frame(SETTINGS, ACK, 0, &[]));
-        Self { server, credit: HashMap::from([(0, CONFIG.connection_window() as usize)]) }
+        Self {
+            server,
+            credit: HashMap::from([(0, CONFIG.connection_window() as usize)]),
+        }
     }
 
     fn open(&mut self, stream: u32) -> Request {
@@ -102,9 +122,13 @@ impl Distant {
             // The runtime lets a task use the pipe only so often before it yields.
             tokio::task::yield_now().await;
             assert!(upload(&mut self.server, stream, 1, 0).is_pending());
-            reader.iter_mut().for_each(|request| drop(received(request.body.as_mut().unwrap())));
+            reader
+                .iter_mut()
+                .for_each(|request| drop(received(request.body.as_mut().unwrap())));
         }
-        [0, stream].iter().for_each(|id| *self.credit.get_mut(id).unwrap() -= frames * 10_000);
+        [0, stream]
+            .iter()
+            .for_each(|id| *self.credit.get_mut(id).unwrap() -= frames * 10_000);
         tokio::time::advance(ROUND_TRIP).await;
         for frame in self.server.frames() {
             assert_eq!(frame.kind, WINDOW_UPDATE);
@@ -117,7 +141,10 @@ impl Distant {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_window_of_a_distant_stream_that_is_read_grows() {
-    for (round_trip, sizes) in [(ROUND_TRIP, 32 << 20..usize::MAX), (Duration::ZERO, 1 << 20..3_000_000)] {
+    for (round_trip, sizes) in [
+        (ROUND_TRIP, 32 << 20..usize::MAX),
+        (Duration::ZERO, 1 << 20..3_000_000),
+    ] {
         let mut client = Distant::connect(round_trip).await;
         let (mut read, _unread, mut sent) = (client.open(1), client.open(3), [0, 0]);
         for _ in 0..8 {
@@ -140,8 +167,13 @@ async fn a_grown_stream_that_stalls_blocks_no_other_and_takes_its_window_with_it
     let _other = client.open(3);
     assert_eq!(client.round(3, None).await, 100_000);
     drop(stalling);
-    let updates =
-        client.server.frames().into_iter().filter(|frame| (frame.kind, frame.stream) == (WINDOW_UPDATE, 0));
-    let credit: u32 = updates.map(|frame| u32::from_be_bytes(frame.payload.try_into().unwrap())).sum();
+    let updates = client
+        .server
+        .frames()
+        .into_iter()
+        .filter(|frame| (frame.kind, frame.stream) == (WINDOW_UPDATE, 0));
+    let credit: u32 = updates
+        .map(|frame| u32::from_be_bytes(frame.payload.try_into().unwrap()))
+        .sum();
     assert!(client.credit[&0] + credit as usize <= CONFIG.connection_window() as usize);
 }

@@ -45,13 +45,20 @@ impl RecentFields {
                 total += line.size;
                 add(&line.field, line.size);
             } else {
-                let Some((name, value)) = decoder.next_field()? else { break };
+                let Some((name, value)) = decoder.next_field()? else {
+                    break;
+                };
                 let (field, size) = Name::parse(name).with(value);
                 total += size;
                 // The path differs between most requests.
-                let is_kept = position < MAX_LINES && total <= MAX_SIZE && !matches!(field, Field::Path(_));
+                let is_kept =
+                    position < MAX_LINES && total <= MAX_SIZE && !matches!(field, Field::Path(_));
                 let encoded = &input[..input.len() - decoder.rest.len()];
-                let line = is_kept.then(|| Line { encoded: encoded.into(), field: field.clone(), size });
+                let line = is_kept.then(|| Line {
+                    encoded: encoded.into(),
+                    field: field.clone(),
+                    size,
+                });
                 match self.0.get_mut(position) {
                     Some(previous) => *previous = line,
                     None if position < MAX_LINES => self.0.push(line),
@@ -76,7 +83,11 @@ mod tests {
 
     fn decode(recent: &mut RecentFields, block: &[u8]) -> Vec<(Field, usize)> {
         let mut fields = Vec::new();
-        recent.decode(block, 8192, |field, size| fields.push((field.clone(), size))).unwrap();
+        recent
+            .decode(block, 8192, |field, size| {
+                fields.push((field.clone(), size))
+            })
+            .unwrap();
         fields
     }
 

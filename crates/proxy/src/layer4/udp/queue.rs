@@ -22,11 +22,17 @@ pub struct QueueBudget {
 
 impl QueueBudget {
     pub fn new(stats: Arc<WorkerStats>) -> Rc<Self> {
-        Rc::new(Self { free: Cell::new(MAX_BYTES), stats })
+        Rc::new(Self {
+            free: Cell::new(MAX_BYTES),
+            stats,
+        })
     }
 
     pub fn share(self: &Rc<Self>) -> Rc<QueueShare> {
-        Rc::new(QueueShare { budget: self.clone(), used: Cell::new(0) })
+        Rc::new(QueueShare {
+            budget: self.clone(),
+            used: Cell::new(0),
+        })
     }
 }
 
@@ -46,7 +52,11 @@ impl QueueShare {
         }
         self.used.set(self.used.get() + cost);
         self.budget.free.set(free - cost);
-        Some(Queued { bytes: datagram.into(), share: self.clone(), is_finished: false })
+        Some(Queued {
+            bytes: datagram.into(),
+            share: self.clone(),
+            is_finished: false,
+        })
     }
 }
 
@@ -101,7 +111,9 @@ mod tests {
     #[test]
     fn full_queues_stay_within_the_budget_and_leave_room_for_another_session() {
         let budget = QueueBudget::new(Arc::default());
-        let held: Vec<_> = (0..1000).flat_map(|_| fill(&budget.share(), 1400)).collect();
+        let held: Vec<_> = (0..1000)
+            .flat_map(|_| fill(&budget.share(), 1400))
+            .collect();
         assert!(held.len() * (1400 + OVERHEAD) <= MAX_BYTES);
         assert!(budget.share().hold(&[0; 512]).is_some());
     }
@@ -114,7 +126,10 @@ mod tests {
         let count = held.len();
         held.pop().unwrap().finish();
         drop(held);
-        assert_eq!(budget.stats.udp_dropped.session_closed.get(), count as u64 - 1);
+        assert_eq!(
+            budget.stats.udp_dropped.session_closed.get(),
+            count as u64 - 1
+        );
         assert_eq!(fill(&share, 1400).len(), count);
     }
 }

@@ -24,10 +24,18 @@ impl RelaySocket {
     /// `buffer` is the requested size of each buffer in bytes, which the kernel may limit.
     pub fn new(io: UdpSocket, buffer: usize, stats: Arc<WorkerStats>) -> Self {
         let socket = SockRef::from(&io);
-        if let Err(error) = socket.set_recv_buffer_size(buffer).and(socket.set_send_buffer_size(buffer)) {
+        if let Err(error) = socket
+            .set_recv_buffer_size(buffer)
+            .and(socket.set_send_buffer_size(buffer))
+        {
             tracing::debug!(%error, "cannot enlarge the buffers of a UDP socket");
         }
-        Self { io, stats, dropped: Cell::new(0), received: Notify::new() }
+        Self {
+            io,
+            stats,
+            dropped: Cell::new(0),
+            received: Notify::new(),
+        }
     }
 
     /// Must be called for each datagram that is read.
@@ -47,14 +55,20 @@ impl RelaySocket {
 
     fn read_counter(&self) {
         if let Some(total) = udp::dropped(&self.io) {
-            self.stats.udp_dropped.buffer_full.add(total.wrapping_sub(self.dropped.replace(total)).into());
+            self.stats
+                .udp_dropped
+                .buffer_full
+                .add(total.wrapping_sub(self.dropped.replace(total)).into());
         }
     }
 }
 
 impl Drop for RelaySocket {
     fn drop(&mut self) {
-        self.stats.udp_dropped.session_closed.add(udp::discard_buffered(&self.io) as u64);
+        self.stats
+            .udp_dropped
+            .session_closed
+            .add(udp::discard_buffered(&self.io) as u64);
         self.read_counter();
     }
 }

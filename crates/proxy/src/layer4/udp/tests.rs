@@ -24,12 +24,27 @@ impl Sockets {
         let (peer, backend, socket) = (bind().await, relay().await, Rc::new(relay().await));
         let address = peer.local_addr().unwrap();
         backend.io.connect(address).await.unwrap();
-        let client = UdpClient { socket, address, port: 0, share: QueueBudget::new(stats.clone()).share() };
-        Self { stats, peer, client, backend }
+        let client = UdpClient {
+            socket,
+            address,
+            port: 0,
+            share: QueueBudget::new(stats.clone()).share(),
+        };
+        Self {
+            stats,
+            peer,
+            client,
+            backend,
+        }
     }
 
     fn session(&self) -> Session<'_> {
-        let Self { client, backend, stats, .. } = self;
+        let Self {
+            client,
+            backend,
+            stats,
+            ..
+        } = self;
         let (in_doubt, received, sent) = Default::default();
         Session {
             client,
@@ -44,7 +59,10 @@ impl Sockets {
 
     async fn send_from_backend(&self, count: u64) {
         for _ in 0..count {
-            self.peer.send_to(b"a", self.backend.io.local_addr().unwrap()).await.unwrap();
+            self.peer
+                .send_to(b"a", self.backend.io.local_addr().unwrap())
+                .await
+                .unwrap();
         }
         self.backend.io.readable().await.unwrap();
     }
@@ -64,9 +82,15 @@ async fn a_busy_session_yields_and_relays_the_rest_later() {
         let before = relayed();
         assert!(running.as_mut().poll(cx).is_pending());
         assert!(relayed() - before < COUNT);
-        if relayed() == 2 * COUNT { Poll::Ready(()) } else { Poll::Pending }
+        if relayed() == 2 * COUNT {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     });
-    tokio::time::timeout(portcullis_net::testing::TEST_TIMEOUT, all_relayed).await.unwrap();
+    tokio::time::timeout(portcullis_net::testing::TEST_TIMEOUT, all_relayed)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -76,7 +100,11 @@ async fn a_response_waits_until_the_socket_of_the_service_is_writable() {
     let service = &sockets.client.socket.io;
     service.writable().await.unwrap();
     // Clears the readiness, as a full send buffer does.
-    service.try_io::<()>(tokio::io::Interest::WRITABLE, || Err(ErrorKind::WouldBlock.into())).unwrap_err();
+    service
+        .try_io::<()>(tokio::io::Interest::WRITABLE, || {
+            Err(ErrorKind::WouldBlock.into())
+        })
+        .unwrap_err();
     let held = sockets.session().try_relay_to_client(&mut [0; 8]).unwrap();
     assert_eq!(held.as_ref().map(Queued::bytes), Some(&b"a"[..]));
 }
@@ -86,13 +114,24 @@ async fn a_datagram_that_cannot_be_sent_is_counted_and_the_session_continues() {
     let sockets = Sockets::new().await;
     let (sender, datagrams) = unbounded_channel();
     for length in [65_535, 1] {
-        assert!(sender.send(sockets.client.share.hold(&vec![0; length]).unwrap()).is_ok());
+        assert!(
+            sender
+                .send(sockets.client.share.hold(&vec![0; length]).unwrap())
+                .is_ok()
+        );
     }
     drop(sender);
     let session = sockets.session();
     assert_eq!(session.run(datagrams).await, "");
     let dropped = session.dropped;
-    assert_eq!((session.received.get(), dropped.send_failed.get(), dropped.session_closed.get()), (1, 1, 0));
+    assert_eq!(
+        (
+            session.received.get(),
+            dropped.send_failed.get(),
+            dropped.session_closed.get()
+        ),
+        (1, 1, 0)
+    );
 }
 
 #[tokio::test]

@@ -25,7 +25,11 @@ enum Listing {
 }
 
 #[inline]
-pub fn requirement(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> Requirement {
+pub fn requirement(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    scripted: Option<&Scripted>,
+) -> Requirement {
     let authenticates = !route.policy.authentication.is_empty();
     let is_choice = authenticates && route.policy.satisfy == Satisfy::Any;
     match listing(request, route, scripted) {
@@ -46,10 +50,17 @@ fn listing(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripte
         return Listing::Barred;
     }
     let sources = route.policy.sources.as_deref();
-    let own = route.policy.snippet.as_ref().map(|snippet| &snippet.access).filter(|rules| !rules.is_empty());
+    let own = route
+        .policy
+        .snippet
+        .as_ref()
+        .map(|snippet| &snippet.access)
+        .filter(|rules| !rules.is_empty());
     // As in nginx, the rules of a route replace those of its host.
     let inherits = sources.is_none() && !route.policy.is_challenge;
-    let host = scripted.and_then(|scripted| scripted.host.as_ref()).filter(|_| inherits);
+    let host = scripted
+        .and_then(|scripted| scripted.host.as_ref())
+        .filter(|_| inherits);
     let rules = own.or(host.map(|snippet| &snippet.access));
     let listing = |address| match rules.and_then(|rules| rules.outcome(address)) {
         _ if sources.is_some_and(|sources| !sources.admit(address)) => Listing::Denied,

@@ -18,20 +18,35 @@ pub fn exchange(
     auth: &ApiKeyAuth,
     context: &mut RequestContext<'_>,
 ) -> Result<KeyId, Challenge> {
-    let (headers, kept) =
-        (request.headers(), context.accel.as_ref().and_then(|accel| accel.api_key.as_ref()));
-    let kept = kept.filter(|(field, _)| *field == auth.field).map(|(_, line)| line.as_value());
+    let (headers, kept) = (
+        request.headers(),
+        context
+            .accel
+            .as_ref()
+            .and_then(|accel| accel.api_key.as_ref()),
+    );
+    let kept = kept
+        .filter(|(field, _)| *field == auth.field)
+        .map(|(_, line)| line.as_value());
     let lines = || headers.get_all(&auth.field).chain(kept);
     let valid = lines().find_map(|line| Some((line.owned(), auth.keys.find(auth.key_in(line)?)?)));
     let (is_repeated, is_offered) = (lines().nth(1).is_some(), auth.is_offered(headers));
 
     // Other values of `Authorization` are for other rules, or for the backend.
     let with_key = (valid.is_some() || !auth.is_bearer()).then(|| auth.field.clone());
-    let removed: Vec<_> = with_key.into_iter().chain([auth.name_field.clone()]).collect();
+    let removed: Vec<_> = with_key
+        .into_iter()
+        .chain([auth.name_field.clone()])
+        .collect();
     let valid = valid.filter(|_| !is_repeated);
     if let Some(accel) = &mut context.accel {
-        accel.client_fields.iter_mut().for_each(|all| all.remove_if(|name| is_one_of(name, &removed)));
-        accel.api_key = valid.as_ref().map(|(line, _)| (auth.field.clone(), line.clone()));
+        accel
+            .client_fields
+            .iter_mut()
+            .for_each(|all| all.remove_if(|name| is_one_of(name, &removed)));
+        accel.api_key = valid
+            .as_ref()
+            .map(|(line, _)| (auth.field.clone(), line.clone()));
     }
     request.remove_fields(removed);
 
@@ -42,10 +57,18 @@ pub fn exchange(
 }
 
 pub fn challenge(auth: &ApiKeyAuth, is_offered: bool) -> Challenge {
-    let line = if auth.is_bearer() { "Bearer".into() } else { format!("ApiKey header=\"{}\"", auth.field) };
+    let line = if auth.is_bearer() {
+        "Bearer".into()
+    } else {
+        format!("ApiKey header=\"{}\"", auth.field)
+    };
     Challenge {
         lines: HeaderValue::try_from(line).into_iter().collect(),
-        reason: Some(if is_offered { Reason::ApiKeyInvalid } else { Reason::ApiKeyMissing }),
+        reason: Some(if is_offered {
+            Reason::ApiKeyInvalid
+        } else {
+            Reason::ApiKeyMissing
+        }),
         // A bearer token can be meant for a later rule, which knows its fault.
         fault: (is_offered && !auth.is_bearer()).then(|| "the API key is invalid".into()),
         ..Challenge::default()
@@ -55,8 +78,11 @@ pub fn challenge(auth: &ApiKeyAuth, is_offered: bool) -> Challenge {
 /// Takes the key from a request that the stage `route` has answered, for its error page and its log record.
 #[cold]
 pub fn conceal(request: &mut ClientRequest<'_>, context: &mut RequestContext<'_>) {
-    if let Some(auth) =
-        context.record.route.as_ref().and_then(|route| route.policy.authentication.api_key().cloned())
+    if let Some(auth) = context
+        .record
+        .route
+        .as_ref()
+        .and_then(|route| route.policy.authentication.api_key().cloned())
     {
         _ = exchange(request, &auth, context);
     }

@@ -61,7 +61,9 @@ pub async fn check_rule(
     let scope = Scope {
         namespace: &route.owner.namespace,
         target: scripted::selecting_target(context.scripted.as_deref(), request),
-        certificate: certificate.map(CertificateFields::to_map).unwrap_or_default(),
+        certificate: certificate
+            .map(CertificateFields::to_map)
+            .unwrap_or_default(),
         vouched: route.policy.identity_fields().cloned().collect(),
         timeout: route.policy.read_timeout,
     };
@@ -77,8 +79,12 @@ pub async fn run(
     context: &mut RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
     for service in services {
-        let body =
-            ForwardedBody::read(request, service.filter.max_body, scope.namespace, &mut context.record);
+        let body = ForwardedBody::read(
+            request,
+            service.filter.max_body,
+            scope.namespace,
+            &mut context.record,
+        );
         let body = body.await?;
         let fields = fields_for(request, &service.filter, scope, identity);
         if let Some(id) = request.subrequest_id() {
@@ -87,20 +93,33 @@ pub async fn run(
         Refusal::check_work()?;
         let consent = match ask(request, service, scope, fields, body).await {
             Ok(Verdict::Allow(consent)) => consent,
-            Ok(Verdict::Deny(denial)) => return Err(denial.into_refusal(context.recipient.grpc.as_ref())),
+            Ok(Verdict::Deny(denial)) => {
+                return Err(denial.into_refusal(context.recipient.grpc.as_ref()));
+            }
             Err(failure) => return Err(unavailable(request, service, failure)),
         };
-        let Consent { replaced, fields, for_client } = consent;
+        let Consent {
+            replaced,
+            fields,
+            for_client,
+        } = consent;
         afford(replaced.len(), request.headers().len() + identity.0.len());
         Refusal::check_work()?;
         identity.0.retain(|(name, _)| !is_one_of(name, &replaced));
-        let mut lines: Vec<_> = fields.iter().map(|(name, value)| (name.clone(), value.owned())).collect();
+        let mut lines: Vec<_> = fields
+            .iter()
+            .map(|(name, value)| (name.clone(), value.owned()))
+            .collect();
         // The lines of one name must be adjacent.
         lines.sort_by(|a, b| a.0.as_str().cmp(b.0.as_str()));
         identity.0.extend(lines);
         request.remove_fields(replaced);
         if !for_client.is_empty() {
-            context.filtering.get_or_insert_default().for_client.extend(for_client);
+            context
+                .filtering
+                .get_or_insert_default()
+                .for_client
+                .extend(for_client);
         }
     }
     Ok(())
@@ -115,7 +134,10 @@ fn fields_for(
 ) -> OutgoingFields {
     let mut fields = request.copy_fields();
     fields.headers.insert_all(&scope.certificate);
-    if afford(scope.vouched.len() + filter.edits.len() + identity.0.len(), fields.headers.len()) {
+    if afford(
+        scope.vouched.len() + filter.edits.len() + identity.0.len(),
+        fields.headers.len(),
+    ) {
         let mut writer = fields.writer();
         writer.remove_vouched(&scope.vouched);
         filter.edits.iter().for_each(|edit| writer.edit(edit));
@@ -131,23 +153,38 @@ async fn ask(
     fields: OutgoingFields,
     body: ForwardedBody,
 ) -> Result<Verdict, Failure> {
-    let (filter, deadlines) = (&*service.filter, &request.visitor().connection.pipeline.worker.deadlines);
+    let (filter, deadlines) = (
+        &*service.filter,
+        &request.visitor().connection.pipeline.worker.deadlines,
+    );
     let decided = async {
         match &filter.protocol {
-            AuthProtocol::Http { prefix, response_fields } => {
-                let outgoing =
-                    by_http::request(request, prefix, &scope.target, &filter.request_fields, fields, body)?;
+            AuthProtocol::Http {
+                prefix,
+                response_fields,
+            } => {
+                let outgoing = by_http::request(
+                    request,
+                    prefix,
+                    &scope.target,
+                    &filter.request_fields,
+                    fields,
+                    body,
+                )?;
                 let (response, _in_flight) = send(request, service, outgoing).await?;
                 by_http::verdict(response, response_fields, deadlines).await
             }
             AuthProtocol::Grpc => {
-                let (outgoing, headers) = by_grpc::request(request, &scope.target, service, fields, body)?;
+                let (outgoing, headers) =
+                    by_grpc::request(request, &scope.target, service, fields, body)?;
                 let (response, _in_flight) = send(request, service, outgoing).await?;
                 by_grpc::verdict(&by_grpc::message(response).await?, &headers)
             }
         }
     };
-    let decided = deadlines.timeout(scope.timeout.min(service.policy.read_timeout), decided).await;
+    let decided = deadlines
+        .timeout(scope.timeout.min(service.policy.read_timeout), decided)
+        .await;
     decided.unwrap_or_else(|_| Err(UpstreamError::from(FailureReason::ReadTimeout).into()))
 }
 
@@ -158,10 +195,16 @@ async fn send(
 ) -> Result<(Response<ResponseBody<RequestBody>>, ExchangeGuard), Failure> {
     let (connection, settings) = (request.visitor().connection, request.visitor().settings);
     let pipeline = &connection.pipeline;
-    let cluster = pipeline.worker.with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
+    let cluster = pipeline
+        .worker
+        .with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
     let cluster = cluster.ok_or(Failure::Invalid("the Service is not known yet"))?;
     // A check changes nothing, whatever its method is. A status is a decision, and is not retried.
-    let retries = Retries { non_idempotent: true, statuses: 0, ..settings.retries };
+    let retries = Retries {
+        non_idempotent: true,
+        statuses: 0,
+        ..settings.retries
+    };
     let peer = connection.policy_peer();
     Ok(subrequest::send_to(pipeline, peer, &cluster, &service.policy, outgoing, retries).await?)
 }
@@ -173,13 +216,18 @@ fn unavailable(
 ) -> Box<Refusal> {
     match failure {
         Failure::BufferFull => body::buffer_full(request),
-        Failure::Upstream(UpstreamError { reason: FailureReason::Exhausted(budget), .. }) => {
-            Refusal::new(budget.reason(), "too many requests wait for the authentication service")
-        }
+        Failure::Upstream(UpstreamError {
+            reason: FailureReason::Exhausted(budget),
+            ..
+        }) => Refusal::new(
+            budget.reason(),
+            "too many requests wait for the authentication service",
+        ),
         error => {
             let (client, service) = (request.visitor().connection.peer, &service.cluster);
             tracing::debug!(%client, %service, %error, "the Service of an ExternalAuth filter failed");
-            let message = "the authentication service is unavailable or sent an unexpected response";
+            let message =
+                "the authentication service is unavailable or sent an unexpected response";
             Refusal::new(Reason::AuthFilterUnavailable, message)
         }
     }

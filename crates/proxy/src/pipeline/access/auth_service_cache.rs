@@ -46,16 +46,27 @@ impl CacheKey {
         request: &RequestValues<'_>,
     ) -> Option<Self> {
         let values: Vec<_> = rules.key.values(request).collect();
-        let mut credentials = values.iter().filter(|(_, is_credential)| *is_credential).peekable();
-        let is_anonymous = credentials.peek().is_some() && credentials.all(|(value, _)| value.is_empty());
+        let mut credentials = values
+            .iter()
+            .filter(|(_, is_credential)| *is_credential)
+            .peekable();
+        let is_anonymous =
+            credentials.peek().is_some() && credentials.all(|(value, _)| value.is_empty());
         if is_anonymous || rules.key.fill_bytes(request).is_empty() {
             return None;
         }
         let (address, url) = (Arc::as_ptr(route).addr().to_ne_bytes(), url.to_string());
         let scope = [&address[..], request.host.as_bytes(), url.as_bytes()];
-        let digest =
-            digest_of(scope.into_iter().chain(client).chain(values.iter().map(|(value, _)| &value[..])))?;
-        Some(Self { digest, route: Arc::downgrade(route) })
+        let digest = digest_of(
+            scope
+                .into_iter()
+                .chain(client)
+                .chain(values.iter().map(|(value, _)| &value[..])),
+        )?;
+        Some(Self {
+            digest,
+            route: Arc::downgrade(route),
+        })
     }
 }
 
@@ -84,9 +95,16 @@ struct Entry {
 }
 
 impl AuthServiceCache {
-    pub fn get(&self, key: &CacheKey, request: &Fields, now: Tick) -> Option<Rc<AuthServiceResponse>> {
+    pub fn get(
+        &self,
+        key: &CacheKey,
+        request: &Fields,
+        now: Tick,
+    ) -> Option<Rc<AuthServiceResponse>> {
         let entries = self.entries.borrow();
-        let entry = entries.get(&key.digest).filter(|entry| entry.is_fresh(now))?;
+        let entry = entries
+            .get(&key.digest)
+            .filter(|entry| entry.is_fresh(now))?;
         (entry.variant == variant(&entry.response.headers, request)).then(|| entry.response.clone())
     }
 
@@ -99,19 +117,36 @@ impl AuthServiceCache {
         request: &Fields,
         now: Tick,
     ) {
-        let Some(configured) = rules.lifetime(response.status) else { return };
-        let lifetime = stated_lifetime(&response.headers).map_or(configured, |stated| stated.min(configured));
+        let Some(configured) = rules.lifetime(response.status) else {
+            return;
+        };
+        let lifetime =
+            stated_lifetime(&response.headers).map_or(configured, |stated| stated.min(configured));
         if lifetime.is_zero() {
             return;
         }
         // A clone would keep the text of removed lines, which the size does not count.
         let headers: Fields = response.headers.iter().collect();
-        let size: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+        let size: usize = headers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len())
+            .sum();
         let variant = variant(&headers, request);
-        let response = Rc::new(AuthServiceResponse { status: response.status, headers });
-        let entry = Entry { response, variant, since: now, lifetime, _route: key.route };
+        let response = Rc::new(AuthServiceResponse {
+            status: response.status,
+            headers,
+        });
+        let entry = Entry {
+            response,
+            variant,
+            since: now,
+            lifetime,
+            _route: key.route,
+        };
         let size = size.max(MAX_SIZE / MAX_ENTRIES);
-        self.entries.borrow_mut().insert(key.digest, entry, size, |it| !it.is_fresh(now));
+        self.entries
+            .borrow_mut()
+            .insert(key.digest, entry, size, |it| !it.is_fresh(now));
     }
 }
 
@@ -123,39 +158,57 @@ impl Entry {
 
 /// The elements of a list in all lines of a field, in lower case.
 fn elements(headers: &Fields, name: HeaderName) -> impl Iterator<Item = String> {
-    let lines = headers.get_all(name).flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    let lines = headers
+        .get_all(name)
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
     lines.map(|element| String::from_utf8_lossy(element.trim_ascii()).to_ascii_lowercase())
 }
 
 /// `None` if the response does not vary.
 fn variant(response: &Fields, request: &Fields) -> Option<Digest> {
     let lines = |name: String| {
-        let lines = HeaderName::try_from(name).into_iter().flat_map(|name| request.get_all(name));
+        let lines = HeaderName::try_from(name)
+            .into_iter()
+            .flat_map(|name| request.get_all(name));
         lines.map(Value::as_bytes).chain([&b"\n"[..]])
     };
-    response.contains(VARY).then(|| digest_of(elements(response, VARY).flat_map(lines)))?
+    response
+        .contains(VARY)
+        .then(|| digest_of(elements(response, VARY).flat_map(lines)))?
 }
 
 /// How long a shared cache may use a response (RFC 9111, sections 3 and 4.2.1). `None` if it does not say.
 fn stated_lifetime(headers: &Fields) -> Option<Duration> {
     let seconds = |text: &str| Duration::from_secs(text.trim_matches('"').parse().unwrap_or(0));
-    let of_directive = |directive: String| match directive.split_once('=').unwrap_or((&directive, "")) {
-        ("no-store" | "no-cache" | "private", _) => Some(Duration::ZERO),
-        ("max-age" | "s-maxage", value) => Some(seconds(value)),
-        _ => None,
-    };
+    let of_directive =
+        |directive: String| match directive.split_once('=').unwrap_or((&directive, "")) {
+            ("no-store" | "no-cache" | "private", _) => Some(Duration::ZERO),
+            ("max-age" | "s-maxage", value) => Some(seconds(value)),
+            _ => None,
+        };
     let expires = || {
-        let date = headers.get(EXPIRES)?.to_str().ok().and_then(|date| httpdate::parse_http_date(date).ok());
-        Some(date.and_then(|date| date.duration_since(SystemTime::now()).ok()).unwrap_or_default())
+        let date = headers
+            .get(EXPIRES)?
+            .to_str()
+            .ok()
+            .and_then(|date| httpdate::parse_http_date(date).ok());
+        Some(
+            date.and_then(|date| date.duration_since(SystemTime::now()).ok())
+                .unwrap_or_default(),
+        )
     };
     // A cookie is meant for one client.
-    let is_personal = headers.contains(SET_COOKIE) || elements(headers, VARY).any(|name| name == "*");
+    let is_personal =
+        headers.contains(SET_COOKIE) || elements(headers, VARY).any(|name| name == "*");
     let limits = [
         is_personal.then_some(Duration::ZERO),
         headers
             .get(HeaderName::from_static("x-accel-expires"))
             .map(|value| seconds(value.to_str().unwrap_or_default())),
-        elements(headers, CACHE_CONTROL).filter_map(of_directive).min().or_else(expires),
+        elements(headers, CACHE_CONTROL)
+            .filter_map(of_directive)
+            .min()
+            .or_else(expires),
     ];
     limits.into_iter().flatten().min()
 }
@@ -171,24 +224,44 @@ mod tests {
     fn headers(lines: &str) -> Fields {
         let field = |line: &str| {
             let (name, value) = line.split_once(": ").unwrap();
-            (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap())
+            (
+                name.parse::<HeaderName>().unwrap(),
+                value.parse::<HeaderValue>().unwrap(),
+            )
         };
         lines.lines().map(field).collect()
     }
 
     fn key(number: usize) -> CacheKey {
-        CacheKey { digest: digest_of([&number.to_ne_bytes()[..]].into_iter()).unwrap(), route: Weak::new() }
+        CacheKey {
+            digest: digest_of([&number.to_ne_bytes()[..]].into_iter()).unwrap(),
+            route: Weak::new(),
+        }
     }
 
     fn put(cache: &AuthServiceCache, number: usize, response: &str, request: &str) {
         let lifetimes = [(StatusCode::OK, Duration::from_secs(300))].into();
-        let rules = AuthCache { key: RequestText::literal("a"), lifetimes };
-        let response = AuthServiceResponse { status: StatusCode::OK, headers: headers(response) };
-        cache.put(key(number), &rules, &response, &headers(request), Tick::default());
+        let rules = AuthCache {
+            key: RequestText::literal("a"),
+            lifetimes,
+        };
+        let response = AuthServiceResponse {
+            status: StatusCode::OK,
+            headers: headers(response),
+        };
+        cache.put(
+            key(number),
+            &rules,
+            &response,
+            &headers(request),
+            Tick::default(),
+        );
     }
 
     fn has(cache: &AuthServiceCache, number: usize, request: &str) -> bool {
-        cache.get(&key(number), &headers(request), Tick::default()).is_some()
+        cache
+            .get(&key(number), &headers(request), Tick::default())
+            .is_some()
     }
 
     #[test]
@@ -198,7 +271,10 @@ mod tests {
             ("Cache-Control: public\nPragma: no-cache", None),
             ("Cache-Control: max-age=60, s-maxage=5", Some(5)),
             ("Cache-Control: max-age=60\nExpires: 0", Some(60)),
-            ("Cache-Control: max-age=60\nCache-Control: No-Store", Some(0)),
+            (
+                "Cache-Control: max-age=60\nCache-Control: No-Store",
+                Some(0),
+            ),
             ("Cache-Control: private=\"x\"", Some(0)),
             ("Cache-Control: no-cache", Some(0)),
             ("Cache-Control: max-age=soon", Some(0)),
@@ -208,7 +284,11 @@ mod tests {
             ("Set-Cookie: a=b\nCache-Control: max-age=60", Some(0)),
             ("Vary: Accept, *", Some(0)),
         ] {
-            assert_eq!(stated_lifetime(&headers(lines)), seconds.map(Duration::from_secs), "{lines}");
+            assert_eq!(
+                stated_lifetime(&headers(lines)),
+                seconds.map(Duration::from_secs),
+                "{lines}"
+            );
         }
     }
 
@@ -224,11 +304,16 @@ mod tests {
 
     #[test]
     fn holds_many_large_tokens_but_no_more_than_its_limits() {
-        let (cache, token) = (AuthServiceCache::default(), format!("Authorization: {}", "a".repeat(8000)));
+        let (cache, token) = (
+            AuthServiceCache::default(),
+            format!("Authorization: {}", "a".repeat(8000)),
+        );
         (0..MAX_ENTRIES).for_each(|number| put(&cache, number, &token, ""));
         assert!((0..MAX_ENTRIES).all(|number| has(&cache, number, "")));
         put(&cache, MAX_ENTRIES, "", "");
-        assert!(has(&cache, MAX_ENTRIES, "") && !(0..MAX_ENTRIES).all(|number| has(&cache, number, "")));
+        assert!(
+            has(&cache, MAX_ENTRIES, "") && !(0..MAX_ENTRIES).all(|number| has(&cache, number, ""))
+        );
 
         let huge = format!("X-A: {}", "a".repeat(60_000));
         (0..1000).for_each(|number| put(&cache, number, &huge, ""));

@@ -16,7 +16,10 @@ impl BlockedFields {
     pub fn new(settings: &Settings) -> Option<Self> {
         let user_agents = Matcher::new(&settings.block_user_agents);
         let referers = Matcher::new(&settings.block_referers);
-        (user_agents.is_some() || referers.is_some()).then_some(Self { user_agents, referers })
+        (user_agents.is_some() || referers.is_some()).then_some(Self {
+            user_agents,
+            referers,
+        })
     }
 
     /// Like in nginx, a missing field counts as an empty one.

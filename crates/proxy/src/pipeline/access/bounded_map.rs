@@ -17,7 +17,10 @@ pub struct BoundedMap<K, V, const CAPACITY: usize> {
 
 impl<K, V, const CAPACITY: usize> Default for BoundedMap<K, V, CAPACITY> {
     fn default() -> Self {
-        Self { entries: AHashMap::default(), size: 0 }
+        Self {
+            entries: AHashMap::default(),
+            size: 0,
+        }
     }
 }
 
@@ -55,7 +58,9 @@ mod tests {
 
     fn full() -> Map {
         let mut map = Map::default();
-        (0..800).chain(0..800).for_each(|key| map.insert(key, key, 10, |_| false));
+        (0..800)
+            .chain(0..800)
+            .for_each(|key| map.insert(key, key, 10, |_| false));
         assert_eq!((map.entries.len(), map.size), (800, 8000));
         map
     }
@@ -64,7 +69,10 @@ mod tests {
     fn a_full_map_keeps_most_entries() {
         let mut map = full();
         map.insert(800, 800, 10, |_| false);
-        assert_eq!((map.entries.len(), map.size, map.get(&800)), (701, 7010, Some(&800)));
+        assert_eq!(
+            (map.entries.len(), map.size, map.get(&800)),
+            (701, 7010, Some(&800))
+        );
     }
 
     #[test]

@@ -25,8 +25,12 @@ pub struct CertificateFields {
 }
 
 impl CertificateFields {
-    const NOTHING: Self =
-        Self { verify: HeaderValue::from_static("NONE"), subject: None, issuer: None, certificate: None };
+    const NOTHING: Self = Self {
+        verify: HeaderValue::from_static("NONE"),
+        subject: None,
+        issuer: None,
+        certificate: None,
+    };
 
     fn new(verify: &'static str, client: &ClientCertificate, check: &ClientCheck) -> Self {
         client.verdict.set(verify);
@@ -39,7 +43,10 @@ impl CertificateFields {
     }
 
     pub fn verified_subject(&self) -> Option<&[u8]> {
-        self.subject.as_ref().filter(|_| self.verify == "SUCCESS").map(HeaderValue::as_bytes)
+        self.subject
+            .as_ref()
+            .filter(|_| self.verify == "SUCCESS")
+            .map(HeaderValue::as_bytes)
     }
 
     pub fn to_map(&self) -> Fields {
@@ -67,7 +74,9 @@ impl CertificateFields {
 #[inline]
 pub fn check(view: &RouteView<'_>) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
     let auth = view.rules.and_then(|host| host.client_auth.as_deref());
-    auth.filter(|_| !is_unencrypted(view)).map(|auth| verified(auth, view).map(Box::new)).transpose()
+    auth.filter(|_| !is_unencrypted(view))
+        .map(|auth| verified(auth, view).map(Box::new))
+        .transpose()
 }
 
 fn is_unencrypted(view: &RouteView<'_>) -> bool {
@@ -75,17 +84,27 @@ fn is_unencrypted(view: &RouteView<'_>) -> bool {
 }
 
 fn verified(auth: &ClientAuth, view: &RouteView<'_>) -> Result<CertificateFields, Box<Refusal>> {
-    let Some(check) = auth.check() else { return Err(cannot_be_checked()) };
+    let Some(check) = auth.check() else {
+        return Err(cannot_be_checked());
+    };
     let tls = view.connection().tls.as_ref();
     if tls.is_some_and(|tls| tls.port == TlsPort::Mesh) && auth.requires_tls() {
         // On this port, client certificates are verified for the mesh only.
         return Err(Refusal::misdirected());
     }
-    view.connection().client_certificate().inspect(|client| client.verdict.set("NONE"));
-    let presented = view.connection().client_certificate().filter(|_| check.verify != VerifyClient::Off);
+    view.connection()
+        .client_certificate()
+        .inspect(|client| client.verdict.set("NONE"));
+    let presented = view
+        .connection()
+        .client_certificate()
+        .filter(|_| check.verify != VerifyClient::Off);
     let (verified, refused) = match presented {
         Some(client) => verify(client, check),
-        None => (CertificateFields::NOTHING, (check.verify == VerifyClient::On).then_some(MISSING)),
+        None => (
+            CertificateFields::NOTHING,
+            (check.verify == VerifyClient::On).then_some(MISSING),
+        ),
     };
     if let Some((reason, message)) = refused {
         // For a different CA, the client might have presented another certificate.
@@ -93,18 +112,27 @@ fn verified(auth: &ClientAuth, view: &RouteView<'_>) -> Result<CertificateFields
         if requested.is_some_and(|requested| !requested.is_same(&check.authorities)) {
             return Err(Refusal::misdirected());
         }
-        let page = check.error_page.as_ref().and_then(|page| to_error_page(view.request, page, reason));
+        let page = check
+            .error_page
+            .as_ref()
+            .and_then(|page| to_error_page(view.request, page, reason));
         return Err(page.unwrap_or_else(|| Refusal::new(reason, message)));
     }
-    let is_allowed = check.subject.as_ref().is_none_or(|subject| match presented {
-        Some(client) => client.is_for(subject),
-        // Without a certificate, the subject is empty.
-        None => subject.is_match(b""),
-    });
+    let is_allowed = check
+        .subject
+        .as_ref()
+        .is_none_or(|subject| match presented {
+            Some(client) => client.is_for(subject),
+            // Without a certificate, the subject is empty.
+            None => subject.is_match(b""),
+        });
     if is_allowed {
         Ok(verified)
     } else {
-        Err(Refusal::new(Reason::ClientCertificateSubject, "access denied for this client certificate"))
+        Err(Refusal::new(
+            Reason::ClientCertificateSubject,
+            "access denied for this client certificate",
+        ))
     }
 }
 
@@ -116,21 +144,26 @@ pub fn check_unencrypted(
     route: &Route,
 ) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
     let auth = host.client_auth.as_ref().filter(|_| is_unencrypted(view));
-    auth.map(|auth| unverified(auth, route).map(Box::new)).transpose()
+    auth.map(|auth| unverified(auth, route).map(Box::new))
+        .transpose()
 }
 
 /// Whether the request came over plain HTTP, and can therefore only get a redirect or a refusal.
 pub fn requires_tls_instead(view: &RouteView<'_>, host: &Host, route: &Route) -> bool {
-    host.client_auth.as_ref().is_some_and(|auth| auth.requires_tls())
+    host.client_auth
+        .as_ref()
+        .is_some_and(|auth| auth.requires_tls())
         && is_unencrypted(view)
         && route.policy.redirect != HttpsRedirect::Exempt
 }
 
 fn unverified(auth: &ClientAuth, route: &Route) -> Result<CertificateFields, Box<Refusal>> {
-    let harmless =
-        route.policy.redirect == HttpsRedirect::Exempt || matches!(route.action, RouteAction::Redirect(_));
+    let harmless = route.policy.redirect == HttpsRedirect::Exempt
+        || matches!(route.action, RouteAction::Redirect(_));
     match auth {
-        ClientAuth::Checked(_) if harmless || !auth.requires_tls() => Ok(CertificateFields::NOTHING),
+        ClientAuth::Checked(_) if harmless || !auth.requires_tls() => {
+            Ok(CertificateFields::NOTHING)
+        }
         ClientAuth::Refused if route.policy.redirect == HttpsRedirect::Exempt => {
             Ok(CertificateFields::NOTHING)
         }
@@ -142,7 +175,10 @@ fn unverified(auth: &ClientAuth, route: &Route) -> Result<CertificateFields, Box
     }
 }
 
-const MISSING: Fault = (Reason::ClientCertificateMissing, "client certificate required");
+const MISSING: Fault = (
+    Reason::ClientCertificateMissing,
+    "client certificate required",
+);
 const BAD: Fault = (Reason::ClientCertificateBad, "invalid client certificate");
 /// Named, because renewals at public CAs remove the usage without any change in the configuration.
 const WRONG_USAGE: Fault = (
@@ -165,8 +201,15 @@ fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields
     };
     let passes = check.verify == VerifyClient::Unenforced
         || check.verify == VerifyClient::OptionalNoCa && fault.is_unknown_authority();
-    let refusal = if fault == ChainError::Purpose { WRONG_USAGE } else { BAD };
-    (CertificateFields::new(fault.failed(), client, check), (!passes).then_some(refusal))
+    let refusal = if fault == ChainError::Purpose {
+        WRONG_USAGE
+    } else {
+        BAD
+    };
+    (
+        CertificateFields::new(fault.failed(), client, check),
+        (!passes).then_some(refusal),
+    )
 }
 
 fn cannot_be_checked() -> Box<Refusal> {

@@ -39,7 +39,10 @@ pub fn check_settings(settings: &RequestSettings, route: &Route) -> Result<(), B
 
 #[inline]
 pub fn check_route(route: &Route) -> Result<(), Box<Refusal>> {
-    route.action.closure().map_or(Ok(()), |closure| Err(refusal(closure)))
+    route
+        .action
+        .closure()
+        .map_or(Ok(()), |closure| Err(refusal(closure)))
 }
 
 #[cold]

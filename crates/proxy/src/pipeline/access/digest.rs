@@ -23,21 +23,36 @@ use crate::pipeline::receive::request::ClientRequest;
 const NONCE_LIFETIME: u64 = 300;
 
 /// The error is the value of `WWW-Authenticate`.
-pub fn check(request: &ClientRequest<'_>, auth: &PasswordAuth, realm: &str) -> Result<(), HeaderValue> {
+pub fn check(
+    request: &ClientRequest<'_>,
+    auth: &PasswordAuth,
+    realm: &str,
+) -> Result<(), HeaderValue> {
     let visitor = request.visitor();
-    let nonces = Nonces { key: &visitor.connection.pipeline.passwords.known, client: visitor.address.client };
+    let nonces = Nonces {
+        key: &visitor.connection.pipeline.passwords.known,
+        client: visitor.address.client,
+    };
     let credentials = DigestCredentials::of(request.headers()).filter(|credentials| {
         credentials.is_correct(&auth.users, realm, request.method().as_str())
             && is_same_target(credentials.get("uri"), request)
     });
     let now = clock::seconds();
-    if credentials.as_ref().is_some_and(|credentials| nonces.is_valid(credentials.get("nonce"), now)) {
+    if credentials
+        .as_ref()
+        .is_some_and(|credentials| nonces.is_valid(credentials.get("nonce"), now))
+    {
         return Ok(());
     }
     let nonce = nonces.issue(now).unwrap_or_default();
-    let stale = if credentials.is_some() { ", stale=true" } else { "" };
+    let stale = if credentials.is_some() {
+        ", stale=true"
+    } else {
+        ""
+    };
     let parameters = format!(", qop=\"auth\", algorithm=MD5, nonce=\"{nonce}\"{stale}");
-    let challenge = HeaderValue::try_from([auth.challenge.as_bytes(), parameters.as_bytes()].concat());
+    let challenge =
+        HeaderValue::try_from([auth.challenge.as_bytes(), parameters.as_bytes()].concat());
     Err(challenge.unwrap_or_else(|_| auth.challenge.clone()))
 }
 
@@ -50,7 +65,8 @@ fn is_same_target(signed: &str, request: &ClientRequest<'_>) -> bool {
     let requested = request.uri().query().unwrap_or_default();
     // The URI of the request has escapes for characters that `http::Uri` rejects.
     let is_same_query = query == requested
-        || (query.contains(['"', '<', '>']) && percent_decode_str(query).eq(percent_decode_str(requested)));
+        || (query.contains(['"', '<', '>'])
+            && percent_decode_str(query).eq(percent_decode_str(requested)));
     is_same_query && canonical_path(path).is_ok_and(|path| path == request.path())
 }
 
@@ -66,11 +82,15 @@ impl Nonces<'_> {
     }
 
     fn is_valid(&self, nonce: &str, now: u64) -> bool {
-        let issued = nonce.split_once('.').and_then(|(time, _)| time.parse().ok());
-        let expected =
-            issued.filter(|issued| now.abs_diff(*issued) <= NONCE_LIFETIME).and_then(|at| self.issue(at));
-        expected
-            .is_some_and(|expected| verify_slices_are_equal(expected.as_bytes(), nonce.as_bytes()).is_ok())
+        let issued = nonce
+            .split_once('.')
+            .and_then(|(time, _)| time.parse().ok());
+        let expected = issued
+            .filter(|issued| now.abs_diff(*issued) <= NONCE_LIFETIME)
+            .and_then(|at| self.issue(at));
+        expected.is_some_and(|expected| {
+            verify_slices_are_equal(expected.as_bytes(), nonce.as_bytes()).is_ok()
+        })
     }
 }
 
@@ -86,8 +106,9 @@ impl<'a> DigestCredentials<'a> {
 
     /// RFC 9110, section 11.4.
     pub fn parse(field: &'a str) -> Option<Self> {
-        let (_, mut rest) =
-            field.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("digest"))?;
+        let (_, mut rest) = field
+            .split_once(' ')
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("digest"))?;
         let mut parameters = Vec::new();
         while let Some((name, after)) = rest.split_once('=') {
             let (value, after) = take_value(after.trim_start())?;
@@ -99,17 +120,32 @@ impl<'a> DigestCredentials<'a> {
 
     /// Empty if the parameter is missing or repeated: the backend must not read another user name than the gateway.
     fn get(&self, name: &str) -> &str {
-        let mut found = self.0.iter().filter(|(it, _)| it.eq_ignore_ascii_case(name));
-        found.next().filter(|_| found.next().is_none()).map_or("", |(_, value)| value)
+        let mut found = self
+            .0
+            .iter()
+            .filter(|(it, _)| it.eq_ignore_ascii_case(name));
+        found
+            .next()
+            .filter(|_| found.next().is_none())
+            .map_or("", |(_, value)| value)
     }
 
     /// RFC 7616, section 3.4.1. Takes the same time for unknown users.
     fn is_correct(&self, users: &Users, realm: &str, method: &str) -> bool {
         let md5 = |parts: &[&str]| HEXLOWER.encode(&Md5::digest(parts.join(":")));
-        let secret = users.digest_secret(realm, self.get("username").as_bytes()).map(|secret| &*secret.0);
+        let secret = users
+            .digest_secret(realm, self.get("username").as_bytes())
+            .map(|secret| &*secret.0);
         let [nonce, count, client_nonce] = ["nonce", "nc", "cnonce"].map(|name| self.get(name));
         let request = md5(&[method, self.get("uri")]);
-        let expected = md5(&[secret.unwrap_or(&request), nonce, count, client_nonce, "auth", &request]);
+        let expected = md5(&[
+            secret.unwrap_or(&request),
+            nonce,
+            count,
+            client_nonce,
+            "auth",
+            &request,
+        ]);
         verify_slices_are_equal(expected.as_bytes(), self.get("response").as_bytes()).is_ok()
             && secret.is_some()
     }
@@ -145,8 +181,20 @@ mod tests {
         assert!(nonces.is_valid(&nonce, 1000 + NONCE_LIFETIME));
         assert!(!nonces.is_valid(&nonce, 1001 + NONCE_LIFETIME));
         assert!(!nonces.is_valid(&nonce.replace("1000.", "2000."), 2000));
-        assert!(!Nonces { key, client: [192, 0, 2, 2].into() }.is_valid(&nonce, 1000));
-        assert!(!Nonces { key: &PasswordCache::default(), client }.is_valid(&nonce, 1000));
+        assert!(
+            !Nonces {
+                key,
+                client: [192, 0, 2, 2].into()
+            }
+            .is_valid(&nonce, 1000)
+        );
+        assert!(
+            !Nonces {
+                key: &PasswordCache::default(),
+                client
+            }
+            .is_valid(&nonce, 1000)
+        );
     }
 
     proptest! {

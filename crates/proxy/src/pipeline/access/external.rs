@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::header::{
-    CONTENT_LENGTH, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
-    SET_COOKIE, WWW_AUTHENTICATE,
+    CONTENT_LENGTH, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE,
+    RANGE, SET_COOKIE, WWW_AUTHENTICATE,
 };
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use portcullis_base::fields::{Fields, Value};
@@ -38,8 +38,14 @@ const X_SENT_FROM: HeaderName = HeaderName::from_static("x-sent-from");
 const SENDER: &str = "nginx-ingress-controller";
 
 /// Without these, a cached response is complete and holds for every request.
-const CONDITIONS: [HeaderName; 6] =
-    [IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE];
+const CONDITIONS: [HeaderName; 6] = [
+    IF_MATCH,
+    IF_MODIFIED_SINCE,
+    IF_NONE_MATCH,
+    IF_RANGE,
+    IF_UNMODIFIED_SINCE,
+    RANGE,
+];
 
 type Known = [(HeaderName, HeaderValue)];
 
@@ -53,9 +59,12 @@ pub async fn check(
 ) -> RuleOutcome {
     let of_snippet = run_snippet(request, &matched.route, auth, &mut context.scripted);
     let response = match of_snippet {
-        Some(status) => {
-            Refusal::check_work().map(|()| Rc::new(AuthServiceResponse { status, headers: Fields::new() }))
-        }
+        Some(status) => Refusal::check_work().map(|()| {
+            Rc::new(AuthServiceResponse {
+                status,
+                headers: Fields::new(),
+            })
+        }),
         None => response_for(request, matched, auth, known, context.scripted.as_deref()).await,
     };
     if let Some(id) = request.subrequest_id() {
@@ -65,10 +74,20 @@ pub async fn check(
         Ok(response) => response,
         Err(refusal) => return RuleOutcome::Unavailable(refusal),
     };
-    let lines =
-        |name: &HeaderName| headers.get_all(name).filter(|it| !it.is_empty()).map(Value::owned).collect();
+    let lines = |name: &HeaderName| {
+        headers
+            .get_all(name)
+            .filter(|it| !it.is_empty())
+            .map(Value::owned)
+            .collect()
+    };
     if headers.contains(SET_COOKIE) {
-        let of_gateway = context.plan.auth_service_cookies.take().map(|it| it.lines).unwrap_or_default();
+        let of_gateway = context
+            .plan
+            .auth_service_cookies
+            .take()
+            .map(|it| it.lines)
+            .unwrap_or_default();
         let cookies = AuthServiceCookies {
             lines: [of_gateway, lines(&SET_COOKIE)].concat(),
             for_all_statuses: auth.always_set_cookie,
@@ -76,7 +95,11 @@ pub async fn check(
         context.plan.auth_service_cookies = Some(Box::new(cookies));
     }
     // nginx reads the variables in the subrequest, whose response is that of the service.
-    let service = of_snippet.is_none().then_some(Upstream { status: *status, address: None, duration: None });
+    let service = of_snippet.is_none().then_some(Upstream {
+        status: *status,
+        address: None,
+        duration: None,
+    });
     let response = ResponseValues {
         status: Some(*status),
         sent: Some(headers),
@@ -84,23 +107,35 @@ pub async fn check(
         upstream_fields: Some(headers),
         ..ResponseValues::default()
     };
-    assign_variables(request, &matched.route, auth, &response, &mut context.scripted);
+    assign_variables(
+        request,
+        &matched.route,
+        auth,
+        &response,
+        &mut context.scripted,
+    );
     let values = scripted::values(context.scripted.as_deref(), request, Some(&matched.route));
     match *status {
         status if status.is_success() => {
             let named = |name: &HeaderName| {
-                lines(name).into_iter().map(|line| (name.clone(), line)).collect::<Vec<_>>()
+                lines(name)
+                    .into_iter()
+                    .map(|line| (name.clone(), line))
+                    .collect::<Vec<_>>()
             };
-            RuleOutcome::Allow(Identity(auth.response_fields.iter().flat_map(named).collect()))
+            RuleOutcome::Allow(Identity(
+                auth.response_fields.iter().flat_map(named).collect(),
+            ))
         }
         StatusCode::UNAUTHORIZED => RuleOutcome::Challenge(Challenge {
             lines: lines(&WWW_AUTHENTICATE),
             sign_in: auth.sign_in.as_ref().and_then(|page| filled(page, &values)),
             ..Challenge::default()
         }),
-        StatusCode::FORBIDDEN => {
-            RuleOutcome::Deny(Refusal::new(Reason::Forbidden, "access denied by the authentication service"))
-        }
+        StatusCode::FORBIDDEN => RuleOutcome::Deny(Refusal::new(
+            Reason::Forbidden,
+            "access denied by the authentication service",
+        )),
         _ => RuleOutcome::Unavailable(unavailable()),
     }
 }
@@ -112,16 +147,41 @@ fn run_snippet(
     auth: &ExternalAuth,
     scripted: &mut Option<Box<Scripted>>,
 ) -> Option<StatusCode> {
-    let statements = auth.snippet.as_ref().map(|snippet| &snippet.statements).filter(|it| !it.is_empty())?;
-    let Scripted { assigned, handed_over, .. } = &mut **scripted.get_or_insert_default();
+    let statements = auth
+        .snippet
+        .as_ref()
+        .map(|snippet| &snippet.statements)
+        .filter(|it| !it.is_empty())?;
+    let Scripted {
+        assigned,
+        handed_over,
+        ..
+    } = &mut **scripted.get_or_insert_default();
     // In nginx, `$uri` and `$args` are those of the subrequest. A condition that is never true there must allow nothing.
     let target = assigned.target.replace("/_external-auth".into());
-    let (values, fields, course) =
-        (scripted::values(None, request, Some(route)), &mut Vec::new(), &mut Course::default());
-    let values = RequestValues { target: handed_over.as_deref().unwrap_or(values.target), ..values };
-    let outcome = Run { request: values, path: request.path(), assigned, fields, course }.run(statements);
+    let (values, fields, course) = (
+        scripted::values(None, request, Some(route)),
+        &mut Vec::new(),
+        &mut Course::default(),
+    );
+    let values = RequestValues {
+        target: handed_over.as_deref().unwrap_or(values.target),
+        ..values
+    };
+    let outcome = Run {
+        request: values,
+        path: request.path(),
+        assigned,
+        fields,
+        course,
+    }
+    .run(statements);
     assigned.target = target;
-    if let ScriptOutcome::Reply { status, .. } = outcome { Some(status) } else { None }
+    if let ScriptOutcome::Reply { status, .. } = outcome {
+        Some(status)
+    } else {
+        None
+    }
 }
 
 /// From the cache, or else from the service. If that does not respond, the status is 502 or 504.
@@ -133,33 +193,56 @@ async fn response_for(
     scripted: Option<&Scripted>,
 ) -> Result<Rc<AuthServiceResponse>, Box<Refusal>> {
     let connection = request.visitor().connection;
-    let (cache, deadlines) = (&connection.pipeline.auth_service_cache, &connection.pipeline.worker.deadlines);
+    let (cache, deadlines) = (
+        &connection.pipeline.auth_service_cache,
+        &connection.pipeline.worker.deadlines,
+    );
     let values = scripted::values(scripted, request, Some(&matched.route));
     let url = url_for(request, auth, scripted, &values)?;
-    let route = scripted.and_then(|scripted| scripted.base.as_ref()).unwrap_or(&matched.route);
+    let route = scripted
+        .and_then(|scripted| scripted.base.as_ref())
+        .unwrap_or(&matched.route);
     let key = auth.cache.as_ref().and_then(|cache| {
         let ([name, token], users) = (client_of(request, route), users_of(request, known));
-        CacheKey::new(cache, route, &url, [name, &[token, &users].join(&b'\n')], &values)
+        CacheKey::new(
+            cache,
+            route,
+            &url,
+            [name, &[token, &users].join(&b'\n')],
+            &values,
+        )
     });
     Refusal::check_work()?;
-    if let Some(cached) = key.as_ref().and_then(|key| cache.get(key, request.headers(), deadlines.now())) {
+    if let Some(cached) = key
+        .as_ref()
+        .and_then(|key| cache.get(key, request.headers(), deadlines.now()))
+    {
         return Ok(cached);
     }
     if is_returned(request) && is_same_resource(&url, &request.url()) {
         return Err(misconfigured(Fault::Loop));
     }
     let (receiver, outgoing) = subrequest_for(request, matched, auth, known, &url, &values)?;
-    let head = match receiver.send(outgoing, request.visitor().settings.retries).await {
+    let head = match receiver
+        .send(outgoing, request.visitor().settings.retries)
+        .await
+    {
         Ok(head) => head,
         Err(error) => {
             // The query can contain credentials of the client.
             let (host, path) = (url.host().unwrap_or_default(), url.path());
             tracing::debug!(client = %connection.peer, host, path, %error, "authentication service failed");
-            return Ok(Rc::new(AuthServiceResponse { status: status_for(&error)?, headers: Fields::new() }));
+            return Ok(Rc::new(AuthServiceResponse {
+                status: status_for(&error)?,
+                headers: Fields::new(),
+            }));
         }
     };
     Refusal::check_work()?;
-    let response = Rc::new(AuthServiceResponse { status: head.status, headers: head.headers });
+    let response = Rc::new(AuthServiceResponse {
+        status: head.status,
+        headers: head.headers,
+    });
     if let Some((key, rules)) = key.zip(auth.cache.as_ref()) {
         cache.put(key, rules, &response, request.headers(), deadlines.now());
     }
@@ -168,7 +251,10 @@ async fn response_for(
 
 /// Through a load balancer, a subrequest comes back as the request of a visitor.
 fn is_returned(request: &ClientRequest<'_>) -> bool {
-    request.headers().get(X_SENT_FROM).is_some_and(|sender| sender == SENDER)
+    request
+        .headers()
+        .get(X_SENT_FROM)
+        .is_some_and(|sender| sender == SENDER)
 }
 
 /// Whether `request` is a subrequest, for which a 2xx status could allow another request.
@@ -180,24 +266,35 @@ pub fn may_seek_approval(request: &ClientRequest<'_>) -> bool {
 /// headers that are empty by now.
 fn client_of<'a>(request: &'a ClientRequest<'_>, route: &'a Route) -> [&'a [u8]; 2] {
     let (policy, headers) = (&route.policy, request.headers());
-    let name = policy.authentication.api_key().and_then(|auth| headers.get(&auth.name_field));
-    let token = policy.authentication.token().and_then(|auth| token::find(headers, &auth.source).ok()?);
+    let name = policy
+        .authentication
+        .api_key()
+        .and_then(|auth| headers.get(&auth.name_field));
+    let token = policy
+        .authentication
+        .token()
+        .and_then(|auth| token::find(headers, &auth.source).ok()?);
     [name.map(Value::as_bytes), token].map(Option::unwrap_or_default)
 }
 
 /// Likewise for the user of a login, whose cookie is withheld. That of a Gateway is in the request already.
 fn users_of(request: &ClientRequest<'_>, known: &Known) -> Vec<u8> {
-    let of_gateway =
-        USER_FIELDS.iter().map(|name| request.headers().get(name).map_or(&[][..], Value::as_bytes));
+    let of_gateway = USER_FIELDS
+        .iter()
+        .map(|name| request.headers().get(name).map_or(&[][..], Value::as_bytes));
     Vec::from_iter(of_gateway.chain(known.iter().map(|(_, value)| value.as_bytes()))).join(&b'\n')
 }
 
 /// The status that stands for a missing response. No status of these allows, challenges or denies.
 fn status_for(error: &SubrequestError) -> Result<StatusCode, Box<Refusal>> {
     match error {
-        SubrequestError::Upstream(UpstreamError { reason: FailureReason::Exhausted(budget), .. }) => {
-            Err(Refusal::new(budget.reason(), "too many requests wait for the authentication service"))
-        }
+        SubrequestError::Upstream(UpstreamError {
+            reason: FailureReason::Exhausted(budget),
+            ..
+        }) => Err(Refusal::new(
+            budget.reason(),
+            "too many requests wait for the authentication service",
+        )),
         SubrequestError::Upstream(error) if error.status() == StatusCode::GATEWAY_TIMEOUT => {
             Ok(error.status())
         }
@@ -213,8 +310,15 @@ pub fn check_receiver(
     scripted: Option<&Scripted>,
 ) -> Result<(), Box<Refusal>> {
     let values = scripted::values(scripted, request, Some(&matched.route));
-    subrequest_for(request, matched, auth, &[], &url_for(request, auth, scripted, &values)?, &values)
-        .map(drop)
+    subrequest_for(
+        request,
+        matched,
+        auth,
+        &[],
+        &url_for(request, auth, scripted, &values)?,
+        &values,
+    )
+    .map(drop)
 }
 
 fn url_for(
@@ -225,11 +329,15 @@ fn url_for(
 ) -> Result<Uri, Box<Refusal>> {
     let mut url = request.url();
     if let Some(target) = scripted.and_then(|scripted| scripted.handed_over.as_deref()) {
-        let (path, query) =
-            target.split_once('?').map_or((target, None), |(path, query)| (path, Some(query)));
+        let (path, query) = target
+            .split_once('?')
+            .map_or((target, None), |(path, query)| (path, Some(query)));
         (url.path, url.canonical, url.query) = (path, path, query);
     }
-    auth.url.fill_with(&url, Some(values)).and_then(|url| url.parse().ok()).ok_or_else(unavailable)
+    auth.url
+        .fill_with(&url, Some(values))
+        .and_then(|url| url.parse().ok())
+        .ok_or_else(unavailable)
 }
 
 fn subrequest_for(
@@ -240,11 +348,24 @@ fn subrequest_for(
     url: &Uri,
     values: &RequestValues<'_>,
 ) -> Result<(Receiver, Outgoing), Box<Refusal>> {
-    let (target, fields) =
-        (subrequest::target_of(url), fields_for(request, matched, auth, known, url, values));
-    let outgoing = Outgoing { method: auth.method.clone(), target, fields, body: RequestBody::Empty };
-    let receiver =
-        Receiver::find(request, &matched.route, Purpose::Login(&auth.url), &auth.server, url, &outgoing);
+    let (target, fields) = (
+        subrequest::target_of(url),
+        fields_for(request, matched, auth, known, url, values),
+    );
+    let outgoing = Outgoing {
+        method: auth.method.clone(),
+        target,
+        fields,
+        body: RequestBody::Empty,
+    };
+    let receiver = Receiver::find(
+        request,
+        &matched.route,
+        Purpose::Login(&auth.url),
+        &auth.server,
+        url,
+        &outgoing,
+    );
     Refusal::check_work()?;
     Ok((receiver.map_err(misconfigured)?, outgoing))
 }
@@ -264,18 +385,32 @@ fn fields_for(
     }
     fields.headers.remove(CONTENT_LENGTH);
     if auth.cache.is_some() {
-        CONDITIONS.iter().for_each(|name| fields.headers.remove(name));
+        CONDITIONS
+            .iter()
+            .for_each(|name| fields.headers.remove(name));
     }
     let text = |text: &str| HeaderValue::from_str(text).ok();
     let scheme = if values.https { "https" } else { "http" };
-    let return_to = auth.request_redirect.as_ref().and_then(|to| filled(to, values));
+    let return_to = auth
+        .request_redirect
+        .as_ref()
+        .and_then(|to| filled(to, values));
     let mut writer = fields.writer();
     for (name, value) in [
-        ("host", subrequest::host_field(url, &request.visitor().settings.settings)),
-        ("x-original-url", text(&format!("{scheme}://{}{}", values.http_host, values.target))),
+        (
+            "host",
+            subrequest::host_field(url, &request.visitor().settings.settings),
+        ),
+        (
+            "x-original-url",
+            text(&format!("{scheme}://{}{}", values.http_host, values.target)),
+        ),
         ("x-original-uri", text(values.target)),
         ("x-original-method", text(values.method.as_str())),
-        ("x-auth-request-redirect", return_to.or_else(|| text(values.target))),
+        (
+            "x-auth-request-redirect",
+            return_to.or_else(|| text(values.target)),
+        ),
         ("x-sent-from", text(SENDER)),
         // Services that also work behind other gateways decide by these.
         ("x-forwarded-uri", None),
@@ -284,11 +419,19 @@ fn fields_for(
         writer.set(&HeaderName::from_static(name), value);
     }
     // The service could take them for the claims of a verified token. Those that can have credentials are still there.
-    let of_token = matched.route.policy.authentication.token().into_iter().flat_map(|it| &it.fields);
+    let of_token = matched
+        .route
+        .policy
+        .authentication
+        .token()
+        .into_iter()
+        .flat_map(|it| &it.fields);
     of_token.for_each(|(name, _)| writer.set(name, None));
     writer.set_all(known);
     if afford(auth.request_fields.len(), writer.headers.len()) {
-        auth.request_fields.iter().for_each(|(name, value)| writer.set(name, filled(value, values)));
+        auth.request_fields
+            .iter()
+            .for_each(|(name, value)| writer.set(name, filled(value, values)));
     }
     fields
 }
@@ -303,19 +446,39 @@ fn assign_variables(
 ) {
     // In `auth-snippet`, nginx only declares the variables.
     let is_nginx = request.visitor().settings.settings.is_nginx();
-    let of_login = auth.snippet.as_ref().filter(|_| !is_nginx).map(|snippet| &snippet.headers);
-    let rules = of_login
-        .into_iter()
-        .chain(scripted::header_rules(scripted.as_deref(), route.policy.headers.as_deref()));
+    let of_login = auth
+        .snippet
+        .as_ref()
+        .filter(|_| !is_nginx)
+        .map(|snippet| &snippet.headers);
+    let rules = of_login.into_iter().chain(scripted::header_rules(
+        scripted.as_deref(),
+        route.policy.headers.as_deref(),
+    ));
     let variables = rules.flat_map(|rules| {
-        let is_of_owner = scripted.as_ref().is_some_and(|it| it.owner_of(rules).is_some());
-        rules.login_variables.iter().map(move |variable| (variable.clone(), is_of_owner))
+        let is_of_owner = scripted
+            .as_ref()
+            .is_some_and(|it| it.owner_of(rules).is_some());
+        rules
+            .login_variables
+            .iter()
+            .map(move |variable| (variable.clone(), is_of_owner))
     });
-    for ((name, text), is_of_owner) in variables.take_while(|_| work::spend(RULE_COST)).collect::<Vec<_>>() {
+    for ((name, text), is_of_owner) in variables
+        .take_while(|_| work::spend(RULE_COST))
+        .collect::<Vec<_>>()
+    {
         let scripted = scripted.get_or_insert_default();
-        let of_owner = scripted.of_owner.as_ref().filter(|_| is_of_owner).map(|(variables, _)| variables);
+        let of_owner = scripted
+            .of_owner
+            .as_ref()
+            .filter(|_| is_of_owner)
+            .map(|(variables, _)| variables);
         let values = scripted::values(Some(scripted), request, Some(route)).for_host(of_owner);
-        let value = text.fill_bytes(&RequestValues { response: Some(response), ..values });
+        let value = text.fill_bytes(&RequestValues {
+            response: Some(response),
+            ..values
+        });
         scripted.assign(&name, value, is_of_owner);
     }
 }
@@ -330,11 +493,13 @@ fn unavailable() -> Box<Refusal> {
 
 fn misconfigured(fault: Fault) -> Box<Refusal> {
     match fault {
-        Fault::Loop => {
-            Refusal::new(Reason::SubrequestLoop, "the route of auth-url requires the same authentication")
-        }
-        Fault::NoRoute | Fault::Displaced => {
-            Refusal::new(Reason::SubrequestUnrouted, "no route may receive the request for auth-url")
-        }
+        Fault::Loop => Refusal::new(
+            Reason::SubrequestLoop,
+            "the route of auth-url requires the same authentication",
+        ),
+        Fault::NoRoute | Fault::Displaced => Refusal::new(
+            Reason::SubrequestUnrouted,
+            "no route may receive the request for auth-url",
+        ),
     }
 }

@@ -32,14 +32,21 @@ fn screen_with(
     guards: &Arc<Route>,
     context: &mut RequestContext<'_>,
 ) -> Result<Option<Box<Matched>>, Box<Refusal>> {
-    let passed = context.filtering.as_ref().and_then(|it| it.gateway.as_ref());
+    let passed = context
+        .filtering
+        .as_ref()
+        .and_then(|it| it.gateway.as_ref());
     if passed.is_some_and(|passed| passed.owner == guards.owner) {
         return Ok(None);
     }
     let rules = &guards.policy.authentication;
-    let token = rules.token().map(|auth| auth.source.field().cloned().unwrap_or(COOKIE));
+    let token = rules
+        .token()
+        .map(|auth| auth.source.field().cloned().unwrap_or(COOKIE));
     let credentials = [token, rules.api_key().map(|auth| auth.field.clone())];
-    context.record.withhold_fields(|name| credentials.iter().flatten().any(|it| it == name));
+    context
+        .record
+        .withhold_fields(|name| credentials.iter().flatten().any(|it| it == name));
     if addresses::requirement(view.request, guards, None) == Requirement::Denied {
         return Err(Refusal::address_denied());
     }
@@ -65,8 +72,12 @@ pub async fn admit(
     request.remove_fields(policy.identity_fields().cloned().collect());
     let filtering = context.filtering.get_or_insert_default();
     let of_key = rules.api_key().map(|auth| &auth.name_field);
-    filtering.vouched.extend(fields.iter().map(|(name, _)| name).chain(of_key).cloned());
+    filtering
+        .vouched
+        .extend(fields.iter().map(|(name, _)| name).chain(of_key).cloned());
     filtering.gateway = Some(guards.route.clone());
-    fields.into_iter().for_each(|(name, value)| request.add_field(&name, value));
+    fields
+        .into_iter()
+        .for_each(|(name, value)| request.add_field(&name, value));
     Ok(())
 }

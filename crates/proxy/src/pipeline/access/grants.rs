@@ -33,8 +33,19 @@ pub fn new(
     }
     let mut path = scripted::selecting_target(scripted, request);
     path.truncate(path.find('?').unwrap_or(path.len()));
-    let (site, host) = (request.visitor().connection.site, request.host().map(Box::from));
-    Some(Rc::new(Grant { site, host, path, route: route.clone(), api_key, user, outer }))
+    let (site, host) = (
+        request.visitor().connection.site,
+        request.host().map(Box::from),
+    );
+    Some(Rc::new(Grant {
+        site,
+        host,
+        path,
+        route: route.clone(),
+        api_key,
+        user,
+        outer,
+    }))
 }
 
 pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
@@ -53,7 +64,9 @@ pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
 
 /// An exchange outlasts the removal of all guards, but not that of its route: nothing could revoke it afterwards.
 async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
-    let current = pipeline.worker.with_snapshot(|snapshot| current_route(snapshot, grant));
+    let current = pipeline
+        .worker
+        .with_snapshot(|snapshot| current_route(snapshot, grant));
     let Some(route) = current else { return false };
     if grant.route.kind == Kind::Gateway && route.kind != Kind::Gateway {
         // The Gateway has no guards any more.
@@ -63,7 +76,10 @@ async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
         return true;
     }
     let rules = &route.policy.authentication;
-    let of_key = grant.api_key.zip(rules.api_key()).map(|(key, auth)| auth.keys.contains(key));
+    let of_key = grant
+        .api_key
+        .zip(rules.api_key())
+        .map(|(key, auth)| auth.keys.contains(key));
     let of_user = match grant.user.as_ref().zip(rules.password()) {
         Some((user, auth)) => Some(knows(pipeline, grant, user, auth).await),
         None => None,
@@ -77,22 +93,39 @@ async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
 /// The conditions of rules cannot be evaluated without the request, so one of the same object takes precedence.
 fn current_route(snapshot: &Snapshot, grant: &Grant) -> Option<Arc<Route>> {
     let listener = || snapshot.listener(grant.site, grant.host.as_deref());
-    if let Some(guards) = (grant.route.kind == Kind::Gateway).then(|| listener()?.guards.clone()).flatten() {
+    if let Some(guards) = (grant.route.kind == Kind::Gateway)
+        .then(|| listener()?.guards.clone())
+        .flatten()
+    {
         return Some(guards);
     }
     let hosts = snapshot.hosts_for(grant.site, grant.host.as_deref());
-    let routes = hosts.flat_map(|host| host.routes.find_all(&grant.path)).flat_map(Route::with_alternatives);
-    routes.min_by_key(|route| (route.kind, &route.owner) != (grant.route.kind, &grant.route.owner)).cloned()
+    let routes = hosts
+        .flat_map(|host| host.routes.find_all(&grant.path))
+        .flat_map(Route::with_alternatives);
+    routes
+        .min_by_key(|route| (route.kind, &route.owner) != (grant.route.kind, &grant.route.owner))
+        .cloned()
 }
 
-async fn knows(pipeline: &Pipeline, grant: &Grant, user: &Credentials, auth: &PasswordAuth) -> bool {
-    let Some(before) = grant.route.policy.authentication.password() else { return false };
+async fn knows(
+    pipeline: &Pipeline,
+    grant: &Grant,
+    user: &Credentials,
+    auth: &PasswordAuth,
+) -> bool {
+    let Some(before) = grant.route.policy.authentication.password() else {
+        return false;
+    };
     if let Some(realm) = &auth.digest_realm {
         let secret = auth.users.digest_secret(realm, &user.name);
         return secret.is_some() && secret == before.users.digest_secret(realm, &user.name);
     }
     // Helm's `htpasswd` gives the same password a new salt at each upgrade.
     auth.users.find(&user.name) == before.users.find(&user.name) && before.digest_realm.is_none()
-        || pipeline.passwords.check(&auth.users, user, &grant.route.owner.namespace).await
+        || pipeline
+            .passwords
+            .check(&auth.users, user, &grant.route.owner.namespace)
+            .await
             == PasswordCheck::Valid
 }

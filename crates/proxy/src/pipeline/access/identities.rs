@@ -37,19 +37,32 @@ impl Identities {
         accepted: &Accepted,
         session: Option<Rc<OpenSession>>,
     ) -> Self {
-        let auth = policy.authentication.api_key().filter(|_| accepted.api_key.is_some());
-        let key_name = auth.and_then(|auth| Some(request.headers().get(&auth.name_field)?.as_bytes().into()));
+        let auth = policy
+            .authentication
+            .api_key()
+            .filter(|_| accepted.api_key.is_some());
+        let key_name =
+            auth.and_then(|auth| Some(request.headers().get(&auth.name_field)?.as_bytes().into()));
         let user = accepted.user.as_ref().map(|user| user.name.clone());
-        Self { claims: accepted.claims.clone(), session, key_name, user }
+        Self {
+            claims: accepted.claims.clone(),
+            session,
+            key_name,
+            user,
+        }
     }
 
     /// Empty if no rule has verified it.
     pub fn value(&self, credential: &Credential) -> Cow<'_, [u8]> {
         let value = match credential {
-            Credential::Claim(name) => {
-                self.claims.as_ref().map(|it| it.values(name).join(",").into_bytes().into())
-            }
-            Credential::Login => self.session.as_ref().map(|it| Vec::from(it.subject()).into()),
+            Credential::Claim(name) => self
+                .claims
+                .as_ref()
+                .map(|it| it.values(name).join(",").into_bytes().into()),
+            Credential::Login => self
+                .session
+                .as_ref()
+                .map(|it| Vec::from(it.subject()).into()),
             Credential::ApiKey => self.key_name.as_deref().map(Cow::from),
             Credential::User => self.user.as_deref().map(Cow::from),
         };

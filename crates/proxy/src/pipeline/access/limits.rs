@@ -36,28 +36,47 @@ fn verifies(policy: &RoutePolicy, credential: &Credential) -> bool {
 #[inline(never)]
 pub fn admit(
     request: &ClientRequest<'_>,
-    Matched { route, certificate, .. }: &Matched,
+    Matched {
+        route, certificate, ..
+    }: &Matched,
     context: &RequestContext<'_>,
 ) -> Result<Option<Slot>, Box<Refusal>> {
-    let Some(limits) = limits_of(request, route) else { return Ok(None) };
+    let Some(limits) = limits_of(request, route) else {
+        return Ok(None);
+    };
     let client = request.visitor().address.client;
-    let slot = context.connection.pipeline.limiter.open(limits, LimitedObject::of(route), client);
+    let slot = context
+        .connection
+        .pipeline
+        .limiter
+        .open(limits, LimitedObject::of(route), client);
     let slot = slot.map_err(|exceeded| refusal(exceeded, context))?;
     let value_of = |key: &LimitKey| match key {
         LimitKey::Address => Some(Cow::default()),
         LimitKey::Text(key, _) => {
             let values = scripted::values(context.scripted.as_deref(), request, Some(route));
-            let text = key.fill_unless_empty(&RequestValues { client: network_of(client), ..values });
+            let text = key.fill_unless_empty(&RequestValues {
+                client: network_of(client),
+                ..values
+            });
             // The text may be cut short, and the request is refused below.
             (!work::is_exhausted()).then(|| text.into())
         }
-        LimitKey::Certificate => {
-            Some(certificate.as_ref().and_then(|it| it.verified_subject()).unwrap_or_default().into())
-        }
+        LimitKey::Certificate => Some(
+            certificate
+                .as_ref()
+                .and_then(|it| it.verified_subject())
+                .unwrap_or_default()
+                .into(),
+        ),
         LimitKey::Credential(credential) if verifies(&route.policy, credential) => None,
-        LimitKey::Credential(credential) => {
-            Some(context.filtering.as_ref().map(|it| it.identities.value(credential)).unwrap_or_default())
-        }
+        LimitKey::Credential(credential) => Some(
+            context
+                .filtering
+                .as_ref()
+                .map(|it| it.identities.value(credential))
+                .unwrap_or_default(),
+        ),
     };
     charge(request, route, limits, value_of, context)?;
     Refusal::check_work()?;
@@ -71,7 +90,9 @@ pub fn admit_credentials(
     identities: &Identities,
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
-    let Some(limits) = limits_of(request, route) else { return Ok(()) };
+    let Some(limits) = limits_of(request, route) else {
+        return Ok(());
+    };
     let value_of = |key: &LimitKey| match key {
         LimitKey::Credential(it) if verifies(&route.policy, it) => Some(identities.value(it)),
         _ => None,
@@ -80,7 +101,11 @@ pub fn admit_credentials(
 }
 
 fn limits_of<'a>(request: &ClientRequest<'_>, route: &'a Route) -> Option<&'a Limits> {
-    route.policy.limits.as_deref().filter(|_| request.sender().is_peer())
+    route
+        .policy
+        .limits
+        .as_deref()
+        .filter(|_| request.sender().is_peer())
 }
 
 fn charge<'v>(
@@ -90,24 +115,40 @@ fn charge<'v>(
     value_of: impl Fn(&LimitKey) -> Option<Cow<'v, [u8]>>,
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
-    let (limiter, client) = (&context.connection.pipeline.limiter, request.visitor().address.client);
+    let (limiter, client) = (
+        &context.connection.pipeline.limiter,
+        request.visitor().address.client,
+    );
     limiter
-        .charge(limits, LimitedObject::of(route), client, value_of, context.record.started())
+        .charge(
+            limits,
+            LimitedObject::of(route),
+            client,
+            value_of,
+            context.record.started(),
+        )
         .map_err(|exceeded| refusal(exceeded, context))
 }
 
 fn refusal(exceeded: ExceededLimit, context: &RequestContext<'_>) -> Box<Refusal> {
     const RATE: &str = "rate limit exceeded";
-    let (status, reason) = (exceeded.status(&context.settings.settings), exceeded.reason());
+    let (status, reason) = (
+        exceeded.status(&context.settings.settings),
+        exceeded.reason(),
+    );
     match exceeded {
         ExceededLimit::Requests => Refusal::with_status(status, reason, RATE),
-        ExceededLimit::Connections => {
-            Refusal::with_status(status, reason, "too many concurrent requests from your address")
-        }
+        ExceededLimit::Connections => Refusal::with_status(
+            status,
+            reason,
+            "too many concurrent requests from your address",
+        ),
         ExceededLimit::Global(wait) => {
             let mut response = responses::failure(status, RATE, context.recipient.grpc.as_ref());
             let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
+            response
+                .headers_mut()
+                .insert(RETRY_AFTER, HeaderValue::from(seconds));
             Refusal::ready(response, reason)
         }
     }
@@ -121,10 +162,21 @@ pub fn check_body(
     record: &mut Record,
 ) -> Result<(), Box<Refusal>> {
     let stated = request.head().body().size_hint().exact();
-    let stated = stated.or_else(|| request.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok());
+    let stated = stated.or_else(|| {
+        request
+            .headers()
+            .get(CONTENT_LENGTH)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+    });
     record.received = stated.unwrap_or_default();
     if policy.max_body.is_some_and(|limit| record.received > limit) {
-        return Err(Refusal::new(Reason::BodyTooLarge, "the request body is too large (proxy-body-size)"));
+        return Err(Refusal::new(
+            Reason::BodyTooLarge,
+            "the request body is too large (proxy-body-size)",
+        ));
     }
     Ok(())
 }

@@ -31,7 +31,10 @@ pub fn check(
     view: &RouteView<'_>,
     context: &RequestContext<'_>,
 ) -> Result<Option<Box<DueFilters>>, Box<Refusal>> {
-    match view.listener.and_then(|listener| Some((listener, listener.filters.as_ref()?))) {
+    match view
+        .listener
+        .and_then(|listener| Some((listener, listener.filters.as_ref()?)))
+    {
         Some((listener, filters)) => check_pass(view, listener, filters, context),
         None => Ok(None),
     }
@@ -46,22 +49,33 @@ fn check_pass(
 ) -> Result<Option<Box<DueFilters>>, Box<Refusal>> {
     let request = view.request;
     // The route of a subrequest was chosen by fields that no filter had checked.
-    let route = view
-        .connection()
-        .subrequest
+    let route = view.connection().subrequest.as_ref().and_then(|_| {
+        listener
+            .find(request.host(), request.path(), request.head())?
+            .route
+            .cloned()
+    });
+    let pass = context
+        .filtering
         .as_ref()
-        .and_then(|_| listener.find(request.host(), request.path(), request.head())?.route.cloned());
-    let pass = context.filtering.as_ref().and_then(|filtering| filtering.listener.as_ref());
+        .and_then(|filtering| filtering.listener.as_ref());
     match pass.filter(|pass| Arc::ptr_eq(&pass.filters, filters) || pass.filters == *filters) {
-        Some(pass) if pass.route.as_ref().map(Arc::as_ptr) == route.as_ref().map(Arc::as_ptr) => Ok(None),
+        Some(pass) if pass.route.as_ref().map(Arc::as_ptr) == route.as_ref().map(Arc::as_ptr) => {
+            Ok(None)
+        }
         Some(_) => {
             let message = "the filters of the listener select another route for the subrequest";
             Err(Refusal::new(Reason::SubrequestUnrouted, message))
         }
         None if filters.services.is_none() => Err(invalid()),
         None => {
-            let certificate = certificate::check(view)?.map(|it| it.to_map()).unwrap_or_default();
-            let pass = ListenerPass { filters: filters.clone(), route };
+            let certificate = certificate::check(view)?
+                .map(|it| it.to_map())
+                .unwrap_or_default();
+            let pass = ListenerPass {
+                filters: filters.clone(),
+                route,
+            };
             Ok(Some(Box::new(DueFilters { pass, certificate })))
         }
     }
@@ -74,7 +88,10 @@ impl DueFilters {
         request: &mut ClientRequest<'_>,
         context: &mut RequestContext<'_>,
     ) -> Result<(), Box<Refusal>> {
-        let ListenerFilters { namespace, services } = &*self.pass.filters;
+        let ListenerFilters {
+            namespace,
+            services,
+        } = &*self.pass.filters;
         let scope = Scope {
             namespace,
             target: scripted::selecting_target(context.scripted.as_deref(), request),
@@ -83,20 +100,37 @@ impl DueFilters {
             timeout: Duration::MAX,
         };
         let mut identity = Identity::default();
-        auth_filter::run(request, services.as_deref().ok_or_else(invalid)?, &scope, &mut identity, context)
-            .await?;
+        auth_filter::run(
+            request,
+            services.as_deref().ok_or_else(invalid)?,
+            &scope,
+            &mut identity,
+            context,
+        )
+        .await?;
         let filtering = context.filtering.get_or_insert_default();
-        filtering.vouched.extend(identity.0.iter().map(|(name, _)| name.clone()));
+        filtering
+            .vouched
+            .extend(identity.0.iter().map(|(name, _)| name.clone()));
         filtering.listener = Some(self.pass.clone());
-        identity.0.into_iter().for_each(|(name, value)| request.add_field(&name, value));
+        identity
+            .0
+            .into_iter()
+            .for_each(|(name, value)| request.add_field(&name, value));
         Ok(())
     }
 }
 
 fn invalid() -> Box<Refusal> {
-    Refusal::new(Reason::AuthFilterInvalid, "the listener has no valid authentication service")
+    Refusal::new(
+        Reason::AuthFilterInvalid,
+        "the listener has no valid authentication service",
+    )
 }
 
 pub fn keep_changing() -> Box<Refusal> {
-    Refusal::new(Reason::AuthFilterUnavailable, "the filters of the listener keep changing")
+    Refusal::new(
+        Reason::AuthFilterUnavailable,
+        "the filters of the listener keep changing",
+    )
 }

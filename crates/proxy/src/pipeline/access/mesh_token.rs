@@ -34,22 +34,34 @@ pub async fn check(
     if let Some(token) = found.token {
         let pipeline = &request.visitor().connection.pipeline;
         // A token in another place is one for other rules.
-        let cached = pipeline.tokens.of_waypoints.get(tokens, token, clock::now());
-        let valid = match cached.filter(|it| found.sources.iter().any(|(rule, _)| *rule == it.rule)) {
+        let cached = pipeline
+            .tokens
+            .of_waypoints
+            .get(tokens, token, clock::now());
+        let valid = match cached.filter(|it| found.sources.iter().any(|(rule, _)| *rule == it.rule))
+        {
             Some(valid) => valid,
             None => match Box::pin(verify(pipeline, tokens, token, &found.sources)).await {
                 Ok(valid) => valid,
                 Err(error) => return failure(error),
             },
         };
-        if tokens.rules.get(valid.rule).is_some_and(|(_, usage)| !usage.is_forwarded) {
+        if tokens
+            .rules
+            .get(valid.rule)
+            .is_some_and(|(_, usage)| !usage.is_forwarded)
+        {
             removed.extend(found.sources.iter().filter_map(|(_, field)| *field));
         }
         (fields, *claims) = (valid.fields.clone(), Some(valid.claims.clone()));
     }
     // `prepare` removes all these fields, but one without a token can have other credentials.
-    let kept = tokens.consumed.iter().filter(|name| !removed.contains(name));
-    fields.extend(kept.filter_map(|name| Some((name.clone(), request.headers().get(name)?.owned()))));
+    let kept = tokens
+        .consumed
+        .iter()
+        .filter(|name| !removed.contains(name));
+    fields
+        .extend(kept.filter_map(|name| Some((name.clone(), request.headers().get(name)?.owned()))));
     RuleOutcome::Allow(Identity(fields))
 }
 
@@ -61,17 +73,32 @@ struct Found<'a> {
 
 impl<'a> Found<'a> {
     /// Fails if the backend would get a token that is not verified.
-    fn in_request(request: &'a ClientRequest<'_>, tokens: &'a MeshTokens) -> Result<Self, &'static str> {
+    fn in_request(
+        request: &'a ClientRequest<'_>,
+        tokens: &'a MeshTokens,
+    ) -> Result<Self, &'static str> {
         const SEVERAL: &str = "the request has more than one token";
-        let (mut found, query) =
-            (Self { token: None, sources: Vec::new() }, request.uri().query().unwrap_or_default());
+        let (mut found, query) = (
+            Self {
+                token: None,
+                sources: Vec::new(),
+            },
+            request.uri().query().unwrap_or_default(),
+        );
         for (rule, (_, usage)) in tokens.rules.iter().enumerate() {
-            let in_fields =
-                usage.sources.iter().map(|source| (find(request.headers(), source), source.field()));
-            for (token, field) in
-                in_fields.chain(usage.parameters.iter().map(|name| (find_in_query(query, name), None)))
-            {
-                let Some(token) = token.map_err(|_| SEVERAL)? else { continue };
+            let in_fields = usage
+                .sources
+                .iter()
+                .map(|source| (find(request.headers(), source), source.field()));
+            for (token, field) in in_fields.chain(
+                usage
+                    .parameters
+                    .iter()
+                    .map(|name| (find_in_query(query, name), None)),
+            ) {
+                let Some(token) = token.map_err(|_| SEVERAL)? else {
+                    continue;
+                };
                 if *found.token.get_or_insert(token) != token {
                     return Err(SEVERAL);
                 }
@@ -92,8 +119,11 @@ async fn verify(
     let (mut candidates, mut error) = (Vec::new(), VerifyError::Invalid(TokenError::Issuer));
     {
         let parsed = Token::parse(text)?;
-        let rules =
-            tokens.rules.iter().enumerate().filter(|(at, _)| sources.iter().any(|(rule, _)| rule == at));
+        let rules = tokens
+            .rules
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| sources.iter().any(|(rule, _)| rule == at));
         for (at, (provider, usage)) in rules {
             match parsed.check_purpose(usage.expected(provider)) {
                 Ok(()) => candidates.push((at, provider, usage)),
@@ -106,7 +136,10 @@ async fn verify(
         match providers::verify(pipeline, provider, text, usage.expected(provider)).await {
             Ok(verified) => {
                 let valid = Rc::new(accept(rule, usage, text, &verified));
-                let fields = valid.fields.iter().map(|field| size_of_val(field) + field.1.len());
+                let fields = valid
+                    .fields
+                    .iter()
+                    .map(|field| size_of_val(field) + field.1.len());
                 let size = valid.claims.size() + fields.sum::<usize>();
                 pipeline.tokens.of_waypoints.put(
                     tokens,
@@ -123,14 +156,30 @@ async fn verify(
     Err(error)
 }
 
-fn accept(rule: usize, usage: &TokenUsage, token: &str, Verified { claims, .. }: &Verified) -> MeshToken {
-    let payload = usage
-        .payload_field
-        .clone()
-        .zip(token.split('.').nth(1).and_then(|it| HeaderValue::from_str(it).ok()));
-    let fields =
-        usage.fields.iter().filter_map(|(name, claim)| Some((name.clone(), claims.field_value(claim)?)));
+fn accept(
+    rule: usize,
+    usage: &TokenUsage,
+    token: &str,
+    Verified { claims, .. }: &Verified,
+) -> MeshToken {
+    let payload = usage.payload_field.clone().zip(
+        token
+            .split('.')
+            .nth(1)
+            .and_then(|it| HeaderValue::from_str(it).ok()),
+    );
+    let fields = usage
+        .fields
+        .iter()
+        .filter_map(|(name, claim)| Some((name.clone(), claims.field_value(claim)?)));
     let (fields, mut claims) = (fields.chain(payload).collect(), claims.clone());
-    usage.word_lists.iter().for_each(|name| claims.split_into_words(name));
-    MeshToken { rule, fields, claims: claims.into() }
+    usage
+        .word_lists
+        .iter()
+        .for_each(|name| claims.split_into_words(name));
+    MeshToken {
+        rule,
+        fields,
+        claims: claims.into(),
+    }
 }

@@ -86,8 +86,19 @@ async fn with_provider(
             clock::seconds(),
         )
     {
-        match renewal::renew(pipeline, login, request.host().unwrap_or_default(), open.clone()).await {
-            Ok(Renewed { session, cookies, may_have_raced }) => {
+        match renewal::renew(
+            pipeline,
+            login,
+            request.host().unwrap_or_default(),
+            open.clone(),
+        )
+        .await
+        {
+            Ok(Renewed {
+                session,
+                cookies,
+                may_have_raced,
+            }) => {
                 // A page loses nothing by going through the provider.
                 if may_have_raced
                     && !is_navigation(request)
@@ -98,7 +109,11 @@ async fn with_provider(
                 }
                 found = judge(request, login, session);
                 if let Some(cookies) = cookies {
-                    context.filtering.get_or_insert_default().renewed.push(cookies);
+                    context
+                        .filtering
+                        .get_or_insert_default()
+                        .renewed
+                        .push(cookies);
                     context.plan.login_role = LoginRole::Responds;
                 }
             }
@@ -128,10 +143,17 @@ pub fn session(
     check_scheme(request).map_err(|refusal| NoSession::Refused(RuleOutcome::Deny(refusal)))?;
     let redirected = request.head().extensions().get::<Redirected>();
     // The backend of another namespace cannot request a page in the name of the user.
-    let cookies =
-        cookies.filter(|_| redirected.is_none_or(|it| it.namespace == login.client.provider.namespace));
-    let (cache, host) = (&request.visitor().connection.pipeline.sessions, request.host().unwrap_or_default());
-    judge(request, login, cookies.and_then(|cookies| cache.open(cookies, &login.client, host)))
+    let cookies = cookies
+        .filter(|_| redirected.is_none_or(|it| it.namespace == login.client.provider.namespace));
+    let (cache, host) = (
+        &request.visitor().connection.pipeline.sessions,
+        request.host().unwrap_or_default(),
+    );
+    judge(
+        request,
+        login,
+        cookies.and_then(|cookies| cache.open(cookies, &login.client, host)),
+    )
 }
 
 #[inline]
@@ -140,7 +162,9 @@ fn judge(
     login: &OidcLogin,
     session: Option<Rc<OpenSession>>,
 ) -> Result<Rc<OpenSession>, NoSession> {
-    let verdict = session.as_ref().map_or(Verdict::Expired, |it| it.session.verdict(login, clock::seconds()));
+    let verdict = session.as_ref().map_or(Verdict::Expired, |it| {
+        it.session.verdict(login, clock::seconds())
+    });
     let can_log_in = || request.sender().has_chosen_url() && is_navigation(request);
     Err(NoSession::Refused(match (verdict, session) {
         (Verdict::Allowed, Some(session)) => return Ok(session),
@@ -161,15 +185,22 @@ fn check_scheme(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>> {
     if request.visitor().is_https() {
         Ok(())
     } else {
-        Err(Refusal::new(Reason::LoginInClear, "the login requires HTTPS"))
+        Err(Refusal::new(
+            Reason::LoginInClear,
+            "the login requires HTTPS",
+        ))
     }
 }
 
 /// Whether a browser loads a page, and can show that of the provider instead. A redirect would lose the data of a form.
 fn is_navigation(request: &ClientRequest<'_>) -> bool {
     let headers = request.headers();
-    let accepts_page =
-        || headers.get(ACCEPT).and_then(|it| it.to_str().ok()).is_some_and(|it| it.contains("text/html"));
+    let accepts_page = || {
+        headers
+            .get(ACCEPT)
+            .and_then(|it| it.to_str().ok())
+            .is_some_and(|it| it.contains("text/html"))
+    };
     request.method() == Method::GET
         && match headers.get(SEC_FETCH_MODE) {
             // A service worker passes a navigation on in this mode.
@@ -179,9 +210,14 @@ fn is_navigation(request: &ClientRequest<'_>) -> bool {
 }
 
 /// Redirects to the provider.
-async fn start(request: &ClientRequest<'_>, login: &OidcLogin, cookies: Option<&HeaderValue>) -> RuleOutcome {
+async fn start(
+    request: &ClientRequest<'_>,
+    login: &OidcLogin,
+    cookies: Option<&HeaderValue>,
+) -> RuleOutcome {
     let (client, mut new_cookies) = (&login.client, SetCookies::default());
-    let metadata = providers::metadata(&request.visitor().connection.pipeline, &client.provider).await;
+    let metadata =
+        providers::metadata(&request.visitor().connection.pipeline, &client.provider).await;
     let page = metadata.and_then(|metadata| {
         let flow = Flow::start(request.uri(), cookies, &mut new_cookies, clock::seconds())?;
         authorization::page(request, client, &metadata, &flow)

@@ -49,7 +49,9 @@ impl Challenge {
         if let (Some(page), None) = (self.sign_in, grpc) {
             let redirect = responses::redirect(StatusCode::FOUND, page);
             return Refusal::ready(
-                self.cookies.into_iter().fold(redirect, responses::with_cookies),
+                self.cookies
+                    .into_iter()
+                    .fold(redirect, responses::with_cookies),
                 Reason::SignIn,
             );
         }
@@ -84,7 +86,12 @@ pub struct Tally {
 
 impl Tally {
     pub fn new(satisfy: Satisfy) -> Self {
-        Self { satisfy, identity: None, challenge: None, refusal: None }
+        Self {
+            satisfy,
+            identity: None,
+            challenge: None,
+            refusal: None,
+        }
     }
 
     /// Whether further outcomes can change the result.
@@ -116,7 +123,9 @@ impl Tally {
                 None => self.identity = Some(later),
             },
             RuleOutcome::Deny(refusal) => self.refusal = Some(refusal),
-            RuleOutcome::Challenge(challenge) => self.challenge.get_or_insert_default().add(challenge),
+            RuleOutcome::Challenge(challenge) => {
+                self.challenge.get_or_insert_default().add(challenge)
+            }
             RuleOutcome::Unavailable(refusal) => return Err(refusal),
         }
         Ok(())
@@ -129,7 +138,9 @@ impl Tally {
             return Ok(identity);
         }
         let challenge = self.challenge.map(|challenge| challenge.into_refusal(grpc));
-        Err(challenge.or(self.refusal).unwrap_or_else(Refusal::address_denied))
+        Err(challenge
+            .or(self.refusal)
+            .unwrap_or_else(Refusal::address_denied))
     }
 }
 
@@ -153,17 +164,30 @@ mod tests {
                 return refusal.status().as_u16();
             }
         }
-        tally.conclude(None).map_or_else(|refusal| refusal.status().as_u16(), |_| 200)
+        tally
+            .conclude(None)
+            .map_or_else(|refusal| refusal.status().as_u16(), |_| 200)
     }
 
     #[test]
     fn a_later_rule_replaces_a_field() {
-        let field = |name, value| (HeaderName::from_static(name), HeaderValue::from_static(value));
+        let field = |name, value| {
+            (
+                HeaderName::from_static(name),
+                HeaderValue::from_static(value),
+            )
+        };
         let mut tally = Tally::new(Satisfy::All);
-        for fields in [vec![field("a", "1"), field("b", "1")], vec![field("a", "2")]] {
+        for fields in [
+            vec![field("a", "1"), field("b", "1")],
+            vec![field("a", "2")],
+        ] {
             assert!(tally.add(RuleOutcome::Allow(Identity(fields))).is_ok());
         }
-        assert_eq!(tally.conclude(None).ok().unwrap().0, [field("b", "1"), field("a", "2")]);
+        assert_eq!(
+            tally.conclude(None).ok().unwrap().0,
+            [field("b", "1"), field("a", "2")]
+        );
     }
 
     #[test]
@@ -180,7 +204,10 @@ mod tests {
             ("cu", 401, 500),
         ] {
             assert_eq!(
-                (status(Satisfy::All, outcomes), status(Satisfy::Any, outcomes)),
+                (
+                    status(Satisfy::All, outcomes),
+                    status(Satisfy::Any, outcomes)
+                ),
                 (all, any),
                 "{outcomes}"
             );

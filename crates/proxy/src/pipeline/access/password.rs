@@ -15,7 +15,10 @@ use crate::pipeline::refusal::Refusal;
 /// The credentials of the request, which are not verified yet.
 pub fn offered(request: &ClientRequest<'_>, auth: &PasswordAuth) -> Option<Credentials> {
     match auth.digest_realm {
-        Some(_) => Some(Credentials { name: digest::user(request.headers())?, password: Vec::new().into() }),
+        Some(_) => Some(Credentials {
+            name: digest::user(request.headers())?,
+            password: Vec::new().into(),
+        }),
         None => password_checks::basic_credentials(request.headers()),
     }
 }
@@ -26,14 +29,26 @@ pub async fn check(
     auth: &PasswordAuth,
     namespace: &Arc<str>,
 ) -> Result<Credentials, RuleOutcome> {
-    let challenge = |line| RuleOutcome::Challenge(Challenge { lines: vec![line], ..Challenge::default() });
+    let challenge = |line| {
+        RuleOutcome::Challenge(Challenge {
+            lines: vec![line],
+            ..Challenge::default()
+        })
+    };
     let invalid = || challenge(auth.challenge.clone());
     if let Some(realm) = &auth.digest_realm {
         digest::check(request, auth, realm).map_err(challenge)?;
         return offered(request, auth).ok_or_else(invalid);
     }
     let credentials = offered(request, auth).ok_or_else(invalid)?;
-    match request.visitor().connection.pipeline.passwords.check(&auth.users, &credentials, namespace).await {
+    match request
+        .visitor()
+        .connection
+        .pipeline
+        .passwords
+        .check(&auth.users, &credentials, namespace)
+        .await
+    {
         PasswordCheck::Valid => Ok(credentials),
         PasswordCheck::Invalid => Err(invalid()),
         PasswordCheck::Busy => Err(RuleOutcome::Unavailable(Refusal::new(

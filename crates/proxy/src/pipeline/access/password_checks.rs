@@ -51,7 +51,10 @@ pub fn basic_credentials(headers: &Fields) -> Option<Credentials> {
     let decoded = Zeroizing::new(STANDARD.decode(encoded.trim_ascii()).ok()?);
     let colon = decoded.iter().position(|byte| *byte == b':')?;
     let (name, password) = decoded.split_at_checked(colon)?;
-    Some(Credentials { name: name.to_vec(), password: Zeroizing::new(password.get(1..)?.to_vec()) })
+    Some(Credentials {
+        name: name.to_vec(),
+        password: Zeroizing::new(password.get(1..)?.to_vec()),
+    })
 }
 
 impl Passwords {
@@ -74,7 +77,8 @@ impl Passwords {
             return PasswordCheck::Invalid;
         };
         let is_valid = if hash.is_slow() {
-            self.check_slow_hash(hash, &credentials.password, namespace).await
+            self.check_slow_hash(hash, &credentials.password, namespace)
+                .await
         } else {
             Some(hash.verify(&credentials.password))
         };
@@ -88,7 +92,10 @@ impl Passwords {
     fn turn_of(&self, namespace: &Arc<str>) -> Arc<Semaphore> {
         let mut turns = self.turns.borrow_mut();
         turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-        turns.entry(namespace.clone()).or_insert_with(|| Arc::new(Semaphore::new(1))).clone()
+        turns
+            .entry(namespace.clone())
+            .or_insert_with(|| Arc::new(Semaphore::new(1)))
+            .clone()
     }
 
     async fn check_slow_hash(
@@ -133,7 +140,10 @@ mod tests {
     const QUICK: &str = "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=";
 
     fn headers(fields: &[&str]) -> Fields {
-        fields.iter().map(|field| (AUTHORIZATION, HeaderValue::from_str(field).unwrap())).collect()
+        fields
+            .iter()
+            .map(|field| (AUTHORIZATION, HeaderValue::from_str(field).unwrap()))
+            .collect()
     }
 
     fn credentials(pair: &str) -> Credentials {
@@ -143,7 +153,10 @@ mod tests {
     #[test]
     fn parses_credentials() {
         let read = credentials("ann:se:cret");
-        assert_eq!((&*read.name, &**read.password), (&b"ann"[..], &b"se:cret"[..]));
+        assert_eq!(
+            (&*read.name, &**read.password),
+            (&b"ann"[..], &b"se:cret"[..])
+        );
         assert!(basic_credentials(&headers(&["bAsIc  YTpi"])).is_some());
         for fields in [
             &[][..],
@@ -180,7 +193,9 @@ mod tests {
                 }
             }
             assert_eq!(
-                passwords.check(&Users::default(), &credentials("ann:secret"), &tenant).await,
+                passwords
+                    .check(&Users::default(), &credentials("ann:secret"), &tenant)
+                    .await,
                 PasswordCheck::Invalid
             );
         }
@@ -193,17 +208,44 @@ mod tests {
         let known = Arc::<PasswordCache>::default();
         assert!(known.save_state().is_empty());
         let before = Passwords::new(known.clone());
-        assert_eq!(before.check(&users, &credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
-        assert_eq!(before.check(&users, &credentials("ann:wrong"), &tenant).await, PasswordCheck::Invalid);
+        assert_eq!(
+            before
+                .check(&users, &credentials("ann:secret"), &tenant)
+                .await,
+            PasswordCheck::Valid
+        );
+        assert_eq!(
+            before
+                .check(&users, &credentials("ann:wrong"), &tenant)
+                .await,
+            PasswordCheck::Invalid
+        );
 
         let after = Passwords::new(Arc::new(PasswordCache::restore_state(&known.save_state())));
         let _turn = after.permit.clone().acquire_owned().await.unwrap();
-        let all: Vec<_> = (0..MAX_WAITING).map(|_| after.waiting.take(&tenant, 1, MAX_WAITING)).collect();
-        assert_eq!(after.check(&users, &credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
-        assert_eq!(after.check(&users, &credentials("ann:wrong"), &tenant).await, PasswordCheck::Busy);
+        let all: Vec<_> = (0..MAX_WAITING)
+            .map(|_| after.waiting.take(&tenant, 1, MAX_WAITING))
+            .collect();
+        assert_eq!(
+            after
+                .check(&users, &credentials("ann:secret"), &tenant)
+                .await,
+            PasswordCheck::Valid
+        );
+        assert_eq!(
+            after
+                .check(&users, &credentials("ann:wrong"), &tenant)
+                .await,
+            PasswordCheck::Busy
+        );
         drop(all);
         for damaged in ["", "!", "YQ=="] {
-            assert!(PasswordCache::restore_state(damaged).save_state().is_empty(), "{damaged}");
+            assert!(
+                PasswordCache::restore_state(damaged)
+                    .save_state()
+                    .is_empty(),
+                "{damaged}"
+            );
         }
     }
 
@@ -212,18 +254,34 @@ mod tests {
         let tenant = "default".into();
         let passwords = Passwords::new(Arc::default());
         let users = Users::of_file(SLOW.as_bytes());
-        assert_eq!(passwords.check(&users, &credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
+        assert_eq!(
+            passwords
+                .check(&users, &credentials("ann:secret"), &tenant)
+                .await,
+            PasswordCheck::Valid
+        );
         let permit = passwords.permit.clone().acquire_owned().await.unwrap();
         let wrong = credentials("ann:x");
-        let mut waiting: Vec<_> =
-            (0..64).map(|_| Box::pin(passwords.check(&users, &wrong, &tenant))).collect();
+        let mut waiting: Vec<_> = (0..64)
+            .map(|_| Box::pin(passwords.check(&users, &wrong, &tenant)))
+            .collect();
         for check in &mut waiting {
             let pending = poll_fn(|cx| Poll::Ready(check.as_mut().poll(cx).is_pending())).await;
             assert!(pending);
         }
-        assert_eq!(passwords.check(&users, &credentials("ann:x"), &tenant).await, PasswordCheck::Busy);
+        assert_eq!(
+            passwords
+                .check(&users, &credentials("ann:x"), &tenant)
+                .await,
+            PasswordCheck::Busy
+        );
         // Cached passwords do not wait.
-        assert_eq!(passwords.check(&users, &credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
+        assert_eq!(
+            passwords
+                .check(&users, &credentials("ann:secret"), &tenant)
+                .await,
+            PasswordCheck::Valid
+        );
         // Another namespace waits for one of them.
         let other = "other".into();
         let mut of_other = Box::pin(passwords.check(&users, &wrong, &other));
@@ -232,6 +290,11 @@ mod tests {
         assert_eq!(waiting.remove(0).await, PasswordCheck::Invalid);
         assert_eq!(of_other.await, PasswordCheck::Invalid);
         drop(waiting);
-        assert!(passwords.waiting.take(&tenant, MAX_WAITING, MAX_WAITING).is_some());
+        assert!(
+            passwords
+                .waiting
+                .take(&tenant, MAX_WAITING, MAX_WAITING)
+                .is_some()
+        );
     }
 }

@@ -26,8 +26,10 @@ pub fn authenticate(
     let mut tally = Tally::new(policy.satisfy);
     for rule in policy.authentication.in_order(policy.satisfy) {
         if tally.is_open() {
-            tally
-                .add(objection(rule, request, matched, context, needed).unwrap_or_else(RuleOutcome::allow))?;
+            tally.add(
+                objection(rule, request, matched, context, needed)
+                    .unwrap_or_else(RuleOutcome::allow),
+            )?;
         }
     }
     tally.conclude(context.recipient.grpc.as_ref()).map(drop)
@@ -47,25 +49,36 @@ fn objection(
         }
         AuthRule::Token(auth) => {
             // Of several issuers, only the token tells which one is needed.
-            let only = auth.issuers.iter().filter(|_| auth.issuers.len() == 1).map(|it| it.provider.clone());
-            token::offered(request, auth).map(|_| needed.extend(only)).err()
+            let only = auth
+                .issuers
+                .iter()
+                .filter(|_| auth.issuers.len() == 1)
+                .map(|it| it.provider.clone());
+            token::offered(request, auth)
+                .map(|_| needed.extend(only))
+                .err()
         }
-        AuthRule::Password(auth) => password::offered(request, auth).is_none().then(Challenge::default),
+        AuthRule::Password(auth) => password::offered(request, auth)
+            .is_none()
+            .then(Challenge::default),
         AuthRule::Service(auth) => {
-            let receiver = external::check_receiver(request, matched, auth, context.scripted.as_deref());
+            let receiver =
+                external::check_receiver(request, matched, auth, context.scripted.as_deref());
             return receiver.err().map(RuleOutcome::Unavailable);
         }
-        AuthRule::Oidc(login) => match oidc::session(request, login, context.own_cookies.as_ref()).err()? {
-            NoSession::Refused(outcome) => return Some(outcome),
-            NoSession::LogsIn => {
-                let provider = &login.client.provider;
-                needed.push(provider.clone());
-                Some(Challenge {
-                    sign_in: HeaderValue::from_str(&provider.issuer).ok(),
-                    ..Challenge::default()
-                })
+        AuthRule::Oidc(login) => {
+            match oidc::session(request, login, context.own_cookies.as_ref()).err()? {
+                NoSession::Refused(outcome) => return Some(outcome),
+                NoSession::LogsIn => {
+                    let provider = &login.client.provider;
+                    needed.push(provider.clone());
+                    Some(Challenge {
+                        sign_in: HeaderValue::from_str(&provider.issuer).ok(),
+                        ..Challenge::default()
+                    })
+                }
             }
-        },
+        }
     };
     challenge.map(RuleOutcome::Challenge)
 }

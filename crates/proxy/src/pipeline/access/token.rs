@@ -44,8 +44,13 @@ pub async fn check(
 
 /// The token of the request, which is not verified yet.
 #[inline]
-pub fn offered<'a>(request: &'a ClientRequest<'_>, auth: &'a TokenAuth) -> Result<&'a [u8], Challenge> {
-    find(request.headers(), &auth.source).map_err(|error| invalid(&error))?.ok_or_else(missing)
+pub fn offered<'a>(
+    request: &'a ClientRequest<'_>,
+    auth: &'a TokenAuth,
+) -> Result<&'a [u8], Challenge> {
+    find(request.headers(), &auth.source)
+        .map_err(|error| invalid(&error))?
+        .ok_or_else(missing)
 }
 
 fn allow(token: RouteToken, claims: &mut Option<Rc<Claims>>) -> RuleOutcome {
@@ -60,20 +65,26 @@ async fn verify(
     grpc: Option<&HeaderValue>,
     claims: &mut Option<Rc<Claims>>,
 ) -> RuleOutcome {
-    let Ok(text) = str::from_utf8(token) else { return failure(TokenError::Malformed.into()) };
+    let Ok(text) = str::from_utf8(token) else {
+        return failure(TokenError::Malformed.into());
+    };
     let (issuer, verified) = match verify_with_issuer(pipeline, auth, text).await {
         Ok(verified) => verified,
         Err(error) => return failure(error),
     };
     if let Some(rule) = issuer.required.first_unmet(&verified.claims) {
         let message = match verified.claims.is_left_out(rule.name.as_str()) {
-            true => format!("the account has so many {} that the provider left out this claim", rule.name),
+            true => format!(
+                "the account has so many {} that the provider left out this claim",
+                rule.name
+            ),
             false => format!("the claim {} of the token does not give access", rule.name),
         };
         let mut response = responses::failure(Reason::ClaimMissing.status(), &message, grpc);
-        response
-            .headers_mut()
-            .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer error=\"insufficient_scope\""));
+        response.headers_mut().insert(
+            WWW_AUTHENTICATE,
+            HeaderValue::from_static("Bearer error=\"insufficient_scope\""),
+        );
         return RuleOutcome::Deny(Refusal::ready(response, Reason::ClaimMissing));
     }
     let fields = auth
@@ -87,8 +98,14 @@ async fn verify(
         .map(|field| size_of_val(field) + field.1.len())
         .chain(kept.iter().map(|it| it.size()))
         .sum();
-    let result = RouteToken { fields, claims: kept };
-    pipeline.tokens.of_routes.put(auth, token, &verified, (result.clone(), size), clock::now());
+    let result = RouteToken {
+        fields,
+        claims: kept,
+    };
+    pipeline
+        .tokens
+        .of_routes
+        .put(auth, token, &verified, (result.clone(), size), clock::now());
     allow(result, claims)
 }
 
@@ -109,7 +126,9 @@ async fn verify_with_issuer<'a>(
             Ok(verified) if is_flow && issuer.required.first_unmet(&verified.claims).is_none() => {
                 return Ok((issuer, verified));
             }
-            outcome if is_flow => _ = first.get_or_insert(outcome.map(|verified| (issuer, verified))),
+            outcome if is_flow => {
+                _ = first.get_or_insert(outcome.map(|verified| (issuer, verified)))
+            }
             outcome => return outcome.map(|verified| (issuer, verified)),
         }
     }
@@ -144,18 +163,30 @@ pub(super) fn invalid(fault: &impl ToString) -> Challenge {
 
 /// Whether the query may have a token: in the usual parameter, or in one of `others`.
 pub(super) fn is_in_query(request: &ClientRequest<'_>, others: &[Box<str>]) -> bool {
-    let Some(query) = request.uri().query() else { return false };
-    others.iter().map(|it| &**it).chain([ACCESS_TOKEN]).any(|name| parameters(query, name).next().is_some())
+    let Some(query) = request.uri().query() else {
+        return false;
+    };
+    others
+        .iter()
+        .map(|it| &**it)
+        .chain([ACCESS_TOKEN])
+        .any(|name| parameters(query, name).next().is_some())
 }
 
 pub(super) fn find_in_query<'a>(query: &'a str, name: &str) -> Result<Option<&'a [u8]>, Repeated> {
-    Ok(only(parameters(query, name))?.filter(|token| !token.is_empty()).map(str::as_bytes))
+    Ok(only(parameters(query, name))?
+        .filter(|token| !token.is_empty())
+        .map(str::as_bytes))
 }
 
 /// Some backends also split at semicolons.
 fn parameters<'a>(query: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
-    let pairs = query.split(['&', ';']).filter_map(|pair| pair.split_once('='));
-    pairs.filter(move |(key, _)| percent_decode_str(key).eq(name.bytes())).map(|(_, value)| value)
+    let pairs = query
+        .split(['&', ';'])
+        .filter_map(|pair| pair.split_once('='));
+    pairs
+        .filter(move |(key, _)| percent_decode_str(key).eq(name.bytes()))
+        .map(|(_, value)| value)
 }
 
 /// A backend could read another value than the one that is verified.
@@ -164,21 +195,28 @@ fn parameters<'a>(query: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
 pub(super) struct Repeated;
 
 #[inline]
-pub(super) fn find<'a>(headers: &'a Fields, source: &'a TokenSource) -> Result<Option<&'a [u8]>, Repeated> {
+pub(super) fn find<'a>(
+    headers: &'a Fields,
+    source: &'a TokenSource,
+) -> Result<Option<&'a [u8]>, Repeated> {
     let token = match source {
         TokenSource::Bearer => {
             let line = only(headers.get_all(AUTHORIZATION))?;
             line.and_then(|line| after(b"bearer ", line).or_else(|| after(b"bearer\t", line)))
         }
         TokenSource::Field(name, prefix) => {
-            let lines = headers.iter().filter(|(other, _)| is_spelling_of(other.as_str(), name.as_str()));
+            let lines = headers
+                .iter()
+                .filter(|(other, _)| is_spelling_of(other.as_str(), name.as_str()));
             only(lines)?.and_then(|(_, line)| after(prefix.as_bytes(), line))
         }
         TokenSource::Cookie(name) => {
             only(cookies::lookalikes(headers, name))?;
             // RFC 6265, section 4.1.1.
             let unquoted = |value: &'a [u8]| value.strip_prefix(b"\"")?.strip_suffix(b"\"");
-            cookies::all(headers, name).next().map(|value| unquoted(value).unwrap_or(value))
+            cookies::all(headers, name)
+                .next()
+                .map(|value| unquoted(value).unwrap_or(value))
         }
     };
     Ok(token.filter(|token| !token.is_empty()))
@@ -186,12 +224,18 @@ pub(super) fn find<'a>(headers: &'a Fields, source: &'a TokenSource) -> Result<O
 
 fn only<T>(mut values: impl Iterator<Item = T>) -> Result<Option<T>, Repeated> {
     let first = values.next();
-    if first.is_some() && values.next().is_some() { Err(Repeated) } else { Ok(first) }
+    if first.is_some() && values.next().is_some() {
+        Err(Repeated)
+    } else {
+        Ok(first)
+    }
 }
 
 fn after<'a>(prefix: &[u8], line: Value<'a>) -> Option<&'a [u8]> {
     let (start, rest) = line.as_bytes().split_at_checked(prefix.len())?;
-    start.eq_ignore_ascii_case(prefix).then(|| rest.trim_ascii())
+    start
+        .eq_ignore_ascii_case(prefix)
+        .then(|| rest.trim_ascii())
 }
 
 #[cfg(test)]
@@ -208,7 +252,11 @@ mod tests {
             (&bearer, "authorization: bEARER  a", Ok(Some("a"))),
             (&bearer, "authorization: Basic a", Ok(None)),
             (&bearer, "authorization: Bearera", Ok(None)),
-            (&bearer, "authorization: Bearer a\nauthorization: Basic b", Err(Repeated)),
+            (
+                &bearer,
+                "authorization: Bearer a\nauthorization: Basic b",
+                Err(Repeated),
+            ),
             (&field, "x-token: a\nauthorization: Bearer b", Ok(Some("a"))),
             (&field, "x-token: a\nx_token: b", Err(Repeated)),
             (&cookie, "cookie: s=b; t=a", Ok(Some("a"))),
@@ -223,7 +271,11 @@ mod tests {
         ] {
             let fields = lines.lines().map(|line| line.split_once(": ").unwrap());
             let headers = crate::testing::fields::fields(fields);
-            assert_eq!(find(&headers, source), expected.map(|it| it.map(str::as_bytes)), "{lines}");
+            assert_eq!(
+                find(&headers, source),
+                expected.map(|it| it.map(str::as_bytes)),
+                "{lines}"
+            );
         }
     }
 }

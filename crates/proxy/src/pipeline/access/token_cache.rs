@@ -60,7 +60,10 @@ struct Entry<R, T> {
 
 impl<R, T> Default for TokenCache<R, T> {
     fn default() -> Self {
-        Self { entries: RefCell::default(), hasher: RandomState::new() }
+        Self {
+            entries: RefCell::default(),
+            hasher: RandomState::new(),
+        }
     }
 }
 
@@ -72,7 +75,10 @@ impl<R, T: Clone> TokenCache<R, T> {
         let holds = entry.rules.as_ptr() == Arc::as_ptr(rules)
             && *entry.token == *token
             && entry.valid.contains(&now)
-            && entry.documents.as_ref().is_none_or(|documents| documents.strong_count() > 0);
+            && entry
+                .documents
+                .as_ref()
+                .is_none_or(|documents| documents.strong_count() > 0);
         holds.then(|| entry.result.clone())
     }
 
@@ -89,11 +95,19 @@ impl<R, T: Clone> TokenCache<R, T> {
             rules: Arc::downgrade(rules),
             token: token.into(),
             documents: verified.documents.clone(),
-            valid: now..verified.claims.expires().unwrap_or(i64::MAX).min(now + LIFETIME),
+            valid: now..verified
+                .claims
+                .expires()
+                .unwrap_or(i64::MAX)
+                .min(now + LIFETIME),
             result,
         };
         let size = ENTRY_BYTES + token.len() + size;
-        self.entries.borrow_mut().insert(self.key(rules, token), entry, size, |it| !it.valid.contains(&now));
+        self.entries
+            .borrow_mut()
+            .insert(self.key(rules, token), entry, size, |it| {
+                !it.valid.contains(&now)
+            });
     }
 
     fn key(&self, rules: &Arc<R>, token: &[u8]) -> u64 {
@@ -120,15 +134,23 @@ mod tests {
         let (cache, rules) = (TokenCache::default(), Arc::new(1));
         let holds = |token: &[u8], now| cache.get(&rules, token, now).is_some();
         cache.put(&rules, b"short", &until(110), ((), 0), 100);
-        assert_eq!([99, 100, 109, 110].map(|now| holds(b"short", now)), [false, true, true, false]);
+        assert_eq!(
+            [99, 100, 109, 110].map(|now| holds(b"short", now)),
+            [false, true, true, false]
+        );
         assert!(!holds(b"other", 100) && cache.get(&Arc::new(1), b"short", 100).is_none());
 
-        let keys =
-            Arc::new(Documents::new(KeySet::from_json(Signer::new("k").key_set().as_bytes()).unwrap(), None));
+        let keys = Arc::new(Documents::new(
+            KeySet::from_json(Signer::new("k").key_set().as_bytes()).unwrap(),
+            None,
+        ));
         cache.put(
             &rules,
             b"long",
-            &Verified { documents: Some(Arc::downgrade(&keys)), ..until(9999) },
+            &Verified {
+                documents: Some(Arc::downgrade(&keys)),
+                ..until(9999)
+            },
             ((), 0),
             100,
         );
@@ -142,10 +164,18 @@ mod tests {
         let (cache, rules, verified) = (TokenCache::default(), Arc::new(1), until(110));
         let token = |number: usize| format!("{number:01200}").into_bytes();
         let put = |number| cache.put(&rules, &token(number), &verified, ((), 100), 100);
-        let held = || (0..8000).filter(|number| cache.get(&rules, &token(*number), 100).is_some()).count();
+        let held = || {
+            (0..8000)
+                .filter(|number| cache.get(&rules, &token(*number), 100).is_some())
+                .count()
+        };
         (0..5000).chain(0..5000).for_each(put);
         assert_eq!(held(), 5000);
         (5000..8000).for_each(put);
-        assert!((4000..=MAX_BYTES / (ENTRY_BYTES + 1300)).contains(&held()), "{}", held());
+        assert!(
+            (4000..=MAX_BYTES / (ENTRY_BYTES + 1300)).contains(&held()),
+            "{}",
+            held()
+        );
     }
 }

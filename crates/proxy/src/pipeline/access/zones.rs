@@ -19,7 +19,8 @@ use crate::pipeline::scripted::{self, Scripted};
 #[inline]
 pub fn apply_to(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> bool {
     scripted.is_some_and(|scripted| {
-        blocks(route, scripted).any(|(rates, _)| !rates.rules.is_empty()) && request.sender().has_chosen_url()
+        blocks(route, scripted).any(|(rates, _)| !rates.rules.is_empty())
+            && request.sender().has_chosen_url()
     })
 }
 
@@ -29,7 +30,12 @@ fn blocks<'a>(
     scripted: &'a Scripted,
 ) -> impl Iterator<Item = (&'a RateRules, bool)> + Clone {
     let of_route = &scripted.base.as_deref().unwrap_or(route).policy.snippet;
-    let inner = scripted.locations.iter().rev().chain(of_route).map(|snippet| (&snippet.rates, false));
+    let inner = scripted
+        .locations
+        .iter()
+        .rev()
+        .chain(of_route)
+        .map(|snippet| (&snippet.rates, false));
     inner.chain(scripted.host.iter().map(|snippet| (&snippet.rates, true)))
 }
 
@@ -42,24 +48,35 @@ struct InForce<'a> {
 
 /// As in nginx, the rules of a block replace those around it; but no Ingress lifts those of the settings, and no guest
 /// those of the owner. These come first.
-fn in_force<'a>(route: &'a Route, scripted: &'a Scripted, is_dry_by_default: bool) -> Vec<InForce<'a>> {
+fn in_force<'a>(
+    route: &'a Route,
+    scripted: &'a Scripted,
+    is_dry_by_default: bool,
+) -> Vec<InForce<'a>> {
     let stated = blocks(route, scripted).filter_map(|(rates, _)| rates.is_dry_run);
     let (innermost, is_ever_off) = (stated.clone().next(), stated.clone().any(|is_on| !is_on));
     let mut rules: Vec<(bool, InForce<'_>)> = Vec::new();
     for (rates, is_of_host) in blocks(route, scripted) {
         let (inner, is_of_owner) = (rules.len(), is_of_host && scripted.of_owner.is_some());
         for rule in rates.rules.iter().rev() {
-            let is_replaced =
-                rules.iter().take(inner).any(|(_, it)| it.rule.is_of_settings == rule.is_of_settings);
+            let is_replaced = rules
+                .iter()
+                .take(inner)
+                .any(|(_, it)| it.rule.is_of_settings == rule.is_of_settings);
             let binds = rule.is_of_settings || is_of_owner;
             let is_dry_run = match (binds, rule.is_dry_run) {
                 (false, _) => innermost.unwrap_or(is_dry_by_default),
                 (true, Some(is_on)) => is_on && innermost != Some(false),
                 (true, None) => is_dry_by_default && !is_ever_off,
             };
-            rules.extend(
-                (is_of_owner || !is_replaced).then_some((binds, InForce { rule, is_of_host, is_dry_run })),
-            );
+            rules.extend((is_of_owner || !is_replaced).then_some((
+                binds,
+                InForce {
+                    rule,
+                    is_of_host,
+                    is_dry_run,
+                },
+            )));
         }
     }
     rules.sort_by_key(|(binds, _)| !binds);
@@ -71,38 +88,62 @@ pub async fn admit(
     route: &Route,
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
-    let Some(scripted) = context.scripted.as_deref() else { return Ok(()) };
-    let (settings, limiter) = (&context.settings.settings, &context.connection.pipeline.limiter);
+    let Some(scripted) = context.scripted.as_deref() else {
+        return Ok(());
+    };
+    let (settings, limiter) = (
+        &context.settings.settings,
+        &context.connection.pipeline.limiter,
+    );
     let definitions = settings.http_snippet.definitions();
-    let status =
-        blocks(route, scripted).find_map(|(rates, _)| rates.status).or_else(|| definitions?.rate_status);
+    let status = blocks(route, scripted)
+        .find_map(|(rates, _)| rates.status)
+        .or_else(|| definitions?.rate_status);
     let status = status.unwrap_or_else(|| ExceededLimit::Requests.status(settings));
     let refusal = || Refusal::with_status(status, Reason::RateLimited, "rate limit exceeded");
 
     let values = scripted::values(Some(scripted), request, Some(route));
-    let values = RequestValues { client: network_of(values.client), ..values };
+    let values = RequestValues {
+        client: network_of(values.client),
+        ..values
+    };
     let of_owner = scripted.of_owner.as_ref().map(|(variables, _)| variables);
     let (mut counted, mut delay) = (Vec::new(), Duration::ZERO);
     let rules = in_force(route, scripted, definitions.is_some_and(|it| it.is_dry_run));
-    for &InForce { rule, is_of_host, is_dry_run } in &rules {
+    for &InForce {
+        rule,
+        is_of_host,
+        is_dry_run,
+    } in &rules
+    {
         // The zone of a rule that is still in use can be gone from the settings.
-        let zone = definitions.and_then(|it| it.zone(&rule.zone)).ok_or_else(refusal)?;
+        let zone = definitions
+            .and_then(|it| it.zone(&rule.zone))
+            .ok_or_else(refusal)?;
         // A dry run must not stand in for a rule that is enforced.
         let is_enforced = |it: &InForce<'_>| it.rule.zone == rule.zone && !it.is_dry_run;
         if counted.contains(&&zone.name) || is_dry_run && rules.iter().any(is_enforced) {
             continue;
         }
         counted.push(&zone.name);
-        let key = zone.key.fill_bytes(&values.for_host(of_owner.filter(|_| is_of_host)));
+        let key = zone
+            .key
+            .fill_bytes(&values.for_host(of_owner.filter(|_| is_of_host)));
         Refusal::check_work()?;
         if key.is_empty() {
             continue;
         }
         let times = |requests: u32| zone.interval.saturating_mul(requests.into());
-        let rate = Rate { interval: zone.interval, burst: times(rule.burst) };
+        let rate = Rate {
+            interval: zone.interval,
+            burst: times(rule.burst),
+        };
         match limiter.charge_zone(&zone.name, &key, rate, context.record.started()) {
             None if is_dry_run => {
-                tracing::warn!(zone = &*zone.name, "limit_req would refuse a request (dry run)")
+                tracing::warn!(
+                    zone = &*zone.name,
+                    "limit_req would refuse a request (dry run)"
+                )
             }
             None => return Err(refusal()),
             Some(_) if is_dry_run => {}

@@ -39,14 +39,28 @@ pub async fn send(
     let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);
     let admit = |endpoint: &Endpoint| admit(&pipeline.worker, guard, cluster, mtls, endpoint);
     // Only requests on a route have statistics.
-    let bound = backend.stats.filter(|_| connection.subrequest.is_none()).map(|_| &connection.bound);
+    let bound = backend
+        .stats
+        .filter(|_| connection.subrequest.is_none())
+        .map(|_| &connection.bound);
     let timeout = retries.rule.and_then(|rule| rule.request_timeout);
     let mut deadline = timeout.map(|timeout| pipeline.worker.deadlines.deadline(timeout));
-    let mut forward =
-        pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, bound, request, interim));
+    let mut forward = pin!(pipeline.upstream.forward(
+        backend,
+        retries,
+        &admit,
+        client_fields,
+        bound,
+        request,
+        interim
+    ));
     poll_fn(|cx| match guard.poll_denied(cx) {
         Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
-        Poll::Pending if deadline.as_mut().is_some_and(|deadline| deadline.poll_passed(cx).is_ready()) => {
+        Poll::Pending
+            if deadline
+                .as_mut()
+                .is_some_and(|deadline| deadline.poll_passed(cx).is_ready()) =>
+        {
             Poll::Ready(Err(FailureReason::ReadTimeout.into()))
         }
         Poll::Pending => forward.as_mut().poll(cx),
@@ -66,7 +80,10 @@ fn prepare_guard(
     client_fields.insert_into(&mut headers);
     let attributes = RequestAttributes {
         method: request.method().clone(),
-        authority: headers.get(HOST).map_or("", authority_text).to_ascii_lowercase(),
+        authority: headers
+            .get(HOST)
+            .map_or("", authority_text)
+            .to_ascii_lowercase(),
         path: RequestPath::new(request.uri().path()),
         headers,
         claims: request.extensions().get().cloned(),

@@ -46,7 +46,8 @@ impl Session {
         let cookie = &affinity.cookie;
         let client_token = cookies::session(headers, affinity);
         let new_key = || draw_key(affinity.share);
-        let is_incompatible = || cookie.conditional_same_site_none && !knows_same_site_none(headers);
+        let is_incompatible =
+            || cookie.conditional_same_site_none && !knows_same_site_none(headers);
         Self {
             mode: affinity.mode,
             change_on_failure: affinity.change_on_failure,
@@ -66,8 +67,15 @@ impl Session {
     /// Like [`Self::new`], with the cookie of ingress-nginx. A client that has a [`Token`] keeps it.
     pub fn of_nginx(headers: &Fields, affinity: &Affinity, https: bool, split: bool) -> Self {
         let session = Self::new(headers, affinity, https, split);
-        let nginx = session.client_token.is_none().then(|| NginxSession::new(headers, affinity));
-        Self { nginx, secure: session.secure || https, ..session }
+        let nginx = session
+            .client_token
+            .is_none()
+            .then(|| NginxSession::new(headers, affinity));
+        Self {
+            nginx,
+            secure: session.secure || https,
+            ..session
+        }
     }
 
     /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only if there are no
@@ -82,7 +90,9 @@ impl Session {
         }
         let home = match self.mode {
             AffinityMode::Balanced => None,
-            AffinityMode::Persistent => cluster.position_of(self.key.get()).filter(|at| !tried(*at)),
+            AffinityMode::Persistent => {
+                cluster.position_of(self.key.get()).filter(|at| !tried(*at))
+            }
         };
         let at = home
             .or_else(|| cluster.first_for(self.key.get(), |at| !tried(at)))
@@ -94,10 +104,15 @@ impl Session {
     /// Changes the session key, so that the next request does not try the failed endpoint first.
     fn redraw_key(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) {
         let all = cluster.endpoints.len();
-        let draws = (DRAWS * all).checked_div((0..all).filter(|at| !tried(*at)).count()).unwrap_or(0);
+        let draws = (DRAWS * all)
+            .checked_div((0..all).filter(|at| !tried(*at)).count())
+            .unwrap_or(0);
         for _ in 0..draws.min(MAX_DRAWS) {
             let key = draw_key(self.share);
-            if cluster.first_for(key, |_| true).is_some_and(|at| !tried(at)) {
+            if cluster
+                .first_for(key, |_| true)
+                .is_some_and(|at| !tried(at))
+            {
                 self.key.set(key);
                 return;
             }
@@ -111,9 +126,19 @@ impl Session {
 
     /// Returns the cookie or header to set after a response of the last endpoint, or `None` if the client's token is
     /// up to date.
-    pub fn field_value(&self, cluster: &Cluster, affinity: &Affinity, path: &str) -> Option<HeaderValue> {
+    pub fn field_value(
+        &self,
+        cluster: &Cluster,
+        affinity: &Affinity,
+        path: &str,
+    ) -> Option<HeaderValue> {
         if let Some(nginx) = &self.nginx {
-            return self.write(nginx.cookie_value(cluster)?, &affinity.cookie, path, SystemTime::now());
+            return self.write(
+                nginx.cookie_value(cluster)?,
+                &affinity.cookie,
+                path,
+                SystemTime::now(),
+            );
         }
         let key = match self.mode {
             AffinityMode::Balanced => self.key.get(),
@@ -121,7 +146,10 @@ impl Session {
             AffinityMode::Persistent => self.key.get(),
         };
         let repetition = self.share.map_or(0, |share| share.repetition);
-        let token = Token { key, tag: cluster.tag().wrapping_add(repetition) };
+        let token = Token {
+            key,
+            tag: cluster.tag().wrapping_add(repetition),
+        };
         let known = self.client_token.is_some_and(|client_token| {
             client_token.key == key && (!self.split || client_token.tag == token.tag)
         });
@@ -151,7 +179,11 @@ impl Session {
         if let Some(domain) = &cookie.domain {
             let _ = write!(line, "; Domain={domain}");
         }
-        let _ = write!(line, "; Path={}", cookie.path.as_deref().unwrap_or_else(|| cookie_path(path)));
+        let _ = write!(
+            line,
+            "; Path={}",
+            cookie.path.as_deref().unwrap_or_else(|| cookie_path(path))
+        );
         if self.secure {
             line.push_str("; Secure");
         }
@@ -173,10 +205,11 @@ impl Preference for Session {
         if let Some(nginx) = &self.nginx {
             return nginx.home(cluster).is_some();
         }
-        self.client_token.is_some_and(|client_token| match self.mode {
-            AffinityMode::Balanced => true,
-            AffinityMode::Persistent => cluster.position_of(client_token.key).is_some(),
-        })
+        self.client_token
+            .is_some_and(|client_token| match self.mode {
+                AffinityMode::Balanced => true,
+                AffinityMode::Persistent => cluster.position_of(client_token.key).is_some(),
+            })
     }
 }
 
@@ -187,9 +220,14 @@ fn draw_key(share: Option<WeightedShare>) -> u64 {
 /// Returns a cookie path that covers all requests of the route: a cookie for `/x/` would not be sent to `/x`. The
 /// path is cut at characters that are not allowed in the attribute.
 fn cookie_path(path: &str) -> &str {
-    let odd = path.bytes().position(|byte| byte == b';' || !byte.is_ascii_graphic());
+    let odd = path
+        .bytes()
+        .position(|byte| byte == b';' || !byte.is_ascii_graphic());
     let whole = match odd {
-        Some(odd) => path.get(..odd).and_then(|fits| Some(fits.rsplit_once('/')?.0)).unwrap_or(""),
+        Some(odd) => path
+            .get(..odd)
+            .and_then(|fits| Some(fits.rsplit_once('/')?.0))
+            .unwrap_or(""),
         None => path,
     };
     match whole.trim_end_matches('/') {
@@ -200,13 +238,20 @@ fn cookie_path(path: &str) -> &str {
 
 /// Detects browsers that misinterpret `SameSite=None`, with the same list as ingress-nginx.
 fn knows_same_site_none(headers: &Fields) -> bool {
-    let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or("");
+    let agent = headers
+        .get(USER_AGENT)
+        .and_then(|agent| agent.to_str().ok())
+        .unwrap_or("");
     let has = |part: &str| agent.contains(part);
     let version = agent.split_once("Chrome/").map_or("", |(_, rest)| rest);
-    let version = version.split(|letter: char| !letter.is_ascii_digit()).next().unwrap_or("");
+    let version = version
+        .split(|letter: char| !letter.is_ascii_digit())
+        .next()
+        .unwrap_or("");
     let old_chrome = matches!(version.parse(), Ok(40_u32..70));
     let old_ios = has("CPU iPhone OS 12") || has("iPad; CPU OS 12");
-    let old_safari = has("Macintosh") && has("Intel Mac OS X 10_14") && has("Safari") && !has("Chrome");
+    let old_safari =
+        has("Macintosh") && has("Intel Mac OS X 10_14") && has("Safari") && !has("Chrome");
     !(old_chrome || old_ios || old_safari)
 }
 

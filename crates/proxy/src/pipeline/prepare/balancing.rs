@@ -20,7 +20,12 @@ impl ByLoad {
     /// `None` for round robin.
     pub fn new(algorithm: LoadBalance) -> Option<Box<Self>> {
         let is_needed = algorithm != LoadBalance::RoundRobin;
-        is_needed.then(|| Box::new(Self { algorithm, request: RefCell::default() }))
+        is_needed.then(|| {
+            Box::new(Self {
+                algorithm,
+                request: RefCell::default(),
+            })
+        })
     }
 
     /// Records the time to the response head. The request stays in flight until the result is dropped.
@@ -42,17 +47,25 @@ impl ByLoad {
         // Power of two choices, as in ingress-nginx: the best endpoint overall would get every request until its
         // next response.
         let (first, others) = (candidates().next()?, candidates().skip(1).count());
-        let second = (others > 0).then(|| candidates().nth(1 + fastrand::usize(..others))).flatten();
+        let second = (others > 0)
+            .then(|| candidates().nth(1 + fastrand::usize(..others)))
+            .flatten();
         let now = Moment::now();
         let average = |at: &usize| load(at).map_or(0.0, |load| load.average(now));
-        second.filter(|second| average(second) < average(&first)).or(Some(first))
+        second
+            .filter(|second| average(second) < average(&first))
+            .or(Some(first))
     }
 }
 
 impl Preference for ByLoad {
     fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize> {
-        let chosen = self.best(cluster, &|at| !tried(at)).or_else(|| self.best(cluster, &|_| true))?;
-        let load = cluster.health(chosen).map(|health| OpenRequest::new(&health.load));
+        let chosen = self
+            .best(cluster, &|at| !tried(at))
+            .or_else(|| self.best(cluster, &|_| true))?;
+        let load = cluster
+            .health(chosen)
+            .map(|health| OpenRequest::new(&health.load));
         *self.request.borrow_mut() = load;
         Some(chosen)
     }

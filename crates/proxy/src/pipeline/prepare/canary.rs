@@ -21,27 +21,51 @@ pub fn choose<'a>(
 ) -> &'a Arc<Route> {
     let new = cluster_of(&canary.route, clusters).filter(|cluster| cluster.is_usable());
     let Some(new) = new else { return main };
-    let affinity = main.policy.affinity.as_ref().filter(|_| canary.rules.sticky);
-    let tag = affinity.and_then(|affinity| cookies::session(headers, affinity)).map(|token| token.tag);
+    let affinity = main
+        .policy
+        .affinity
+        .as_ref()
+        .filter(|_| canary.rules.sticky);
+    let tag = affinity
+        .and_then(|affinity| cookies::session(headers, affinity))
+        .map(|token| token.tag);
     let is_nginx = main.policy.is_nginx;
-    let key = affinity.filter(|_| is_nginx).and_then(|affinity| nginx::backend_key(headers, affinity));
-    let stays_at =
-        |cluster: &Cluster| tag == Some(cluster.tag()) || key.is_some_and(|key| key == cluster.backend_key());
+    let key = affinity
+        .filter(|_| is_nginx)
+        .and_then(|affinity| nginx::backend_key(headers, affinity));
+    let stays_at = |cluster: &Cluster| {
+        tag == Some(cluster.tag()) || key.is_some_and(|key| key == cluster.backend_key())
+    };
     if cluster_of(main, clusters).is_some_and(|old| stays_at(old)) {
         return main;
     }
-    if stays_at(new) || takes(&canary.rules, headers, is_nginx) { &canary.route } else { main }
+    if stays_at(new) || takes(&canary.rules, headers, is_nginx) {
+        &canary.route
+    } else {
+        main
+    }
 }
 
 /// Whether the rules send a request to the canary. For nginx, a cookie has its name in any case, and `_` in the name of a
 /// field stands for `-`.
 fn takes(rules: &CanaryRules, headers: &Fields, is_nginx: bool) -> bool {
-    let by_header = || rules.header.as_ref().and_then(|rule| by_header(rule, headers, is_nginx));
+    let by_header = || {
+        rules
+            .header
+            .as_ref()
+            .and_then(|rule| by_header(rule, headers, is_nginx))
+    };
     let by_cookie = || {
         let name = rules.cookie.as_ref()?;
-        word(if is_nginx { cookies::in_any_case(headers, name) } else { cookies::all(headers, name).next() }?)
+        word(if is_nginx {
+            cookies::in_any_case(headers, name)
+        } else {
+            cookies::all(headers, name).next()
+        }?)
     };
-    by_header().or_else(by_cookie).unwrap_or_else(|| fastrand::u32(0..rules.total.max(1)) < rules.weight)
+    by_header()
+        .or_else(by_cookie)
+        .unwrap_or_else(|| fastrand::u32(0..rules.total.max(1)) < rules.weight)
 }
 
 fn by_header(rule: &HeaderRule, headers: &Fields, is_nginx: bool) -> Option<bool> {
@@ -77,8 +101,17 @@ mod tests {
     use crate::testing::fields::name;
 
     fn rules(values: Option<HeaderValues>, cookie: Option<&str>, weight: u32) -> CanaryRules {
-        let header = values.map(|values| HeaderRule { name: HeaderName::from_static("x-canary"), values });
-        CanaryRules { sticky: true, header, cookie: cookie.map(Into::into), weight, total: 100 }
+        let header = values.map(|values| HeaderRule {
+            name: HeaderName::from_static("x-canary"),
+            values,
+        });
+        CanaryRules {
+            sticky: true,
+            header,
+            cookie: cookie.map(Into::into),
+            weight,
+            total: 100,
+        }
     }
 
     fn headers(header: &str, cookie: &str) -> Fields {
@@ -113,14 +146,23 @@ mod tests {
             (None, "", "", 1000, true),
         ] {
             let rules = rules(values, Some("c"), weight);
-            assert_eq!(takes_own(&rules, &headers(header, cookie)), expected, "{rules:?} {header} {cookie}");
+            assert_eq!(
+                takes_own(&rules, &headers(header, cookie)),
+                expected,
+                "{rules:?} {header} {cookie}"
+            );
         }
     }
 
     #[test]
     fn weight_is_relative_to_total() {
-        let rules = CanaryRules { total: 1000, ..rules(None, None, 300) };
-        let taken = (0..10_000).filter(|_| takes_own(&rules, &Fields::new())).count();
+        let rules = CanaryRules {
+            total: 1000,
+            ..rules(None, None, 300)
+        };
+        let taken = (0..10_000)
+            .filter(|_| takes_own(&rules, &Fields::new()))
+            .count();
         assert!((2700..3300).contains(&taken), "{taken}");
     }
 }

@@ -50,13 +50,16 @@ pub enum RequestHash {
 impl Preference for RequestHash {
     fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize> {
         match *self {
-            Self::OnRing(point) => {
-                cluster.next_on_ring(point, |at| !tried(at)).or_else(|| cluster.next_on_ring(point, |_| true))
-            }
+            Self::OnRing(point) => cluster
+                .next_on_ring(point, |at| !tried(at))
+                .or_else(|| cluster.next_on_ring(point, |_| true)),
             Self::Ranked { key, subset } => {
                 let subset = subset.min(cluster.endpoints.len());
-                let drawn =
-                    if subset > 1 { cluster.ranked_for(key, fastrand::usize(..subset)) } else { None };
+                let drawn = if subset > 1 {
+                    cluster.ranked_for(key, fastrand::usize(..subset))
+                } else {
+                    None
+                };
                 drawn
                     .filter(|at| !tried(*at))
                     .or_else(|| cluster.first_for(key, |at| !tried(at)))
@@ -79,30 +82,67 @@ impl Destination {
     /// Whether the default backend stands in for a Service without endpoints.
     #[inline]
     pub fn is_fallback(&self) -> bool {
-        self.route.fallback.as_ref().is_some_and(|fallback| *fallback == self.cluster.key)
+        self.route
+            .fallback
+            .as_ref()
+            .is_some_and(|fallback| *fallback == self.cluster.key)
     }
 
     /// `is_split` if the route has a canary that sessions stick to.
     #[inline(never)]
     fn prefer(&mut self, request: &ClientRequest<'_>, scripted: Option<&Scripted>, is_split: bool) {
         let (policy, visitor) = (&self.route.policy, request.visitor());
-        let shared = self.cluster.balancing.shared.as_deref().filter(|_| policy.is_nginx);
-        let affinity = policy.affinity.as_ref().or_else(|| shared?.affinity.as_ref());
-        let new_session = if policy.is_nginx { Session::of_nginx } else { Session::new };
-        self.session =
-            affinity.map(|it| Box::new(new_session(request.headers(), it, visitor.is_https(), is_split)));
-        self.hash = policy.hash_by.as_ref().or_else(|| shared?.hash_by.as_ref()).map(|hashing| {
-            let assigned = self.after_rewrite(request, scripted, hashing.key.has_groups());
-            let values = scripted::values(scripted, request, Some(&self.route));
-            let values = RequestValues { assigned: assigned.as_ref().or(values.assigned), ..values };
-            Box::new(match hashing.subset {
-                1 if policy.is_nginx => RequestHash::OnRing(ring::point(&hashing.key.fill_for_hash(&values))),
-                subset => RequestHash::Ranked { key: hash(&[&hashing.key.fill(&values)]), subset },
-            })
+        let shared = self
+            .cluster
+            .balancing
+            .shared
+            .as_deref()
+            .filter(|_| policy.is_nginx);
+        let affinity = policy
+            .affinity
+            .as_ref()
+            .or_else(|| shared?.affinity.as_ref());
+        let new_session = if policy.is_nginx {
+            Session::of_nginx
+        } else {
+            Session::new
+        };
+        self.session = affinity.map(|it| {
+            Box::new(new_session(
+                request.headers(),
+                it,
+                visitor.is_https(),
+                is_split,
+            ))
         });
+        self.hash = policy
+            .hash_by
+            .as_ref()
+            .or_else(|| shared?.hash_by.as_ref())
+            .map(|hashing| {
+                let assigned = self.after_rewrite(request, scripted, hashing.key.has_groups());
+                let values = scripted::values(scripted, request, Some(&self.route));
+                let values = RequestValues {
+                    assigned: assigned.as_ref().or(values.assigned),
+                    ..values
+                };
+                Box::new(match hashing.subset {
+                    1 if policy.is_nginx => {
+                        RequestHash::OnRing(ring::point(&hashing.key.fill_for_hash(&values)))
+                    }
+                    subset => RequestHash::Ranked {
+                        key: hash(&[&hashing.key.fill(&values)]),
+                        subset,
+                    },
+                })
+            });
         let is_default = policy.balance == visitor.settings.settings.load_balance;
-        self.by_load =
-            ByLoad::new(shared.and_then(|it| it.balance).filter(|_| is_default).unwrap_or(policy.balance));
+        self.by_load = ByLoad::new(
+            shared
+                .and_then(|it| it.balance)
+                .filter(|_| is_default)
+                .unwrap_or(policy.balance),
+        );
     }
 
     /// The variables for a hash, if the rule changes them: its groups, and as in ingress-nginx the rewritten target.
@@ -112,32 +152,51 @@ impl Destination {
         scripted: Option<&Scripted>,
         reads_groups: bool,
     ) -> Option<Assigned> {
-        let rewrite = self.route.rewrite.as_ref().filter(|_| reads_groups || self.route.policy.is_nginx)?;
+        let rewrite = self
+            .route
+            .rewrite
+            .as_ref()
+            .filter(|_| reads_groups || self.route.policy.is_nginx)?;
         let mut assigned = scripted.map(|it| it.assigned.clone()).unwrap_or_default();
         let path = scripted.map_or(request.path(), |it| it.path(request));
         // The last expression that has matched supplies the groups.
-        let last =
-            rewrite.pattern.as_ref().filter(|_| rewrite.target.is_some() || assigned.groups.is_empty());
+        let last = rewrite
+            .pattern
+            .as_ref()
+            .filter(|_| rewrite.target.is_some() || assigned.groups.is_empty());
         if let Some(groups) = last.and_then(|it| it.regex()?.groups(&decoded_path(path))) {
             assigned.groups = groups;
         }
-        let rewritten = Rewritten::new(request, &self.route, scripted).ok().and_then(|it| it.target);
+        let rewritten = Rewritten::new(request, &self.route, scripted)
+            .ok()
+            .and_then(|it| it.target);
         assigned.target = rewritten.map(|it| it.to_string()).or(assigned.target);
         Some(assigned)
     }
 
     /// `None` selects endpoints by round robin.
     fn preference(&self) -> Option<&dyn Preference> {
-        let session = self.session.as_deref().map(|session| session as &dyn Preference);
+        let session = self
+            .session
+            .as_deref()
+            .map(|session| session as &dyn Preference);
         let hash = || self.hash.as_deref().map(|hash| hash as &dyn Preference);
-        session.or_else(hash).or_else(|| self.by_load.as_deref().map(|load| load as &dyn Preference))
+        session
+            .or_else(hash)
+            .or_else(|| self.by_load.as_deref().map(|load| load as &dyn Preference))
     }
 
     /// Returns the response field with the token of the session, if the client needs a new one.
     pub fn session_field(&self) -> Option<Box<(HeaderName, HeaderValue)>> {
         let affinity = self.route.policy.affinity.as_ref()?;
-        let value = self.session.as_ref()?.field_value(&self.cluster, affinity, &self.route.path)?;
-        Some(Box::new((affinity.header.clone().unwrap_or(SET_COOKIE), value)))
+        let value =
+            self.session
+                .as_ref()?
+                .field_value(&self.cluster, affinity, &self.route.path)?;
+        Some(Box::new((
+            affinity.header.clone().unwrap_or(SET_COOKIE),
+            value,
+        )))
     }
 }
 
@@ -151,19 +210,33 @@ pub fn choose(
     record: &mut Record,
 ) -> Result<Destination, Box<Refusal>> {
     let (visitor, headers) = (request.visitor(), request.headers());
-    let is_split = main.canary.as_ref().is_some_and(|canary| canary.rules.sticky);
+    let is_split = main
+        .canary
+        .as_ref()
+        .is_some_and(|canary| canary.rules.sticky);
     let (route, cluster) = match service {
         Some(service) => (main, service),
-        None => visitor.connection.pipeline.worker.with_snapshot(|snapshot| {
-            let route = share(main, headers, snapshot, record);
-            if let RouteAction::Respond(response) = &route.action {
-                return Err(fixed_response(request, response));
-            }
-            let cluster = cluster(snapshot, &route, visitor.sender.takes_substitutes())?.clone();
-            Ok::<_, Box<Refusal>>((route, cluster))
-        })?,
+        None => visitor
+            .connection
+            .pipeline
+            .worker
+            .with_snapshot(|snapshot| {
+                let route = share(main, headers, snapshot, record);
+                if let RouteAction::Respond(response) = &route.action {
+                    return Err(fixed_response(request, response));
+                }
+                let cluster =
+                    cluster(snapshot, &route, visitor.sender.takes_substitutes())?.clone();
+                Ok::<_, Box<Refusal>>((route, cluster))
+            })?,
     };
-    let mut destination = Destination { route, cluster, session: None, hash: None, by_load: None };
+    let mut destination = Destination {
+        route,
+        cluster,
+        session: None,
+        hash: None,
+        by_load: None,
+    };
     let policy = &destination.route.policy;
     if policy.affinity.is_some()
         || policy.hash_by.is_some()
@@ -179,14 +252,22 @@ pub fn choose(
 #[cold]
 fn fixed_response(request: &ClientRequest<'_>, fixed: &FixedResponse) -> Box<Refusal> {
     if fixed.status.is_success() && may_seek_approval(request) {
-        return Refusal::new(Reason::FixedResponseToAuth, "a fixed response cannot approve a subrequest");
+        return Refusal::new(
+            Reason::FixedResponseToAuth,
+            "a fixed response cannot approve a subrequest",
+        );
     }
     Refusal::ready(fixed.response(), Reason::FixedResponse)
 }
 
 /// The route of the canary or of the weighted backend that gets this request.
 #[inline]
-fn share(main: Arc<Route>, headers: &Fields, snapshot: &Snapshot, record: &mut Record) -> Arc<Route> {
+fn share(
+    main: Arc<Route>,
+    headers: &Fields,
+    snapshot: &Snapshot,
+    record: &mut Record,
+) -> Arc<Route> {
     match (&main.canary, &main.action) {
         (Some(canary), _) => {
             let chosen = canary::choose(&main, canary, headers, &snapshot.clusters);
@@ -214,12 +295,19 @@ fn cluster<'s>(
             return Err(Refusal::no_route());
         }
         RouteAction::Split(_) | RouteAction::Fail | RouteAction::Refuse(_) => {
-            return Err(Refusal::new(Reason::InvalidBackend, "the route has no valid backend"));
+            return Err(Refusal::new(
+                Reason::InvalidBackend,
+                "the route has no valid backend",
+            ));
         }
     };
     let has_endpoints = |cluster: &&Arc<Cluster>| !cluster.endpoints.is_empty();
-    let fallback =
-        || snapshot.clusters.get(route.fallback.as_ref().filter(|_| falls_back)?).filter(has_endpoints);
+    let fallback = || {
+        snapshot
+            .clusters
+            .get(route.fallback.as_ref().filter(|_| falls_back)?)
+            .filter(has_endpoints)
+    };
     let cluster = own.filter(has_endpoints).or_else(fallback).or(own);
     cluster.ok_or_else(|| Refusal::new(Reason::NoBackend, "the backend Service is not known yet"))
 }

@@ -44,14 +44,30 @@ pub fn select(
 ) -> Copies {
     let connection = request.visitor().connection;
     let to_service = |mirror: &ServiceMirror<RoutePolicy>| {
-        let cluster =
-            connection.pipeline.worker.with_snapshot(|it| it.clusters.get(&mirror.cluster).cloned())?;
+        let cluster = connection
+            .pipeline
+            .worker
+            .with_snapshot(|it| it.clusters.get(&mirror.cluster).cloned())?;
         let receiver = Receiver::service(connection, cluster, mirror.policy.clone());
-        Some(MirrorCopy { receiver, request: None, gets_body: true })
+        Some(MirrorCopy {
+            receiver,
+            request: None,
+            gets_body: true,
+        })
     };
-    let services = mirrors.services.iter().filter(|mirror| mirror.fraction.sample()).filter_map(to_service);
-    let target = mirrors.target.as_ref().and_then(|mirror| to_url(request, route, mirror, vouched, scripted));
-    Copies { all: services.chain(target).collect(), namespace: route.owner.namespace.clone() }
+    let services = mirrors
+        .services
+        .iter()
+        .filter(|mirror| mirror.fraction.sample())
+        .filter_map(to_service);
+    let target = mirrors
+        .target
+        .as_ref()
+        .and_then(|mirror| to_url(request, route, mirror, vouched, scripted));
+    Copies {
+        all: services.chain(target).collect(),
+        namespace: route.owner.namespace.clone(),
+    }
 }
 
 /// As in ingress-nginx, the URL gets the request of the client, without what is meant for the backend.
@@ -63,18 +79,38 @@ fn to_url(
     scripted: Option<&Scripted>,
 ) -> Option<MirrorCopy> {
     let values = scripted::values(scripted, request, Some(route));
-    let url: Uri = mirror.url.fill_with(&request.url(), Some(&values))?.parse().ok()?;
+    let url: Uri = mirror
+        .url
+        .fill_with(&request.url(), Some(&values))?
+        .parse()
+        .ok()?;
     let mut fields = request.copy_fields();
     fields.writer().remove_vouched(vouched);
     let host = mirror.host.as_ref().and_then(|host| filled(host, &values));
-    fields
-        .writer()
-        .set(&HOST, host.or_else(|| subrequest::host_field(&url, &request.visitor().settings.settings)));
+    fields.writer().set(
+        &HOST,
+        host.or_else(|| subrequest::host_field(&url, &request.visitor().settings.settings)),
+    );
     let (method, target) = (request.method().clone(), subrequest::target_of(&url));
-    let outgoing = Outgoing { method, target, fields, body: RequestBody::Empty };
-    let receiver =
-        Receiver::find(request, route, Purpose::Mirror(&mirror.url), &mirror.server, &url, &outgoing);
-    Some(MirrorCopy { receiver: receiver.ok()?, request: Some(outgoing), gets_body: mirror.gets_body })
+    let outgoing = Outgoing {
+        method,
+        target,
+        fields,
+        body: RequestBody::Empty,
+    };
+    let receiver = Receiver::find(
+        request,
+        route,
+        Purpose::Mirror(&mirror.url),
+        &mirror.server,
+        &url,
+        &outgoing,
+    );
+    Some(MirrorCopy {
+        receiver: receiver.ok()?,
+        request: Some(outgoing),
+        gets_body: mirror.gets_body,
+    })
 }
 
 impl Copies {
@@ -87,12 +123,25 @@ impl Copies {
         about_client: &Rc<ClientFields>,
     ) {
         let retries = connection.pipeline.settings().retries.for_unprocessed();
-        for MirrorCopy { receiver, request, gets_body } in self.all {
-            let share = connection.pipeline.worker.budgets.take_mirror(&self.namespace);
-            let Some(MirrorShare { open, body }) = share else { return };
+        for MirrorCopy {
+            receiver,
+            request,
+            gets_body,
+        } in self.all
+        {
+            let share = connection
+                .pipeline
+                .worker
+                .budgets
+                .take_mirror(&self.namespace);
+            let Some(MirrorShare { open, body }) = share else {
+                return;
+            };
             let mut copy = request.unwrap_or_else(|| {
-                let mut fields =
-                    OutgoingFields { headers: head.headers().clone(), about_client: about_client.clone() };
+                let mut fields = OutgoingFields {
+                    headers: head.headers().clone(),
+                    about_client: about_client.clone(),
+                };
                 fields.writer().remove_vouched(&[EXPECT, UPGRADE]);
                 Outgoing {
                     method: head.method().clone(),

@@ -36,13 +36,18 @@ pub fn plan(
         return Ok(None);
     }
     let mut rewritten = Rewritten::new(request, route, scripted.as_deref())?;
-    if let Some(target) =
-        rewritten.target.as_ref().filter(|_| route.policy.headers.is_some() || scripted.is_some())
+    if let Some(target) = rewritten
+        .target
+        .as_ref()
+        .filter(|_| route.policy.headers.is_some() || scripted.is_some())
     {
         scripted.get_or_insert_default().assigned.target = Some(target.to_string());
     }
     let mut written = None;
-    if let Some(passed) = scripted.as_mut().and_then(|scripted| scripted.passed_target.take()) {
+    if let Some(passed) = scripted
+        .as_mut()
+        .and_then(|scripted| scripted.passed_target.take())
+    {
         (rewritten.target, written) = Some(passed).unzip();
     }
     if let Some(target) = &mut rewritten.target {
@@ -51,10 +56,18 @@ pub fn plan(
         worker.with_snapshot(|snapshot| {
             // A backend can take the first segment after `//` for an authority, and the rest for a guarded path.
             if target.path().starts_with("//") && readings::has_guards(request, snapshot) {
-                *target =
-                    format!("/{}", target.to_string().trim_start_matches('/')).parse().unwrap_or_default();
+                *target = format!("/{}", target.to_string().trim_start_matches('/'))
+                    .parse()
+                    .unwrap_or_default();
             }
-            readings::check_rewritten(request, snapshot, route, &cluster.key.service, target.path(), written)
+            readings::check_rewritten(
+                request,
+                snapshot,
+                route,
+                &cluster.key.service,
+                target.path(),
+                written,
+            )
         })?;
     }
     Ok(Some(Box::new(rewritten)))
@@ -63,8 +76,13 @@ pub fn plan(
 /// The path that the route or a snippet writes, without the parts from the request. `None` if only the query changes.
 fn written_path(route: &Route, scripted: Option<&Scripted>) -> Option<String> {
     let is_final = scripted.is_some_and(|scripted| scripted.is_final);
-    let rewrite = route.rewrite.as_ref().filter(|rewrite| rewrite.path.is_some() || !is_final);
-    rewrite.and_then(|rewrite| rewrite.written()).or_else(|| scripted?.course.written.clone())
+    let rewrite = route
+        .rewrite
+        .as_ref()
+        .filter(|rewrite| rewrite.path.is_some() || !is_final);
+    rewrite
+        .and_then(|rewrite| rewrite.written())
+        .or_else(|| scripted?.course.written.clone())
 }
 
 impl Rewritten {
@@ -73,7 +91,8 @@ impl Rewritten {
         route: &Route,
         scripted: Option<&Scripted>,
     ) -> Result<Self, Box<Refusal>> {
-        let by_snippet = scripted.and_then(|it| it.path.as_deref().zip(it.assigned.target.as_deref()));
+        let by_snippet =
+            scripted.and_then(|it| it.path.as_deref().zip(it.assigned.target.as_deref()));
         let (path, query) = match by_snippet {
             Some((path, target)) => (path, target.split_once('?').map(|(_, query)| query)),
             None => (request.path(), request.uri().query()),
@@ -82,21 +101,29 @@ impl Rewritten {
         let too_long = || refusal(RewriteError::TooLong);
         let mut rewritten = Self::default();
         // `rewrite ^ $request_uri` is written to keep the escapes of the client.
-        let spelling =
-            Spelling::of(route.policy.is_nginx && !scripted.is_some_and(|it| it.course.is_undecoded));
+        let spelling = Spelling::of(
+            route.policy.is_nginx && !scripted.is_some_and(|it| it.course.is_undecoded),
+        );
         if let Some((_, target)) = by_snippet {
             let written = spelling.apply(target.split('?').next().unwrap_or(path));
-            let target = Uri::try_from(with_query(&written.map_err(|error| refusal(error.into()))?));
+            let target =
+                Uri::try_from(with_query(&written.map_err(|error| refusal(error.into()))?));
             rewritten.target =
                 Some(target.map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?);
         }
-        let Some(rewrite) = &route.rewrite else { return Ok(rewritten) };
+        let Some(rewrite) = &route.rewrite else {
+            return Ok(rewritten);
+        };
         let values = || scripted::values(scripted, request, Some(route));
         let captures = rewrite.captures(path);
         let is_final = scripted.is_some_and(|scripted| scripted.is_final);
         let target = match (&rewrite.path, rewrite.target.as_ref().filter(|_| !is_final)) {
             (Some(change), _) => {
-                let as_sent = if by_snippet.is_some() { path } else { request.uri().path() };
+                let as_sent = if by_snippet.is_some() {
+                    path
+                } else {
+                    request.uri().path()
+                };
                 Some(with_query(&change.apply(as_sent)))
             }
             (None, Some(target)) => Some(
@@ -111,11 +138,16 @@ impl Rewritten {
             rewritten.target = Some(Uri::try_from(target).map_err(|_| too_long())?);
         }
         if let Some(prefix) = &rewrite.prefix {
-            let filled =
-                prefix.for_request(values).fill(&captures).and_then(|text| HeaderValue::try_from(text).ok());
+            let filled = prefix
+                .for_request(values)
+                .fill(&captures)
+                .and_then(|text| HeaderValue::try_from(text).ok());
             rewritten.prefix = Some(filled.ok_or_else(too_long)?);
         }
-        Ok(Self { host: rewrite.host.clone(), ..rewritten })
+        Ok(Self {
+            host: rewrite.host.clone(),
+            ..rewritten
+        })
     }
 
     pub fn apply(self, head: &mut Request<RequestBody>) {
@@ -124,7 +156,9 @@ impl Rewritten {
         }
         let fields = [(X_FORWARDED_PREFIX, self.prefix), (HOST, self.host)];
         for (name, value) in fields {
-            value.into_iter().for_each(|value| head.headers_mut().insert(&name, value));
+            value
+                .into_iter()
+                .for_each(|value| head.headers_mut().insert(&name, value));
         }
     }
 }
@@ -134,5 +168,9 @@ fn refusal(error: RewriteError) -> Box<Refusal> {
         RewriteError::Path(_) => StatusCode::BAD_REQUEST,
         RewriteError::TooLong => StatusCode::URI_TOO_LONG,
     };
-    Refusal::with_status(status, Reason::Rewrite, format!("cannot rewrite the request path: {error}"))
+    Refusal::with_status(
+        status,
+        Reason::Rewrite,
+        format!("cannot rewrite the request path: {error}"),
+    )
 }

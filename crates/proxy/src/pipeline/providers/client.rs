@@ -29,7 +29,9 @@ pub enum ProviderError {
     Busy,
     #[error(transparent)]
     Address(UpstreamError),
-    #[error("mesh policies may guard the address of the server: use a name that leads through a gateway")]
+    #[error(
+        "mesh policies may guard the address of the server: use a name that leads through a gateway"
+    )]
     Guarded,
     #[error(transparent)]
     Fetch(#[from] FetchError),
@@ -47,15 +49,24 @@ pub async fn send(
 ) -> Result<Response<Bytes>, ProviderError> {
     let (call, started) = (Call::try_from(request)?, Instant::now());
     let host = call.url.host();
-    let resolving = timeout(TIMEOUT, upstream.permitted_addresses(&host, call.url.port, &provider.namespace));
-    let addresses =
-        resolving.await.or(Err(FetchError::Timeout))?.transpose().map_err(|error| match error.reason {
+    let resolving = timeout(
+        TIMEOUT,
+        upstream.permitted_addresses(&host, call.url.port, &provider.namespace),
+    );
+    let addresses = resolving
+        .await
+        .or(Err(FetchError::Timeout))?
+        .transpose()
+        .map_err(|error| match error.reason {
             FailureReason::Denied(_) => ProviderError::Guarded,
             _ => ProviderError::Address(error),
         })?;
     let fetch = Fetch {
         reach: addresses.as_deref().map_or(Reach::OPERATOR, Reach::Checked),
-        roots: &provider.tls.clone().unwrap_or_else(ClientTls::with_default_roots),
+        roots: &provider
+            .tls
+            .clone()
+            .unwrap_or_else(ClientTls::with_default_roots),
         deadline: Deadline::Total(TIMEOUT.saturating_sub(started.elapsed())),
         max_body: MAX_BODY,
     };
@@ -85,11 +96,16 @@ mod tests {
         tokio::spawn(async move {
             let (mut stream, mut head) = (listener.accept().await.unwrap().0, Vec::new());
             while !head.ends_with(b"\r\n\r\n") && stream.read_buf(&mut head).await.unwrap() > 0 {}
-            _ = stream.write_all(format!("HTTP/1.1 200 OK\r\n\r\n{}", "a".repeat(size)).as_bytes()).await;
+            _ = stream
+                .write_all(format!("HTTP/1.1 200 OK\r\n\r\n{}", "a".repeat(size)).as_bytes())
+                .await;
         });
-        let upstream =
-            Upstream::new(PoolLimits::new(&Settings::default()), ClientTls::unverified(), Deadlines::new())
-                .in_cluster(in_cluster.then(Arc::default));
+        let upstream = Upstream::new(
+            PoolLimits::new(&Settings::default()),
+            ClientTls::unverified(),
+            Deadlines::new(),
+        )
+        .in_cluster(in_cluster.then(Arc::default));
         let provider = Provider {
             issuer: "i".into(),
             namespace: "a".into(),
@@ -97,12 +113,21 @@ mod tests {
             keys: KeySource::Discovery,
             tls: None,
         };
-        Ok(send(&upstream, &provider, Request::get(url).body(Bytes::new()).unwrap()).await?.body().len())
+        Ok(send(
+            &upstream,
+            &provider,
+            Request::get(url).body(Bytes::new()).unwrap(),
+        )
+        .await?
+        .body()
+        .len())
     }
 
     #[tokio::test(flavor = "local")]
     async fn in_a_cluster_the_address_rule_applies() {
-        let Err(ProviderError::Address(error)) = fetch(true, 1).await else { panic!("not refused") };
+        let Err(ProviderError::Address(error)) = fetch(true, 1).await else {
+            panic!("not refused")
+        };
         assert_eq!(error.reason, FailureReason::AddressRefused(Reserved::Local));
     }
 
@@ -111,7 +136,9 @@ mod tests {
         assert_eq!(fetch(false, MAX_BODY).await.unwrap(), MAX_BODY);
         assert!(matches!(
             fetch(false, MAX_BODY + 1).await,
-            Err(ProviderError::Fetch(FetchError::Exchange(ExchangeError::TooLarge(_))))
+            Err(ProviderError::Fetch(FetchError::Exchange(
+                ExchangeError::TooLarge(_)
+            )))
         ));
     }
 }

@@ -29,7 +29,13 @@ impl ClientAddress {
         if settings.settings.use_forwarded_headers || settings.settings.enable_real_ip {
             Self::behind_proxy(peer, headers, settings)
         } else {
-            (Self { client: peer, claimed: Box::default() }, None)
+            (
+                Self {
+                    client: peer,
+                    claimed: Box::default(),
+                },
+                None,
+            )
         }
     }
 
@@ -39,7 +45,10 @@ impl ClientAddress {
         settings: &RequestSettings,
     ) -> (Self, Option<Box<ForwardedInfo>>) {
         let (field, settings) = (&settings.forwarded_for, &settings.settings);
-        let mut address = Self { client: peer, claimed: Box::default() };
+        let mut address = Self {
+            client: peer,
+            claimed: Box::default(),
+        };
         let trusted = &settings.proxy_real_ip_cidr;
         let forwarded = if trusted.is_empty() {
             // With the PROXY protocol, the peer is the client.
@@ -49,14 +58,20 @@ impl ClientAddress {
             // Trust the scheme from a private address. Otherwise, behind a load balancer that terminates TLS, the
             // redirect to HTTPS would loop.
             let https = forwarded_https(headers).filter(|_| is_private(peer));
-            https.map(|https| ForwardedInfo { https: Some(https), ..ForwardedInfo::default() })
+            https.map(|https| ForwardedInfo {
+                https: Some(https),
+                ..ForwardedInfo::default()
+            })
         } else if is_trusted(peer, trusted) {
             let info = forwarded_info(headers, field, trusted);
             address.client = info.client.unwrap_or(peer);
             Some(if settings.use_forwarded_headers {
                 info
             } else {
-                ForwardedInfo { client: info.client, ..ForwardedInfo::default() }
+                ForwardedInfo {
+                    client: info.client,
+                    ..ForwardedInfo::default()
+                }
             })
         } else {
             None
@@ -69,6 +84,10 @@ impl ClientAddress {
     #[inline]
     pub fn all(&self, holds: impl Fn(IpAddr) -> bool) -> bool {
         let unknown = IpAddr::from([255; 4]);
-        holds(self.client) && self.claimed.iter().all(|claimed| holds(claimed.unwrap_or(unknown)))
+        holds(self.client)
+            && self
+                .claimed
+                .iter()
+                .all(|claimed| holds(claimed.unwrap_or(unknown)))
     }
 }

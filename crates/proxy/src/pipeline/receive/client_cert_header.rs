@@ -54,7 +54,9 @@ mod tests {
     fn client() -> MeshClient {
         let id = SpiffeId::parse("spiffe://td/ns/a/sa/b").unwrap();
         let mut params = CertificateParams::default();
-        params.subject_alt_names.push(SanType::URI(id.as_uri().try_into().unwrap()));
+        params
+            .subject_alt_names
+            .push(SanType::URI(id.as_uri().try_into().unwrap()));
         let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
         MeshClient::new(id, &[certificate.der().clone()])
     }
@@ -67,11 +69,16 @@ mod tests {
     ) -> Vec<String> {
         let mut headers = Fields::new();
         for line in lines {
-            headers.append(X_FORWARDED_CLIENT_CERT, HeaderValue::from_str(line).unwrap());
+            headers.append(
+                X_FORWARDED_CLIENT_CERT,
+                HeaderValue::from_str(line).unwrap(),
+            );
         }
         set(&mut headers, mode, client, None, trusted);
         let values = headers.get_all(X_FORWARDED_CLIENT_CERT);
-        values.map(|value| value.to_str().unwrap().to_owned()).collect()
+        values
+            .map(|value| value.to_str().unwrap().to_owned())
+            .collect()
     }
 
     #[test]
@@ -88,8 +95,16 @@ mod tests {
             (SanitizeSet, vec![], vec![own.to_owned()]),
             (AlwaysForwardOnly, vec![whole.clone()], vec![whole.clone()]),
         ] {
-            assert_eq!(sent_on(&came, mode, None, true), plain, "{mode} without a certificate");
-            assert_eq!(sent_on(&came, mode, Some(&client), true), mutual, "{mode} with a certificate");
+            assert_eq!(
+                sent_on(&came, mode, None, true),
+                plain,
+                "{mode} without a certificate"
+            );
+            assert_eq!(
+                sent_on(&came, mode, Some(&client), true),
+                mutual,
+                "{mode} with a certificate"
+            );
         }
     }
 
@@ -99,11 +114,22 @@ mod tests {
         let client = client();
         let own = client.element(None).unwrap().to_str().unwrap();
         for mode in [ForwardOnly, AlwaysForwardOnly, Sanitize] {
-            assert!(sent_on(&["By=a"], mode, Some(&client), false).is_empty(), "{mode}");
+            assert!(
+                sent_on(&["By=a"], mode, Some(&client), false).is_empty(),
+                "{mode}"
+            );
         }
         for mode in [AppendForward, SanitizeSet] {
-            assert_eq!(sent_on(&["By=a"], mode, Some(&client), false), [own], "{mode}");
+            assert_eq!(
+                sent_on(&["By=a"], mode, Some(&client), false),
+                [own],
+                "{mode}"
+            );
         }
-        assert_eq!(sent_on(&[], AppendForward, Some(&client), true), [own], "no empty element");
+        assert_eq!(
+            sent_on(&[], AppendForward, Some(&client), true),
+            [own],
+            "no empty element"
+        );
     }
 }

@@ -12,7 +12,10 @@ use crate::pipeline::refusal::Refusal;
 
 pub fn check(request: &Request<RequestBody>, settings: &Settings) -> Result<(), Box<Refusal>> {
     if matches!(*request.method(), Method::CONNECT | Method::TRACE) {
-        return Err(Refusal::new(Reason::MethodNotAllowed, "CONNECT and TRACE are not allowed"));
+        return Err(Refusal::new(
+            Reason::MethodNotAllowed,
+            "CONNECT and TRACE are not allowed",
+        ));
     }
     // The `:authority` of HTTP/2 and HTTP/3 is stored as Host, but does not count.
     let pseudo = usize::from(request.version() >= Version::HTTP_2);
@@ -28,6 +31,7 @@ pub fn check(request: &Request<RequestBody>, settings: &Settings) -> Result<(), 
 /// `Max-Forwards` of an OPTIONS request (RFC 9110, section 7.6.2).
 #[inline]
 pub fn forwards_left(request: &Request<RequestBody>) -> Option<u64> {
-    let field = (request.method() == Method::OPTIONS).then(|| request.headers().get(MAX_FORWARDS))??;
+    let field =
+        (request.method() == Method::OPTIONS).then(|| request.headers().get(MAX_FORWARDS))??;
     field.to_str().ok()?.parse().ok()
 }

@@ -48,7 +48,13 @@ impl<'a> ClientRequest<'a> {
         host: Option<Cow<'a, str>>,
         path: CanonicalPath,
     ) -> Self {
-        Self { head, visitor, host, path, lacks_data: Cell::new(false) }
+        Self {
+            head,
+            visitor,
+            host,
+            path,
+            lacks_data: Cell::new(false),
+        }
     }
 
     pub fn head(&self) -> &Request<RequestBody> {
@@ -98,21 +104,35 @@ impl<'a> ClientRequest<'a> {
     /// The values of variables in annotations.
     pub fn values(&self) -> RequestValues<'_> {
         let host = self.host().unwrap_or_default();
-        let original =
-            self.head.extensions().get::<OriginalTarget>().and_then(|it| str::from_utf8(&it.0).ok());
+        let original = self
+            .head
+            .extensions()
+            .get::<OriginalTarget>()
+            .and_then(|it| str::from_utf8(&it.0).ok());
         RequestValues {
             https: self.visitor.is_https(),
             host,
-            http_host: self.visitor.authority.map_or(host, |it| authority_text(it.as_value())),
+            http_host: self
+                .visitor
+                .authority
+                .map_or(host, |it| authority_text(it.as_value())),
             method: self.method(),
-            target: original.or(self.uri().path_and_query().map(|target| target.as_str())).unwrap_or("/"),
+            target: original
+                .or(self.uri().path_and_query().map(|target| target.as_str()))
+                .unwrap_or("/"),
             path: self.path(),
             client: self.visitor.address.client,
             headers: self.headers(),
             has_underscores: self.visitor.settings.settings.enable_underscores_in_headers,
             assigned: None,
             of_owner: None,
-            definitions: self.visitor.settings.settings.http_snippet.definitions().map(|it| it as _),
+            definitions: self
+                .visitor
+                .settings
+                .settings
+                .http_snippet
+                .definitions()
+                .map(|it| it as _),
             lacks_data: Some(&self.lacks_data),
             connection: Some(self),
             route: None,
@@ -160,7 +180,10 @@ impl<'a> ClientRequest<'a> {
         {
             return (Some(host), port(authority));
         }
-        (self.host().map(Cow::Borrowed), self.visitor.authority.and_then(port))
+        (
+            self.host().map(Cow::Borrowed),
+            self.visitor.authority.and_then(port),
+        )
     }
 
     /// The start of the URL of the client, up to the path.
@@ -179,7 +202,11 @@ impl<'a> ClientRequest<'a> {
     }
 
     fn url_of(&self, host: Option<&str>, port: Option<u16>) -> String {
-        let scheme = if self.visitor.is_https() { "https" } else { "http" };
+        let scheme = if self.visitor.is_https() {
+            "https"
+        } else {
+            "http"
+        };
         let port = port.map(|port| format!(":{port}")).unwrap_or_default();
         format!("{scheme}://{}{port}", host.unwrap_or_default())
     }
@@ -187,12 +214,19 @@ impl<'a> ClientRequest<'a> {
     /// The header for a subrequest.
     pub fn copy_fields(&self) -> OutgoingFields {
         let mut headers = self.headers().clone();
-        self.visitor.request_id.get_or_init(request_id::unpredictable);
-        let about_client = self.visitor.introduce(&mut headers, self.head.version(), false, |_| {});
+        self.visitor
+            .request_id
+            .get_or_init(request_id::unpredictable);
+        let about_client = self
+            .visitor
+            .introduce(&mut headers, self.head.version(), false, |_| {});
         for name in [EXPECT, UPGRADE] {
             headers.remove(name);
         }
-        OutgoingFields { headers, about_client }
+        OutgoingFields {
+            headers,
+            about_client,
+        }
     }
 
     /// The ID that the subrequests and the variables of this request have.
@@ -221,12 +255,22 @@ impl<'a> ClientRequest<'a> {
             let field = match rule {
                 InputRule::Set(name, text) if fields::is_configurable(name) => {
                     let inherited = self.inherited_by(&route.owner.namespace);
-                    let values = RequestValues { assigned, route: Some(route), inherited, ..self.values() };
-                    Some(name).zip(fields::filled(text, &values.for_host(of_owner).in_rewrite_phase()))
+                    let values = RequestValues {
+                        assigned,
+                        route: Some(route),
+                        inherited,
+                        ..self.values()
+                    };
+                    Some(name).zip(fields::filled(
+                        text,
+                        &values.for_host(of_owner).in_rewrite_phase(),
+                    ))
                 }
                 _ => None,
             };
-            self.head.headers_mut().remove_if(|name| fields::is_changed_by(name, rule));
+            self.head
+                .headers_mut()
+                .remove_if(|name| fields::is_changed_by(name, rule));
             if let Some((name, value)) = field {
                 self.add_field(name, value);
             }
@@ -253,12 +297,20 @@ impl<'a> ClientRequest<'a> {
     pub fn add_field(&mut self, name: &HeaderName, value: impl AsValue) {
         let headers = self.head.headers_mut();
         headers.append(name, value);
-        if !work::spend(headers.get_all(CONNECTION).map(|options| 20 * options.len()).sum()) {
+        if !work::spend(
+            headers
+                .get_all(CONNECTION)
+                .map(|options| 20 * options.len())
+                .sum(),
+        ) {
             return;
         }
         // The client must not remove the new field by naming it there.
-        let options = headers.get_all(CONNECTION).flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
-        let others = options.filter(|option| !option.trim_ascii().eq_ignore_ascii_case(name.as_ref()));
+        let options = headers
+            .get_all(CONNECTION)
+            .flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
+        let others =
+            options.filter(|option| !option.trim_ascii().eq_ignore_ascii_case(name.as_ref()));
         match HeaderValue::from_bytes(&others.collect::<Vec<_>>().join(&b',')) {
             Ok(options) if !options.is_empty() => headers.insert(CONNECTION, options),
             _ => headers.remove(CONNECTION),
@@ -268,7 +320,10 @@ impl<'a> ClientRequest<'a> {
     /// Leaves only the other cookies, and returns the field as it was.
     pub fn take_own_cookies(&mut self) -> Option<HeaderValue> {
         let headers = self.head.headers_mut();
-        let sent = headers.get(COOKIE).filter(|field| own_cookies::are_in(*field))?.owned();
+        let sent = headers
+            .get(COOKIE)
+            .filter(|field| own_cookies::are_in(*field))?
+            .owned();
         match own_cookies::others(sent.as_value()) {
             Some(others) => headers.insert(COOKIE, others),
             None => headers.remove(COOKIE),
@@ -289,7 +344,9 @@ impl<'a> ClientRequest<'a> {
 
     /// `body` has arrived, so its length is known and the client expects no `100 Continue`.
     pub fn set_complete_body(&mut self, body: RequestBody) {
-        self.head.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(body.size_hint().lower()));
+        self.head
+            .headers_mut()
+            .insert(CONTENT_LENGTH, HeaderValue::from(body.size_hint().lower()));
         self.set_started_body(body);
     }
 

@@ -35,13 +35,20 @@ pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Bo
     };
     // The authority of the target takes precedence (RFC 9112, section 3.2.2). Contradictions are rejected.
     if let Some(field) = field
-        && field.to_str().ok().and_then(|field| canonical_host(field).ok())
+        && field
+            .to_str()
+            .ok()
+            .and_then(|field| canonical_host(field).ok())
             != canonical_host(target.as_str()).ok()
     {
-        return Err(Refusal::bad_request("the Host header and the request target contain different hosts"));
+        return Err(Refusal::bad_request(
+            "the Host header and the request target contain different hosts",
+        ));
     }
     let value = Value::new(target.as_str().as_bytes());
-    value.map(Some).ok_or_else(|| Refusal::bad_request("invalid host in the request target"))
+    value
+        .map(Some)
+        .ok_or_else(|| Refusal::bad_request("invalid host in the request target"))
 }
 
 /// Returns the canonical host.
@@ -49,13 +56,16 @@ pub fn host<'a>(
     authority: Option<&'a HeaderValue>,
     sni: Option<&'a str>,
 ) -> Result<Option<Cow<'a, str>>, Box<Refusal>> {
-    let Some(authority) = authority else { return Ok(None) };
+    let Some(authority) = authority else {
+        return Ok(None);
+    };
     // The SNI is already canonical, and most requests are for the same host.
     if let Some(sni) = sni.filter(|sni| sni.as_bytes() == authority.as_bytes()) {
         return Ok(Some(Cow::Borrowed(sni)));
     }
     let host = canonical_host(authority_text(authority.as_value()));
-    host.map(Some).map_err(|error| Refusal::bad_request(format!("invalid Host header: {error}")))
+    host.map(Some)
+        .map_err(|error| Refusal::bad_request(format!("invalid Host header: {error}")))
 }
 
 /// HSTS applies to all ports of a name, so it would break the other servers on a developer's machine. It is not defined
@@ -73,7 +83,10 @@ pub fn authority_text(value: Value<'_>) -> &str {
 pub fn port(authority: impl AsValue) -> Option<u16> {
     let bytes = authority.as_value().as_bytes();
     // Avoids the search for most hosts, which do not end with a digit.
-    let colon = bytes.last().filter(|last| last.is_ascii_digit()).and_then(|_| memrchr(b':', bytes))?;
+    let colon = bytes
+        .last()
+        .filter(|last| last.is_ascii_digit())
+        .and_then(|_| memrchr(b':', bytes))?;
     let port = bytes.get(colon + 1..)?;
     std::str::from_utf8(port).ok()?.parse().ok()
 }
@@ -100,18 +113,32 @@ impl CanonicalPath {
         let canonical = match canonical_path(sent) {
             Ok(Cow::Borrowed(_)) => return Ok(Self::default()),
             Ok(Cow::Owned(path)) if forwarded_path(sent, &path) == sent => {
-                return Ok(Self { path: Some(path), is_tolerated: false });
+                return Ok(Self {
+                    path: Some(path),
+                    is_tolerated: false,
+                });
             }
             unusual => unusual,
         };
         let tolerated = tolerated_path(sent);
         if tolerated.is_some() && takes_any_path() {
-            return Ok(Self { path: tolerated, is_tolerated: true });
+            return Ok(Self {
+                path: tolerated,
+                is_tolerated: true,
+            });
         }
-        let canonical = canonical.map_err(|error| refusal(error, tolerated.is_some()))?.into_owned();
+        let canonical = canonical
+            .map_err(|error| refusal(error, tolerated.is_some()))?
+            .into_owned();
         let target = with_query(forwarded_path(sent, &canonical), uri.query());
-        set_target(request, Uri::try_from(target).map_err(|_| Refusal::bad_request("invalid request path"))?);
-        Ok(Self { path: Some(canonical), is_tolerated: false })
+        set_target(
+            request,
+            Uri::try_from(target).map_err(|_| Refusal::bad_request("invalid request path"))?,
+        );
+        Ok(Self {
+            path: Some(canonical),
+            is_tolerated: false,
+        })
     }
 
     /// `uri` must be the target of the request.
@@ -123,9 +150,16 @@ impl CanonicalPath {
 #[cold]
 fn refusal(error: PathError, is_tolerable: bool) -> Box<Refusal> {
     let is_ambiguous = matches!(error, PathError::Backslash | PathError::HiddenDots);
-    let reason = if is_ambiguous { Reason::AmbiguousPath } else { Reason::BadRequest };
-    let hint =
-        if is_tolerable { " (tolerant-http accepts it on a host with one unguarded route)" } else { "" };
+    let reason = if is_ambiguous {
+        Reason::AmbiguousPath
+    } else {
+        Reason::BadRequest
+    };
+    let hint = if is_tolerable {
+        " (tolerant-http accepts it on a host with one unguarded route)"
+    } else {
+        ""
+    };
     Refusal::new(reason, format!("invalid request path: {error}{hint}"))
 }
 
@@ -153,7 +187,12 @@ mod tests {
         let head = take_head(
             &mut input,
             &mut 0,
-            HeadLimits { bytes: 4096, fields: 9, keeps_case: false, is_tolerant: false },
+            HeadLimits {
+                bytes: 4096,
+                fields: 9,
+                keeps_case: false,
+                is_tolerant: false,
+            },
         )
         .ok()??;
         let mut request = Request::new(RequestBody::Empty);
@@ -176,7 +215,11 @@ mod tests {
             ("//a//b?\"c\"", "/a/b", "/a//b?%22c%22"),
             ("/a/../<b>?c", "/%3Cb%3E", "/%3Cb%3E?c"),
         ] {
-            assert_eq!(settled(target), Some((path.into(), forwarded.into())), "{target}");
+            assert_eq!(
+                settled(target),
+                Some((path.into(), forwarded.into())),
+                "{target}"
+            );
         }
     }
 

@@ -46,12 +46,23 @@ impl<'a> Visitor<'a> {
             Some(subrequest) => (subrequest.address.clone(), subrequest.forwarded.clone()),
             None => ClientAddress::of(connection.peer.ip(), headers, settings),
         };
-        Self { connection, sender, settings, address, forwarded, authority, request_id: OnceCell::new() }
+        Self {
+            connection,
+            sender,
+            settings,
+            address,
+            forwarded,
+            authority,
+            request_id: OnceCell::new(),
+        }
     }
 
     /// Whether the client used TLS, to the gateway or to a trusted proxy.
     pub fn is_https(&self) -> bool {
-        self.forwarded.as_ref().and_then(|forwarded| forwarded.https).unwrap_or(self.connection.info.https)
+        self.forwarded
+            .as_ref()
+            .and_then(|forwarded| forwarded.https)
+            .unwrap_or(self.connection.info.https)
     }
 
     /// The host in the URL of the client, if a trusted proxy sent it.
@@ -68,16 +79,23 @@ impl<'a> Visitor<'a> {
             return;
         }
         let is_unsafe = |forwarded: &mut HeaderValue| {
-            let Ok(name) = canonical_host(authority_text(forwarded.as_value())) else { return true };
+            let Ok(name) = canonical_host(authority_text(forwarded.as_value())) else {
+                return true;
+            };
             connection.pipeline.worker.with_snapshot(|snapshot| {
-                let is_own =
-                    |other| snapshot.hosts_for(connection.site, host).any(|own| Arc::ptr_eq(own, other));
+                let is_own = |other| {
+                    snapshot
+                        .hosts_for(connection.site, host)
+                        .any(|own| Arc::ptr_eq(own, other))
+                };
                 snapshot
                     .hosts_for(connection.site, Some(&name))
                     .any(|it| it.guard_index.has_guards && !is_own(it))
             })
         };
-        self.forwarded.iter_mut().for_each(|forwarded| drop(forwarded.host.take_if(is_unsafe)));
+        self.forwarded
+            .iter_mut()
+            .for_each(|forwarded| drop(forwarded.host.take_if(is_unsafe)));
     }
 
     /// Turns the header of the client into that for another server: removes hop-by-hop fields and the claims of the
@@ -103,13 +121,19 @@ impl<'a> Visitor<'a> {
             fields.insert(X_REQUEST_ID, id);
         }
         identified(request_id::ensure(fields, settings.generate_request_id));
-        let trusted =
-            is_trusted(connection.peer.ip(), &settings.forward_client_cert_cidr) && self.sender.is_peer();
+        let trusted = is_trusted(connection.peer.ip(), &settings.forward_client_cert_cidr)
+            && self.sender.is_peer();
         let client = connection.mesh_client();
         let own_identity = |snapshot: &Snapshot| snapshot.hbone.as_ref()?.identity.clone();
         let by = client.and_then(|_| connection.pipeline.worker.with_snapshot(own_identity));
         let client = client.map(|client| &**client);
-        client_cert_header::set(fields, settings.forward_client_cert, client, by.as_ref(), trusted);
+        client_cert_header::set(
+            fields,
+            settings.forward_client_cert,
+            client,
+            by.as_ref(),
+            trusted,
+        );
         if let Some(via) = &self.settings.via {
             via.append_to(fields, version);
         }

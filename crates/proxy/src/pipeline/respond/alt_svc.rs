@@ -36,7 +36,12 @@ impl AltSvc {
         last.take_if(|(known, _)| *known != port);
         let (_, value) = last.get_or_insert_with(|| {
             let value = HeaderValue::try_from(format!("h3=\":{port}\"; ma={}", self.seconds)).ok();
-            (port, value.filter(|_| self.seconds > 0).unwrap_or(HeaderValue::from_static("clear")))
+            (
+                port,
+                value
+                    .filter(|_| self.seconds > 0)
+                    .unwrap_or(HeaderValue::from_static("clear")),
+            )
         });
         headers.insert(ALT_SVC, value.clone());
     }

@@ -56,20 +56,39 @@ impl RecordedBody {
     ) -> Self {
         match body {
             ResponseBody::Upgraded(backend) => {
-                let (guard, slot, open) = (record.guard.take(), record.slot.take(), record.open.take());
-                Self::Tunnel(Some(Box::new(UpgradeTunnel { backend: *backend, guard, slot, open })))
+                let (guard, slot, open) =
+                    (record.guard.take(), record.slot.take(), record.open.take());
+                Self::Tunnel(Some(Box::new(UpgradeTunnel {
+                    backend: *backend,
+                    guard,
+                    slot,
+                    open,
+                })))
             }
             body => {
                 let ended = record.is_without_body();
-                Self::Response(Box::new(Recorded { body, encoder, record, ended }))
+                Self::Response(Box::new(Recorded {
+                    body,
+                    encoder,
+                    record,
+                    ended,
+                }))
             }
         }
     }
 }
 
 impl Recorded {
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
-        if self.record.guard.as_ref().is_some_and(|guard| guard.poll_denied(cx).is_ready()) {
+    fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
+        if self
+            .record
+            .guard
+            .as_ref()
+            .is_some_and(|guard| guard.poll_denied(cx).is_ready())
+        {
             self.body = ResponseBody::Empty;
             return Poll::Ready(Some(Err(self.broken(FailureReason::PolicyChanged.into()))));
         }
@@ -77,8 +96,10 @@ impl Recorded {
             None => Pin::new(&mut self.body).poll_frame(cx),
             Some(encoder) => encoder.poll_in_turns(cx, &mut self.body),
         };
-        if let Some(length) =
-            self.body.substituted_bytes().or_else(|| Some(self.encoder.as_ref()?.consumed()))
+        if let Some(length) = self
+            .body
+            .substituted_bytes()
+            .or_else(|| Some(self.encoder.as_ref()?.consumed()))
         {
             self.record.set_original_length(length);
         }
@@ -97,7 +118,10 @@ impl Recorded {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.encoder.as_ref().map_or_else(|| self.body.is_end_stream(), |encoder| encoder.is_end_stream())
+        self.encoder.as_ref().map_or_else(
+            || self.body.is_end_stream(),
+            |encoder| encoder.is_end_stream(),
+        )
     }
 
     fn broken(&mut self, error: UpstreamError) -> UpstreamError {
@@ -105,11 +129,17 @@ impl Recorded {
         self.record.set_broken(error.reason.name());
         if error.reason == FailureReason::UncertainEnd {
             // The client only sees its connection break.
-            let route = self.record.route.as_ref().map(|route| route.owner.to_string());
+            let route = self
+                .record
+                .route
+                .as_ref()
+                .map(|route| route.owner.to_string());
             tracing::warn!(route, %error, "response aborted");
         }
-        self.record
-            .count_error(HostError::new(Cause::Exchange(error.reason.name()), Some(self.record.status)));
+        self.record.count_error(HostError::new(
+            Cause::Exchange(error.reason.name()),
+            Some(self.record.status),
+        ));
         error
     }
 }

@@ -6,7 +6,8 @@ pub mod encoder;
 use std::borrow::Cow;
 
 use http::header::{
-    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, USER_AGENT, VARY,
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, USER_AGENT,
+    VARY,
 };
 use http::{HeaderValue, StatusCode, Version};
 use portcullis_base::fields::Fields;
@@ -84,16 +85,34 @@ impl Compression {
     pub fn new(settings: &Settings) -> Option<Self> {
         let s = settings;
         let enabled = |coding| match coding {
-            Coding::Zstd => (s.enable_zstd, s.zstd_level, s.gzip_min_length, &s.gzip_types),
-            Coding::Brotli => (s.enable_brotli, s.brotli_level, s.brotli_min_length, &s.brotli_types),
+            Coding::Zstd => (
+                s.enable_zstd,
+                s.zstd_level,
+                s.gzip_min_length,
+                &s.gzip_types,
+            ),
+            Coding::Brotli => (
+                s.enable_brotli,
+                s.brotli_level,
+                s.brotli_min_length,
+                &s.brotli_types,
+            ),
             Coding::Gzip => (s.use_gzip, s.gzip_level, s.gzip_min_length, &s.gzip_types),
         };
         let codings = Coding::ALL.into_iter().filter_map(|coding| {
             let (is_on, level, min_length, types) = enabled(coding);
-            is_on.then(|| EnabledCoding { coding, level, min_length, types: types.clone() })
+            is_on.then(|| EnabledCoding {
+                coding,
+                level,
+                min_length,
+                types: types.clone(),
+            })
         });
         let codings: Vec<_> = codings.collect();
-        (!codings.is_empty()).then_some(Self { codings, without_gzip: settings.gzip_disable.clone() })
+        (!codings.is_empty()).then_some(Self {
+            codings,
+            without_gzip: settings.gzip_disable.clone(),
+        })
     }
 
     /// With the `gzip` directives of `blocks`, which start with the outermost one. `None` if they have none.
@@ -102,23 +121,39 @@ impl Compression {
         blocks: impl Iterator<Item = &'a BodyRules> + Clone,
     ) -> Option<Self> {
         let is_on = blocks.clone().filter_map(|block| block.gzip).last();
-        let types = blocks.clone().filter_map(|block| block.gzip_types.as_deref()).last();
-        let min_length = blocks.clone().filter_map(|block| block.gzip_min_length).last();
+        let types = blocks
+            .clone()
+            .filter_map(|block| block.gzip_types.as_deref())
+            .last();
+        let min_length = blocks
+            .clone()
+            .filter_map(|block| block.gzip_min_length)
+            .last();
         let level = blocks.filter_map(|block| block.gzip_level).last();
         if (is_on, types, min_length, level) == (None, None, None, None) {
             return None;
         }
         let mut codings = Self::new(settings).map_or_else(Vec::new, |all| all.codings);
         // Without the setting, the defaults of nginx apply.
-        let usual = EnabledCoding { coding: Coding::Gzip, level: 1, min_length: 20, types: Vec::new() };
-        let usual = codings.pop_if(|enabled| enabled.coding == Coding::Gzip).unwrap_or(usual);
+        let usual = EnabledCoding {
+            coding: Coding::Gzip,
+            level: 1,
+            min_length: 20,
+            types: Vec::new(),
+        };
+        let usual = codings
+            .pop_if(|enabled| enabled.coding == Coding::Gzip)
+            .unwrap_or(usual);
         codings.extend(is_on.unwrap_or(settings.use_gzip).then(|| EnabledCoding {
             coding: Coding::Gzip,
             level: level.unwrap_or(usual.level),
             min_length: min_length.unwrap_or(usual.min_length),
             types: types.map_or(usual.types, <[String]>::to_vec),
         }));
-        Some(Self { codings, without_gzip: settings.gzip_disable.clone() })
+        Some(Self {
+            codings,
+            without_gzip: settings.gzip_disable.clone(),
+        })
     }
 
     /// Returns the best coding that the client accepts.
@@ -154,14 +189,18 @@ impl Compression {
         length: Option<u64>,
         reserve: impl Fn(usize, EncoderFallback) -> Option<Share>,
     ) -> Option<Box<BodyEncoder>> {
-        if !matches!(response.status(), StatusCode::OK | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
+        if !matches!(
+            response.status(),
+            StatusCode::OK | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND
+        ) {
             return None;
         }
         let headers = response.headers_mut();
         let is_fixed = headers.contains(CONTENT_ENCODING) || is_no_transform(headers);
         let media_type = media_type(headers)?;
         let suits = |enabled: &&EnabledCoding| {
-            length.is_none_or(|length| length >= enabled.min_length) && covers(&enabled.types, &media_type)
+            length.is_none_or(|length| length >= enabled.min_length)
+                && covers(&enabled.types, &media_type)
         };
         if is_fixed || !self.codings.iter().any(|enabled| suits(&enabled)) {
             return None;
@@ -169,29 +208,39 @@ impl Compression {
         vary(headers);
 
         let choice = choice?;
-        let find = |coding| self.codings.iter().filter(suits).find(|enabled| enabled.coding == coding);
+        let find = |coding| {
+            self.codings
+                .iter()
+                .filter(suits)
+                .find(|enabled| enabled.coding == coding)
+        };
         let start = |enabled: &EnabledCoding, fallback| {
             let size = BodyEncoder::size(enabled.coding, enabled.level, length);
             BodyEncoder::new(enabled.coding, enabled.level, reserve(size, fallback)?)
         };
         let best = find(choice.best())?;
         let encoder = match choice.fallback().and_then(find) {
-            Some(gzip) => {
-                start(best, EncoderFallback::Gzip).or_else(|| start(gzip, EncoderFallback::Uncompressed))?
-            }
+            Some(gzip) => start(best, EncoderFallback::Gzip)
+                .or_else(|| start(gzip, EncoderFallback::Uncompressed))?,
             None => start(best, EncoderFallback::Uncompressed)?,
         };
 
         headers.remove(CONTENT_LENGTH);
         headers.remove(ACCEPT_RANGES);
         weaken_tag(headers);
-        headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoder.coding().name()));
+        headers.insert(
+            CONTENT_ENCODING,
+            HeaderValue::from_static(encoder.coding().name()),
+        );
         Some(Box::new(encoder))
     }
 }
 
 pub(super) fn covers(types: &[String], media_type: &str) -> bool {
-    media_type == ALWAYS || types.iter().any(|listed| listed == "*" || listed == media_type)
+    media_type == ALWAYS
+        || types
+            .iter()
+            .any(|listed| listed == "*" || listed == media_type)
 }
 
 /// In lower case and without parameters.
@@ -206,13 +255,20 @@ pub(super) fn media_type(headers: &Fields) -> Option<Cow<'static, str>> {
 
 /// RFC 9111, section 5.2.2.6.
 fn is_no_transform(headers: &Fields) -> bool {
-    let directives = headers.get_all(CACHE_CONTROL).filter_map(|value| value.to_str().ok());
-    directives.flat_map(|value| value.split(',')).any(|it| it.trim().eq_ignore_ascii_case("no-transform"))
+    let directives = headers
+        .get_all(CACHE_CONTROL)
+        .filter_map(|value| value.to_str().ok());
+    directives
+        .flat_map(|value| value.split(','))
+        .any(|it| it.trim().eq_ignore_ascii_case("no-transform"))
 }
 
 fn vary(headers: &mut Fields) {
-    let values = headers.get_all(VARY).filter_map(|value| value.to_str().ok());
-    let names = |it: &str| matches!(it.trim(), "*") || it.trim().eq_ignore_ascii_case("accept-encoding");
+    let values = headers
+        .get_all(VARY)
+        .filter_map(|value| value.to_str().ok());
+    let names =
+        |it: &str| matches!(it.trim(), "*") || it.trim().eq_ignore_ascii_case("accept-encoding");
     if !values.flat_map(|value| value.split(',')).any(names) {
         headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
     }
@@ -220,7 +276,9 @@ fn vary(headers: &mut Fields) {
 
 /// A strong entity tag would identify the uncompressed body (RFC 9110, section 8.8.1).
 pub(super) fn weaken_tag(headers: &mut Fields) {
-    if let Some(tag) = headers.get(ETAG).filter(|tag| tag.as_bytes().starts_with(b"\""))
+    if let Some(tag) = headers
+        .get(ETAG)
+        .filter(|tag| tag.as_bytes().starts_with(b"\""))
         && let Ok(weak) = HeaderValue::from_bytes(&[b"W/", tag.as_bytes()].concat())
     {
         headers.insert(ETAG, weak);
@@ -235,7 +293,11 @@ mod tests {
     use http::header::ACCEPT_ENCODING;
 
     fn compression(change: impl FnOnce(&mut Settings)) -> Compression {
-        let mut settings = Settings { use_gzip: true, enable_brotli: true, ..Settings::default() };
+        let mut settings = Settings {
+            use_gzip: true,
+            enable_brotli: true,
+            ..Settings::default()
+        };
         change(&mut settings);
         Compression::new(&settings).unwrap()
     }
@@ -244,13 +306,18 @@ mod tests {
     fn applied(fields: &[(&'static str, &'static str)], length: Option<u64>) -> (Fields, bool) {
         let mut response = Response::new(());
         for (name, value) in fields {
-            response
-                .headers_mut()
-                .append(http::HeaderName::from_static(name), HeaderValue::from_static(value));
+            response.headers_mut().append(
+                http::HeaderName::from_static(name),
+                HeaderValue::from_static(value),
+            );
         }
         let reserve = |size, _| Shares::default().take(&"default".into(), size, usize::MAX);
-        let encoder =
-            compression(|_| {}).apply(&mut response, Some(CodingChoice::Only(Coding::Gzip)), length, reserve);
+        let encoder = compression(|_| {}).apply(
+            &mut response,
+            Some(CodingChoice::Only(Coding::Gzip)),
+            length,
+            reserve,
+        );
         (response.into_parts().0.headers, encoder.is_some())
     }
 
@@ -272,8 +339,13 @@ mod tests {
         assert!(compressed);
         assert_eq!(headers.get(name("content-encoding")).unwrap(), "gzip");
         assert_eq!(headers.get(name("etag")).unwrap(), "W/\"abc\"");
-        assert_eq!(headers.get_all(name("vary")).collect::<Vec<_>>(), ["Origin", "Accept-Encoding"]);
-        assert!(!headers.contains(name("content-length")) && !headers.contains(name("accept-ranges")));
+        assert_eq!(
+            headers.get_all(name("vary")).collect::<Vec<_>>(),
+            ["Origin", "Accept-Encoding"]
+        );
+        assert!(
+            !headers.contains(name("content-length")) && !headers.contains(name("accept-ranges"))
+        );
     }
 
     #[test]
@@ -284,7 +356,10 @@ mod tests {
             (vec![("content-type", "image/png")], Some(5000)),
             (vec![("content-type", "application/grpc")], None),
             (vec![html, ("content-encoding", "br")], Some(5000)),
-            (vec![html, ("cache-control", "public, No-Transform")], Some(5000)),
+            (
+                vec![html, ("cache-control", "public, No-Transform")],
+                Some(5000),
+            ),
             (vec![html], Some(10)),
         ] {
             let (headers, compressed) = applied(&fields, length);
@@ -299,12 +374,23 @@ mod tests {
         let chosen = |version, accepted: &'static str| {
             let mut request = Request::new(());
             *request.version_mut() = version;
-            request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(accepted));
+            request
+                .headers_mut()
+                .insert(ACCEPT_ENCODING, HeaderValue::from_static(accepted));
             compression.choose(&request)
         };
-        assert_eq!(chosen(Version::HTTP_2, "gzip, deflate, br, zstd"), Some(CodingChoice::BrotliOrGzip));
-        assert_eq!(chosen(Version::HTTP_2, "gzip;q=0, br"), Some(CodingChoice::Only(Coding::Brotli)));
-        assert_eq!(chosen(Version::HTTP_11, "gzip"), Some(CodingChoice::Only(Coding::Gzip)));
+        assert_eq!(
+            chosen(Version::HTTP_2, "gzip, deflate, br, zstd"),
+            Some(CodingChoice::BrotliOrGzip)
+        );
+        assert_eq!(
+            chosen(Version::HTTP_2, "gzip;q=0, br"),
+            Some(CodingChoice::Only(Coding::Brotli))
+        );
+        assert_eq!(
+            chosen(Version::HTTP_11, "gzip"),
+            Some(CodingChoice::Only(Coding::Gzip))
+        );
         assert_eq!(chosen(Version::HTTP_10, "gzip"), None);
         assert_eq!(compression.choose(&Request::new(())), None);
     }

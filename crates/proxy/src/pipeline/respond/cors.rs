@@ -25,7 +25,11 @@ impl CrossOrigin {
     /// Answers preflight requests (Fetch standard, section 3.2.2). Other `OPTIONS` requests go to the backend.
     #[inline]
     pub fn check(request: &ClientRequest<'_>, route: &Route) -> Result<Option<Self>, Box<Refusal>> {
-        let cors = route.policy.cors.as_ref().filter(|_| !matches!(route.action, RouteAction::Refuse(_)));
+        let cors = route
+            .policy
+            .cors
+            .as_ref()
+            .filter(|_| !matches!(route.action, RouteAction::Refuse(_)));
         let Some(cors) = cors else { return Ok(None) };
         let headers = request.headers();
         let origin = headers.get(ORIGIN).map(Value::owned);
@@ -38,11 +42,16 @@ impl CrossOrigin {
             *response.headers_mut() = cors.preflight(headers);
             return Err(Refusal::ready(response, Reason::Preflight));
         }
-        Ok(Some(Self { cors: cors.clone(), origin, is_nginx: route.policy.is_nginx }))
+        Ok(Some(Self {
+            cors: cors.clone(),
+            origin,
+            is_nginx: route.policy.is_nginx,
+        }))
     }
 
     pub fn mark(&self, headers: &mut Fields) {
-        self.cors.mark(headers, self.origin.as_ref().map(AsValue::as_value));
+        self.cors
+            .mark(headers, self.origin.as_ref().map(AsValue::as_value));
         if self.is_nginx {
             self.cors.describe(headers);
         }

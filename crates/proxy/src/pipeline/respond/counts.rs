@@ -17,7 +17,9 @@ use crate::upstream::error::UpstreamError;
 pub fn count_refusal(record: &Record, client: IpAddr, refusal: &Refusal) {
     let status = refusal.status();
     if status.is_client_error() || status.is_server_error() {
-        record.count_error(HostError::new(Cause::Refusal(refusal.reason), Some(status)).with_client(client));
+        record.count_error(
+            HostError::new(Cause::Refusal(refusal.reason), Some(status)).with_client(client),
+        );
     }
 }
 

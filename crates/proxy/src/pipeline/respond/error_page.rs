@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use http::header::{
-    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
-    IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
+    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, IF_MATCH, IF_MODIFIED_SINCE,
+    IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
 };
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use portcullis_base::fields::Value;
@@ -67,7 +67,12 @@ impl ErrorPage {
         let pages = route.policy.error_pages.clone()?;
         // With a page from its own Service, a guest would serve the clients that the host denies.
         let service = pages.default_backend.as_ref().map(|key| &key.service);
-        let of_settings = request.visitor().settings.settings.default_backend_service.as_ref();
+        let of_settings = request
+            .visitor()
+            .settings
+            .settings
+            .default_backend_service
+            .as_ref();
         if scripted.is_some_and(|scripted| scripted.is_barred) && service != of_settings {
             return None;
         }
@@ -78,7 +83,8 @@ impl ErrorPage {
             rules,
             &request.visitor().settings.settings,
         ));
-        let target = HeaderValue::from_str(request.values().target).unwrap_or(HeaderValue::from_static("/"));
+        let target =
+            HeaderValue::from_str(request.values().target).unwrap_or(HeaderValue::from_static("/"));
         let connection = request.visitor().connection;
         let hosts = connection.pipeline.worker.with_snapshot(|snapshot| {
             let hosts = snapshot.hosts_for(connection.site, request.host());
@@ -86,13 +92,26 @@ impl ErrorPage {
             let is_open = |host: &Host| {
                 let root = service.and_then(|service| start_page(host, service));
                 (is_admitted || host.client_auth.is_none())
-                    && root.is_some_and(|root| !Arc::ptr_eq(&root.policy, &route.policy) || !is_admitted)
+                    && root.is_some_and(|root| {
+                        !Arc::ptr_eq(&root.policy, &route.policy) || !is_admitted
+                    })
                     && readings::is_root_open(request, snapshot, host, route)
             };
-            hosts.filter(|host| host.guard_index.has_guards && !is_open(host)).cloned().collect()
+            hosts
+                .filter(|host| host.guard_index.has_guards && !is_open(host))
+                .cloned()
+                .collect()
         });
         let (route, method) = (route.clone(), request.method().clone());
-        Some(Box::new(Self { pages, route, is_admitted, hosts, method, target, fields }))
+        Some(Box::new(Self {
+            pages,
+            route,
+            is_admitted,
+            hosts,
+            method,
+            target,
+            fields,
+        }))
     }
 
     /// Whether responses with this status are replaced.
@@ -111,28 +130,61 @@ impl ErrorPage {
     ) -> Option<Response<ResponseBody<RequestBody>>> {
         let key = self.pages.default_backend.clone()?;
         // The gateway rejected the request, so its backend must not get it as a request for a page either.
-        if !is_from_backend && self.route.is_in_front_of(&key.service) || self.is_protected(&key.service) {
+        if !is_from_backend && self.route.is_in_front_of(&key.service)
+            || self.is_protected(&key.service)
+        {
             return None;
         }
-        let cluster =
-            connection.pipeline.worker.with_snapshot(|snapshot| snapshot.clusters.get(&key).cloned())?;
+        let cluster = connection
+            .pipeline
+            .worker
+            .with_snapshot(|snapshot| snapshot.clusters.get(&key).cloned())?;
         self.describe(status);
-        let Self { route, method, target, fields, .. } = *self;
+        let Self {
+            route,
+            method,
+            target,
+            fields,
+            ..
+        } = *self;
         if let Some(id) = fields.headers.get(X_REQUEST_ID) {
             record.set_request_id(id);
         }
-        let query = target.to_str().ok().and_then(|target| target.split_once('?'));
+        let query = target
+            .to_str()
+            .ok()
+            .and_then(|target| target.split_once('?'));
         let target = query.and_then(|(_, query)| format!("/?{query}").parse().ok());
         let mut request = Request::new(RequestBody::Empty);
         *request.method_mut() = method;
         *request.uri_mut() = target.unwrap_or(Uri::from_static("/"));
         *request.headers_mut() = fields.headers;
-        let policy =
-            RoutePolicy { protocol: BackendProtocol::Http1, backend_mtls: false, ..(*route.policy).clone() };
-        let backend = SelectedBackend { cluster: &cluster, policy: &policy, preference: None, stats: None };
-        let guard = connection.pipeline.worker.exchanges.register(connection.policy_peer());
-        let page =
-            send(connection, &guard, backend, &fields.about_client, &mut request, &retries, None).await;
+        let policy = RoutePolicy {
+            protocol: BackendProtocol::Http1,
+            backend_mtls: false,
+            ..(*route.policy).clone()
+        };
+        let backend = SelectedBackend {
+            cluster: &cluster,
+            policy: &policy,
+            preference: None,
+            stats: None,
+        };
+        let guard = connection
+            .pipeline
+            .worker
+            .exchanges
+            .register(connection.policy_peer());
+        let page = send(
+            connection,
+            &guard,
+            backend,
+            &fields.about_client,
+            &mut request,
+            &retries,
+            None,
+        )
+        .await;
         let failed = |error: &UpstreamError| tracing::debug!(client = %connection.peer, backend = %key, %error, "no error page");
         let mut page = page.inspect_err(failed).ok()?;
         if policy.follows_accel {
@@ -147,7 +199,9 @@ impl ErrorPage {
     fn is_protected(&self, service: &ObjectName) -> bool {
         let has_unpassed = |host: &Host, route: &Route| {
             let is_passed = |guard| self.is_admitted && self.route.has_guard(guard);
-            route.guards().any(|guard| guard.protects_backend() && !is_passed(guard))
+            route
+                .guards()
+                .any(|guard| guard.protects_backend() && !is_passed(guard))
                 || !self.is_admitted && host.guards().next().is_some()
         };
         self.hosts.iter().any(|host| {
@@ -156,7 +210,9 @@ impl ErrorPage {
             }
             let routes = host.routes.iter().flat_map(Route::with_alternatives);
             let of_host = routes.filter(|route| route.is_in_front_of(service));
-            of_host.chain(self.pages.is_own_backend.then_some(&self.route)).any(|it| has_unpassed(host, it))
+            of_host
+                .chain(self.pages.is_own_backend.then_some(&self.route))
+                .any(|it| has_unpassed(host, it))
         })
     }
 
@@ -166,7 +222,10 @@ impl ErrorPage {
         let mut writer = self.fields.writer();
         writer.remove_vouched(&OF_ORIGINAL);
         writer.describe_error(&self.route, status);
-        writer.set(&HeaderName::from_static("x-original-uri"), Some(self.target.clone()));
+        writer.set(
+            &HeaderName::from_static("x-original-uri"),
+            Some(self.target.clone()),
+        );
         writer.set(&HOST, host);
     }
 }

@@ -21,10 +21,19 @@ pub fn apply(expiry: Expiry, headers: &mut Fields) {
         Expiry::After(age) => (now + age, Some(age)),
         Expiry::Past(age) => (now.saturating_sub(age), None),
     };
-    let control = age.map_or_else(|| "no-cache".to_owned(), |age| format!("max-age={}", age.as_secs()));
-    for (name, value) in
-        [(EXPIRES, httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + time)), (CACHE_CONTROL, control)]
-    {
-        HeaderValue::try_from(value).into_iter().for_each(|value| headers.insert(&name, value));
+    let control = age.map_or_else(
+        || "no-cache".to_owned(),
+        |age| format!("max-age={}", age.as_secs()),
+    );
+    for (name, value) in [
+        (
+            EXPIRES,
+            httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + time),
+        ),
+        (CACHE_CONTROL, control),
+    ] {
+        HeaderValue::try_from(value)
+            .into_iter()
+            .for_each(|value| headers.insert(&name, value));
     }
 }

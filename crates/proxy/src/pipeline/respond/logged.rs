@@ -14,19 +14,35 @@ use crate::pipeline::context::RequestContext;
 /// redirected.
 #[cold]
 pub fn record(sent: Option<(&Fields, Option<u64>)>, context: &mut RequestContext<'_>) {
-    let RequestContext { settings, plan: ResponsePlan { rules, .. }, record, .. } = context;
+    let RequestContext {
+        settings,
+        plan: ResponsePlan { rules, .. },
+        record,
+        ..
+    } = context;
     let sent = sent.map(|(fields, length)| {
         let mut fields = Cow::Borrowed(fields);
         // The server of the connection adds it.
-        if let Some(length) = length.filter(|_| !record.is_without_body() && !fields.contains(CONTENT_LENGTH))
+        if let Some(length) =
+            length.filter(|_| !record.is_without_body() && !fields.contains(CONTENT_LENGTH))
         {
-            fields.to_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
+            fields
+                .to_mut()
+                .insert(CONTENT_LENGTH, HeaderValue::from(length));
         }
         fields
     });
-    let of_backends = rules.as_ref().map(|rules| rules.upstreams.values()).unwrap_or_default();
+    let of_backends = rules
+        .as_ref()
+        .map(|rules| rules.upstreams.values())
+        .unwrap_or_default();
     let (status, duration) = (Some(record.status), record.started().elapsed());
-    let response = ResponseValues { status, sent: sent.as_deref(), duration, ..of_backends };
+    let response = ResponseValues {
+        status,
+        sent: sent.as_deref(),
+        duration,
+        ..of_backends
+    };
     let late = settings.logged.iter().filter(|(_, text)| text.is_late());
     record.add_variables(late.map(|(name, text)| (name.clone(), text.fill_response(&response))));
 }

@@ -12,7 +12,8 @@ pub fn make_legal(status: StatusCode, headers: &mut Fields, version: Version) {
     let names_protocols = version < Version::HTTP_2 && names_protocol(status);
     headers.remove_if(|name| stays_here(name.as_str()) && !(names_protocols && name == UPGRADE));
     headers.edit(|_, value| {
-        let trimmed = Some(value.as_bytes().trim_ascii()).filter(|trimmed| trimmed.len() < value.len())?;
+        let trimmed =
+            Some(value.as_bytes().trim_ascii()).filter(|trimmed| trimmed.len() < value.len())?;
         HeaderValue::from_bytes(trimmed).ok()
     });
 }
@@ -34,11 +35,18 @@ mod tests {
                 ("te", "x"),
                 ("upgrade", "b"),
             ];
-            let lines =
-                lines.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
+            let lines = lines.map(|(name, value)| {
+                (
+                    HeaderName::from_static(name),
+                    HeaderValue::from_static(value),
+                )
+            });
             let mut headers = Fields::from_iter(lines);
             make_legal(status.try_into().unwrap(), &mut headers, version);
-            let mut values: Vec<_> = headers.iter().map(|(_, value)| value.to_str().unwrap()).collect();
+            let mut values: Vec<_> = headers
+                .iter()
+                .map(|(_, value)| value.to_str().unwrap())
+                .collect();
             values.sort_unstable();
             values.concat()
         };

@@ -72,7 +72,9 @@ impl ResponseRules {
         let fill = |(rule, of_owner): (&ResponseRule, _)| match rule {
             ResponseRule::Set(name, text)
             | ResponseRule::Append(name, text)
-            | ResponseRule::Add { name, value: text, .. } => {
+            | ResponseRule::Add {
+                name, value: text, ..
+            } => {
                 let value = || {
                     let values = values.for_host(of_owner);
                     text.until_response(&values)
@@ -86,37 +88,68 @@ impl ResponseRules {
         };
         let rules = in_force(layers.clone(), scripted).take_while(|_| work::spend(RULE_COST));
         let mut rules: Vec<_> = rules.filter_map(fill).collect();
-        let searches = rules.iter().filter(|(rule, _)| matches!(rule, ResponseRule::RemovePrefix(_))).count();
+        let searches = rules
+            .iter()
+            .filter(|(rule, _)| matches!(rule, ResponseRule::RemovePrefix(_)))
+            .count();
         afford(searches, MAX_BACKEND_FIELDS + rules.len());
         rules.sort_by_key(|(rule, _)| (rule.is_added(), matches!(rule, ResponseRule::Expires(_))));
         rules.dedup_by(|later, earlier| {
-            let both = matches!((&later.0, &earlier.0), (ResponseRule::Expires(_), ResponseRule::Expires(_)));
+            let both = matches!(
+                (&later.0, &earlier.0),
+                (ResponseRule::Expires(_), ResponseRule::Expires(_))
+            );
             both.then(|| std::mem::swap(later, earlier)).is_some()
         });
         let values_in = |layer| scripted::values_in(scripted, layer, values);
         // As in nginx, the replacements of a block override those of their kind around it.
         let mut replacements = Vec::new();
         for part in ResponsePart::ALL {
-            let has_part = |layer: &&HeaderRules| layer.replacements.iter().any(|it| it.part == part);
-            let Some(layer) = layers.clone().filter(has_part).last() else { continue };
-            let own =
-                layer.replacements.iter().filter(|it| it.part == part).take_while(|_| work::spend(RULE_COST));
+            let has_part =
+                |layer: &&HeaderRules| layer.replacements.iter().any(|it| it.part == part);
+            let Some(layer) = layers.clone().filter(has_part).last() else {
+                continue;
+            };
+            let own = layer
+                .replacements
+                .iter()
+                .filter(|it| it.part == part)
+                .take_while(|_| work::spend(RULE_COST));
             replacements.extend(own.map(|it| it.for_request(&values_in(layer))));
         }
-        let sets_location = replacements.iter().any(|it| it.part == ResponsePart::Redirect)
-            || rules.iter().any(|(rule, _)| matches!(rule, ResponseRule::Set(name, _) if name == LOCATION));
-        let completes_location = sets_location && route.is_some_and(|route| route.policy.completes_location);
-        let hidden = layers.clone().flat_map(|layer| &layer.hidden).take_while(|_| work::spend(RULE_COST));
-        let is_passed = |name| layers.clone().any(|layer| layer.passed_accel.contains(name));
+        let sets_location = replacements
+            .iter()
+            .any(|it| it.part == ResponsePart::Redirect)
+            || rules
+                .iter()
+                .any(|(rule, _)| matches!(rule, ResponseRule::Set(name, _) if name == LOCATION));
+        let completes_location =
+            sets_location && route.is_some_and(|route| route.policy.completes_location);
+        let hidden = layers
+            .clone()
+            .flat_map(|layer| &layer.hidden)
+            .take_while(|_| work::spend(RULE_COST));
+        let is_passed = |name| {
+            layers
+                .clone()
+                .any(|layer| layer.passed_accel.contains(name))
+        };
         let bodies = layers.clone().map(|layer| &layer.body);
-        let substituting = layers.clone().filter(|layer| !layer.body.substitutions.is_empty()).last();
+        let substituting = layers
+            .clone()
+            .filter(|layer| !layer.body.substitutions.is_empty())
+            .last();
         let mut all = Self {
             rules,
             hidden: hidden.filter(|name| !is_passed(name)).cloned().collect(),
             replacements,
             origin: completes_location.then(|| request.origin_url()),
             has_new_location: false,
-            cookie_flags: layers.clone().filter_map(|layer| layer.cookie_flags.as_ref()).last().cloned(),
+            cookie_flags: layers
+                .clone()
+                .filter_map(|layer| layer.cookie_flags.as_ref())
+                .last()
+                .cloned(),
             substitutions: substituting
                 .and_then(|layer| Substitutions::new(bodies.clone(), &values_in(layer))),
             compression: Compression::of_snippets(&request.visitor().settings.settings, bodies),
@@ -124,9 +157,15 @@ impl ResponseRules {
             upstreams: Upstreams::default(),
         };
         all.reads_response = request.visitor().settings.logs_response
-            || all.rules.iter().any(|(_, value)| matches!(value, Value::Late(_)))
+            || all
+                .rules
+                .iter()
+                .any(|(_, value)| matches!(value, Value::Late(_)))
             || all.replacements.iter().any(Replacement::is_late)
-            || all.substitutions.as_ref().is_some_and(Substitutions::is_late);
+            || all
+                .substitutions
+                .as_ref()
+                .is_some_and(Substitutions::is_late);
         if let Some(inherited) = values.inherited.filter(|_| all.reads_response) {
             all.upstreams = inherited.upstreams.clone();
         }
@@ -147,10 +186,19 @@ impl ResponseRules {
         sent: Instant,
     ) {
         if self.reads_response && head.map_or_else(UpstreamError::is_of_backend, |_| true) {
-            let (status, fields) = head
-                .map_or_else(|error| (error.status(), Fields::new()), |(status, it)| (status, it.clone()));
+            let (status, fields) = head.map_or_else(
+                |error| (error.status(), Fields::new()),
+                |(status, it)| (status, it.clone()),
+            );
             let (address, duration) = (guard.authorization().endpoint, Some(sent.elapsed()));
-            self.upstreams.push(Upstream { status, address, duration }, fields);
+            self.upstreams.push(
+                Upstream {
+                    status,
+                    address,
+                    duration,
+                },
+                fields,
+            );
         }
     }
 
@@ -164,7 +212,9 @@ impl ResponseRules {
     pub fn apply_to_backend_response(&mut self, headers: &mut Fields, record: &Record) {
         if self.reads_response {
             let response = response_values(&self.upstreams, None, record);
-            self.replacements.iter_mut().for_each(|it| it.set_response(&response));
+            self.replacements
+                .iter_mut()
+                .for_each(|it| it.set_response(&response));
         }
         self.hidden.iter().for_each(|name| headers.remove(name));
         self.has_new_location =
@@ -194,13 +244,22 @@ impl ResponseRules {
                     self.has_new_location |= name == LOCATION;
                     headers.insert(name, value);
                 }
-                (ResponseRule::Add { name, always, .. }, Some(value)) if *always || is_usual(status) => {
+                (ResponseRule::Add { name, always, .. }, Some(value))
+                    if *always || is_usual(status) =>
+                {
                     headers.append(name, value);
                 }
                 (ResponseRule::Append(name, _), Some(value)) => headers.append(name, value),
-                (ResponseRule::Expires(time), _) if is_usual(status) => expiry::apply(*time, headers),
-                (ResponseRule::Add { .. } | ResponseRule::Append(..) | ResponseRule::Expires(_), _) => {}
-                (ResponseRule::Set(name, _) | ResponseRule::Remove(name), _) => headers.remove(name),
+                (ResponseRule::Expires(time), _) if is_usual(status) => {
+                    expiry::apply(*time, headers)
+                }
+                (
+                    ResponseRule::Add { .. } | ResponseRule::Append(..) | ResponseRule::Expires(_),
+                    _,
+                ) => {}
+                (ResponseRule::Set(name, _) | ResponseRule::Remove(name), _) => {
+                    headers.remove(name)
+                }
                 (ResponseRule::RemovePrefix(start), _) => {
                     headers.remove_if(|name| name.as_str().starts_with(&**start))
                 }
@@ -224,7 +283,12 @@ fn response_values<'a>(
     record: &Record,
 ) -> ResponseValues<'a> {
     let (status, sent) = sent.unzip();
-    ResponseValues { status, sent, duration: record.started().elapsed(), ..upstreams.values() }
+    ResponseValues {
+        status,
+        sent,
+        duration: record.started().elapsed(),
+        ..upstreams.values()
+    }
 }
 
 /// As in nginx, `add_header` in a `location` or `if` replaces those around it. On the route of a guest, the rules of the
@@ -233,24 +297,33 @@ fn in_force<'a>(
     layers: impl Iterator<Item = &'a HeaderRules> + Clone,
     scripted: Option<&'a Scripted>,
 ) -> impl Iterator<Item = (&'a ResponseRule, Option<&'a OwnerVariables>)> {
-    let (locations, entered) = scripted.map_or((&[][..], &[][..]), |it| (&it.locations, &it.fields));
+    let (locations, entered) =
+        scripted.map_or((&[][..], &[][..]), |it| (&it.locations, &it.fields));
     let adds = |rules: &[ResponseRule]| rules.iter().any(ResponseRule::is_added);
     let (of_owner, entered_by_owner) = match scripted.and_then(|it| it.of_owner.as_ref()) {
         Some((variables, fields)) => (Some(variables), &fields[..]),
         None => (None, &[][..]),
     };
     let is_replaced = adds(entered);
-    let first_adding = match locations.iter().rposition(|block| adds(&block.headers.response)) {
+    let first_adding = match locations
+        .iter()
+        .rposition(|block| adds(&block.headers.response))
+    {
         _ if is_replaced || adds(entered_by_owner) => usize::MAX,
         Some(at) => layers.clone().count() - locations.len() + at,
         None => 0,
     };
     let of_layer = move |(at, layer): (usize, &'a HeaderRules)| {
         let of_owner = scripted.and_then(|it| it.owner_of(layer));
-        let rules = layer.response.iter().filter(move |rule| at >= first_adding || !rule.is_added());
+        let rules = layer
+            .response
+            .iter()
+            .filter(move |rule| at >= first_adding || !rule.is_added());
         rules.map(move |rule| (rule, of_owner))
     };
-    let entered_by_owner = entered_by_owner.iter().filter(move |rule| !is_replaced || !rule.is_added());
+    let entered_by_owner = entered_by_owner
+        .iter()
+        .filter(move |rule| !is_replaced || !rule.is_added());
     (layers.enumerate().flat_map(of_layer))
         .chain(entered_by_owner.map(move |rule| (rule, of_owner)))
         .chain(entered.iter().map(|rule| (rule, None)))
@@ -258,5 +331,8 @@ fn in_force<'a>(
 
 /// Statuses for which nginx adds headers without `always`.
 pub fn is_usual(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 200 | 201 | 204 | 206 | 301..=304 | 307 | 308)
+    matches!(
+        status.as_u16(),
+        200 | 201 | 204 | 206 | 301..=304 | 307 | 308
+    )
 }

@@ -30,14 +30,17 @@ enum Text {
 
 impl Text {
     fn new(text: &RequestText, values: &RequestValues<'_>) -> Self {
-        text.until_response(values).map_or_else(|| Self::Known(kept(text.fill_bytes(values))), Self::Late)
+        text.until_response(values)
+            .map_or_else(|| Self::Known(kept(text.fill_bytes(values))), Self::Late)
     }
 
     /// `None` if it exceeds the allowance.
     fn complete(self, response: &ResponseValues<'_>) -> Option<Vec<u8>> {
         match self {
             Self::Known(text) => Some(text),
-            Self::Late(text) => Some(kept(text.fill_response(response))).filter(|_| !work::is_exhausted()),
+            Self::Late(text) => {
+                Some(kept(text.fill_response(response))).filter(|_| !work::is_exhausted())
+            }
         }
     }
 }
@@ -53,34 +56,58 @@ impl Substitutions {
         blocks: impl Iterator<Item = &'a BodyRules> + Clone,
         values: &RequestValues<'_>,
     ) -> Option<Self> {
-        let pairs = &blocks.clone().filter(|block| !block.substitutions.is_empty()).last()?.substitutions;
+        let pairs = &blocks
+            .clone()
+            .filter(|block| !block.substitutions.is_empty())
+            .last()?
+            .substitutions;
         Some(Self {
-            pairs: pairs.iter().map(|(from, to)| (Text::new(from, values), Text::new(to, values))).collect(),
+            pairs: pairs
+                .iter()
+                .map(|(from, to)| (Text::new(from, values), Text::new(to, values)))
+                .collect(),
             types: blocks
                 .clone()
                 .filter_map(|it| it.substituted_types.as_ref())
                 .last()
                 .cloned()
                 .unwrap_or_default(),
-            is_once: blocks.clone().filter_map(|block| block.substitutes_once).last().unwrap_or(true),
-            keeps_last_modified: blocks.filter_map(|block| block.keeps_last_modified).last().unwrap_or(false),
+            is_once: blocks
+                .clone()
+                .filter_map(|block| block.substitutes_once)
+                .last()
+                .unwrap_or(true),
+            keeps_last_modified: blocks
+                .filter_map(|block| block.keeps_last_modified)
+                .last()
+                .unwrap_or(false),
         })
     }
 
     /// Whether a text has a variable of the response.
     pub fn is_late(&self) -> bool {
-        self.pairs.iter().any(|pair| matches!(pair, (Text::Late(_), _) | (_, Text::Late(_))))
+        self.pairs
+            .iter()
+            .any(|pair| matches!(pair, (Text::Late(_), _) | (_, Text::Late(_))))
     }
 
     /// A part, a compressed body and gRPC messages stay as they are, because a replacement would corrupt them.
-    pub fn apply(self, response: &mut Response<ResponseBody<RequestBody>>, of_backend: ResponseValues<'_>) {
+    pub fn apply(
+        self,
+        response: &mut Response<ResponseBody<RequestBody>>,
+        of_backend: ResponseValues<'_>,
+    ) {
         let (status, headers) = (response.status(), response.headers_mut());
         let media_type = media_type(headers).unwrap_or_default();
         let is_fixed = status == StatusCode::PARTIAL_CONTENT
             || status.is_informational()
             || media_type.starts_with("application/grpc")
-            || headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity")
-            || headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0");
+            || headers
+                .get(CONTENT_ENCODING)
+                .is_some_and(|coding| coding != "identity")
+            || headers
+                .get(CONTENT_LENGTH)
+                .is_some_and(|length| length == "0");
         if is_fixed || !covers(&self.types, &media_type) {
             return;
         }
@@ -93,9 +120,15 @@ impl Substitutions {
             headers.remove(LAST_MODIFIED);
             headers.remove(ETAG);
         }
-        let values = ResponseValues { status: Some(status), sent: Some(headers), ..of_backend };
+        let values = ResponseValues {
+            status: Some(status),
+            sent: Some(headers),
+            ..of_backend
+        };
         let complete = |(from, to): (Text, Text)| from.complete(&values).zip(to.complete(&values));
         let pairs = self.pairs.into_iter().filter_map(complete).collect();
-        response.body_mut().substitute(Substitution::new(pairs, self.is_once));
+        response
+            .body_mut()
+            .substitute(Substitution::new(pairs, self.is_once));
     }
 }

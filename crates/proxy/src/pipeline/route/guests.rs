@@ -17,16 +17,31 @@ pub fn enter(view: &RouteView<'_>, host: &Host, route: &Route, scripted: &mut Sc
     scripted.is_barred = is_denied(view, host, route);
     if host.is_guest(route) && scripted.host.is_some() && scripted.of_owner.is_none() {
         let settings = view.settings();
-        let of_settings = [settings.server_snippet.snippet(), settings.location_snippet.snippet()];
-        let of_both = host.owner.as_ref().and_then(|it| it.common_snippets.get(&route.owner.namespace));
+        let of_settings = [
+            settings.server_snippet.snippet(),
+            settings.location_snippet.snippet(),
+        ];
+        let of_both = host
+            .owner
+            .as_ref()
+            .and_then(|it| it.common_snippets.get(&route.owner.namespace));
         scripted.enter_guest(
-            of_settings.into_iter().flatten().chain(of_both.into_iter().flatten().cloned()).collect(),
+            of_settings
+                .into_iter()
+                .flatten()
+                .chain(of_both.into_iter().flatten().cloned())
+                .collect(),
         );
     }
 }
 
 /// Whether `route` may respond before the stage `access`. A guest may not if the host refuses the request.
-pub fn may_answer(view: &RouteView<'_>, host: &Host, route: &Route, scripted: Option<&Scripted>) -> bool {
+pub fn may_answer(
+    view: &RouteView<'_>,
+    host: &Host,
+    route: &Route,
+    scripted: Option<&Scripted>,
+) -> bool {
     !scripted.is_some_and(|scripted| scripted.is_barred) && !lacks_certificate(view, host, route)
 }
 
@@ -38,13 +53,23 @@ pub fn lacks_certificate(view: &RouteView<'_>, host: &Host, route: &Route) -> bo
 /// Whether `route` is a guest, and `allow` and `deny` of the host deny the client.
 fn is_denied(view: &RouteView<'_>, host: &Host, route: &Route) -> bool {
     let snippet = host.snippet.as_ref().filter(|_| host.binds(route));
-    snippet.is_some_and(|it| !view.request.visitor().address.all(|address| it.access.admit(address)))
+    snippet.is_some_and(|it| {
+        !view
+            .request
+            .visitor()
+            .address
+            .all(|address| it.access.admit(address))
+    })
 }
 
 /// Whether a rewrite by `route` to a path of the owner would evade the statements of the host, which saw the first path.
 pub fn evades_statements(host: &Host, route: &Route) -> bool {
     let snippet = host.snippet.as_ref().filter(|_| host.binds(route));
-    snippet.is_some_and(|it| it.statements.iter().any(|statement| !matches!(statement, Statement::Set(..))))
+    snippet.is_some_and(|it| {
+        it.statements
+            .iter()
+            .any(|statement| !matches!(statement, Statement::Set(..)))
+    })
 }
 
 /// Notes that the host refused a request for `route`.

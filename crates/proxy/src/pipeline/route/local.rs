@@ -19,7 +19,9 @@ const HEALTH_CHECK: &str = "/healthz";
 /// path exists. A rule without a host for `/` does not count, because its backend would then determine the health of
 /// the gateway.
 pub fn answer_health_check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
-    if view.request.path() == HEALTH_CHECK && view.rules.is_none_or(|host| !names_health_check(host)) {
+    if view.request.path() == HEALTH_CHECK
+        && view.rules.is_none_or(|host| !names_health_check(host))
+    {
         return Err(Refusal::ready(responses::ok(), Reason::HealthCheck));
     }
     Ok(())

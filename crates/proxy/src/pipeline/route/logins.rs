@@ -31,10 +31,12 @@ pub fn intercept(
     // The stage runs again after the guards of a Gateway and the filters of a listener.
     context.plan.login_role = context.plan.login_role.max(LoginRole::Guards);
     if context.own_cookies.is_none() {
-        context.own_cookies =
-            request.take_own_cookies().or_else(|| context.accel.as_mut()?.own_cookies.take());
+        context.own_cookies = request
+            .take_own_cookies()
+            .or_else(|| context.accel.as_mut()?.own_cookies.take());
     }
-    if matches!(request.path(), CALLBACK_PATH | LOGOUT_PATH) && request.sender().takes_substitutes() {
+    if matches!(request.path(), CALLBACK_PATH | LOGOUT_PATH) && request.sender().takes_substitutes()
+    {
         return answer(request, snapshot, context);
     }
     Ok(None)
@@ -62,12 +64,21 @@ fn answer(
             })
     };
     let is_meant = |route: &Arc<Route>| {
-        route.policy.authentication.oidc().is_some_and(|login| match request.path() {
-            CALLBACK_PATH => callback::is_for(request.uri().query().unwrap_or_default(), &login.client),
-            _ => logout::is_for(context.own_cookies.as_ref(), &login.client),
-        })
+        route
+            .policy
+            .authentication
+            .oidc()
+            .is_some_and(|login| match request.path() {
+                CALLBACK_PATH => {
+                    callback::is_for(request.uri().query().unwrap_or_default(), &login.client)
+                }
+                _ => logout::is_for(context.own_cookies.as_ref(), &login.client),
+            })
     };
-    if !routes.iter().any(|login| holds_path(login) || is_meant(login)) {
+    if !routes
+        .iter()
+        .any(|login| holds_path(login) || is_meant(login))
+    {
         return Ok(None);
     }
     closed::check_blocklists(request)?;

@@ -20,7 +20,16 @@ pub fn find<'a>(
         Some(subrequest) => {
             let (rules, listener) = (Some(&subrequest.rules), subrequest.listener.as_ref());
             let has_variants = !subrequest.rules.guard_index.with_variants.is_empty();
-            (RouteView { request, snapshot, rules, listener, has_variants }, Some(&subrequest.route))
+            (
+                RouteView {
+                    request,
+                    snapshot,
+                    rules,
+                    listener,
+                    has_variants,
+                },
+                Some(&subrequest.route),
+            )
         }
         None => find_path(request, snapshot, request.path()),
     }
@@ -34,11 +43,20 @@ pub fn find_path<'a>(
     path: &str,
 ) -> (RouteView<'a>, Option<&'a Arc<Route>>) {
     let (site, host) = (request.visitor().connection.site, request.host());
-    let view = |rules, listener, has_variants| RouteView { request, snapshot, rules, listener, has_variants };
+    let view = |rules, listener, has_variants| RouteView {
+        request,
+        snapshot,
+        rules,
+        listener,
+        has_variants,
+    };
     if !snapshot.gateways.0.is_empty() {
         if let Some(listener) = snapshot.listener(site, host) {
             return match listener.find(host, path, request.head()) {
-                Some(found) => (view(Some(found.host), Some(listener), found.has_variants), found.route),
+                Some(found) => (
+                    view(Some(found.host), Some(listener), found.has_variants),
+                    found.route,
+                ),
                 None => (view(None, Some(listener), false), None),
             };
         }
@@ -46,9 +64,14 @@ pub fn find_path<'a>(
             return (view(None, None, false), None);
         }
     }
-    let rules = host.map_or(snapshot.hosts.any.as_ref(), |host| snapshot.hosts.find(host));
+    let rules = host.map_or(snapshot.hosts.any.as_ref(), |host| {
+        snapshot.hosts.find(host)
+    });
     let has_variants = rules.is_some_and(|host| !host.guard_index.with_variants.is_empty());
-    (view(rules, None, has_variants), rules.and_then(|host| host.routes.find(path)))
+    (
+        view(rules, None, has_variants),
+        rules.and_then(|host| host.routes.find(path)),
+    )
 }
 
 /// Selects the route for the path that a snippet wrote. A subrequest stays in the namespace that received it.
@@ -62,13 +85,17 @@ pub fn rewritten<'a>(
     let Some(subrequest) = &view.connection().subrequest else {
         return host.route_for(path, view.request.head());
     };
-    let mut routes = host.all_routes_for(path, view.request.head().into()).into_iter();
+    let mut routes = host
+        .all_routes_for(path, view.request.head().into())
+        .into_iter();
     routes.find(|route| route.owner.namespace == subrequest.route.owner.namespace)
 }
 
 /// The route of an Ingress for the paths of `host` without a rule.
 pub fn covering<'a>(view: &RouteView<'_>, host: &'a Host) -> Option<&'a Arc<Route>> {
-    host.unmatched.as_ref().filter(|_| view.request.sender().takes_substitutes())
+    host.unmatched
+        .as_ref()
+        .filter(|_| view.request.sender().takes_substitutes())
 }
 
 /// The default backend, for requests that no rule of an Ingress matches.
@@ -86,8 +113,17 @@ pub fn is_for_ingresses(view: &RouteView<'_>) -> bool {
 
 /// Whether the server name of a connection selects `listener`, or did in the handshake. Open connections therefore
 /// follow their host from an Ingress to a listener, and between listeners.
-pub fn is_on_listener(view: &RouteView<'_>, identity: &ServedIdentity, listener: &Listener) -> bool {
-    let current = || view.snapshot.listener(view.connection().site, view.connection().sni());
-    let has_moved = || identity.port == TlsPort::Https && current().is_some_and(|it| it.id == listener.id);
-    listener.mode == ListenerMode::Http && (identity.listener.as_ref() == Some(&listener.id) || has_moved())
+pub fn is_on_listener(
+    view: &RouteView<'_>,
+    identity: &ServedIdentity,
+    listener: &Listener,
+) -> bool {
+    let current = || {
+        view.snapshot
+            .listener(view.connection().site, view.connection().sni())
+    };
+    let has_moved =
+        || identity.port == TlsPort::Https && current().is_some_and(|it| it.id == listener.id);
+    listener.mode == ListenerMode::Http
+        && (identity.listener.as_ref() == Some(&listener.id) || has_moved())
 }

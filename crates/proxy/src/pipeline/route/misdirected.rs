@@ -11,8 +11,13 @@ use crate::pipeline::refusal::Refusal;
 /// that the host requires now. If only the CA of the host has changed since, the client certificate is verified
 /// again.
 pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
-    let Some(identity) = &view.connection().tls else { return Ok(()) };
-    if view.listener.is_some_and(|listener| !is_on_listener(view, identity, listener)) {
+    let Some(identity) = &view.connection().tls else {
+        return Ok(());
+    };
+    if view
+        .listener
+        .is_some_and(|listener| !is_on_listener(view, identity, listener))
+    {
         return Err(Refusal::misdirected());
     }
     if view.listener.is_none() && matches!(view.connection().site, SiteKey::Own(_)) {
@@ -23,20 +28,34 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
     let covered = match host {
         Some(host) if sni == Some(host) || view.listener.is_some() => true,
         Some(host) => {
-            let any =
-                sni.is_none() && identity.default && view.snapshot.settings.default_certificate_any_host;
+            let any = sni.is_none()
+                && identity.default
+                && view.snapshot.settings.default_certificate_any_host;
             any || identity.certificate.pair.matches(host) || is_interchangeable(view, identity)
         }
         None => true,
     };
-    let required = view.snapshot.tls_policy(identity.port, view.rules).is_some_and(|policy| {
-        let renewed = || policy.authorities().and(identity.policy.authorities()).is_some() && sni == host;
-        identity.policy.admits(policy) || renewed()
-    });
+    let required = view
+        .snapshot
+        .tls_policy(identity.port, view.rules)
+        .is_some_and(|policy| {
+            let renewed = || {
+                policy
+                    .authorities()
+                    .and(identity.policy.authorities())
+                    .is_some()
+                    && sni == host
+            };
+            identity.policy.admits(policy) || renewed()
+        });
     // The backend terminates TLS for this host.
-    let passed_through =
-        identity.port == TlsPort::Https && view.rules.is_some_and(|host| host.passthrough.is_some());
-    if covered && required && !passed_through { Ok(()) } else { Err(Refusal::misdirected()) }
+    let passed_through = identity.port == TlsPort::Https
+        && view.rules.is_some_and(|host| host.passthrough.is_some());
+    if covered && required && !passed_through {
+        Ok(())
+    } else {
+        Err(Refusal::misdirected())
+    }
 }
 
 /// With the controller class of ingress-nginx, a CDN or tunnel may send one server name for all hosts of Ingresses, if

@@ -43,12 +43,19 @@ fn check_all(
     route: &Route,
     scripted: Option<&Scripted>,
 ) -> Result<(), Box<Refusal>> {
-    let RouteView { request, snapshot, .. } = *view;
+    let RouteView {
+        request, snapshot, ..
+    } = *view;
     if !route.action.forwards() || !has_guards(request, snapshot) {
         return Ok(());
     }
     let rule = scripted.and_then(|it| it.base.as_deref()).unwrap_or(route);
-    let served = Served { request, snapshot, host, rule };
+    let served = Served {
+        request,
+        snapshot,
+        host,
+        rule,
+    };
     let requirement = addresses::requirement(request, route, scripted);
     let others = readings_of(request.path())?;
     let is_stricter = |path: &String| match served.rehearse(path) {
@@ -60,17 +67,20 @@ fn check_all(
                 || other.guard_missing_from(route).is_some()
         }
     };
-    let mut is_hidden = others.iter().any(is_stricter) || served.hides_variant(request.path(), &others);
+    let mut is_hidden =
+        others.iter().any(is_stricter) || served.hides_variant(request.path(), &others);
 
     // The snippet of the host must not run again for a path that it may have written.
     if let Some(target) = scripted.and_then(|it| it.selected_by.as_deref()) {
         let path = target.split('?').next().unwrap_or(target);
         let others = readings_of(path)?;
-        is_hidden |=
-            others.iter().any(|it| served.is_elsewhere(it, path)) || served.hides_variant(path, &others);
+        is_hidden |= others.iter().any(|it| served.is_elsewhere(it, path))
+            || served.hides_variant(path, &others);
     }
     if is_hidden {
-        Err(ambiguous("an escape such as %2F, a ';' or the case hides a path with access rules"))
+        Err(ambiguous(
+            "an escape such as %2F, a ';' or the case hides a path with access rules",
+        ))
     } else {
         Ok(())
     }
@@ -87,24 +97,50 @@ pub fn check_rewritten(
     written: impl FnOnce() -> Option<String>,
 ) -> Result<(), Box<Refusal>> {
     let written = has_guards(request, snapshot).then(written).flatten();
-    let Some(written) = written.filter(|written| written != path) else { return Ok(()) };
-    let Some(host) = matching::find(request, snapshot).0.rules else { return Ok(()) };
-    let served = Served { request, snapshot, host, rule: route };
-    let path = canonical_path(path).map_err(|error| ambiguous(format!("after a rewrite, {error}")))?;
+    let Some(written) = written.filter(|written| written != path) else {
+        return Ok(());
+    };
+    let Some(host) = matching::find(request, snapshot).0.rules else {
+        return Ok(());
+    };
+    let served = Served {
+        request,
+        snapshot,
+        host,
+        rule: route,
+    };
+    let path =
+        canonical_path(path).map_err(|error| ambiguous(format!("after a rewrite, {error}")))?;
     let mut all = readings_of(&path)?;
     all.push(path.into_owned());
-    all.extend(Vec::from_iter(all.iter().flat_map(|path| served.guarded_variants(path))));
+    all.extend(Vec::from_iter(
+        all.iter().flat_map(|path| served.guarded_variants(path)),
+    ));
 
-    let is_reached = |path: &String| served.belongs_to(path, service) && served.is_beyond(path, &written);
+    let is_reached =
+        |path: &String| served.belongs_to(path, service) && served.is_beyond(path, &written);
     if all.iter().any(is_reached) {
-        return Err(ambiguous("the path is rewritten to one with access rules: request that path"));
+        return Err(ambiguous(
+            "the path is rewritten to one with access rules: request that path",
+        ));
     }
     Ok(())
 }
 
 /// Whether the client would get `/` of the host without credentials. Its certificate is not considered.
-pub fn is_root_open(request: &ClientRequest<'_>, snapshot: &Snapshot, host: &Host, route: &Route) -> bool {
-    let root = Served { request, snapshot, host, rule: route }.rehearse("/");
+pub fn is_root_open(
+    request: &ClientRequest<'_>,
+    snapshot: &Snapshot,
+    host: &Host,
+    route: &Route,
+) -> bool {
+    let root = Served {
+        request,
+        snapshot,
+        host,
+        rule: route,
+    }
+    .rehearse("/");
     let has_filter = root.guards().any(|guard| matches!(guard, Guard::Filter(_)));
     matches!(root, Rehearsal::Routed(.., Requirement::Nothing)) && !root.is_blocked() && !has_filter
 }
@@ -115,7 +151,8 @@ pub fn has_guards(request: &ClientRequest<'_>, snapshot: &Snapshot) -> bool {
 }
 
 fn readings_of(path: &str) -> Result<Vec<String>, Box<Refusal>> {
-    readings(path, &Step::ALL).map_err(|_| ambiguous("the path has '.' or '..' next to an escaped ';'"))
+    readings(path, &Step::ALL)
+        .map_err(|_| ambiguous("the path has '.' or '..' next to an escaped ';'"))
 }
 
 fn ambiguous(message: impl Into<String>) -> Box<Refusal> {
@@ -147,13 +184,19 @@ impl<'a> Served<'a> {
     /// Routes the request as if the client had sent `path`. Snippets run too, because they can guard a path.
     fn rehearse(&self, path: &str) -> Rehearsal<'a> {
         let rehearsal = self.run_snippets(path);
-        let Rehearsal::Answered(Some(location)) = &rehearsal else { return rehearsal };
+        let Rehearsal::Answered(Some(location)) = &rehearsal else {
+            return rehearsal;
+        };
         // A redirect to the usual address of a page keeps no client from it.
-        let toggled = path.strip_suffix('/').map_or_else(|| format!("{path}/"), str::to_owned);
+        let toggled = path
+            .strip_suffix('/')
+            .map_or_else(|| format!("{path}/"), str::to_owned);
         match self.find(path) {
-            (Some(host), Some(route)) if path == "/" => {
-                Rehearsal::Routed(host, route.clone(), addresses::requirement(self.request, route, None))
-            }
+            (Some(host), Some(route)) if path == "/" => Rehearsal::Routed(
+                host,
+                route.clone(),
+                addresses::requirement(self.request, route, None),
+            ),
             _ if *location == toggled => self.run_snippets(&toggled),
             _ => rehearsal,
         }
@@ -161,15 +204,20 @@ impl<'a> Served<'a> {
 
     fn run_snippets(&self, path: &str) -> Rehearsal<'a> {
         let (view, route) = matching::find_path(self.request, self.snapshot, path);
-        let Some(host) = view.rules else { return Rehearsal::Unrouted };
-        let has_snippet = host.snippet.is_some() || route.is_some_and(|route| route.policy.snippet.is_some());
+        let Some(host) = view.rules else {
+            return Rehearsal::Unrouted;
+        };
+        let has_snippet =
+            host.snippet.is_some() || route.is_some_and(|route| route.policy.snippet.is_some());
         let mut scripted = has_snippet.then(|| Scripted::for_path(self.request, path));
         let route = match snippets::at_host(&view, route, &mut scripted) {
             (_, Some(answer)) => return self.answered(*answer),
             (None, None) => return Rehearsal::Unrouted,
             (Some(route), None) => route,
         };
-        scripted.iter_mut().for_each(|scripted| guests::enter(&view, host, route, scripted));
+        scripted
+            .iter_mut()
+            .for_each(|scripted| guests::enter(&view, host, route, scripted));
         match snippets::at_route(&view, host, route, &mut scripted, &mut None) {
             Ok(route) => {
                 let requirement = addresses::requirement(self.request, &route, scripted.as_deref());
@@ -188,7 +236,10 @@ impl<'a> Served<'a> {
 
     /// On a listener, a request can fall through to a wider host.
     fn misses_host(&self, other: &Host) -> bool {
-        !ptr::eq(other, self.host) && other.guards().any(|guard| self.host.guards().all(|own| own != guard))
+        !ptr::eq(other, self.host)
+            && other
+                .guards()
+                .any(|guard| self.host.guards().all(|own| own != guard))
     }
 
     /// Whether `reading` selects another location than `path` has, or a rule with other guards.
@@ -203,16 +254,23 @@ impl<'a> Served<'a> {
 
     fn hides_variant(&self, path: &str, readings: &[String]) -> bool {
         let all = readings.iter().map(String::as_str).chain([path]);
-        all.flat_map(|path| self.guarded_variants(path)).any(|variant| {
-            self.find(&variant).1.is_some_and(|route| route.guard_missing_from(self.rule).is_some())
-        })
+        all.flat_map(|path| self.guarded_variants(path))
+            .any(|variant| {
+                self.find(&variant)
+                    .1
+                    .is_some_and(|route| route.guard_missing_from(self.rule).is_some())
+            })
     }
 
     /// The variants of `path` that select a rule with `guard-path-variants`. A rule that matches `path` itself does
     /// not count: a more specific one is meant to take that from it.
     fn guarded_variants(&self, path: &str) -> Vec<String> {
-        let hosts = self.snapshot.hosts_for(self.request.visitor().connection.site, self.request.host());
-        let configured = hosts.map(|host| &host.guard_index.with_variants).filter(|paths| !paths.is_empty());
+        let hosts = self
+            .snapshot
+            .hosts_for(self.request.visitor().connection.site, self.request.host());
+        let configured = hosts
+            .map(|host| &host.guard_index.with_variants)
+            .filter(|paths| !paths.is_empty());
         let is_guarded = |variant: &String| match self.find(variant) {
             (Some(host), Some(route)) if route.guards_variants() => {
                 let matching = host.all_routes_for(path, self.request.head().into());
@@ -220,26 +278,46 @@ impl<'a> Served<'a> {
             }
             _ => false,
         };
-        configured.flat_map(|paths| variants(path, paths)).filter(is_guarded).collect()
+        configured
+            .flat_map(|paths| variants(path, paths))
+            .filter(is_guarded)
+            .collect()
     }
 
     /// Whether a rule that matches `path` names `service`. The winner may only be there to block it, with a dummy.
     fn belongs_to(&self, path: &str, service: &ObjectName) -> bool {
-        let (Some(host), Some(_)) = self.find(path) else { return false };
-        host.all_routes_for(path, self.request.head().into()).iter().any(|rule| rule.is_in_front_of(service))
+        let (Some(host), Some(_)) = self.find(path) else {
+            return false;
+        };
+        host.all_routes_for(path, self.request.head().into())
+            .iter()
+            .any(|rule| rule.is_in_front_of(service))
     }
 
     /// Whether `path` is protected in a way that neither the request nor the path `written` is.
     fn is_beyond(&self, path: &str, written: &str) -> bool {
         let reached = self.rehearse(path);
-        let unpassed = || reached.guards().filter(|it| it.requires_identity() && !self.rule.has_guard(*it));
+        let unpassed = || {
+            reached
+                .guards()
+                .filter(|it| it.requires_identity() && !self.rule.has_guard(*it))
+        };
         if !reached.is_blocked() && unpassed().next().is_none() {
             return false;
         }
-        let written = format!("/{}", written.split('?').next().unwrap_or(written).trim_start_matches('/'));
+        let written = format!(
+            "/{}",
+            written
+                .split('?')
+                .next()
+                .unwrap_or(written)
+                .trim_start_matches('/')
+        );
         let intended = self.rehearse(&canonical_path(&written).unwrap_or("/".into()));
         if self.rule.is_entrance_beside(
-            reached.guards().chain(intended.guards().filter(|_| !intended.is_of(self.rule))),
+            reached
+                .guards()
+                .chain(intended.guards().filter(|_| !intended.is_of(self.rule))),
         ) {
             return false;
         }
@@ -250,7 +328,11 @@ impl<'a> Served<'a> {
 
 impl Rehearsal<'_> {
     fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
-        let route = if let Self::Routed(_, route, _) = self { Some(route) } else { None };
+        let route = if let Self::Routed(_, route, _) = self {
+            Some(route)
+        } else {
+            None
+        };
         route.into_iter().flat_map(|route| route.guards())
     }
 
@@ -260,7 +342,11 @@ impl Rehearsal<'_> {
 
     /// Whether no credential would get the request to a backend.
     fn is_blocked(&self) -> bool {
-        matches!(self, Self::Answered(_) | Self::Routed(.., Requirement::Denied))
-            || self.guards().any(|guard| matches!(guard, Guard::Answer(_) | Guard::Closed(_)))
+        matches!(
+            self,
+            Self::Answered(_) | Self::Routed(.., Requirement::Denied)
+        ) || self
+            .guards()
+            .any(|guard| matches!(guard, Guard::Answer(_) | Guard::Closed(_)))
     }
 }

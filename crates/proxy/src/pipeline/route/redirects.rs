@@ -24,7 +24,10 @@ pub fn follow(
     scripted: Option<&Scripted>,
 ) -> Result<(), Box<Refusal>> {
     let values = || scripted::values(scripted, request, Some(route)).in_rewrite_phase();
-    let rewrite = route.rewrite.as_ref().and_then(|rewrite| Some((rewrite, rewrite.redirect.as_ref()?)));
+    let rewrite = route
+        .rewrite
+        .as_ref()
+        .and_then(|rewrite| Some((rewrite, rewrite.redirect.as_ref()?)));
     let (status, location) = match (&route.action, rewrite) {
         (RouteAction::Redirect(redirect), _) => (
             redirect.status,
@@ -32,8 +35,12 @@ pub fn follow(
                 .ok_or("the request has no Host header, or results in an invalid redirect"),
         ),
         (RouteAction::Forward(_) | RouteAction::Split(_), Some((rewrite, url))) => {
-            let location = HeaderValue::try_from(url.fill(&rewrite.captures(request.path()), &values()));
-            (StatusCode::FOUND, location.map_err(|_| "the request results in an invalid redirect"))
+            let location =
+                HeaderValue::try_from(url.fill(&rewrite.captures(request.path()), &values()));
+            (
+                StatusCode::FOUND,
+                location.map_err(|_| "the request results in an invalid redirect"),
+            )
         }
         _ => return Ok(()),
     };
@@ -61,10 +68,21 @@ pub fn to_error_page(
     (!is_same).then(|| Refusal::ready(responses::redirect(redirect.status, location), reason))
 }
 
-fn fill(request: &ClientRequest<'_>, redirect: &Redirect, values: &RequestValues<'_>) -> Option<HeaderValue> {
+fn fill(
+    request: &ClientRequest<'_>,
+    redirect: &Redirect,
+    values: &RequestValues<'_>,
+) -> Option<HeaderValue> {
     let (host, port) = request.origin();
-    let requested = RequestedUrl { host: host.as_deref(), port, ..request.url() };
-    redirect.location.fill_with(&requested, Some(values)).and_then(|text| HeaderValue::try_from(text).ok())
+    let requested = RequestedUrl {
+        host: host.as_deref(),
+        port,
+        ..request.url()
+    };
+    redirect
+        .location
+        .fill_with(&requested, Some(values))
+        .and_then(|text| HeaderValue::try_from(text).ok())
 }
 
 /// Redirects plain HTTP requests to HTTPS. Precedes redirects of the route within the same host, so that browsers
@@ -74,7 +92,10 @@ pub fn to_https(view: &RouteView<'_>, rules: &Host, route: &Route) -> Result<(),
         Some(location) => {
             report_untrusted(view);
             let status = Redirect::status(view.settings().http_redirect_code);
-            Err(Refusal::ready(responses::redirect(status, location), Reason::HttpsRedirect))
+            Err(Refusal::ready(
+                responses::redirect(status, location),
+                Reason::HttpsRedirect,
+            ))
         }
         None => Ok(()),
     }
@@ -83,8 +104,16 @@ pub fn to_https(view: &RouteView<'_>, rules: &Host, route: &Route) -> Result<(),
 /// The response to each request on `redirect-port`.
 #[cold]
 pub fn of_redirect_port(view: &RouteView<'_>) -> Box<Refusal> {
-    let target = view.request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
-    let location = view.request.origin().0.map(|host| format!("https://{host}{target}"));
+    let target = view
+        .request
+        .uri()
+        .path_and_query()
+        .map_or("/", PathAndQuery::as_str);
+    let location = view
+        .request
+        .origin()
+        .0
+        .map(|host| format!("https://{host}{target}"));
     match location.and_then(|location| HeaderValue::try_from(location).ok()) {
         Some(location) => {
             let status = Redirect::status(view.settings().redirect_port_code);
@@ -122,7 +151,10 @@ fn https_location(view: &RouteView<'_>, rules: &Host, route: &Route) -> Option<H
         (HttpsRedirect::IfTls, _) => rules.has_tls,
         (HttpsRedirect::Always, _) => true,
     };
-    if view.request.visitor().is_https() || !wanted || route.policy.is_nginx && is_behind_balancer(view) {
+    if view.request.visitor().is_https()
+        || !wanted
+        || route.policy.is_nginx && is_behind_balancer(view)
+    {
         return None;
     }
     let (host, requested_port) = view.request.origin();
@@ -141,7 +173,12 @@ fn https_location(view: &RouteView<'_>, rules: &Host, route: &Route) -> Option<H
         }
     }
     // `https://host` and `https://host/` are equivalent (RFC 3986, section 6.2.3); ingress-nginx sends the former.
-    let target = match view.request.uri().path_and_query().map_or("/", PathAndQuery::as_str) {
+    let target = match view
+        .request
+        .uri()
+        .path_and_query()
+        .map_or("/", PathAndQuery::as_str)
+    {
         "/" if !route.policy.preserve_trailing_slash => "",
         target => target,
     };

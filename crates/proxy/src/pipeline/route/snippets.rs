@@ -31,7 +31,13 @@ pub fn at_host<'a>(
     mut route: Option<&'a Arc<Route>>,
     scripted: &mut Option<Box<Scripted>>,
 ) -> (Option<&'a Arc<Route>>, Option<Box<Refusal>>) {
-    let unmatched = || view.snapshot.hosts.unmatched.as_ref().filter(|_| is_for_ingresses(view));
+    let unmatched = || {
+        view.snapshot
+            .hosts
+            .unmatched
+            .as_ref()
+            .filter(|_| is_for_ingresses(view))
+    };
     let host = view.rules.or_else(unmatched);
     let Some((host, snippet)) = host.and_then(|host| Some((host, host.snippet.as_ref()?))) else {
         return (route, None);
@@ -48,7 +54,9 @@ pub fn at_host<'a>(
     }
     // `break` only ends the statements of the server.
     scripted.is_final = false;
-    let answer = outcome.and_then(|_| in_locations_of_host(view, host, &mut route, scripted)).err();
+    let answer = outcome
+        .and_then(|_| in_locations_of_host(view, host, &mut route, scripted))
+        .err();
     scripted.is_answered_by_host = answer.is_some();
     (view.rules.and(route), answer)
 }
@@ -60,7 +68,11 @@ fn in_locations_of_host<'a>(
     route: &mut Option<&'a Arc<Route>>,
     scripted: &mut Scripted,
 ) -> Result<(), Box<Refusal>> {
-    let Some(snippet) = host.snippet.as_ref().filter(|snippet| !snippet.locations.is_empty()) else {
+    let Some(snippet) = host
+        .snippet
+        .as_ref()
+        .filter(|snippet| !snippet.locations.is_empty())
+    else {
         return Ok(());
     };
     for _ in 0..MAX_REWRITES {
@@ -68,13 +80,20 @@ fn in_locations_of_host<'a>(
         if route.is_none_or(|route| *route.path != *scripted.path(view.request)) {
             locations::add_slash(view.request, snippet, scripted)?;
         }
-        let Some(location) = host.location_for(scripted.path(view.request), *route) else { return Ok(()) };
+        let Some(location) = host.location_for(scripted.path(view.request), *route) else {
+            return Ok(());
+        };
         if locations::enter(view.request, None, location, scripted)? == Step::Moves {
             *route = matching::rewritten(view, host, scripted);
             continue;
         }
         let rules = &scripted.innermost_rules().unwrap_or(snippet).access;
-        if !view.request.visitor().address.all(|address| rules.admit(address)) {
+        if !view
+            .request
+            .visitor()
+            .address
+            .all(|address| rules.admit(address))
+        {
             return Err(Refusal::address_denied());
         }
         // A subrequest stays in the namespace that received it.
@@ -83,7 +102,12 @@ fn in_locations_of_host<'a>(
             scripted.pass().is_some()
                 && subrequest.is_none_or(|it| it.route.owner.namespace == own.owner.namespace)
         };
-        *route = Some(host.location_route.as_ref().filter(may_forward).ok_or_else(Refusal::no_route)?);
+        *route = Some(
+            host.location_route
+                .as_ref()
+                .filter(may_forward)
+                .ok_or_else(Refusal::no_route)?,
+        );
         return Ok(());
     }
     Err(rewrite_loop())
@@ -102,7 +126,13 @@ pub fn at_route(
     if route.policy.snippet.is_none() {
         return Ok(route.clone());
     }
-    in_routes(view, host, route, scripted.get_or_insert_default(), recorded)
+    in_routes(
+        view,
+        host,
+        route,
+        scripted.get_or_insert_default(),
+        recorded,
+    )
 }
 
 #[inline(never)]
@@ -116,7 +146,9 @@ fn in_routes<'a>(
     let request = view.request;
     let of_host = scripted.checkpoint();
     for _ in 0..MAX_REWRITES {
-        let Some(snippet) = &route.policy.snippet else { return Ok(route.clone()) };
+        let Some(snippet) = &route.policy.snippet else {
+            return Ok(route.clone());
+        };
         closed::check_settings(request.visitor().settings, route)?;
         // The statements could respond before the stage `access`.
         if scripted.is_barred {
@@ -127,7 +159,10 @@ fn in_routes<'a>(
             return Ok(route.clone());
         }
         if locations::run_route(request, route, snippet, scripted)? == Step::Stays {
-            let is_of_host = host.location_route.as_ref().is_some_and(|it| Arc::ptr_eq(it, route));
+            let is_of_host = host
+                .location_route
+                .as_ref()
+                .is_some_and(|it| Arc::ptr_eq(it, route));
             let route = forwarding::route_for(request, route, is_of_host, scripted)?;
             return Ok(recorded.insert(route).clone());
         }
@@ -164,5 +199,9 @@ fn in_routes<'a>(
 }
 
 fn rewrite_loop() -> Box<Refusal> {
-    Refusal::with_status(StatusCode::INTERNAL_SERVER_ERROR, Reason::Rewrite, "rewrite loop")
+    Refusal::with_status(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        Reason::Rewrite,
+        "rewrite loop",
+    )
 }

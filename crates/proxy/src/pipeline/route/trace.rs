@@ -14,28 +14,61 @@ use crate::pipeline::scripted;
 
 #[cold]
 pub fn start(view: &RouteView<'_>, route: Option<&Route>) -> Option<Box<Trace>> {
-    let (settings, traces, headers) = (view.settings(), &view.snapshot.traces, view.request.headers());
-    let queue = view.connection().pipeline.worker.journal.stats.spans.get()?;
+    let (settings, traces, headers) = (
+        view.settings(),
+        &view.snapshot.traces,
+        view.request.headers(),
+    );
+    let queue = view
+        .connection()
+        .pipeline
+        .worker
+        .journal
+        .stats
+        .spans
+        .get()?;
     // A route of the Gateway API can have the name of an Ingress.
-    let options = route.filter(|_| view.listener.is_none()).and_then(|route| traces.get(&route.owner));
-    if !options.and_then(|options| options.is_enabled).unwrap_or(settings.enable_opentelemetry) {
+    let options = route
+        .filter(|_| view.listener.is_none())
+        .and_then(|route| traces.get(&route.owner));
+    if !options
+        .and_then(|options| options.is_enabled)
+        .unwrap_or(settings.enable_opentelemetry)
+    {
         return None;
     }
     let trusts = options.and_then(|options| options.trusts_incoming);
-    let parent = parent(headers).filter(|_| trusts.unwrap_or(settings.opentelemetry_trust_incoming_span));
+    let parent =
+        parent(headers).filter(|_| trusts.unwrap_or(settings.opentelemetry_trust_incoming_span));
     let context = TraceContext::start(parent, settings);
     let recording = context.is_sampled.then(|| {
         let name = options.and_then(|options| options.name.as_deref());
         let span = Span {
             trace_id: context.trace_id.to_be_bytes().into(),
             span_id: context.span_id.to_be_bytes().into(),
-            parent_span_id: parent.map(|parent| parent.span_id.to_be_bytes().into()).unwrap_or_default(),
+            parent_span_id: parent
+                .map(|parent| parent.span_id.to_be_bytes().into())
+                .unwrap_or_default(),
             trace_state: parent.and_then(|_| state(headers)).unwrap_or_default(),
-            ..describe(view, route, name.or(settings.opentelemetry_operation_name.as_ref()))
+            ..describe(
+                view,
+                route,
+                name.or(settings.opentelemetry_operation_name.as_ref()),
+            )
         };
-        Recording { span, queue: queue.clone(), settings: view.request.visitor().settings.settings.clone() }
+        Recording {
+            span,
+            queue: queue.clone(),
+            settings: view.request.visitor().settings.settings.clone(),
+        }
     });
-    Some(Box::new(Trace { context, has_parent: parent.is_some(), recording, reason: "", is_broken: false }))
+    Some(Box::new(Trace {
+        context,
+        has_parent: parent.is_some(),
+        recording,
+        reason: "",
+        is_broken: false,
+    }))
 }
 
 /// A repeated header is invalid.
@@ -45,7 +78,10 @@ fn parent(headers: &Fields) -> Option<TraceContext> {
 }
 
 fn state(headers: &Fields) -> Option<String> {
-    let values: Vec<_> = headers.get_all(TRACESTATE).filter_map(|value| value.to_str().ok()).collect();
+    let values: Vec<_> = headers
+        .get_all(TRACESTATE)
+        .filter_map(|value| value.to_str().ok())
+        .collect();
     Some(values.join(",")).filter(|state| state.len() <= MAX_TEXT)
 }
 
@@ -63,26 +99,57 @@ fn describe(view: &RouteView<'_>, route: Option<&Route>, name: Option<&SpanName>
         Version::HTTP_3 => "3",
         _ => "1.1",
     };
-    let user_agent = request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok());
+    let user_agent = request
+        .headers()
+        .get(USER_AGENT)
+        .and_then(|value| value.to_str().ok());
     let attributes = [
         ("http.request.method", request.method().as_str()),
         ("http.route", rule),
-        ("url.scheme", if view.request.visitor().is_https() { "https" } else { "http" }),
+        (
+            "url.scheme",
+            if view.request.visitor().is_https() {
+                "https"
+            } else {
+                "http"
+            },
+        ),
         ("url.path", request.uri().path()),
         ("server.address", view.request.host().unwrap_or_default()),
-        ("client.address", &view.request.visitor().address.client.to_string()),
+        (
+            "client.address",
+            &view.request.visitor().address.client.to_string(),
+        ),
         ("network.protocol.version", version),
         ("user_agent.original", user_agent.unwrap_or_default()),
         ("portcullis.namespace", namespace),
         ("portcullis.ingress", ingress),
         ("portcullis.service", service),
     ];
-    let present = attributes.into_iter().filter(|(_, value)| !value.is_empty());
-    let attributes = present.map(|(key, value)| KeyValue::text(key, value)).collect();
-    Span { name: truncated(name.trim_end()), kind: SPAN_KIND_SERVER, attributes, ..Span::default() }
+    let present = attributes
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty());
+    let attributes = present
+        .map(|(key, value)| KeyValue::text(key, value))
+        .collect();
+    Span {
+        name: truncated(name.trim_end()),
+        kind: SPAN_KIND_SERVER,
+        attributes,
+        ..Span::default()
+    }
 }
 
 fn route_names(route: &Route) -> [&str; 4] {
-    let service = if let RouteAction::Forward(backend) = &route.action { &*backend.service.name } else { "" };
-    [&route.owner.namespace, &route.owner.name, service, &route.path]
+    let service = if let RouteAction::Forward(backend) = &route.action {
+        &*backend.service.name
+    } else {
+        ""
+    };
+    [
+        &route.owner.namespace,
+        &route.owner.name,
+        service,
+        &route.path,
+    ]
 }

@@ -19,11 +19,15 @@ pub async fn settle(
         Err(refusal) => Err(refusal),
     };
     // Only the rules of a served route say where a token can be.
-    let is_served = selected.as_ref().is_ok_and(|it| it.route.action.closure().is_none());
+    let is_served = selected
+        .as_ref()
+        .is_ok_and(|it| it.route.action.closure().is_none());
     if context.connection.tunnel.is_some() && !is_served {
         withhold_unrouted(context);
     }
-    let Err(refusal) = selected else { return selected };
+    let Err(refusal) = selected else {
+        return selected;
+    };
     api_key::conceal(request, context);
     Err(refusal.settled().await)
 }
@@ -46,9 +50,12 @@ async fn select_after_guards(
         }
         selection = select(request, context)?;
     };
-    if let Some(due) =
-        filters.filter(|_| context.scripted.as_ref().is_some_and(|it| it.selected_by.is_some()))
-    {
+    if let Some(due) = filters.filter(|_| {
+        context
+            .scripted
+            .as_ref()
+            .is_some_and(|it| it.selected_by.is_some())
+    }) {
         due.run(request, context).await?;
     }
     if matched.route.policy.follows_accel {

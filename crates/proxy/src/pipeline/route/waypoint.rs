@@ -22,18 +22,35 @@ pub fn destination(
     request: &Request<RequestBody>,
 ) -> Result<(Arc<Route>, Arc<Cluster>), Box<Refusal>> {
     // Some backends ignore the case, so `delete` would bypass a DENY policy for `DELETE`.
-    if request.method().as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
+    if request
+        .method()
+        .as_str()
+        .bytes()
+        .any(|byte| byte.is_ascii_lowercase())
+    {
         return Err(Refusal::bad_request("the method must be in upper case"));
     }
     let services = &snapshot.mesh_services;
-    let own = snapshot.workloads.waypoints.get(&tunnel.service).and_then(|waypoint| waypoint.routes());
-    let Some((port, routes)) =
-        services.port(&tunnel.service, tunnel.address.port()).zip(own.or(services.routes.as_ref()))
+    let own = snapshot
+        .workloads
+        .waypoints
+        .get(&tunnel.service)
+        .and_then(|waypoint| waypoint.routes());
+    let Some((port, routes)) = services
+        .port(&tunnel.service, tunnel.address.port())
+        .zip(own.or(services.routes.as_ref()))
     else {
-        return Err(Refusal::new(Reason::NoBackend, "the port of the Service no longer exists"));
+        return Err(Refusal::new(
+            Reason::NoBackend,
+            "the port of the Service no longer exists",
+        ));
     };
     let keeps_http2 = request.version() == Version::HTTP_2 && !ExtendedConnect::marks(request);
     let is_http2 = port.protocol == AppProtocol::Http2 || keeps_http2;
-    let route = if is_http2 { &routes.http2 } else { &routes.http1 };
+    let route = if is_http2 {
+        &routes.http2
+    } else {
+        &routes.http1
+    };
     Ok((route.clone(), port.cluster.clone()))
 }

@@ -33,9 +33,12 @@ impl Choice<'_> {
     ) {
         self.reached();
         let outcome = outcome_of(response, protocol);
-        let Some(health) = self.cluster.health(self.at) else { return };
+        let Some(health) = self.cluster.health(self.at) else {
+            return;
+        };
         health.silence.answered();
-        if outcome != Outcome::Success || self.role != Role::Ordinary || !health.ejection.is_clear() {
+        if outcome != Outcome::Success || self.role != Role::Ordinary || !health.ejection.is_clear()
+        {
             self.record(outcome, client);
         }
     }
@@ -56,7 +59,10 @@ impl Choice<'_> {
             hasher.finish()
         };
         let (backend, endpoint) = (&self.cluster.key, self.endpoint);
-        match self.cluster.record(self.at, self.role, outcome, client, Moment::now()) {
+        match self
+            .cluster
+            .record(self.at, self.role, outcome, client, Moment::now())
+        {
             Some(Transition::Ejected) => {
                 tracing::warn!(%backend, %endpoint, "endpoint is ejected: it fails requests that its peers serve");
             }
@@ -72,7 +78,10 @@ impl Choice<'_> {
 fn outcome_of<B>(response: &Response<ResponseBody<B>>, protocol: PoolProtocol) -> Outcome {
     let is_unavailable = || {
         matches!(response.body(), ResponseBody::Empty)
-            && response.headers().get(GRPC_STATUS).is_some_and(|status| status == GRPC_UNAVAILABLE)
+            && response
+                .headers()
+                .get(GRPC_STATUS)
+                .is_some_and(|status| status == GRPC_UNAVAILABLE)
     };
     match response.status() {
         StatusCode::OK if protocol == PoolProtocol::Http2 && is_unavailable() => Outcome::Failure,
@@ -99,7 +108,11 @@ pub struct Waiting<'a> {
 impl<'a> Waiting<'a> {
     #[inline]
     pub fn start(choice: &'a Choice<'a>, deadlines: &'a Deadlines) -> Self {
-        Self { choice, deadlines, since: deadlines.now() }
+        Self {
+            choice,
+            deadlines,
+            since: deadlines.now(),
+        }
     }
 
     #[inline]
@@ -137,7 +150,10 @@ impl RequestTimeout<'_> {
 
 impl Drop for RequestTimeout<'_> {
     fn drop(&mut self) {
-        if self.timeout.is_some_and(|timeout| self.deadlines.now().since(self.started) >= timeout) {
+        if self
+            .timeout
+            .is_some_and(|timeout| self.deadlines.now().since(self.started) >= timeout)
+        {
             self.choice.record(Outcome::Failure, self.client);
         }
     }
@@ -153,25 +169,43 @@ mod tests {
     #[test]
     fn statuses_of_unavailable_backends_are_failures() {
         let outcome = |status, grpc_status| {
-            let response = http::Response::builder().status(status).header("grpc-status", grpc_status);
-            outcome_of(&response.body(ResponseBody::<Upload>::Empty).unwrap().into(), PoolProtocol::Http2)
+            let response = http::Response::builder()
+                .status(status)
+                .header("grpc-status", grpc_status);
+            outcome_of(
+                &response.body(ResponseBody::<Upload>::Empty).unwrap().into(),
+                PoolProtocol::Http2,
+            )
         };
         for (status, grpc_status) in [(502_u16, "0"), (503, "0"), (504, "0"), (200, "14")] {
             assert_eq!(outcome(status, grpc_status), Outcome::Failure, "{status}");
         }
         assert_eq!(outcome(500, "0"), Outcome::ServerError);
-        assert_eq!([outcome(200, "5"), outcome(429, "0")], [Outcome::Success; 2]);
+        assert_eq!(
+            [outcome(200, "5"), outcome(429, "0")],
+            [Outcome::Success; 2]
+        );
     }
 
     #[test]
     fn errors_of_clients_and_of_idle_connections_are_no_failures() {
         let closed = |is_reused| {
-            UpstreamError::new(FailureReason::Closed).retry(Retry::IfIdempotent).on_connection(is_reused)
+            UpstreamError::new(FailureReason::Closed)
+                .retry(Retry::IfIdempotent)
+                .on_connection(is_reused)
         };
-        for error in [FailureReason::ReadTimeout.into(), FailureReason::SendTimeout.into(), closed(false)] {
+        for error in [
+            FailureReason::ReadTimeout.into(),
+            FailureReason::SendTimeout.into(),
+            closed(false),
+        ] {
             assert!(is_failure(&error), "{error}");
         }
-        for error in [RequestBodyError::TimedOut.into(), FailureReason::ConnectRefused.into(), closed(true)] {
+        for error in [
+            RequestBodyError::TimedOut.into(),
+            FailureReason::ConnectRefused.into(),
+            closed(true),
+        ] {
             assert!(!is_failure(&error), "{error}");
         }
     }

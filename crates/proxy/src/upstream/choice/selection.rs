@@ -19,7 +19,11 @@ const MAX_DECLINED: usize = 8;
 impl Attempts {
     /// Returns the preferred endpoint or the next one by round robin. Skips endpoints that were tried or are
     /// unhealthy.
-    pub fn next<'a>(&mut self, cluster: &'a Cluster, session: Option<&dyn Preference>) -> Option<Choice<'a>> {
+    pub fn next<'a>(
+        &mut self,
+        cluster: &'a Cluster,
+        session: Option<&dyn Preference>,
+    ) -> Option<Choice<'a>> {
         self.next_by(&Moment::now, cluster, session)
     }
 
@@ -31,7 +35,12 @@ impl Attempts {
         cluster: &'a Cluster,
         preference: Option<&dyn Preference>,
     ) -> Option<Choice<'a>> {
-        let selection = Selection { tried: self, cluster, preference, clock };
+        let selection = Selection {
+            tried: self,
+            cluster,
+            preference,
+            clock,
+        };
         let proposed = selection.propose()?;
         let (at, trial, role) = if cluster.health(proposed)?.is_ordinary() {
             (proposed, Trial::HEALTHY, Role::Ordinary)
@@ -45,7 +54,14 @@ impl Attempts {
             self.earlier.push(last);
         }
         self.tries += 1;
-        Some(Choice { endpoint: cluster.endpoints.get(at)?, cluster, at, trial, role, stats: None })
+        Some(Choice {
+            endpoint: cluster.endpoints.get(at)?,
+            cluster,
+            at,
+            trial,
+            role,
+            stats: None,
+        })
     }
 }
 
@@ -59,7 +75,12 @@ struct Selection<'a> {
 impl Selection<'_> {
     #[inline]
     fn propose(&self) -> Option<usize> {
-        let Self { tried, cluster, preference, .. } = *self;
+        let Self {
+            tried,
+            cluster,
+            preference,
+            ..
+        } = *self;
         if tried.next == NextEndpoint::Same
             && !self.is_first()
             && tried.earlier.is_empty()
@@ -67,7 +88,11 @@ impl Selection<'_> {
         {
             return tried.last;
         }
-        if let Some(at) = cluster.balancing.local().and_then(|local| self.propose_in_zone(local)) {
+        if let Some(at) = cluster
+            .balancing
+            .local()
+            .and_then(|local| self.propose_in_zone(local))
+        {
             return Some(at);
         }
         if let Some(preference) = preference {
@@ -77,14 +102,25 @@ impl Selection<'_> {
         if self.is_first() {
             return Some(turn);
         }
-        (turn..cluster.endpoints.len()).chain(0..turn).find(|at| !tried.contains(*at)).or(Some(turn))
+        (turn..cluster.endpoints.len())
+            .chain(0..turn)
+            .find(|at| !tried.contains(*at))
+            .or(Some(turn))
     }
 
     /// `None` if all endpoints are candidates. Pinned requests ignore zones, so that all replicas agree on them.
     #[inline(never)]
     fn propose_in_zone(&self, local: &[usize]) -> Option<usize> {
-        let is_usable = |at| self.is(at, |health| health.is_healthy() || health.is_usable((self.clock)()));
-        if self.is_pinned() || !local.iter().any(|at| !self.tried.contains(*at) && is_usable(*at)) {
+        let is_usable = |at| {
+            self.is(at, |health| {
+                health.is_healthy() || health.is_usable((self.clock)())
+            })
+        };
+        if self.is_pinned()
+            || !local
+                .iter()
+                .any(|at| !self.tried.contains(*at) && is_usable(*at))
+        {
             return None;
         }
         // An endpoint that failed while it stood in for this zone needs requests to become healthy again.
@@ -127,7 +163,11 @@ impl Selection<'_> {
 
     /// Draws among all endpoints in place of one that only the limit on ejections keeps.
     fn ignore_zone_of_spared(&self, at: usize) -> usize {
-        let is_for_zone = self.cluster.balancing.local().is_some_and(|local| local.contains(&at));
+        let is_for_zone = self
+            .cluster
+            .balancing
+            .local()
+            .is_some_and(|local| local.contains(&at));
         if !is_for_zone || !self.is_first() || self.is_pinned() || !self.cluster.is_spared(at) {
             return at;
         }
@@ -146,7 +186,10 @@ impl Selection<'_> {
 
     /// Takes the one attempt that an unhealthy endpoint gets after a pause.
     fn claim(&self, at: usize, now: Moment) -> Option<(Trial, Role)> {
-        let health = self.cluster.health(at).filter(|health| health.is_usable(now))?;
+        let health = self
+            .cluster
+            .health(at)
+            .filter(|health| health.is_usable(now))?;
         let role = match health.ejection.is_ejected() && !self.tried.is_relayed {
             true => health.ejection.claim_probe(now).then_some(Role::Probe)?,
             false => Role::Ordinary,
@@ -156,8 +199,15 @@ impl Selection<'_> {
 
     /// Permission for an ejected endpoint to keep a request during its pause.
     fn stand_in(&self, at: usize, now: Moment) -> Option<Trial> {
-        let health = self.cluster.health(at).filter(|health| health.ejection.is_ejected())?;
-        if self.is_first() && !self.tried.is_relayed { health.claim(now) } else { None }
+        let health = self
+            .cluster
+            .health(at)
+            .filter(|health| health.ejection.is_ejected())?;
+        if self.is_first() && !self.tried.is_relayed {
+            health.claim(now)
+        } else {
+            None
+        }
     }
 
     fn replacement(&self, is_fit: &dyn Fn(usize) -> bool) -> Option<usize> {
@@ -177,7 +227,8 @@ impl Selection<'_> {
     }
 
     fn start_slowly(&self, mut at: usize, now: Moment) -> usize {
-        let share = |health: &EndpointHealth| health.start.advance(self.cluster.balancing.slow_start, now);
+        let share =
+            |health: &EndpointHealth| health.start.advance(self.cluster.balancing.slow_start, now);
         let mut declined = Vec::new();
         while self.is(at, |health| share(health) <= fastrand::f32())
             && !self.is_pinned()
@@ -185,7 +236,9 @@ impl Selection<'_> {
         {
             declined.push(at);
             let is_left = |other| self.is_reliable(other, now) && !declined.contains(&other);
-            let Some(other) = self.nearest_of(&is_left) else { break };
+            let Some(other) = self.nearest_of(&is_left) else {
+                break;
+            };
             at = other;
         }
         at
@@ -193,7 +246,11 @@ impl Selection<'_> {
 
     /// Sends half of the requests for a suspect to its peers.
     fn compare(&self, at: usize, now: Moment) -> (usize, Role) {
-        let is_peer = |at| self.is(at, |health| health.is_healthy() && health.ejection.is_trusted());
+        let is_peer = |at| {
+            self.is(at, |health| {
+                health.is_healthy() && health.ejection.is_trusted()
+            })
+        };
         let takes_part = self.is(at, |health| health.ejection.compares(self.is_pinned(), now))
             && !self.tried.is_relayed
             && self.cluster.may_eject()
@@ -205,7 +262,9 @@ impl Selection<'_> {
             return (at, Role::Sample);
         }
         let control = self.nearest_of(&is_peer);
-        control.map_or((at, Role::Ordinary), |peer| (peer, Role::Control { suspect: at as u32 }))
+        control.map_or((at, Role::Ordinary), |peer| {
+            (peer, Role::Control { suspect: at as u32 })
+        })
     }
 
     /// Like [`Self::any_of`], from the zone of the gateway if possible.
@@ -223,7 +282,9 @@ impl Selection<'_> {
         match self.preference {
             Some(preference) => preference.choose(self.cluster, &|at| !is_wanted(at)),
             // Random, so that the load is spread. Other workers can change the health in between.
-            None => wanted().nth(fastrand::usize(..wanted().count().max(1))).or(Some(first)),
+            None => wanted()
+                .nth(fastrand::usize(..wanted().count().max(1)))
+                .or(Some(first)),
         }
     }
 
@@ -232,7 +293,8 @@ impl Selection<'_> {
     }
 
     fn is_pinned(&self) -> bool {
-        self.preference.is_some_and(|preference| preference.is_pinned(self.cluster))
+        self.preference
+            .is_some_and(|preference| preference.is_pinned(self.cluster))
     }
 
     fn is_healthy(&self, at: usize) -> bool {

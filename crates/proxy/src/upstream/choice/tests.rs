@@ -86,16 +86,30 @@ fn map_of(cluster: Cluster) -> ClusterMap {
 }
 
 fn ejecting() -> Balancing {
-    Balancing { ejects: true, ..Balancing::default() }
+    Balancing {
+        ejects: true,
+        ..Balancing::default()
+    }
 }
 
 fn in_zone(local: &[usize]) -> Balancing {
-    Balancing { hints: Some(ZoneHints::Followed { zone: "a".into(), local: local.into() }), ..ejecting() }
+    Balancing {
+        hints: Some(ZoneHints::Followed {
+            zone: "a".into(),
+            local: local.into(),
+        }),
+        ..ejecting()
+    }
 }
 
 fn session(cookie: Option<&str>) -> Session {
     let cookie = cookie.map(|cookie| (COOKIE, HeaderValue::from_str(cookie).unwrap()));
-    Session::new(&Fields::from_iter(cookie), &Affinity::default(), false, false)
+    Session::new(
+        &Fields::from_iter(cookie),
+        &Affinity::default(),
+        false,
+        false,
+    )
 }
 
 /// All endpoints work, except the first `count`.
@@ -106,8 +120,16 @@ fn first(count: usize, reply: Reply) -> impl Fn(usize, u64) -> Reply {
 impl Simulation {
     fn new(count: usize, balancing: Balancing, mode: Mode, seed: u64) -> Self {
         fastrand::seed(seed);
-        let cluster = cluster(&(0..count).map(address).collect::<Vec<_>>()).with_balancing(balancing);
-        Self { load: Load::PerSecond(50), cluster, mode, now: 0, requests: 0, open: BTreeMap::new() }
+        let cluster =
+            cluster(&(0..count).map(address).collect::<Vec<_>>()).with_balancing(balancing);
+        Self {
+            load: Load::PerSecond(50),
+            cluster,
+            mode,
+            now: 0,
+            requests: 0,
+            open: BTreeMap::new(),
+        }
     }
 
     /// `reply` gets the position of the endpoint and the number of the request.
@@ -128,23 +150,51 @@ impl Simulation {
                 Mode::NewSessions => Some(Box::new(session(None))),
                 Mode::Pinned(_) => Some(Box::new(session(Some(&self.cookie())))),
             };
-            let choice =
-                Attempts::default().next_by(&|| Moment(self.now), &self.cluster, preference.as_deref());
+            let choice = Attempts::default().next_by(
+                &|| Moment(self.now),
+                &self.cluster,
+                preference.as_deref(),
+            );
             let Choice { at, role, .. } = choice.unwrap();
             let (outcome, duration) = reply(at, self.requests);
             counts.served[at] += 1;
             counts.failed += u32::from(outcome != Outcome::Success);
-            let open = Open { at, role, outcome, _preference: preference };
-            let pause = if matches!(self.load, Load::Clients(_)) { 50 } else { 0 };
-            self.open.insert((self.now + duration + pause, self.requests), open);
+            let open = Open {
+                at,
+                role,
+                outcome,
+                _preference: preference,
+            };
+            let pause = if matches!(self.load, Load::Clients(_)) {
+                50
+            } else {
+                0
+            };
+            self.open
+                .insert((self.now + duration + pause, self.requests), open);
         }
         counts
     }
 
     fn deliver_replies(&mut self) {
-        while let Some(entry) = self.open.first_entry().filter(|entry| entry.key().0 <= self.now) {
-            let ((time, request), Open { at, role, outcome, .. }) = entry.remove_entry();
-            let client = || if let Mode::Pinned(clients) = self.mode { request % clients } else { 0 };
+        while let Some(entry) = self
+            .open
+            .first_entry()
+            .filter(|entry| entry.key().0 <= self.now)
+        {
+            let (
+                (time, request),
+                Open {
+                    at, role, outcome, ..
+                },
+            ) = entry.remove_entry();
+            let client = || {
+                if let Mode::Pinned(clients) = self.mode {
+                    request % clients
+                } else {
+                    0
+                }
+            };
             self.cluster.record(at, role, outcome, client, Moment(time));
         }
     }
@@ -152,13 +202,17 @@ impl Simulation {
     /// The sessions of successive requests belong to successive endpoints.
     fn cookie(&self) -> String {
         let home = self.requests as usize % self.cluster.endpoints.len();
-        let key = (0..).find(|key| self.cluster.first_for(*key, |_| true) == Some(home)).unwrap();
+        let key = (0..)
+            .find(|key| self.cluster.first_for(*key, |_| true) == Some(home))
+            .unwrap();
         format!("INGRESSCOOKIE={key:016x}00000000")
     }
 
     fn ejected(&self) -> Vec<usize> {
         let is_ejected = |at: &usize| self.cluster.health(*at).unwrap().ejection.is_ejected();
-        (0..self.cluster.endpoints.len()).filter(is_ejected).collect()
+        (0..self.cluster.endpoints.len())
+            .filter(is_ejected)
+            .collect()
     }
 }
 
@@ -169,7 +223,10 @@ fn with_one_of_four_broken_less_than_one_percent_fail_from_the_tenth_second() {
             let mut simulation = Simulation::new(4, ejecting(), mode, seed);
             simulation.run(9, first(1, reply));
             let Counts { failed, .. } = simulation.run(30, first(1, reply));
-            assert!(failed * 100 < 30 * 50, "{mode:?} {reply:?} {seed}: {failed}");
+            assert!(
+                failed * 100 < 30 * 50,
+                "{mode:?} {reply:?} {seed}: {failed}"
+            );
         }
     }
 }
@@ -191,7 +248,10 @@ fn a_light_load_delays_the_verdict() {
     let measured = rows.map(|(load, mode)| {
         let (mut seconds, mut failed, mut sent) = (0_u64, 0_u32, 0_u32);
         for seed in 0..40 {
-            let mut simulation = Simulation { load, ..Simulation::new(4, ejecting(), mode, seed) };
+            let mut simulation = Simulation {
+                load,
+                ..Simulation::new(4, ejecting(), mode, seed)
+            };
             let mut verdict = None;
             while simulation.now < 70_000 {
                 let is_counted = simulation.now >= 10_000;
@@ -207,8 +267,20 @@ fn a_light_load_delays_the_verdict() {
         (seconds.div_ceil(40), (failed * 1000).div_ceil(sent))
     });
     // Seconds to the verdict, and failures per thousand requests in the minute after the tenth second.
-    let stated = [(7, 3), (16, 5), (9, 5), (9, 3), (17, 6), (11, 8), (16, 17), (35, 70)];
-    let holds = measured.iter().zip(stated).all(|(is, stated)| is.0 <= stated.0 && is.1 <= stated.1);
+    let stated = [
+        (7, 3),
+        (16, 5),
+        (9, 5),
+        (9, 3),
+        (17, 6),
+        (11, 8),
+        (16, 17),
+        (35, 70),
+    ];
+    let holds = measured
+        .iter()
+        .zip(stated)
+        .all(|(is, stated)| is.0 <= stated.0 && is.1 <= stated.1);
     assert!(holds, "{measured:?}");
 }
 
@@ -217,45 +289,74 @@ fn a_contrary_result_rules_out_the_short_comparison_for_ten_minutes() {
     for (later, expected) in [(599_000, false), (600_000, true)] {
         let cluster = Simulation::new(4, ejecting(), Mode::RoundRobin, 0).cluster;
         let record = |count, at, role, outcome, now| {
-            (0..count).any(|_| cluster.record(at, role, outcome, || 0, Moment(now)).is_some())
+            (0..count).any(|_| {
+                cluster
+                    .record(at, role, outcome, || 0, Moment(now))
+                    .is_some()
+            })
         };
         record(3, 1, Role::Ordinary, Outcome::Failure, 0);
         record(1, 2, Role::Control { suspect: 1 }, Outcome::Failure, 0);
         record(3, 0, Role::Ordinary, Outcome::Failure, later);
         record(4, 3, Role::Control { suspect: 0 }, Outcome::Success, later);
         assert!(!record(4, 0, Role::Sample, Outcome::Failure, later));
-        assert_eq!(record(1, 0, Role::Sample, Outcome::Failure, later), expected);
+        assert_eq!(
+            record(1, 0, Role::Sample, Outcome::Failure, later),
+            expected
+        );
     }
 }
 
 #[test]
 fn an_endpoint_that_the_limit_spares_does_not_hold_its_zone() {
-    for mode in [Mode::RoundRobin, Mode::ByLoad(LoadBalance::LeastConnections), Mode::NewSessions] {
+    for mode in [
+        Mode::RoundRobin,
+        Mode::ByLoad(LoadBalance::LeastConnections),
+        Mode::NewSessions,
+    ] {
         for (all, local, reply) in [(5, 3, HANGS), (5, 3, FAILS), (3, 2, HANGS)] {
             let local = &[0, 1, 2][..local];
             let mut simulation = Simulation::new(all, in_zone(local), mode, 0);
             simulation.run(20, first(local.len(), reply));
             let Counts { failed, .. } = simulation.run(20, first(local.len(), reply));
-            assert!(failed as usize <= 1000 / all + 50, "{mode:?} {all} {reply:?}: {failed}");
-            assert!(simulation.cluster.has_lost_zone(), "{mode:?} {all} {reply:?}");
+            assert!(
+                failed as usize <= 1000 / all + 50,
+                "{mode:?} {all} {reply:?}: {failed}"
+            );
+            assert!(
+                simulation.cluster.has_lost_zone(),
+                "{mode:?} {all} {reply:?}"
+            );
             simulation.run(90, |_, _| WORKS);
-            assert_eq!(simulation.run(2, |_, _| WORKS).served[local.len()..all].iter().sum::<u32>(), 0);
+            assert_eq!(
+                simulation.run(2, |_, _| WORKS).served[local.len()..all]
+                    .iter()
+                    .sum::<u32>(),
+                0
+            );
         }
     }
 }
 
 #[test]
 fn a_recovered_endpoint_returns_at_once_if_its_last_peer_fails() {
-    for mode in
-        [Mode::RoundRobin, Mode::ByLoad(LoadBalance::LeastConnections), Mode::NewSessions, Mode::Pinned(31)]
-    {
+    for mode in [
+        Mode::RoundRobin,
+        Mode::ByLoad(LoadBalance::LeastConnections),
+        Mode::NewSessions,
+        Mode::Pinned(31),
+    ] {
         for balancing in [ejecting(), in_zone(&[0]), in_zone(&[1])] {
             let mut simulation = Simulation::new(2, ejecting(), mode, 0);
             simulation.run(38, first(1, FAILS));
             assert_eq!(simulation.ejected(), [0], "{mode:?}");
             simulation.cluster.balancing = balancing;
-            let Counts { failed, .. } = simulation.run(10, |at, _| if at == 1 { FAILS } else { WORKS });
-            assert!(failed < 250 && !simulation.ejected().contains(&0), "{mode:?}: {failed}");
+            let Counts { failed, .. } =
+                simulation.run(10, |at, _| if at == 1 { FAILS } else { WORKS });
+            assert!(
+                failed < 250 && !simulation.ejected().contains(&0),
+                "{mode:?}: {failed}"
+            );
         }
     }
 }
@@ -272,8 +373,15 @@ fn a_spared_endpoint_gets_no_requests_of_ejected_ones() {
 fn an_ejected_endpoint_gets_single_requests_until_it_works() {
     let mut simulation = Simulation::new(4, ejecting(), Mode::RoundRobin, 0);
     simulation.run(9, first(1, HANGS));
-    assert_eq!(simulation.run(80, first(1, HANGS)).served[0], 3, "after 10, 20 and 40 s");
-    assert_eq!((simulation.ejected(), simulation.cluster.failures.get()), (vec![0], 1));
+    assert_eq!(
+        simulation.run(80, first(1, HANGS)).served[0],
+        3,
+        "after 10, 20 and 40 s"
+    );
+    assert_eq!(
+        (simulation.ejected(), simulation.cluster.failures.get()),
+        (vec![0], 1)
+    );
     simulation.run(80, |_, _| WORKS);
     assert_eq!(simulation.run(2, |_, _| WORKS).served[..4], [25; 4]);
 }
@@ -281,14 +389,25 @@ fn an_ejected_endpoint_gets_single_requests_until_it_works() {
 #[test]
 fn an_endpoint_that_fails_half_of_its_requests_is_ejected() {
     let mut simulation = Simulation::new(4, ejecting(), Mode::RoundRobin, 0);
-    simulation.run(60, |at, _| if at == 0 && fastrand::bool() { FAILS } else { WORKS });
+    simulation.run(60, |at, _| {
+        if at == 0 && fastrand::bool() {
+            FAILS
+        } else {
+            WORKS
+        }
+    });
     assert!(simulation.cluster.failures.get() > 0);
 }
 
 #[test]
 fn a_service_whose_endpoints_all_fail_loses_none() {
     for mode in UNPINNED.into_iter().chain([Mode::Pinned(31)]) {
-        for others in [FAILS, HANGS, (Outcome::Failure, 60_000), (Outcome::ServerError, 1)] {
+        for others in [
+            FAILS,
+            HANGS,
+            (Outcome::Failure, 60_000),
+            (Outcome::ServerError, 1),
+        ] {
             let mut simulation = Simulation::new(4, ejecting(), mode, 0);
             simulation.run(30, |at, _| if at == 0 { FAILS } else { others });
             assert_eq!(simulation.cluster.failures.get(), 0, "{mode:?} {others:?}");
@@ -300,7 +419,13 @@ fn a_service_whose_endpoints_all_fail_loses_none() {
 fn at_most_half_of_the_endpoints_are_ejected() {
     let mut simulation = Simulation::new(5, ejecting(), Mode::RoundRobin, 0);
     simulation.run(60, first(4, FAILS));
-    assert_eq!((simulation.ejected().len(), simulation.cluster.failures.get()), (2, 2));
+    assert_eq!(
+        (
+            simulation.ejected().len(),
+            simulation.cluster.failures.get()
+        ),
+        (2, 2)
+    );
 
     let mut simulation = Simulation::new(4, ejecting(), Mode::RoundRobin, 0);
     simulation.cluster.health(3).unwrap().check_failed(0);
@@ -313,15 +438,24 @@ fn ejections_outlast_changes_and_restarts_within_the_limit() {
     let mut simulation = Simulation::new(4, ejecting(), Mode::RoundRobin, 0);
     simulation.run(30, first(2, FAILS));
     let saved = map_of(simulation.cluster.with_endpoints(endpoints(4), None)).save_state();
-    for (count, balancing, expected) in
-        [(5, ejecting(), 2), (3, ejecting(), 1), (1, ejecting(), 0), (4, Balancing::default(), 0)]
-    {
-        let changed =
-            simulation.cluster.with_endpoints(endpoints(count), None).with_balancing(balancing.clone());
+    for (count, balancing, expected) in [
+        (5, ejecting(), 2),
+        (3, ejecting(), 1),
+        (1, ejecting(), 0),
+        (4, Balancing::default(), 0),
+    ] {
+        let changed = simulation
+            .cluster
+            .with_endpoints(endpoints(count), None)
+            .with_balancing(balancing.clone());
         assert_eq!(changed.failing().count(), expected, "{count}");
         let restarted = map_of(Simulation::new(count, balancing, Mode::RoundRobin, 0).cluster);
         restarted.restore_state(&saved, Duration::ZERO);
-        assert_eq!(restarted.get(&changed.key).unwrap().failing().count(), expected, "{count}");
+        assert_eq!(
+            restarted.get(&changed.key).unwrap().failing().count(),
+            expected,
+            "{count}"
+        );
     }
 }
 
@@ -331,8 +465,15 @@ fn requests_that_fail_everywhere_eject_no_endpoint() {
     for mode in UNPINNED.into_iter().chain([Mode::Pinned(31)]) {
         for (period, reply) in [(2, HANGS), (4, HANGS), (4, FAILS)] {
             let mut simulation = Simulation::new(4, ejecting(), mode, period);
-            simulation.run(60, |_, request| if request % period == 0 { reply } else { WORKS });
-            assert_eq!(simulation.cluster.failures.get(), 0, "{mode:?} {period} {reply:?}");
+            simulation.run(
+                60,
+                |_, request| if request % period == 0 { reply } else { WORKS },
+            );
+            assert_eq!(
+                simulation.cluster.failures.get(),
+                0,
+                "{mode:?} {period} {reply:?}"
+            );
         }
     }
 }
@@ -349,26 +490,51 @@ fn relayed_connections_take_no_probe() {
     let mut simulation = Simulation::new(2, ejecting(), Mode::RoundRobin, 0);
     simulation.run(5, first(1, FAILS));
     let next = |mut attempts: Attempts, seconds: u64| {
-        let choice = attempts.next_by(&|| Moment(seconds * 1000), &simulation.cluster, None).unwrap();
+        let choice = attempts
+            .next_by(&|| Moment(seconds * 1000), &simulation.cluster, None)
+            .unwrap();
         (choice.at, choice.role)
     };
-    assert_eq!([(); 2].map(|()| next(Attempts::relayed(), 6)), [(1, Role::Ordinary); 2]);
-    assert!([(); 2].map(|()| next(Attempts::relayed(), 20)).contains(&(0, Role::Ordinary)));
-    assert!([(); 2].map(|()| next(Attempts::default(), 20)).contains(&(0, Role::Probe)));
+    assert_eq!(
+        [(); 2].map(|()| next(Attempts::relayed(), 6)),
+        [(1, Role::Ordinary); 2]
+    );
+    assert!(
+        [(); 2]
+            .map(|()| next(Attempts::relayed(), 20))
+            .contains(&(0, Role::Ordinary))
+    );
+    assert!(
+        [(); 2]
+            .map(|()| next(Attempts::default(), 20))
+            .contains(&(0, Role::Probe))
+    );
 }
 
 #[test]
 fn a_new_endpoint_starts_slowly() {
-    let balancing = Balancing { slow_start: Some(Duration::from_secs(60)), ..ejecting() };
+    let balancing = Balancing {
+        slow_start: Some(Duration::from_secs(60)),
+        ..ejecting()
+    };
     for mode in UNPINNED.into_iter().chain([Mode::Pinned(1)]) {
         let mut simulation = Simulation::new(1, balancing.clone(), mode, 0);
-        simulation.cluster =
-            simulation.cluster.with_endpoints(endpoints(2), None).with_balancing(balancing.clone());
+        simulation.cluster = simulation
+            .cluster
+            .with_endpoints(endpoints(2), None)
+            .with_balancing(balancing.clone());
         // A full share is 500 requests. In the middle of these periods it is at 25 %, 55 %, 85 % and 100 %.
-        let expected = if mode == Mode::Pinned(1) { [500; 4] } else { [125, 275, 425, 500] };
+        let expected = if mode == Mode::Pinned(1) {
+            [500; 4]
+        } else {
+            [125, 275, 425, 500]
+        };
         for expected in expected {
             let served = simulation.run(20, |_, _| WORKS).served[1];
-            assert!(served.abs_diff(expected) < 60, "{mode:?}: {served} instead of {expected}");
+            assert!(
+                served.abs_diff(expected) < 60,
+                "{mode:?}: {served} instead of {expected}"
+            );
         }
         assert!(simulation.cluster.health(1).unwrap().is_ordinary());
     }
@@ -397,9 +563,18 @@ fn requests_leave_the_zone_only_while_it_has_no_healthy_endpoint() {
 fn a_retry_is_not_spent_on_another_unreachable_endpoint() {
     for balancing in [ejecting(), in_zone(&[0, 1, 2])] {
         let cluster = Simulation::new(6, balancing, Mode::RoundRobin, 0).cluster;
-        (0..3)
-            .for_each(|at| assert!(cluster.health(at).unwrap().connect_failed(Trial::HEALTHY, Moment(0), 0)));
-        let mut tried = Attempts { last: Some(0), ..Attempts::default() };
+        (0..3).for_each(|at| {
+            assert!(
+                cluster
+                    .health(at)
+                    .unwrap()
+                    .connect_failed(Trial::HEALTHY, Moment(0), 0)
+            )
+        });
+        let mut tried = Attempts {
+            last: Some(0),
+            ..Attempts::default()
+        };
         let after_pause = || Moment(60_000);
         assert!(tried.next_by(&after_pause, &cluster, None).unwrap().at >= 3);
     }
@@ -407,7 +582,10 @@ fn a_retry_is_not_spent_on_another_unreachable_endpoint() {
 
 #[test]
 fn a_recovered_endpoint_starts_slowly() {
-    let balancing = Balancing { slow_start: Some(Duration::from_secs(60)), ..ejecting() };
+    let balancing = Balancing {
+        slow_start: Some(Duration::from_secs(60)),
+        ..ejecting()
+    };
     let cluster = Simulation::new(3, balancing, Mode::RoundRobin, 0).cluster;
     let [checked, reached] = [0, 1].map(|at| cluster.health(at).unwrap());
     assert!(checked.check_failed(0) && checked.check_passed());
@@ -425,12 +603,16 @@ fn retries_leave_the_zone_last() {
 
 #[test]
 fn a_session_starts_in_its_zone_and_stays_there_at_other_replicas() {
-    let [here, there] = [0, 1].map(|at| Simulation::new(40, in_zone(&[at]), Mode::NewSessions, 0).cluster);
+    let [here, there] =
+        [0, 1].map(|at| Simulation::new(40, in_zone(&[at]), Mode::NewSessions, 0).cluster);
     for _ in 0..20 {
         let new = session(None);
         assert_eq!(Attempts::default().next(&here, Some(&new)).unwrap().at, 0);
         let cookie = new.field_value(&here, &Affinity::default(), "/").unwrap();
         let known = session(cookie.to_str().unwrap().split(';').next());
-        assert_eq!(Attempts::default().next(&there, Some(&known)).unwrap().at, 0);
+        assert_eq!(
+            Attempts::default().next(&there, Some(&known)).unwrap().at,
+            0
+        );
     }
 }

@@ -42,11 +42,23 @@ pub enum BodyDecoder {
 }
 
 impl<B: UploadBody> Http1ResponseBody<B> {
-    pub fn new(exchange: Http1Exchange<B>, decoder: BodyDecoder, keep_alive: Option<Duration>) -> Self {
-        Self { exchange: Some(Box::new(exchange)), decoder, keep_alive, read_ahead: None }
+    pub fn new(
+        exchange: Http1Exchange<B>,
+        decoder: BodyDecoder,
+        keep_alive: Option<Duration>,
+    ) -> Self {
+        Self {
+            exchange: Some(Box::new(exchange)),
+            decoder,
+            keep_alive,
+            read_ahead: None,
+        }
     }
 
-    pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
+    pub fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
         let item = match self.read_ahead.take() {
             Some(ReadAhead::Trailers(trailers)) => Ok(Decoded::End(Some(*trailers))),
             Some(ReadAhead::Failure(error)) => Err(error),
@@ -70,7 +82,9 @@ impl<B: UploadBody> Http1ResponseBody<B> {
 
     /// Drops the request body if it was sent completely, and returns whether it was.
     pub fn release_request(&mut self) -> bool {
-        self.exchange.as_mut().is_some_and(|exchange| exchange.upload.release())
+        self.exchange
+            .as_mut()
+            .is_some_and(|exchange| exchange.upload.release())
     }
 
     /// With a known length, this is `true` directly after the last data.
@@ -87,11 +101,16 @@ impl<B: UploadBody> Http1ResponseBody<B> {
     }
 
     fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Option<Item>> {
-        let Some(exchange) = &mut self.exchange else { return Poll::Ready(None) };
+        let Some(exchange) = &mut self.exchange else {
+            return Poll::Ready(None);
+        };
         if let Err(error) = exchange.drive_upload(cx) {
             return Poll::Ready(Some(Err(error)));
         }
-        exchange.connection.queues.follow(exchange.connection.stream.socket());
+        exchange
+            .connection
+            .queues
+            .follow(exchange.connection.stream.socket());
         loop {
             match self.decoder.decode(&mut exchange.connection.input) {
                 Ok(None) => {}
@@ -134,17 +153,23 @@ impl<B: UploadBody> Http1ResponseBody<B> {
 
     /// Detects the end of the body early, so that the connection can be reused before the client has read the data.
     fn detect_end(&mut self) {
-        let Some(exchange) = &mut self.exchange else { return };
+        let Some(exchange) = &mut self.exchange else {
+            return;
+        };
         match &mut self.decoder {
             BodyDecoder::Length(0) => self.finish(),
-            BodyDecoder::Chunked(decoder) => match decoder.decode_end(&mut exchange.connection.input) {
+            BodyDecoder::Chunked(decoder) => match decoder
+                .decode_end(&mut exchange.connection.input)
+            {
                 Ok(None) => {}
                 Ok(Some(trailers)) => {
                     self.finish();
                     self.read_ahead =
                         allowed(trailers).map(|trailers| ReadAhead::Trailers(Box::new(trailers)));
                 }
-                Err(error) => self.read_ahead = Some(ReadAhead::Failure(FailureReason::from(error).into())),
+                Err(error) => {
+                    self.read_ahead = Some(ReadAhead::Failure(FailureReason::from(error).into()))
+                }
             },
             BodyDecoder::Length(_) | BodyDecoder::Close { .. } => {}
         }
@@ -163,7 +188,9 @@ impl BodyDecoder {
         let truncated = UpstreamError::new(FailureReason::BodyTruncated);
         match (self, error.kind()) {
             (Self::Close { is_tolerant: true }, ErrorKind::UnexpectedEof) => Ok(Decoded::End(None)),
-            (Self::Close { .. }, ErrorKind::UnexpectedEof) => Err(FailureReason::UncertainEnd.into()),
+            (Self::Close { .. }, ErrorKind::UnexpectedEof) => {
+                Err(FailureReason::UncertainEnd.into())
+            }
             _ => Err(truncated.caused_by(error)),
         }
     }
@@ -177,7 +204,9 @@ impl BodyDecoder {
             _ if input.is_empty() => Ok(None),
             Self::Close { .. } => Ok(Some(Decoded::Data(input.split().freeze()))),
             Self::Length(left) => {
-                let length = usize::try_from(*left).unwrap_or(usize::MAX).min(input.len());
+                let length = usize::try_from(*left)
+                    .unwrap_or(usize::MAX)
+                    .min(input.len());
                 *left -= length as u64;
                 Ok(Some(Decoded::Data(input.split_to(length).freeze())))
             }

@@ -65,7 +65,9 @@ impl UpstreamConnection {
 
     /// Skips the growth of the read size for a body of known length.
     pub fn expect(&mut self, length: u64) {
-        self.read_size = usize::try_from(length).unwrap_or(MAX_READ).clamp(self.read_size, MAX_READ);
+        self.read_size = usize::try_from(length)
+            .unwrap_or(MAX_READ)
+            .clamp(self.read_size, MAX_READ);
     }
 
     /// Releases the write buffer of an idle connection.
@@ -77,7 +79,10 @@ impl UpstreamConnection {
     pub fn rest(&mut self) {
         self.requests = self.requests.saturating_add(1);
         self.output.reset();
-        spare::put(mem::take(&mut self.input), mem::replace(&mut self.read_size, FIRST_READ));
+        spare::put(
+            mem::take(&mut self.input),
+            mem::replace(&mut self.read_size, FIRST_READ),
+        );
     }
 
     /// Returns 0 at the end of the stream.
@@ -101,7 +106,9 @@ impl UpstreamConnection {
         let room = self.input.capacity() - self.input.len();
         let read = pin!(self.stream.read_buf(&mut self.input)).poll(cx);
         match read {
-            Poll::Ready(Ok(read)) if read >= room => self.read_size = (self.read_size * 2).min(MAX_READ),
+            Poll::Ready(Ok(read)) if read >= room => {
+                self.read_size = (self.read_size * 2).min(MAX_READ)
+            }
             Poll::Pending if is_unused => spare::put(mem::take(&mut self.input), self.read_size),
             _ => {}
         }

@@ -39,8 +39,11 @@ impl<B: UploadBody> Http1Exchange<B> {
         self.drive_upload(cx)?;
         loop {
             while !self.connection.input.is_empty() {
-                let Some(head) = reader.read(&mut self.connection.input, method)? else { break };
-                if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
+                let Some(head) = reader.read(&mut self.connection.input, method)? else {
+                    break;
+                };
+                if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS
+                {
                     if pending.expectation.is_some() {
                         self.end_expectation(&head, cx)?;
                     }
@@ -52,7 +55,9 @@ impl<B: UploadBody> Http1Exchange<B> {
                 }
             }
             match self.connection.poll_read(cx) {
-                Poll::Ready(Ok(0)) => return Poll::Ready(Err(self.closed(pending.has_started, None))),
+                Poll::Ready(Ok(0)) => {
+                    return Poll::Ready(Err(self.closed(pending.has_started, None)));
+                }
                 Poll::Ready(Err(error)) => {
                     return Poll::Ready(Err(self.closed(pending.has_started, Some(error))));
                 }
@@ -74,7 +79,11 @@ impl<B: UploadBody> Http1Exchange<B> {
     /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
     /// Continue` to the client, which is possible only before the response head.
     #[cold]
-    fn end_expectation(&mut self, head: &ResponseHead, cx: &mut Context<'_>) -> Result<(), UpstreamError> {
+    fn end_expectation(
+        &mut self,
+        head: &ResponseHead,
+        cx: &mut Context<'_>,
+    ) -> Result<(), UpstreamError> {
         let is_complete = match head.framing {
             ResponseFraming::Empty => true,
             ResponseFraming::Length(length) => length <= self.connection.input.len() as u64,
@@ -109,7 +118,10 @@ impl<B: UploadBody> Http1Exchange<B> {
         let before = self.connection.output.sent;
         let UpstreamConnection { output, stream, .. } = &mut *self.connection;
         if let Poll::Ready(Err(error)) = self.upload.poll(output, stream, cx) {
-            if matches!(error.reason, FailureReason::ClientBody | FailureReason::Closed) {
+            if matches!(
+                error.reason,
+                FailureReason::ClientBody | FailureReason::Closed
+            ) {
                 return Err(error);
             }
             self.send_error = Some(error);
@@ -122,9 +134,17 @@ impl<B: UploadBody> Http1Exchange<B> {
     fn closed(&mut self, has_started: bool, cause: Option<io::Error>) -> UpstreamError {
         let nothing_came = !has_started && self.connection.input.is_empty();
         if let Some(error) = self.send_error.take() {
-            return if nothing_came { error } else { error.retry(Retry::Never) };
+            return if nothing_came {
+                error
+            } else {
+                error.retry(Retry::Never)
+            };
         }
-        let retry = if nothing_came { Retry::IfIdempotent } else { Retry::Never };
+        let retry = if nothing_came {
+            Retry::IfIdempotent
+        } else {
+            Retry::Never
+        };
         let error = UpstreamError::new(FailureReason::Closed).retry(retry);
         match cause {
             Some(cause) => error.caused_by(cause),

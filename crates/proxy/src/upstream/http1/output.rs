@@ -41,10 +41,18 @@ impl Output {
         self.data.is_empty() && self.tail.is_empty()
     }
 
-    pub fn poll_write(&mut self, stream: &mut BackendStream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub fn poll_write(
+        &mut self,
+        stream: &mut BackendStream,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
         loop {
             let head = self.head.get(self.written..).unwrap_or_default();
-            let slices = [IoSlice::new(head), IoSlice::new(&self.data), IoSlice::new(self.tail)];
+            let slices = [
+                IoSlice::new(head),
+                IoSlice::new(&self.data),
+                IoSlice::new(self.tail),
+            ];
             let taken = match (head.is_empty(), self.takes_data()) {
                 (true, true) => return Pin::new(stream).poll_flush(cx),
                 (false, true) => ready!(Pin::new(&mut *stream).poll_write(cx, head))?,

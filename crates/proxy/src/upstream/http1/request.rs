@@ -30,7 +30,12 @@ impl RequestFraming {
 
 /// Appends `head` to `out`. Returns whether it contains `Expect: 100-continue`.
 pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>) -> bool {
-    let OutgoingHead { parts, client_fields, persistence, .. } = head;
+    let OutgoingHead {
+        parts,
+        client_fields,
+        persistence,
+        ..
+    } = head;
     out.extend_from_slice(parts.method.as_str().as_bytes());
     out.push(b' ');
     match parts.extensions.get::<OriginalTarget>() {
@@ -38,9 +43,16 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
         None => out.extend_from_slice(target(&parts.uri).as_bytes()),
     }
     let is_http10 = persistence == Persistence::Http10 && !needs_http11(&parts.headers, framing);
-    out.extend_from_slice(if is_http10 { b" HTTP/1.0\r\n" } else { b" HTTP/1.1\r\n" });
+    out.extend_from_slice(if is_http10 {
+        b" HTTP/1.0\r\n"
+    } else {
+        b" HTTP/1.1\r\n"
+    });
     if !parts.headers.contains(header::HOST) {
-        let authority = parts.uri.authority().map_or("", |authority| authority.as_str());
+        let authority = parts
+            .uri
+            .authority()
+            .map_or("", |authority| authority.as_str());
         write_field(out, "host", authority.as_bytes());
     }
     let (mut upgrade, mut te, mut expect) = (false, false, false);
@@ -83,7 +95,11 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
         }
         RequestFraming::None => {}
         RequestFraming::Length(length) => {
-            write_field(out, "content-length", itoa::Buffer::new().format(length).as_bytes());
+            write_field(
+                out,
+                "content-length",
+                itoa::Buffer::new().format(length).as_bytes(),
+            );
         }
         RequestFraming::Chunked => out.extend_from_slice(b"transfer-encoding: chunked\r\n"),
     }
@@ -92,7 +108,9 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
 }
 
 fn needs_http11(headers: &Fields, framing: RequestFraming) -> bool {
-    framing == RequestFraming::Chunked || upgrade::is_offered(headers) || headers.contains(header::EXPECT)
+    framing == RequestFraming::Chunked
+        || upgrade::is_offered(headers)
+        || headers.contains(header::EXPECT)
 }
 
 /// `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
@@ -111,5 +129,8 @@ fn is_framing(name: &HeaderName) -> bool {
         || *name == header::TRANSFER_ENCODING
         || *name == header::CONNECTION
         || *name == header::EXPECT
-        || matches!(name.as_str(), "keep-alive" | "proxy-connection" | "http2-settings")
+        || matches!(
+            name.as_str(),
+            "keep-alive" | "proxy-connection" | "http2-settings"
+        )
 }

@@ -25,7 +25,11 @@ const MAX_SMALL_HEAD: usize = 32 * 1024;
 pub const MAX_FIELDS: usize = 256;
 
 fn max_head() -> usize {
-    if portcullis_net::buffers::are_small() { MAX_SMALL_HEAD } else { MAX_HEAD }
+    if portcullis_net::buffers::are_small() {
+        MAX_SMALL_HEAD
+    } else {
+        MAX_HEAD
+    }
 }
 
 const MALFORMED: FailureReason = FailureReason::InvalidResponse("malformed response head");
@@ -67,7 +71,12 @@ pub struct HeadReader {
 impl HeadReader {
     pub fn new(keeps_case: bool, is_tolerant: bool) -> Self {
         let received = keeps_case.then(|| Box::new(ReceivedHead(Bytes::new())));
-        Self { scanned: 0, received, is_tolerant, phrase: None }
+        Self {
+            scanned: 0,
+            received,
+            is_tolerant,
+            phrase: None,
+        }
     }
 
     /// Removes a complete head from the start of `input`. Returns `None` if more input is needed.
@@ -90,12 +99,19 @@ impl HeadReader {
 
     fn wait(&mut self, input: &BytesMut) -> Result<Option<ResponseHead>, FailureReason> {
         self.scanned = input.len();
-        if input.len() > max_head() { Err(FailureReason::ResponseHeadTooLarge) } else { Ok(None) }
+        if input.len() > max_head() {
+            Err(FailureReason::ResponseHeadTooLarge)
+        } else {
+            Ok(None)
+        }
     }
 
     fn found_end(&self, input: &BytesMut) -> bool {
-        let unseen = input.get(self.scanned.saturating_sub(3)..).unwrap_or_default();
-        unseen.windows(2).any(|pair| pair == b"\n\n") || unseen.windows(3).any(|three| three == b"\n\r\n")
+        let unseen = input
+            .get(self.scanned.saturating_sub(3)..)
+            .unwrap_or_default();
+        unseen.windows(2).any(|pair| pair == b"\n\n")
+            || unseen.windows(3).any(|three| three == b"\n\r\n")
     }
 
     #[cold]
@@ -104,12 +120,17 @@ impl HeadReader {
         input: &mut BytesMut,
         method: &Method,
     ) -> Result<Option<ResponseHead>, FailureReason> {
-        let ends =
-            [b"\n\n".as_slice(), b"\n\r\n"].map(|end| memmem::find(input, end).map(|at| at + end.len()));
-        let Some(end) = ends.into_iter().flatten().min() else { return Ok(None) };
-        let mut repaired = BytesMut::from(&*sloppy::repaired(&input.split_to(end)).ok_or(MALFORMED)?);
+        let ends = [b"\n\n".as_slice(), b"\n\r\n"]
+            .map(|end| memmem::find(input, end).map(|at| at + end.len()));
+        let Some(end) = ends.into_iter().flatten().min() else {
+            return Ok(None);
+        };
+        let mut repaired =
+            BytesMut::from(&*sloppy::repaired(&input.split_to(end)).ok_or(MALFORMED)?);
         if !self.is_tolerant {
-            return Err(FailureReason::InvalidResponse("malformed response head (tolerant-http accepts it)"));
+            return Err(FailureReason::InvalidResponse(
+                "malformed response head (tolerant-http accepts it)",
+            ));
         }
         repaired.extend_from_slice(input);
         *input = repaired;
@@ -134,19 +155,28 @@ impl HeadReader {
             }
             Ok(httparse::Status::Complete(length)) => length,
             Ok(httparse::Status::Partial) => return Ok(None),
-            Err(httparse::Error::TooManyHeaders) => return Err(FailureReason::ResponseHeadTooLarge),
-            Err(httparse::Error::Status | httparse::Error::HeaderName | httparse::Error::HeaderValue) => {
+            Err(httparse::Error::TooManyHeaders) => {
+                return Err(FailureReason::ResponseHeadTooLarge);
+            }
+            Err(
+                httparse::Error::Status
+                | httparse::Error::HeaderName
+                | httparse::Error::HeaderValue,
+            ) => {
                 return self.parse_sloppy(input, method);
             }
             Err(_) => return Err(MALFORMED),
         };
-        let status = response.code.and_then(|code| StatusCode::from_u16(code).ok());
+        let status = response
+            .code
+            .and_then(|code| StatusCode::from_u16(code).ok());
         let status = status.ok_or(FailureReason::InvalidResponse("bad status code"))?;
         let http11 = response.version == Some(1);
 
         let head = input.get(..length).unwrap_or_default();
         let headers = Fields::parsed(head, response.headers);
-        let mut headers = headers.ok_or(FailureReason::InvalidResponse("malformed header field"))?;
+        let mut headers =
+            headers.ok_or(FailureReason::InvalidResponse("malformed header field"))?;
         if self.is_tolerant {
             self.phrase = ReasonPhrase::of(head, status).map(Box::new);
         }
@@ -154,7 +184,9 @@ impl HeadReader {
             received.0 = Bytes::copy_from_slice(head);
         }
         input.advance(length);
-        HopByHop::take(&mut headers, status)?.conclude(headers, status, http11, method).map(Some)
+        HopByHop::take(&mut headers, status)?
+            .conclude(headers, status, http11, method)
+            .map(Some)
     }
 }
 
@@ -176,9 +208,16 @@ impl HopByHop {
     fn take(headers: &mut Fields, status: StatusCode) -> Result<Self, FailureReason> {
         let (mut all, mut lengths) = (Self::default(), 0);
         for value in headers.get_all(header::CONTENT_LENGTH) {
-            let length = parse_length(value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;
-            if all.length.replace(length).is_some_and(|other| other != length) {
-                return Err(FailureReason::InvalidResponse("two different content-lengths"));
+            let length =
+                parse_length(value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;
+            if all
+                .length
+                .replace(length)
+                .is_some_and(|other| other != length)
+            {
+                return Err(FailureReason::InvalidResponse(
+                    "two different content-lengths",
+                ));
             }
             lengths += 1;
         }
@@ -192,10 +231,14 @@ impl HopByHop {
             all.chunked = true;
         }
         if status != StatusCode::SWITCHING_PROTOCOLS {
-            headers.get_all(header::CONNECTION).for_each(|value| all.add_connection(value, status));
+            headers
+                .get_all(header::CONNECTION)
+                .for_each(|value| all.add_connection(value, status));
             headers.remove(header::CONNECTION);
         }
-        headers.get_all(&KEEP_ALIVE).for_each(|value| all.add_keep_alive(value));
+        headers
+            .get_all(&KEEP_ALIVE)
+            .for_each(|value| all.add_keep_alive(value));
         headers.remove(header::TRANSFER_ENCODING);
         headers.remove(&KEEP_ALIVE);
         headers.remove(&PROXY_CONNECTION);
@@ -210,7 +253,11 @@ impl HopByHop {
     }
 
     fn add_connection(&mut self, value: Value<'_>, status: StatusCode) {
-        for token in value.as_bytes().split(|&byte| byte == b',').map(<[u8]>::trim_ascii) {
+        for token in value
+            .as_bytes()
+            .split(|&byte| byte == b',')
+            .map(<[u8]>::trim_ascii)
+        {
             if token.eq_ignore_ascii_case(b"close") {
                 self.close = true;
             } else if token.eq_ignore_ascii_case(b"keep-alive") {
@@ -226,8 +273,9 @@ impl HopByHop {
     /// Parses `timeout` and `max` of `Keep-Alive` (RFC 2068, section 19.7.1.1). Invalid values are ignored.
     fn add_keep_alive(&mut self, value: Value<'_>) {
         for parameter in value.as_bytes().split(|&byte| byte == b',') {
-            let Some((name, number)) =
-                std::str::from_utf8(parameter).ok().and_then(|text| text.split_once('='))
+            let Some((name, number)) = std::str::from_utf8(parameter)
+                .ok()
+                .and_then(|text| text.split_once('='))
             else {
                 continue;
             };
@@ -250,10 +298,14 @@ impl HopByHop {
         method: &Method,
     ) -> Result<ResponseHead, FailureReason> {
         if self.chunked && self.length.is_some() {
-            return Err(FailureReason::InvalidResponse("both content-length and transfer-encoding"));
+            return Err(FailureReason::InvalidResponse(
+                "both content-length and transfer-encoding",
+            ));
         }
         if self.chunked && !http11 {
-            return Err(FailureReason::InvalidResponse("transfer-encoding in HTTP/1.0"));
+            return Err(FailureReason::InvalidResponse(
+                "transfer-encoding in HTTP/1.0",
+            ));
         }
         let never_has_body = status.is_informational() || status == StatusCode::NO_CONTENT;
         let framing = match self.length {
@@ -267,14 +319,20 @@ impl HopByHop {
         };
         // A body was announced although none is allowed. If it is sent anyway, it would be taken for the next
         // response.
-        let contradicts = never_has_body && (self.chunked || self.length.is_some_and(|length| length > 0));
+        let contradicts =
+            never_has_body && (self.chunked || self.length.is_some_and(|length| length > 0));
         if never_has_body {
             headers.remove(header::CONTENT_LENGTH);
         }
         let stays_open = (http11 || self.keep_alive) && !self.close && !contradicts;
         let keep_alive = stays_open.then(|| self.idle_timeout.map_or(Duration::MAX, reusable_for));
         let keep_alive = keep_alive.filter(|time| !time.is_zero());
-        Ok(ResponseHead { status, headers, framing, keep_alive })
+        Ok(ResponseHead {
+            status,
+            headers,
+            framing,
+            keep_alive,
+        })
     }
 }
 
@@ -286,6 +344,13 @@ fn reusable_for(timeout: Duration) -> Duration {
 
 /// Accepts digits only.
 fn parse_length(value: Value<'_>) -> Option<u64> {
-    let add = |sum: u64, byte: &u8| sum.checked_mul(10)?.checked_add(char::from(*byte).to_digit(10)?.into());
-    value.as_bytes().iter().try_fold(0, add).filter(|_| !value.is_empty())
+    let add = |sum: u64, byte: &u8| {
+        sum.checked_mul(10)?
+            .checked_add(char::from(*byte).to_digit(10)?.into())
+    };
+    value
+        .as_bytes()
+        .iter()
+        .try_fold(0, add)
+        .filter(|_| !value.is_empty())
 }

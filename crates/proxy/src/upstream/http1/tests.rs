@@ -31,10 +31,19 @@ fn encoded(request: Request<Upload>) -> String {
 #[test]
 fn generates_framing_headers() {
     let smuggling = |method: Method, body: Upload| {
-        let request = Request::builder().method(method).uri("http://ignored/p?q").header("Host", "h");
-        let request = request.header("Content-Length", "3").header("Content-Length", "4");
-        let request = request.header("Transfer-Encoding", "chunked").header("X-Kept", "1");
-        let request = request.header("Connection", "close, x-kept").header("Keep-Alive", "x");
+        let request = Request::builder()
+            .method(method)
+            .uri("http://ignored/p?q")
+            .header("Host", "h");
+        let request = request
+            .header("Content-Length", "3")
+            .header("Content-Length", "4");
+        let request = request
+            .header("Transfer-Encoding", "chunked")
+            .header("X-Kept", "1");
+        let request = request
+            .header("Connection", "close, x-kept")
+            .header("Keep-Alive", "x");
         encoded(request.header("Expect", "100-continue").body(body).unwrap())
     };
     assert_eq!(
@@ -46,7 +55,13 @@ fn generates_framing_headers() {
         "POST /p?q HTTP/1.1\r\nhost: h\r\nx-kept: 1\r\ncontent-length: 0\r\n\r\n"
     );
     assert_eq!(
-        smuggling(Method::DELETE, Upload { data: Bytes::from_static(b"abc"), ..Upload::default() }),
+        smuggling(
+            Method::DELETE,
+            Upload {
+                data: Bytes::from_static(b"abc"),
+                ..Upload::default()
+            }
+        ),
         "DELETE /p?q HTTP/1.1\r\nhost: h\r\nx-kept: 1\r\nexpect: 100-continue\r\ncontent-length: 3\r\n\r\n"
     );
 }
@@ -54,16 +69,25 @@ fn generates_framing_headers() {
 #[test]
 fn encodes_targets_and_hosts() {
     let target = |uri: &str| encoded(Request::builder().uri(uri).body(Upload::default()).unwrap());
-    assert_eq!(target("https://shop.example:8443"), "GET / HTTP/1.1\r\nhost: shop.example:8443\r\n\r\n");
+    assert_eq!(
+        target("https://shop.example:8443"),
+        "GET / HTTP/1.1\r\nhost: shop.example:8443\r\n\r\n"
+    );
     assert_eq!(target("/a"), "GET /a HTTP/1.1\r\nhost: \r\n\r\n");
     assert_eq!(target("*"), "GET * HTTP/1.1\r\nhost: \r\n\r\n");
 }
 
 #[test]
 fn lists_upgrade_in_connection() {
-    let request = Request::builder().uri("/").header("host", "h").header("upgrade", "websocket");
+    let request = Request::builder()
+        .uri("/")
+        .header("host", "h")
+        .header("upgrade", "websocket");
     let text = encoded(request.body(Upload::default()).unwrap());
-    assert_eq!(text, "GET / HTTP/1.1\r\nhost: h\r\nupgrade: websocket\r\nconnection: upgrade\r\n\r\n");
+    assert_eq!(
+        text,
+        "GET / HTTP/1.1\r\nhost: h\r\nupgrade: websocket\r\nconnection: upgrade\r\n\r\n"
+    );
 }
 
 /// RFC 9110, section 10.1.4.
@@ -76,9 +100,15 @@ fn lists_te_in_connection() {
         }
         encoded(request.body(Upload::default()).unwrap())
     };
-    assert_eq!(with(&["te"]), "GET / HTTP/1.1\r\nhost: h\r\nte: x\r\nconnection: te\r\n\r\n");
+    assert_eq!(
+        with(&["te"]),
+        "GET / HTTP/1.1\r\nhost: h\r\nte: x\r\nconnection: te\r\n\r\n"
+    );
     let text = with(&["te", "upgrade"]);
-    assert!(text.ends_with("\r\nte: x\r\nupgrade: x\r\nconnection: upgrade, te\r\n\r\n"), "{text}");
+    assert!(
+        text.ends_with("\r\nte: x\r\nupgrade: x\r\nconnection: upgrade, te\r\n\r\n"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -87,18 +117,31 @@ fn removes_hop_by_hop_fields_of_responses() {
         Upgrade: h2c\r\nTransfer-Encoding: chunked\r\nX-Public: \u{e4}\r\n\r\n";
     let bytes: Vec<u8> = text.chars().map(|c| c as u8).collect();
     let mut input = BytesMut::from(&bytes[..]);
-    let head = HeadReader::default().read(&mut input, &Method::GET).unwrap().unwrap();
-    assert_eq!(head.framing, ResponseFraming::Chunked([name("x-private")].into()));
+    let head = HeadReader::default()
+        .read(&mut input, &Method::GET)
+        .unwrap()
+        .unwrap();
+    assert_eq!(
+        head.framing,
+        ResponseFraming::Chunked([name("x-private")].into())
+    );
     assert!(head.keep_alive.is_none() && input.is_empty());
     assert_eq!(head.headers.len(), 1);
-    assert_eq!(head.headers.get(name("x-public")).unwrap().as_bytes(), b"\xe4");
+    assert_eq!(
+        head.headers.get(name("x-public")).unwrap().as_bytes(),
+        b"\xe4"
+    );
 }
 
 type Decoding = (Vec<u8>, Option<HeaderMap>, Vec<u8>);
 
 /// Decodes `pieces`. Returns the data, the trailers and the remaining input, or `None` if the end is missing.
 fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Result<Option<Decoding>, ChunkError> {
-    let (mut decoder, mut input, mut data) = (ChunkDecoder::of_response(false), BytesMut::new(), Vec::new());
+    let (mut decoder, mut input, mut data) = (
+        ChunkDecoder::of_response(false),
+        BytesMut::new(),
+        Vec::new(),
+    );
     let mut end = None;
     for piece in pieces {
         input.extend_from_slice(piece);
@@ -131,7 +174,9 @@ fn split<'a>(bytes: &'a [u8], cuts: &[prop::sample::Index]) -> Vec<&'a [u8]> {
     let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len() + 1)).collect();
     cuts.extend([0, bytes.len()]);
     cuts.sort_unstable();
-    cuts.windows(2).map(|pair| &bytes[pair[0]..pair[1]]).collect()
+    cuts.windows(2)
+        .map(|pair| &bytes[pair[0]..pair[1]])
+        .collect()
 }
 
 fn cuts() -> impl Strategy<Value = Vec<prop::sample::Index>> {

@@ -46,7 +46,14 @@ pub enum UploadState {
 impl<B: UploadBody> Http1Upload<B> {
     /// `expect` delays the body until [`resume`](Self::resume).
     pub fn new(body: AttemptBody<B>, framing: RequestFraming, expect: bool, reused: bool) -> Self {
-        Self { body, framing, state: UploadState::Backend, delayed: false, paused: expect, reused }
+        Self {
+            body,
+            framing,
+            state: UploadState::Backend,
+            delayed: false,
+            paused: expect,
+            reused,
+        }
     }
 
     pub fn is_paused(&self) -> bool {
@@ -103,7 +110,9 @@ impl<B: UploadBody> Http1Upload<B> {
     ) -> Poll<Result<(), UpstreamError>> {
         // The backend closed the connection while the head was delayed. It has received nothing.
         if self.delayed && self.reused && output.sent == 0 && !stream.is_quiet() {
-            return Poll::Ready(Err(UpstreamError::new(FailureReason::Closed).retry(Retry::Safe)));
+            return Poll::Ready(Err(
+                UpstreamError::new(FailureReason::Closed).retry(Retry::Safe)
+            ));
         }
         loop {
             let waits_for_client = !self.paused
@@ -128,7 +137,11 @@ impl<B: UploadBody> Http1Upload<B> {
                 Poll::Ready(Ok(())) => {}
                 Poll::Ready(Err(error)) => {
                     // If nothing was written, the backend has received nothing.
-                    let retry = if output.sent == 0 { Retry::Safe } else { Retry::IfIdempotent };
+                    let retry = if output.sent == 0 {
+                        Retry::Safe
+                    } else {
+                        Retry::IfIdempotent
+                    };
                     return Poll::Ready(Err(UpstreamError::new(FailureReason::SendFailed)
                         .caused_by(error)
                         .retry(retry)));
@@ -139,7 +152,11 @@ impl<B: UploadBody> Http1Upload<B> {
                 }
             }
             if waits_for_client || self.paused {
-                self.state = if self.paused { UploadState::Continue } else { UploadState::Client };
+                self.state = if self.paused {
+                    UploadState::Continue
+                } else {
+                    UploadState::Client
+                };
                 return Poll::Pending;
             }
             if !self.wants_body() {
@@ -149,19 +166,30 @@ impl<B: UploadBody> Http1Upload<B> {
     }
 
     fn wants_body(&self) -> bool {
-        !matches!(self.framing, RequestFraming::None | RequestFraming::Length(0))
+        !matches!(
+            self.framing,
+            RequestFraming::None | RequestFraming::Length(0)
+        )
     }
 
-    fn take(&mut self, frame: Option<Frame<Bytes>>, output: &mut Output) -> Result<(), UpstreamError> {
+    fn take(
+        &mut self,
+        frame: Option<Frame<Bytes>>,
+        output: &mut Output,
+    ) -> Result<(), UpstreamError> {
         match (frame.map(Frame::into_data), self.framing) {
             (Some(Ok(data)), RequestFraming::Length(left)) => {
-                let left = left.checked_sub(data.len() as u64).ok_or(FailureReason::ClientBody)?;
+                let left = left
+                    .checked_sub(data.len() as u64)
+                    .ok_or(FailureReason::ClientBody)?;
                 self.framing = RequestFraming::Length(left);
                 output.data = data;
             }
             (None, RequestFraming::Length(_)) => return Err(FailureReason::ClientBody.into()),
             (Some(Ok(data)), RequestFraming::Chunked) if !data.is_empty() => {
-                output.head.extend_from_slice(format!("{:x}\r\n", data.len()).as_bytes());
+                output
+                    .head
+                    .extend_from_slice(format!("{:x}\r\n", data.len()).as_bytes());
                 output.data = data;
                 output.tail = b"\r\n";
             }

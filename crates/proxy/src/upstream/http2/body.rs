@@ -26,20 +26,34 @@ impl<B: UploadBody> Http2ResponseBody<B> {
     pub fn new(exchange: Http2Exchange<B>, head: &ResponseHead) -> Self {
         let media_type = head.headers.get(CONTENT_TYPE);
         let is_grpc = media_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
-        Self { exchange, left: head.length, is_grpc, failure: None }
+        Self {
+            exchange,
+            left: head.length,
+            is_grpc,
+            failure: None,
+        }
     }
 
-    pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
+    pub fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
         let wait = match self.failure.take() {
             Some(failure) => return Poll::Ready(Some(Err(failure))),
             None => self.exchange.poll_upload(cx)?,
         };
         if let Poll::Ready(frame) = self.poll_next(cx) {
             self.exchange.progress();
-            return Poll::Ready(frame.map_err(|error| explain(error).retry(Retry::Never)).transpose());
+            return Poll::Ready(
+                frame
+                    .map_err(|error| explain(error).retry(Retry::Never))
+                    .transpose(),
+            );
         }
         // Progress in either direction resets the timeout: in a bidirectional stream the backend can be silent.
-        self.exchange.poll_late(wait, None, cx).map(|late| Some(Err(late)))
+        self.exchange
+            .poll_late(wait, None, cx)
+            .map(|late| Some(Err(late)))
     }
 
     /// Sends the rest of the request body while the client does not read the response.
@@ -75,7 +89,11 @@ impl<B: UploadBody> Http2ResponseBody<B> {
             return Poll::Ready(Ok(Some(Frame::data(data))));
         }
         let mut trailers = lease.take_trailers();
-        trailers.iter_mut().for_each(if self.is_grpc { strip_grpc_trailers } else { strip_trailers });
+        trailers.iter_mut().for_each(if self.is_grpc {
+            strip_grpc_trailers
+        } else {
+            strip_trailers
+        });
         Poll::Ready(Ok(trailers.map(Frame::trailers)))
     }
 }

@@ -57,7 +57,11 @@ impl<B: UploadBody> Http2Exchange<B> {
 
     /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
     /// Continue` to the client, which is possible only before the response head.
-    fn end_expectation(&mut self, head: &ResponseHead, cx: &mut Context<'_>) -> Result<(), UpstreamError> {
+    fn end_expectation(
+        &mut self,
+        head: &ResponseHead,
+        cx: &mut Context<'_>,
+    ) -> Result<(), UpstreamError> {
         if self.lease.is_read() || (self.upload.is_paused() && !head.status.is_success()) {
             self.upload.stop();
             self.lease.cancel_upload();
@@ -100,5 +104,7 @@ pub fn explain(error: Http2Error) -> UpstreamError {
         error if error.is_of_connection() => Retry::IfIdempotent,
         _ => Retry::Never,
     };
-    UpstreamError::new(FailureReason::Http2).caused_by(error).retry(retry)
+    UpstreamError::new(FailureReason::Http2)
+        .caused_by(error)
+        .retry(retry)
 }

@@ -18,12 +18,21 @@ pub struct HeadSize {
 
 impl HeadSize {
     pub fn of(request: &RequestParts) -> Self {
-        let target = request.uri.path_and_query().map_or(0, |target| target.as_str().len());
-        let start = Self { total: ADDED_FIELDS + target, longest_value: target };
-        request.headers.iter().fold(start, |size, (name, value)| Self {
-            total: size.total + name.as_str().len() + value.len() + FIELD_OVERHEAD,
-            longest_value: size.longest_value.max(value.len()),
-        })
+        let target = request
+            .uri
+            .path_and_query()
+            .map_or(0, |target| target.as_str().len());
+        let start = Self {
+            total: ADDED_FIELDS + target,
+            longest_value: target,
+        };
+        request
+            .headers
+            .iter()
+            .fold(start, |size, (name, value)| Self {
+                total: size.total + name.as_str().len() + value.len() + FIELD_OVERHEAD,
+                longest_value: size.longest_value.max(value.len()),
+            })
     }
 
     /// Whether the request can share a connection whose peer has this limit for all fields.

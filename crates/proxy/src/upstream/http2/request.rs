@@ -21,20 +21,42 @@ impl<'a> Http2Request<'a> {
     /// `None` if the Host header is not a valid authority.
     pub fn new(head: OutgoingHead<'a>, scheme: &Scheme, body: &impl Body) -> Option<Self> {
         let parts = head.parts;
-        let host = parts.headers.get(header::HOST).map(Value::as_bytes).filter(|host| is_authority(host));
+        let host = parts
+            .headers
+            .get(header::HOST)
+            .map(Value::as_bytes)
+            .filter(|host| is_authority(host));
         let authority = host.or_else(|| Some(parts.uri.authority()?.as_str().as_bytes()))?;
         // `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
         let expects = !body.is_end_stream()
             && parts.version >= Version::HTTP_11
             && parts.headers.contains(header::EXPECT);
         let length = content_length(head, body);
-        Some(Self { head, authority, is_https: *scheme == Scheme::HTTPS, length, expects })
+        Some(Self {
+            head,
+            authority,
+            is_https: *scheme == Scheme::HTTPS,
+            length,
+            expects,
+        })
     }
 
     pub fn encode(&self, encoder: &mut Encoder, output: &mut Vec<u8>) {
-        let OutgoingHead { parts, client_fields, .. } = self.head;
-        let path = parts.uri.path_and_query().map_or("/", |target| target.as_str());
-        encoder.start_request(&parts.method, self.authority, Some((self.is_https, path)), output);
+        let OutgoingHead {
+            parts,
+            client_fields,
+            ..
+        } = self.head;
+        let path = parts
+            .uri
+            .path_and_query()
+            .map_or("/", |target| target.as_str());
+        encoder.start_request(
+            &parts.method,
+            self.authority,
+            Some((self.is_https, path)),
+            output,
+        );
         for (name, value) in parts.headers.iter() {
             match name.as_str() {
                 "host" | "content-length" | "transfer-encoding" | "connection" | "upgrade" => {}
@@ -49,9 +71,14 @@ impl<'a> Http2Request<'a> {
                 _ => encoder.field(name, value, output),
             }
         }
-        client_fields.iter().for_each(|(name, value)| encoder.field(name, value.as_value(), output));
+        client_fields
+            .iter()
+            .for_each(|(name, value)| encoder.field(name, value.as_value(), output));
         let mut digits = itoa::Buffer::new();
-        if let Some(length) = self.length.and_then(|length| Value::new(digits.format(length).as_bytes())) {
+        if let Some(length) = self
+            .length
+            .and_then(|length| Value::new(digits.format(length).as_bytes()))
+        {
             encoder.field(&header::CONTENT_LENGTH, length, output);
         }
     }
@@ -59,13 +86,17 @@ impl<'a> Http2Request<'a> {
 
 /// By its characters (RFC 3986, section 3.2), without user information.
 fn is_authority(host: &[u8]) -> bool {
-    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b".-:[]_~%!$&'()*+,;=".contains(byte);
+    let is_allowed =
+        |byte: &u8| byte.is_ascii_alphanumeric() || b".-:[]_~%!$&'()*+,;=".contains(byte);
     !host.is_empty() && host.iter().all(is_allowed)
 }
 
 /// Omits a length of 0 for methods that usually have no body (RFC 9110, section 8.6).
 fn content_length(head: OutgoingHead<'_>, body: &impl Body) -> Option<u64> {
     let length = body.size_hint().exact()?;
-    let expected = !matches!(head.parts.method, Method::GET | Method::HEAD | Method::DELETE);
+    let expected = !matches!(
+        head.parts.method,
+        Method::GET | Method::HEAD | Method::DELETE
+    );
     (length > 0 || expected || head.states_no_body()).then_some(length)
 }

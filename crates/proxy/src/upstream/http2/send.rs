@@ -29,29 +29,48 @@ pub async fn send<B: UploadBody>(
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
     let request = Http2Request::new(head, scheme, &body).ok_or(FailureReason::ClientHost)?;
     let is_reused = lease.is_reused();
-    let opened = lease.open(&head.parts.method, |encoder, output| request.encode(encoder, output));
+    let opened = lease.open(&head.parts.method, |encoder, output| {
+        request.encode(encoder, output)
+    });
     opened.map_err(|error| explain(error).retry(Retry::Safe).on_connection(is_reused))?;
     let deadlines = lease.connection.deadlines();
-    let expectation = request.expects.then(|| patience.expectation(deadlines)).flatten();
+    let expectation = request
+        .expects
+        .then(|| patience.expectation(deadlines))
+        .flatten();
     let mut pending = PendingHead::new(head.interim, expectation, patience);
     let timer = ExchangeTimer::new(deadlines, patience.timeouts);
     let upload = Http2Upload::new(body, pending.expectation.is_some());
-    let mut exchange = Http2Exchange { upload, timer, lease };
+    let mut exchange = Http2Exchange {
+        upload,
+        timer,
+        lease,
+    };
     match poll_fn(|cx| exchange.poll_head(&mut pending, cx)).await {
         Ok(response) => Ok(respond(exchange, response)),
         Err(error) => Err(error.on_connection(is_reused)),
     }
 }
 
-fn respond<B: UploadBody>(exchange: Http2Exchange<B>, head: ResponseHead) -> Response<ResponseBody<B>> {
+fn respond<B: UploadBody>(
+    exchange: Http2Exchange<B>,
+    head: ResponseHead,
+) -> Response<ResponseBody<B>> {
     let body = if exchange.lease.is_read() {
         ResponseBody::Empty
     } else {
         ResponseBody::Http2(Box::new(Http2ResponseBody::new(exchange, &head)))
     };
-    let ResponseHead { status, headers, .. } = head;
+    let ResponseHead {
+        status, headers, ..
+    } = head;
     Response::from_parts(
-        ResponseParts { status, version: Version::HTTP_2, headers, ..Default::default() },
+        ResponseParts {
+            status,
+            version: Version::HTTP_2,
+            headers,
+            ..Default::default()
+        },
         body,
     )
 }

@@ -81,35 +81,59 @@ async fn serve<F, B>(
 async fn grpc(
     request: Request<Incoming>,
 ) -> Response<impl http_body::Body<Data = Bytes, Error = hyper::Error>> {
-    let client_fields = format!("{} {} {:?}", request.method(), request.uri(), request.version());
+    let client_fields = format!(
+        "{} {} {:?}",
+        request.method(),
+        request.uri(),
+        request.version()
+    );
     let te = request.headers().get("te").cloned();
-    let trailers =
-        HeaderMap::from_iter([(header::HeaderName::from_static("grpc-status"), "0".parse().unwrap())]);
-    let body = request.into_body().with_trailers(async move { Some(Ok(trailers)) });
+    let trailers = HeaderMap::from_iter([(
+        header::HeaderName::from_static("grpc-status"),
+        "0".parse().unwrap(),
+    )]);
+    let body = request
+        .into_body()
+        .with_trailers(async move { Some(Ok(trailers)) });
     let mut response = Response::new(body);
-    response.headers_mut().insert("about", client_fields.parse().unwrap());
-    te.into_iter().for_each(|te| _ = response.headers_mut().insert("te-seen", te));
+    response
+        .headers_mut()
+        .insert("about", client_fields.parse().unwrap());
+    te.into_iter()
+        .for_each(|te| _ = response.headers_mut().insert("te-seen", te));
     response
 }
 
 fn post(body: &'static str) -> message::Request<Upload> {
     let mut post = request(Method::POST, body);
     post.headers_mut().insert(name("te"), value("trailers"));
-    post.headers_mut().insert(name("connection"), value("keep-alive"));
+    post.headers_mut()
+        .insert(name("connection"), value("keep-alive"));
     post
 }
 
 #[tokio::test(flavor = "local")]
 async fn shares_connections_and_forwards_trailers() {
     let (address, connections) = serving(grpc).await;
-    let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(BackendProtocol::H2c));
-    let answers = join_all((0..20).map(|_| upstream.forward_plainly(&cluster, &policy, post("hello")))).await;
+    let (upstream, cluster, policy) = (
+        upstream(),
+        cluster(&[address]),
+        policy(BackendProtocol::H2c),
+    );
+    let answers =
+        join_all((0..20).map(|_| upstream.forward_plainly(&cluster, &policy, post("hello")))).await;
     for answer in answers {
         let answer = answer.unwrap();
-        assert_eq!(answer.headers().get(name("about")).unwrap(), "POST http://shop.example/a?b=c HTTP/2.0");
+        assert_eq!(
+            answer.headers().get(name("about")).unwrap(),
+            "POST http://shop.example/a?b=c HTTP/2.0"
+        );
         assert_eq!(answer.headers().get(name("te-seen")).unwrap(), "trailers");
         let (body, trailers) = collect(answer).await.unwrap();
-        assert_eq!((&body[..], &trailers.unwrap()["grpc-status"]), (&b"hello"[..], &"0".parse().unwrap()));
+        assert_eq!(
+            (&body[..], &trailers.unwrap()["grpc-status"]),
+            (&b"hello"[..], &"0".parse().unwrap())
+        );
     }
     assert_eq!(connections.get(), 1);
 }
@@ -118,20 +142,41 @@ async fn shares_connections_and_forwards_trailers() {
 async fn corrects_fields_that_clients_must_not_get() {
     let fields = || {
         let quoted = header::HeaderName::from_lowercase(b"x\"").unwrap();
-        HeaderMap::from_iter([(quoted, value("1")), (name("x"), value(" a b\t")), (name("x"), value("c"))])
+        HeaderMap::from_iter([
+            (quoted, value("1")),
+            (name("x"), value(" a b\t")),
+            (name("x"), value("c")),
+        ])
     };
     let (address, _) = serving(move |_| async move {
-        let mut response = Response::new(Full::from("body").with_trailers(async move { Some(Ok(fields())) }));
+        let mut response =
+            Response::new(Full::from("body").with_trailers(async move { Some(Ok(fields())) }));
         *response.headers_mut() = fields();
         response
     })
     .await;
-    let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(BackendProtocol::H2c));
-    let answer = upstream.forward_plainly(&cluster, &policy, post("hello")).await.unwrap();
-    let head: HeaderMap = answer.headers().owned().map(|(name, value)| (name.clone(), value)).collect();
+    let (upstream, cluster, policy) = (
+        upstream(),
+        cluster(&[address]),
+        policy(BackendProtocol::H2c),
+    );
+    let answer = upstream
+        .forward_plainly(&cluster, &policy, post("hello"))
+        .await
+        .unwrap();
+    let head: HeaderMap = answer
+        .headers()
+        .owned()
+        .map(|(name, value)| (name.clone(), value))
+        .collect();
     for fields in [head, collect(answer).await.unwrap().1.unwrap()] {
-        let own = fields.iter().filter(|(name, _)| name.as_str().starts_with('x'));
-        assert_eq!(own.map(|(_, value)| value).collect::<Vec<_>>(), ["a b", "c"]);
+        let own = fields
+            .iter()
+            .filter(|(name, _)| name.as_str().starts_with('x'));
+        assert_eq!(
+            own.map(|(_, value)| value).collect::<Vec<_>>(),
+            ["a b", "c"]
+        );
     }
 }
 
@@ -146,8 +191,13 @@ async fn opens_another_connection_if_one_is_full() {
         }
     })
     .await;
-    let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(BackendProtocol::H2c));
-    let requests = (0..MAX_STREAMS + 1).map(|_| upstream.forward_plainly(&cluster, &policy, post("")));
+    let (upstream, cluster, policy) = (
+        upstream(),
+        cluster(&[address]),
+        policy(BackendProtocol::H2c),
+    );
+    let requests =
+        (0..MAX_STREAMS + 1).map(|_| upstream.forward_plainly(&cluster, &policy, post("")));
     assert!(join_all(requests).await.iter().all(Result::is_ok));
     assert_eq!(connections.get(), 2);
     upstream.deadlines.advance(620);
@@ -157,21 +207,34 @@ async fn opens_another_connection_if_one_is_full() {
 
 #[tokio::test(flavor = "local")]
 async fn negotiates_grpcs_by_alpn() {
-    for (alpn, reason) in [(&b"h2"[..], None), (b"http/1.1", Some(FailureReason::TlsProtocol))] {
-        let Server { address, mut accepted, .. } = server(shop(), &[alpn]).await;
+    for (alpn, reason) in [
+        (&b"h2"[..], None),
+        (b"http/1.1", Some(FailureReason::TlsProtocol)),
+    ] {
+        let Server {
+            address,
+            mut accepted,
+            ..
+        } = server(shop(), &[alpn]).await;
         spawn_local(async move {
             while let Some(stream) = accepted.recv().await {
                 spawn_local(serve(stream, grpc));
             }
         });
         let policy = policy(BackendProtocol::Grpcs);
-        match upstream().forward_plainly(&cluster(&[address]), &policy, post("x")).await {
+        match upstream()
+            .forward_plainly(&cluster(&[address]), &policy, post("x"))
+            .await
+        {
             Ok(answer) => {
                 assert_eq!(
                     answer.headers().get(name("about")).unwrap(),
                     "POST https://shop.example/a?b=c HTTP/2.0"
                 );
-                assert_eq!((collect(answer).await.unwrap().0, reason), ("x".into(), None));
+                assert_eq!(
+                    (collect(answer).await.unwrap().0, reason),
+                    ("x".into(), None)
+                );
             }
             Err(error) => assert_eq!(Some(error.reason), reason),
         }
@@ -180,9 +243,10 @@ async fn negotiates_grpcs_by_alpn() {
 
 #[tokio::test(flavor = "local")]
 async fn retries_refused_streams_only() {
-    for (refusal, outcome) in
-        [(h2::Reason::REFUSED_STREAM, None), (h2::Reason::INTERNAL_ERROR, Some(FailureReason::Http2))]
-    {
+    for (refusal, outcome) in [
+        (h2::Reason::REFUSED_STREAM, None),
+        (h2::Reason::INTERNAL_ERROR, Some(FailureReason::Http2)),
+    ] {
         let seen = Rc::new(Cell::new(0));
         let count = seen.clone();
         let address = backend(move |_, stream| {
@@ -199,7 +263,9 @@ async fn retries_refused_streams_only() {
             }
         });
         let policy = policy(BackendProtocol::H2c);
-        let answer = upstream().forward_plainly(&cluster(&[address.await]), &policy, post("only once")).await;
+        let answer = upstream()
+            .forward_plainly(&cluster(&[address.await]), &policy, post("only once"))
+            .await;
         assert_eq!(answer.err().map(|error| error.reason), outcome);
         assert_eq!(seen.get(), if outcome.is_some() { 1 } else { 2 });
     }
@@ -220,9 +286,16 @@ async fn replaces_closed_connections() {
             close.notify_one();
         }
     });
-    let (upstream, cluster, policy) = (upstream(), cluster(&[address.await]), policy(BackendProtocol::H2c));
+    let (upstream, cluster, policy) = (
+        upstream(),
+        cluster(&[address.await]),
+        policy(BackendProtocol::H2c),
+    );
     for _ in 0..3 {
-        upstream.forward_plainly(&cluster, &policy, post("")).await.unwrap();
+        upstream
+            .forward_plainly(&cluster, &policy, post(""))
+            .await
+            .unwrap();
         closed.notified().await;
     }
 }
@@ -230,13 +303,21 @@ async fn replaces_closed_connections() {
 #[tokio::test(flavor = "local")]
 async fn reports_backends_without_http2() {
     let address = backend(|_, mut stream| async move {
-        let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n").await;
+        let _ = stream
+            .write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n")
+            .await;
         let _ = stream.read_to_end(&mut Vec::new()).await;
     });
     let policy = policy(BackendProtocol::H2c);
-    let error =
-        upstream().forward_plainly(&cluster(&[address.await]), &policy, post("")).await.err().unwrap();
-    assert_eq!((error.reason, error.reason.status()), (FailureReason::Http2, StatusCode::BAD_GATEWAY));
+    let error = upstream()
+        .forward_plainly(&cluster(&[address.await]), &policy, post(""))
+        .await
+        .err()
+        .unwrap();
+    assert_eq!(
+        (error.reason, error.reason.status()),
+        (FailureReason::Http2, StatusCode::BAD_GATEWAY)
+    );
 }
 
 /// Advances the clock by `minutes` after pending work is done.
@@ -256,7 +337,9 @@ async fn the_read_timeout_starts_after_the_upload() {
     .await;
     let deadlines = Deadlines::new();
     let mut client =
-        TcpStream::connect(gateway(address, BackendProtocol::H2c, deadlines.clone()).await).await.unwrap();
+        TcpStream::connect(gateway(address, BackendProtocol::H2c, deadlines.clone()).await)
+            .await
+            .unwrap();
     let head = "POST / HTTP/1.1\r\nhost: h\r\ntransfer-encoding: chunked\r\n\r\n3\r\nabc\r\n";
     client.write_all(head.as_bytes()).await.unwrap();
     wait(&deadlines, 10).await;
@@ -265,7 +348,12 @@ async fn the_read_timeout_starts_after_the_upload() {
     assert!(nothing.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock));
     client.write_all(b"0\r\n\r\n").await.unwrap();
     wait(&deadlines, 3).await;
-    assert!(read_head(&mut client).await.unwrap().starts_with("HTTP/1.1 504"));
+    assert!(
+        read_head(&mut client)
+            .await
+            .unwrap()
+            .starts_with("HTTP/1.1 504")
+    );
 }
 
 #[tokio::test(flavor = "local")]
@@ -274,7 +362,10 @@ async fn streams_in_both_directions() {
         serving(|request: Request<Incoming>| async { Response::new(request.into_body()) }).await;
     let gateway = gateway(address, BackendProtocol::H2c, Deadlines::new()).await;
     let mut client = TcpStream::connect(gateway).await.unwrap();
-    client.write_all(b"POST / HTTP/1.1\r\nhost: h\r\ntransfer-encoding: chunked\r\n\r\n").await.unwrap();
+    client
+        .write_all(b"POST / HTTP/1.1\r\nhost: h\r\ntransfer-encoding: chunked\r\n\r\n")
+        .await
+        .unwrap();
     read_head(&mut client).await.unwrap();
     for _ in 0..5 {
         client.write_all(b"4\r\nping\r\n").await.unwrap();

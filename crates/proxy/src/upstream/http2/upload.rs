@@ -29,7 +29,13 @@ impl<B: UploadBody> Http2Upload<B> {
     /// `expect` delays the body until [`resume`](Self::resume).
     pub fn new(body: AttemptBody<B>, expect: bool) -> Self {
         let finished = body.is_end_stream();
-        Self { body, data: Bytes::new(), read: 0, paused: expect, finished }
+        Self {
+            body,
+            data: Bytes::new(),
+            read: 0,
+            paused: expect,
+            finished,
+        }
     }
 
     pub fn is_paused(&self) -> bool {

@@ -43,7 +43,16 @@ impl Activity {
     pub fn new(state: ClientState, probe: Option<Probe>, deadlines: Deadlines) -> Self {
         let (open, last_received, is_blocked, has_moved, is_overdue) = Default::default();
         let (state, probe) = (RefCell::new(state), Cell::new(probe));
-        Self { state, open, last_received, is_blocked, has_moved, is_overdue, probe, deadlines }
+        Self {
+            state,
+            open,
+            last_received,
+            is_blocked,
+            has_moved,
+            is_overdue,
+            probe,
+            deadlines,
+        }
     }
 
     pub fn is_silent(&self) -> bool {
@@ -63,7 +72,12 @@ pub struct PingTimer {
 
 impl PingTimer {
     pub fn new(activity: Rc<Activity>) -> Self {
-        Self { pinged: false, last: None, deadline: activity.deadlines.deadline(PING_INTERVAL), activity }
+        Self {
+            pinged: false,
+            last: None,
+            deadline: activity.deadlines.deadline(PING_INTERVAL),
+            activity,
+        }
     }
 
     /// `has_pong` if a reply has arrived since the last call.
@@ -90,7 +104,11 @@ impl PingTimer {
             self.deadline.reset(wait);
             ready!(self.deadline.poll_passed(cx));
         }
-        self.activity.state.borrow_mut().output.frame(frame::PING, 0, 0, &[0; 8]);
+        self.activity
+            .state
+            .borrow_mut()
+            .output
+            .frame(frame::PING, 0, 0, &[0; 8]);
         cx.waker().wake_by_ref();
         self.pinged = true;
         self.activity.has_moved.set(false);

@@ -39,12 +39,22 @@ impl SharedConnection {
         window: u32,
         deadlines: &Deadlines,
     ) -> Result<Rc<Self>, Http2Error> {
-        let activity = Rc::new(Activity::new(ClientState::new(window), probe, deadlines.clone()));
+        let activity = Rc::new(Activity::new(
+            ClientState::new(window),
+            probe,
+            deadlines.clone(),
+        ));
         tokio::task::spawn_local(Driver::start(stream, window, activity.clone()).await?.run());
         let now = deadlines.now();
         activity.last_received.set(now);
         let (last_used, streams, unresponsive) = (Cell::new(now), Cell::new(0), Cell::new(None));
-        Ok(Rc::new(Self { activity, last_used, opened: now, streams, unresponsive }))
+        Ok(Rc::new(Self {
+            activity,
+            last_used,
+            opened: now,
+            streams,
+            unresponsive,
+        }))
     }
 
     /// Whether the host has stopped acknowledging.
@@ -58,7 +68,9 @@ impl SharedConnection {
     }
 
     pub fn has_outlived(&self, lifetime: Lifetime) -> bool {
-        lifetime.is_over(self.streams.get(), || self.deadlines().now().since(self.opened))
+        lifetime.is_over(self.streams.get(), || {
+            self.deadlines().now().since(self.opened)
+        })
     }
 
     pub fn deadlines(&self) -> &Deadlines {
@@ -107,7 +119,9 @@ impl SharedConnection {
     }
 
     pub(super) fn leave(&self) {
-        self.activity.open.set(self.activity.open.get().saturating_sub(1));
+        self.activity
+            .open
+            .set(self.activity.open.get().saturating_sub(1));
         self.last_used.set(self.deadlines().now());
     }
 
@@ -118,7 +132,8 @@ impl SharedConnection {
 
     /// Stops new requests until the backend sends data.
     pub fn set_unresponsive(&self) {
-        self.unresponsive.set(Some(self.activity.last_received.get()));
+        self.unresponsive
+            .set(Some(self.activity.last_received.get()));
     }
 }
 

@@ -36,7 +36,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
     /// Returns when the peer allows a stream. `window` is that of each stream, in bytes.
     pub async fn start(stream: S, window: u32, activity: Rc<Activity>) -> Result<Self, Http2Error> {
         let receiver = Receiver::new(window, &mut activity.state.borrow_mut());
-        let mut driver = Self { stream, activity, receiver, input: BytesMut::new(), is_unflushed: false };
+        let mut driver = Self {
+            stream,
+            activity,
+            receiver,
+            input: BytesMut::new(),
+            is_unflushed: false,
+        };
         poll_fn(|cx| match driver.poll(cx) {
             Poll::Ready(error) => Poll::Ready(Err(error)),
             Poll::Pending if driver.activity.state.borrow().max_streams > 0 => Poll::Ready(Ok(())),
@@ -49,9 +55,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
     pub async fn run(mut self) {
         let mut pings = PingTimer::new(self.activity.clone());
         let error = poll_fn(|cx| match self.poll(cx) {
-            Poll::Pending => pings.poll_dead(take(&mut self.receiver.has_pong), cx).map(|()| {
-                Http2Error::Io(io::Error::new(io::ErrorKind::TimedOut, "the host does not respond").into())
-            }),
+            Poll::Pending => pings
+                .poll_dead(take(&mut self.receiver.has_pong), cx)
+                .map(|()| {
+                    Http2Error::Io(
+                        io::Error::new(io::ErrorKind::TimedOut, "the host does not respond").into(),
+                    )
+                }),
             ended => ended,
         })
         .await;
@@ -64,7 +74,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         self.activity.state.borrow_mut().fail_after(0, error);
         let Some(code) = code else { return };
         let payload = [[0; 4], code.0.to_be_bytes()].concat();
-        self.activity.state.borrow_mut().output.frame(frame::GOAWAY, 0, 0, &payload);
+        self.activity
+            .state
+            .borrow_mut()
+            .output
+            .frame(frame::GOAWAY, 0, 0, &payload);
         let deadlines = self.activity.deadlines.clone();
         let close = poll_fn(|cx| {
             ready!(self.poll_flush(cx))?;
@@ -120,7 +134,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
                 Err(error) => return Poll::Ready(Http2Error::Io(error.into())),
             }
             self.activity.has_moved.set(true);
-            if let Err(violation) = self.receiver.read(&mut self.input, &mut self.activity.state.borrow_mut())
+            if let Err(violation) = self
+                .receiver
+                .read(&mut self.input, &mut self.activity.state.borrow_mut())
             {
                 return Poll::Ready(violation.into());
             }
@@ -146,6 +162,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
 impl<S> Drop for Driver<S> {
     fn drop(&mut self) {
         self.activity.probe.set(None);
-        self.activity.state.borrow_mut().fail_after(0, Http2Error::Closed);
+        self.activity
+            .state
+            .borrow_mut()
+            .fail_after(0, Http2Error::Closed);
     }
 }

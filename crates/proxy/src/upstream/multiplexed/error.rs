@@ -14,7 +14,10 @@ pub enum Http2Error {
     Malformed(&'static str),
     /// The GOAWAY does not cover the stream, so the peer has not processed it.
     #[error("the peer takes no more streams: GOAWAY with error code {}", .code.0)]
-    GoAway { code: ErrorCode, covers_others: bool },
+    GoAway {
+        code: ErrorCode,
+        covers_others: bool,
+    },
     #[error("the peer violates HTTP/2: {0}")]
     Violation(#[from] Violation),
     #[error("the connection was closed")]
@@ -26,7 +29,10 @@ pub enum Http2Error {
 impl Http2Error {
     /// Whether the peer has not processed the request (RFC 9113, section 8.7).
     pub fn is_unprocessed(&self) -> bool {
-        matches!(self, Self::Reset(ErrorCode::REFUSED_STREAM) | Self::GoAway { .. })
+        matches!(
+            self,
+            Self::Reset(ErrorCode::REFUSED_STREAM) | Self::GoAway { .. }
+        )
     }
 
     pub fn is_of_connection(&self) -> bool {

@@ -18,7 +18,9 @@ pub fn backend_frames(bytes: &[u8]) {
     let mut state = ClientState::new(WINDOW);
     let mut receiver = Receiver::new(WINDOW, &mut state);
     for method in [Method::POST, Method::HEAD, Method::CONNECT] {
-        let Ok((id, key)) = state.open(&method, false, |_, _| ()) else { return };
+        let Ok((id, key)) = state.open(&method, false, |_, _| ()) else {
+            return;
+        };
         state.windows.open(id, UploadSize::Unknown, Tick::default());
         _ = state.send_data(key, Bytes::from_static(b"data"), false, Tick::default());
     }
@@ -29,6 +31,11 @@ pub fn backend_frames(bytes: &[u8]) {
             break;
         }
     }
-    assert!(state.streams.iter().all(|(_, stream)| stream.data.len() <= WINDOW as usize));
+    assert!(
+        state
+            .streams
+            .iter()
+            .all(|(_, stream)| stream.data.len() <= WINDOW as usize)
+    );
     (0..3).for_each(|key| state.remove(key));
 }

@@ -33,7 +33,13 @@ pub struct Lease {
 
 impl Lease {
     pub fn take(connection: Rc<SharedConnection>, size: UploadSize) -> Self {
-        Self { is_reused: connection.enter() > 0, connection, size, key: UNOPENED, upload: None }
+        Self {
+            is_reused: connection.enter() > 0,
+            connection,
+            size,
+            key: UNOPENED,
+            upload: None,
+        }
     }
 
     /// Whether the connection has carried a stream before, so that the peer can close it at any time.
@@ -59,19 +65,29 @@ impl Lease {
         let (id, key) = state.open(method, !has_body, encode)?;
         (self.key, self.upload) = (key, has_body.then_some(id));
         if has_body {
-            state.windows.open(id, self.size, self.connection.deadlines().now());
+            state
+                .windows
+                .open(id, self.size, self.connection.deadlines().now());
         }
         Ok(())
     }
 
     /// Returns the interim responses, and then the final one.
     pub fn poll_head(&self, cx: &Context<'_>) -> Poll<Result<ResponseHead, Http2Error>> {
-        self.poll_with(cx, |stream| stream.interim.pop_front().or_else(|| stream.head.take()))
+        self.poll_with(cx, |stream| {
+            stream.interim.pop_front().or_else(|| stream.head.take())
+        })
     }
 
     /// `None` at the end of the data. It counts for the window until [`Self::release`].
     pub fn poll_data(&self, cx: &Context<'_>) -> Poll<Result<Option<Bytes>, Http2Error>> {
-        self.poll_with(cx, |stream| stream.data.pop().map(Some).or(stream.is_received().then_some(None)))
+        self.poll_with(cx, |stream| {
+            stream
+                .data
+                .pop()
+                .map(Some)
+                .or(stream.is_received().then_some(None))
+        })
     }
 
     fn poll_with<T>(
@@ -99,7 +115,8 @@ impl Lease {
 
     /// Whether the complete response was read.
     pub fn is_read(&self) -> bool {
-        self.stream().is_some_and(|it| it.is_received() && it.data.is_empty() && it.trailers.is_none())
+        self.stream()
+            .is_some_and(|it| it.is_received() && it.data.is_empty() && it.trailers.is_none())
     }
 
     /// Bytes that have arrived, and wait to be read.
@@ -114,7 +131,8 @@ impl Lease {
     }
 
     pub fn send(&self, data: Bytes, is_last: bool) -> Result<(), Http2Error> {
-        self.state().send_data(self.key, data, is_last, self.connection.deadlines().now())
+        self.state()
+            .send_data(self.key, data, is_last, self.connection.deadlines().now())
     }
 
     pub fn send_trailers(&self, trailers: &HeaderMap) -> Result<(), Http2Error> {
@@ -123,17 +141,24 @@ impl Lease {
 
     /// Records that the stream has at least `total` bytes to send, counted from its start.
     pub fn offer(&self, total: u64) {
-        self.upload.into_iter().for_each(|id| self.state().windows.offer(id, total));
+        self.upload
+            .into_iter()
+            .for_each(|id| self.state().windows.offer(id, total));
     }
 
     /// Records that the stream has offered all of its data.
     pub fn finish_upload(&self) {
-        self.upload.into_iter().for_each(|id| self.state().windows.finish(id));
+        self.upload
+            .into_iter()
+            .for_each(|id| self.state().windows.finish(id));
     }
 
     /// Records that the stream will send no more data.
     pub fn cancel_upload(&mut self) {
-        self.upload.take().into_iter().for_each(|id| self.state().windows.close(id));
+        self.upload
+            .take()
+            .into_iter()
+            .for_each(|id| self.state().windows.close(id));
     }
 }
 
@@ -144,7 +169,9 @@ impl Awaited for Lease {
 
     fn time_left(&self, timeout: Duration) -> Duration {
         let now = self.connection.deadlines().now();
-        self.upload.map_or(Duration::ZERO, |id| self.state().windows.time_left(id, timeout, now))
+        self.upload.map_or(Duration::ZERO, |id| {
+            self.state().windows.time_left(id, timeout, now)
+        })
     }
 }
 

@@ -53,9 +53,12 @@ impl Receiver {
     /// Removes the complete frames from `input`.
     pub fn read(&mut self, input: &mut BytesMut, state: &mut ClientState) -> Result<(), Violation> {
         while let Some((head, payload, _)) = frame::split(input)? {
-            if head.kind == frame::DATA && head.length >= Pieces::SHARED && self.is_between_blocks() {
+            if head.kind == frame::DATA && head.length >= Pieces::SHARED && self.is_between_blocks()
+            {
                 let payload = input.split_to(HEAD + head.length).freeze().split_off(HEAD);
-                self.data(head, &payload, state, |to, data| to.push(&payload.slice_ref(data)))?;
+                self.data(head, &payload, state, |to, data| {
+                    to.push(&payload.slice_ref(data))
+                })?;
             } else {
                 self.frame(head, payload, state)?;
                 input.advance(HEAD + head.length);
@@ -68,11 +71,18 @@ impl Receiver {
         self.has_settings && self.block.is_none()
     }
 
-    fn frame(&mut self, head: FrameHeader, payload: &[u8], state: &mut ClientState) -> Result<(), Violation> {
+    fn frame(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut ClientState,
+    ) -> Result<(), Violation> {
         match head.kind {
             frame::SETTINGS if self.block.is_none() => self.settings(head, payload, state),
             frame::CONTINUATION => self.continuation(head, payload, state),
-            _ if !self.is_between_blocks() => Err(Violation::protocol("expected SETTINGS or CONTINUATION")),
+            _ if !self.is_between_blocks() => {
+                Err(Violation::protocol("expected SETTINGS or CONTINUATION"))
+            }
             frame::DATA => self.data(head, payload, state, Pieces::copy),
             frame::HEADERS => {
                 let (fragment, _) = frame::header_fragment(head, payload)?;
@@ -84,26 +94,44 @@ impl Receiver {
             }
             frame::RST_STREAM => {
                 check_known(head, state)?;
-                let code = frame::number(payload).ok_or(Violation::size("invalid length of RST_STREAM"))?;
+                let code = frame::number(payload)
+                    .ok_or(Violation::size("invalid length of RST_STREAM"))?;
                 let error = Http2Error::Reset(ErrorCode(code));
-                state.find(head.stream).into_iter().for_each(|(_, stream)| stream.fail(&error));
+                state
+                    .find(head.stream)
+                    .into_iter()
+                    .for_each(|(_, stream)| stream.fail(&error));
                 Ok(())
             }
-            frame::PING if head.stream != 0 || payload.len() != 8 => Err(Violation::protocol("invalid PING")),
+            frame::PING if head.stream != 0 || payload.len() != 8 => {
+                Err(Violation::protocol("invalid PING"))
+            }
             frame::PING if head.has(frame::ACK) => {
                 self.has_pong = true;
                 Ok(())
             }
             frame::PING => self.acknowledge(frame::PING, payload, state),
             frame::GOAWAY => {
-                let code = payload.get(4..8).and_then(frame::number).filter(|_| head.stream == 0);
-                let (last, code) =
-                    frame::stream_id(payload).zip(code).ok_or(Violation::size("invalid GOAWAY"))?;
-                state.fail_after(last, Http2Error::GoAway { code: ErrorCode(code), covers_others: last > 0 });
+                let code = payload
+                    .get(4..8)
+                    .and_then(frame::number)
+                    .filter(|_| head.stream == 0);
+                let (last, code) = frame::stream_id(payload)
+                    .zip(code)
+                    .ok_or(Violation::size("invalid GOAWAY"))?;
+                state.fail_after(
+                    last,
+                    Http2Error::GoAway {
+                        code: ErrorCode(code),
+                        covers_others: last > 0,
+                    },
+                );
                 Ok(())
             }
             frame::WINDOW_UPDATE => window_update(head, payload, state),
-            frame::PUSH_PROMISE => Err(Violation::protocol("PUSH_PROMISE, although push is disabled")),
+            frame::PUSH_PROMISE => Err(Violation::protocol(
+                "PUSH_PROMISE, although push is disabled",
+            )),
             _ => Ok(()),
         }
     }
@@ -130,11 +158,19 @@ impl Receiver {
                 _ => {}
             }
         }
-        state.streams.iter_mut().for_each(|(_, stream)| stream.wake_writer());
+        state
+            .streams
+            .iter_mut()
+            .for_each(|(_, stream)| stream.wake_writer());
         self.acknowledge(frame::SETTINGS, &[], state)
     }
 
-    fn acknowledge(&mut self, kind: u8, payload: &[u8], state: &mut ClientState) -> Result<(), Violation> {
+    fn acknowledge(
+        &mut self,
+        kind: u8,
+        payload: &[u8],
+        state: &mut ClientState,
+    ) -> Result<(), Violation> {
         self.replies += 1;
         if self.replies > MAX_UNREAD_REPLIES {
             return Err(Violation::flood("too many control frames"));
@@ -149,7 +185,10 @@ impl Receiver {
         payload: &[u8],
         state: &mut ClientState,
     ) -> Result<(), Violation> {
-        let Some((first, mut block)) = self.block.take().filter(|(first, _)| first.stream == head.stream)
+        let Some((first, mut block)) = self
+            .block
+            .take()
+            .filter(|(first, _)| first.stream == head.stream)
         else {
             return Err(Violation::protocol("CONTINUATION without a header block"));
         };
@@ -171,12 +210,17 @@ impl Receiver {
         state: &mut ClientState,
     ) -> Result<(), Violation> {
         check_known(head, state)?;
-        let stream = state.find(head.stream).map(|(_, stream)| stream).filter(|it| !it.is_received());
+        let stream = state
+            .find(head.stream)
+            .map(|(_, stream)| stream)
+            .filter(|it| !it.is_received());
         let mut fields = BlockCollector::new(stream.as_ref().is_some_and(|it| it.awaits_head()));
-        self.decoder.decode(block, |field, size| fields.add(field, size))?;
+        self.decoder
+            .decode(block, |field, size| fields.add(field, size))?;
         let Some(stream) = stream else { return Ok(()) };
-        if let Err(fault) =
-            fields.finish().and_then(|it| stream.receive_block(it, head.has(frame::END_STREAM)))
+        if let Err(fault) = fields
+            .finish()
+            .and_then(|it| stream.receive_block(it, head.has(frame::END_STREAM)))
         {
             state.reject(head.stream, ErrorCode::PROTOCOL_ERROR, fault);
         }
@@ -195,11 +239,19 @@ impl Receiver {
         let data = frame::unpadded(head, payload)?;
         self.window.receive(payload.len());
         if let Some(update) = self.window.release(payload.len()) {
-            state.output.frame(frame::WINDOW_UPDATE, 0, 0, &update.to_be_bytes());
+            state
+                .output
+                .frame(frame::WINDOW_UPDATE, 0, 0, &update.to_be_bytes());
         }
-        let Some((key, stream)) = state.find(head.stream) else { return Ok(()) };
+        let Some((key, stream)) = state.find(head.stream) else {
+            return Ok(());
+        };
         if !stream.window.receive(payload.len()) {
-            state.reject(head.stream, ErrorCode::FLOW_CONTROL_ERROR, "it exceeds its flow-control window");
+            state.reject(
+                head.stream,
+                ErrorCode::FLOW_CONTROL_ERROR,
+                "it exceeds its flow-control window",
+            );
         } else if let Err(fault) = stream.count(data.len(), head.has(frame::END_STREAM)) {
             state.reject(head.stream, ErrorCode::PROTOCOL_ERROR, fault);
         } else {
@@ -213,10 +265,21 @@ impl Receiver {
     }
 }
 
-fn window_update(head: FrameHeader, payload: &[u8], state: &mut ClientState) -> Result<(), Violation> {
-    let increment = frame::stream_id(payload).filter(|increment| *increment > 0 && payload.len() == 4);
-    state.windows.credit(head.stream, increment.ok_or(Violation::protocol("invalid WINDOW_UPDATE"))?);
-    state.find(head.stream).into_iter().for_each(|(_, stream)| stream.wake_writer());
+fn window_update(
+    head: FrameHeader,
+    payload: &[u8],
+    state: &mut ClientState,
+) -> Result<(), Violation> {
+    let increment =
+        frame::stream_id(payload).filter(|increment| *increment > 0 && payload.len() == 4);
+    state.windows.credit(
+        head.stream,
+        increment.ok_or(Violation::protocol("invalid WINDOW_UPDATE"))?,
+    );
+    state
+        .find(head.stream)
+        .into_iter()
+        .for_each(|(_, stream)| stream.wake_writer());
     Ok(())
 }
 

@@ -37,11 +37,19 @@ impl BlockCollector {
     pub fn new(is_head: bool) -> Self {
         let block = if is_head {
             let headers = Fields::with_capacity(LINES, VALUE_BYTES);
-            Block::Head(ResponseHead { status: StatusCode::OK, headers, length: None })
+            Block::Head(ResponseHead {
+                status: StatusCode::OK,
+                headers,
+                length: None,
+            })
         } else {
             Block::Trailers(HeaderMap::new())
         };
-        Self { block: Ok(block), lacks_status: is_head, room: MAX_HEADER_LIST as usize }
+        Self {
+            block: Ok(block),
+            lacks_status: is_head,
+            room: MAX_HEADER_LIST as usize,
+        }
     }
 
     pub fn add(&mut self, field: &Field, size: usize) {
@@ -54,7 +62,9 @@ impl BlockCollector {
             }
             _ if self.lacks_status => Err("it does not start with a valid :status"),
             // Whitespace around a value is removed, as for HTTP/1.
-            (Field::Header(name, value) | Field::Padded(name, value), block) => block.add(name, value),
+            (Field::Header(name, value) | Field::Padded(name, value), block) => {
+                block.add(name, value)
+            }
             (Field::Malformed(Name::Quoted(_)), _) => Ok(()),
             _ => Err("a field is invalid, or only for HTTP/1"),
         };
@@ -65,7 +75,13 @@ impl BlockCollector {
     }
 
     pub fn finish(self) -> Result<Block, &'static str> {
-        self.block.and_then(|block| if self.lacks_status { Err("it has no :status") } else { Ok(block) })
+        self.block.and_then(|block| {
+            if self.lacks_status {
+                Err("it has no :status")
+            } else {
+                Ok(block)
+            }
+        })
     }
 }
 
@@ -82,7 +98,9 @@ impl Block {
             }
             Self::Head(head) => head.headers.append(name, value),
             Self::Trailers(all) => {
-                _ = all.try_append(name, value.clone()).map_err(|_| "too many trailers")?
+                _ = all
+                    .try_append(name, value.clone())
+                    .map_err(|_| "too many trailers")?
             }
         }
         Ok(())

@@ -77,13 +77,22 @@ impl ClientState {
         encode: impl FnOnce(&mut Encoder, &mut Vec<u8>),
     ) -> Result<(u32, usize), Http2Error> {
         self.refusal.clone().map_or(Ok(()), Err)?;
-        let (id, flags) = (self.next_id, if is_complete { frame::END_STREAM } else { 0 });
+        let (id, flags) = (
+            self.next_id,
+            if is_complete { frame::END_STREAM } else { 0 },
+        );
         self.next_id += 2;
         if self.next_id > MAX_STREAM_ID {
-            self.refusal = Some(Http2Error::GoAway { code: ErrorCode::NO_ERROR, covers_others: true });
+            self.refusal = Some(Http2Error::GoAway {
+                code: ErrorCode::NO_ERROR,
+                covers_others: true,
+            });
         }
-        self.output.headers(flags, id, |text| encode(&mut self.encoder, text));
-        let key = self.streams.insert(Stream::new(id, method, is_complete, self.window));
+        self.output
+            .headers(flags, id, |text| encode(&mut self.encoder, text));
+        let key = self
+            .streams
+            .insert(Stream::new(id, method, is_complete, self.window));
         self.order.push((id, key));
         self.wake();
         Ok((id, key))
@@ -91,13 +100,22 @@ impl ClientState {
 
     /// `None` if the stream has failed, or was removed. Frames for it can still arrive.
     pub fn find(&mut self, id: u32) -> Option<(usize, &mut Stream)> {
-        let (_, key) = *self.order.get(self.order.binary_search_by_key(&id, |(id, _)| *id).ok()?)?;
-        Some((key, self.streams.get_mut(key).filter(|stream| stream.error.is_none())?))
+        let (_, key) = *self
+            .order
+            .get(self.order.binary_search_by_key(&id, |(id, _)| *id).ok()?)?;
+        Some((
+            key,
+            self.streams
+                .get_mut(key)
+                .filter(|stream| stream.error.is_none())?,
+        ))
     }
 
     /// Resets the stream if it is open.
     pub fn remove(&mut self, key: usize) {
-        let Some(stream) = self.streams.try_remove(key) else { return };
+        let Some(stream) = self.streams.try_remove(key) else {
+            return;
+        };
         if !stream.is_closed() {
             self.write_reset(stream.id, ErrorCode::CANCEL);
         }
@@ -110,24 +128,33 @@ impl ClientState {
 
     /// Fails one stream because of a fault of the peer.
     pub fn reject(&mut self, id: u32, code: ErrorCode, fault: &'static str) {
-        self.find(id).into_iter().for_each(|(_, stream)| stream.fail(&Http2Error::Malformed(fault)));
+        self.find(id)
+            .into_iter()
+            .for_each(|(_, stream)| stream.fail(&Http2Error::Malformed(fault)));
         self.write_reset(id, code);
     }
 
     fn write_reset(&mut self, id: u32, code: ErrorCode) {
-        self.output.frame(frame::RST_STREAM, 0, id, &code.0.to_be_bytes());
+        self.output
+            .frame(frame::RST_STREAM, 0, id, &code.0.to_be_bytes());
         self.wake();
     }
 
     /// Refuses new streams, and fails those after the ID `last`.
     pub fn fail_after(&mut self, last: u32, error: Http2Error) {
-        self.streams.iter_mut().filter(|(_, it)| it.id > last).for_each(|(_, it)| it.fail(&error));
+        self.streams
+            .iter_mut()
+            .filter(|(_, it)| it.id > last)
+            .for_each(|(_, it)| it.fail(&error));
         self.refusal.get_or_insert(error);
     }
 
     /// Returns `length` bytes of the window of a stream to the peer.
     pub fn release(&mut self, key: usize, length: usize) {
-        let Some(stream) = self.streams.get_mut(key).filter(|it| !it.is_received() && it.error.is_none())
+        let Some(stream) = self
+            .streams
+            .get_mut(key)
+            .filter(|it| !it.is_received() && it.error.is_none())
         else {
             return;
         };
@@ -135,7 +162,8 @@ impl ClientState {
             stream.window.follow(&mut stream.growth, length, round_trip);
         }
         if let Some(update) = stream.window.release(length) {
-            self.output.frame(frame::WINDOW_UPDATE, 0, stream.id, &update.to_be_bytes());
+            self.output
+                .frame(frame::WINDOW_UPDATE, 0, stream.id, &update.to_be_bytes());
             self.wake();
         }
     }
@@ -147,7 +175,10 @@ impl ClientState {
         if own > 0 && shared > 0 {
             return Poll::Ready(Ok(own.min(shared)));
         }
-        self.streams.get_mut(key).into_iter().for_each(|stream| watch(&mut stream.writer, cx));
+        self.streams
+            .get_mut(key)
+            .into_iter()
+            .for_each(|stream| watch(&mut stream.writer, cx));
         if own > 0 && !self.waiting.contains(&key) {
             self.waiting.push(key);
         }
@@ -155,41 +186,68 @@ impl ClientState {
     }
 
     fn shared_room(&self) -> usize {
-        if self.output.len() < FULL { self.windows.of_connection().min(MAX_PAYLOAD) } else { 0 }
+        if self.output.len() < FULL {
+            self.windows.of_connection().min(MAX_PAYLOAD)
+        } else {
+            0
+        }
     }
 
     /// Wakes the streams that wait, if there is room. The one that has not sent for longest runs first.
     pub fn next_round(&mut self) {
         if !self.waiting.is_empty() && self.shared_room() > 0 {
-            self.waiting.sort_by_key(|key| self.streams.get(*key).map(|stream| stream.turn));
+            self.waiting
+                .sort_by_key(|key| self.streams.get(*key).map(|stream| stream.turn));
             for key in self.waiting.drain(..) {
-                self.streams.get_mut(key).into_iter().for_each(Stream::wake_writer);
+                self.streams
+                    .get_mut(key)
+                    .into_iter()
+                    .for_each(Stream::wake_writer);
             }
         }
     }
 
     /// `data` must fit [`Self::poll_room`].
-    pub fn send_data(&mut self, key: usize, data: Bytes, is_last: bool, now: Tick) -> Result<(), Http2Error> {
+    pub fn send_data(
+        &mut self,
+        key: usize,
+        data: Bytes,
+        is_last: bool,
+        now: Tick,
+    ) -> Result<(), Http2Error> {
         let id = self.writable(key)?;
         self.turns += 1;
-        self.streams.get_mut(key).into_iter().for_each(|it| (it.turn, it.is_sent) = (self.turns, is_last));
+        self.streams
+            .get_mut(key)
+            .into_iter()
+            .for_each(|it| (it.turn, it.is_sent) = (self.turns, is_last));
         self.windows.sent(id, data.len(), now);
-        self.output.data(if is_last { frame::END_STREAM } else { 0 }, id, data);
+        self.output
+            .data(if is_last { frame::END_STREAM } else { 0 }, id, data);
         self.wake();
         Ok(())
     }
 
     pub fn send_trailers(&mut self, key: usize, trailers: &HeaderMap) -> Result<(), Http2Error> {
         let id = self.writable(key)?;
-        self.streams.get_mut(key).into_iter().for_each(|stream| stream.is_sent = true);
-        self.output.headers(frame::END_STREAM, id, |text| self.encoder.encode_trailers(trailers, text));
+        self.streams
+            .get_mut(key)
+            .into_iter()
+            .for_each(|stream| stream.is_sent = true);
+        self.output.headers(frame::END_STREAM, id, |text| {
+            self.encoder.encode_trailers(trailers, text)
+        });
         self.wake();
         Ok(())
     }
 
     /// Returns the ID of a stream that can send.
     fn writable(&self, key: usize) -> Result<u32, Http2Error> {
-        let stream = self.streams.get(key).filter(|stream| !stream.is_sent).ok_or(Http2Error::Closed)?;
+        let stream = self
+            .streams
+            .get(key)
+            .filter(|stream| !stream.is_sent)
+            .ok_or(Http2Error::Closed)?;
         stream.error.clone().map_or(Ok(stream.id), Err)
     }
 }

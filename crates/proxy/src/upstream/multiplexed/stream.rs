@@ -103,7 +103,9 @@ impl Stream {
             (Block::Head(head), Phase::Head(content)) => {
                 self.phase = Phase::Body(match (content, head.status) {
                     (Content::Tunnel, _) => None,
-                    (Content::None, _) | (_, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) => Some(0),
+                    (Content::None, _) | (_, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) => {
+                        Some(0)
+                    }
                     (Content::AsStated, _) => head.length,
                 });
                 self.count(0, is_last)?;
@@ -121,8 +123,13 @@ impl Stream {
 
     /// Counts `length` bytes of content.
     pub fn count(&mut self, length: usize, is_last: bool) -> Result<(), &'static str> {
-        let Phase::Body(left) = self.phase else { return Err("DATA outside of its body") };
-        let left = left.map(|left| left.checked_sub(length as u64).ok_or("it exceeds its Content-Length"));
+        let Phase::Body(left) = self.phase else {
+            return Err("DATA outside of its body");
+        };
+        let left = left.map(|left| {
+            left.checked_sub(length as u64)
+                .ok_or("it exceeds its Content-Length")
+        });
         self.phase = match left.transpose()? {
             Some(1..) if is_last => return Err("it is shorter than its Content-Length"),
             _ if is_last => Phase::Ended,

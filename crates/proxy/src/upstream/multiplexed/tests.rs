@@ -17,7 +17,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 fn open(lease: &mut Lease, method: &Method) {
     lease
-        .open(method, |encoder, output| encoder.start_request(method, b"a", Some((false, "/")), output))
+        .open(method, |encoder, output| {
+            encoder.start_request(method, b"a", Some((false, "/")), output)
+        })
         .unwrap();
 }
 
@@ -33,9 +35,13 @@ impl Peers {
     ) -> Result<Rc<SharedConnection>, UpstreamError> {
         let (own, mut peer) = tokio::io::duplex(4096);
         let settings = frame(SETTINGS, 0, 0, &[0, 3, 0, 0, 0, streams, 0, 4, 1, 0, 0, 0]);
-        peer.write_all(&[settings, frame(WINDOW_UPDATE, 0, 0, &[64, 0, 0, 0])].concat()).await.unwrap();
+        peer.write_all(&[settings, frame(WINDOW_UPDATE, 0, 0, &[64, 0, 0, 0])].concat())
+            .await
+            .unwrap();
         self.0.borrow_mut().push(peer);
-        Ok(SharedConnection::establish(own, None, 65_535, deadlines).await.unwrap())
+        Ok(SharedConnection::establish(own, None, 65_535, deadlines)
+            .await
+            .unwrap())
     }
 }
 
@@ -44,14 +50,31 @@ async fn a_request_does_not_queue_behind_a_full_socket() {
     let (deadlines, peers) = (Deadlines::new(), Peers::default());
     let pool = MultiplexedPool::new(TIMEOUT, deadlines.clone());
     let lease = async |size| {
-        pool.lease(&(), size, TIMEOUT, |_| true, async || peers.connect(100, &deadlines).await).await.unwrap()
+        pool.lease(
+            &(),
+            size,
+            TIMEOUT,
+            |_| true,
+            async || peers.connect(100, &deadlines).await,
+        )
+        .await
+        .unwrap()
     };
     let mut upload = lease(UploadSize::Unknown).await;
     open(&mut upload, &Method::POST);
-    assert!(Rc::ptr_eq(&lease(UploadSize::None).await.connection, &upload.connection));
+    assert!(Rc::ptr_eq(
+        &lease(UploadSize::None).await.connection,
+        &upload.connection
+    ));
     upload.send(Bytes::from(vec![0; 10_000]), false).unwrap();
-    eventually_async("a full socket", async || upload.connection.is_congested(UploadSize::None)).await;
-    assert!(!Rc::ptr_eq(&lease(UploadSize::None).await.connection, &upload.connection));
+    eventually_async("a full socket", async || {
+        upload.connection.is_congested(UploadSize::None)
+    })
+    .await;
+    assert!(!Rc::ptr_eq(
+        &lease(UploadSize::None).await.connection,
+        &upload.connection
+    ));
 }
 
 #[tokio::test(flavor = "local")]
@@ -64,7 +87,9 @@ async fn the_connect_timeout_does_not_include_the_connections_of_other_requests(
         tokio::task::yield_now().await;
         peers.connect(1, &deadlines).await
     };
-    let leases = join_all((0..5).map(|_| pool.lease(&(), UploadSize::None, TIMEOUT, |_| true, slowly))).await;
+    let leases =
+        join_all((0..5).map(|_| pool.lease(&(), UploadSize::None, TIMEOUT, |_| true, slowly)))
+            .await;
     assert!(leases.iter().all(Result::is_ok));
     assert_eq!(peers.0.borrow().len(), 5);
 
@@ -72,6 +97,11 @@ async fn the_connect_timeout_does_not_include_the_connections_of_other_requests(
         deadlines.advance(60);
         pending().await
     };
-    let late = pool.lease(&(), UploadSize::None, TIMEOUT, |_| true, never).await;
-    assert_eq!(late.err().map(|error| error.reason), Some(FailureReason::ConnectTimeout));
+    let late = pool
+        .lease(&(), UploadSize::None, TIMEOUT, |_| true, never)
+        .await;
+    assert_eq!(
+        late.err().map(|error| error.reason),
+        Some(FailureReason::ConnectTimeout)
+    );
 }

@@ -59,12 +59,17 @@ impl Upload {
 
     /// Bytes that the window of the stream allows to be sent now.
     fn sendable(&self, initial: i64) -> u64 {
-        self.offered.saturating_sub(self.sent).min(self.window(initial))
+        self.offered
+            .saturating_sub(self.sent)
+            .min(self.window(initial))
     }
 
     /// The most connection window that it takes if the peer stops reading it, in bytes.
     fn burden(&self, initial: i64) -> u64 {
-        self.held.max(0).unsigned_abs().saturating_add(self.left().min(self.window(initial)))
+        self.held
+            .max(0)
+            .unsigned_abs()
+            .saturating_add(self.left().min(self.window(initial)))
     }
 }
 
@@ -89,7 +94,9 @@ impl SendWindows {
     }
 
     pub fn of_stream(&self, stream: u32) -> usize {
-        self.uploads.get(&stream).map_or(0, |upload| upload.window(self.initial) as usize)
+        self.uploads
+            .get(&stream)
+            .map_or(0, |upload| upload.window(self.initial) as usize)
     }
 
     pub fn sent(&mut self, stream: u32, length: usize, now: Tick) {
@@ -120,10 +127,22 @@ impl SendWindows {
     }
 
     pub fn open(&mut self, stream: u32, size: UploadSize, now: Tick) {
-        let (length, offered) =
-            if let UploadSize::Exact(length) = size { (length, length) } else { (u64::MAX, 0) };
-        self.uploads
-            .insert(stream, Upload { length, offered, is_complete: false, sent: 0, held: 0, last_sent: now });
+        let (length, offered) = if let UploadSize::Exact(length) = size {
+            (length, length)
+        } else {
+            (u64::MAX, 0)
+        };
+        self.uploads.insert(
+            stream,
+            Upload {
+                length,
+                offered,
+                is_complete: false,
+                sent: 0,
+                held: 0,
+                last_sent: now,
+            },
+        );
     }
 
     /// Records that the upload has offered all of its data.
@@ -141,7 +160,10 @@ impl SendWindows {
     }
 
     pub fn close(&mut self, stream: u32) {
-        self.is_released |= self.uploads.remove(&stream).is_some_and(|upload| upload.held > 0);
+        self.is_released |= self
+            .uploads
+            .remove(&stream)
+            .is_some_and(|upload| upload.held > 0);
     }
 
     /// Whether another upload and the open ones can all finish, whichever of them the peer does not read.
@@ -156,27 +178,40 @@ impl SendWindows {
             UploadSize::Exact(length) => length,
             UploadSize::Unknown => u64::MAX,
         };
-        let left = self.uploads.values().map(Upload::left).fold(0, u64::saturating_add);
+        let left = self
+            .uploads
+            .values()
+            .map(Upload::left)
+            .fold(0, u64::saturating_add);
         if left.saturating_add(length) <= window {
             return true;
         }
         // Credit is required, so unread uploads must leave half of the window. That includes the new one, unless no
         // other one will need credit.
         let is_last = left <= window && self.uploads.values().all(|it| it.is_complete);
-        let own = if is_last { 0 } else { length.min(self.initial.unsigned_abs()) };
+        let own = if is_last {
+            0
+        } else {
+            length.min(self.initial.unsigned_abs())
+        };
         let burdens = self.uploads.values().map(|it| it.burden(self.initial));
         burdens.fold(own, u64::saturating_add) <= self.largest.unsigned_abs() / 2
     }
 
     /// Returns the rest of `timeout` for a stream, without the time in which its data waited for other streams.
     pub fn time_left(&self, stream: u32, timeout: Duration, now: Tick) -> Duration {
-        let Some(upload) = self.uploads.get(&stream) else { return Duration::ZERO };
+        let Some(upload) = self.uploads.get(&stream) else {
+            return Duration::ZERO;
+        };
         if upload.sendable(self.initial) == 0 {
             return timeout.saturating_sub(now.since(upload.last_sent));
         }
         // The upload that holds most of the connection window times out first, which frees it for the others.
-        let is_blocked = self.is_released || self.uploads.values().any(|other| other.held > upload.held);
-        timeout.saturating_mul(if is_blocked { 2 } else { 1 }).saturating_sub(now.since(self.last_sent))
+        let is_blocked =
+            self.is_released || self.uploads.values().any(|other| other.held > upload.held);
+        timeout
+            .saturating_mul(if is_blocked { 2 } else { 1 })
+            .saturating_sub(now.since(self.last_sent))
     }
 }
 
@@ -201,8 +236,13 @@ mod tests {
         windows.open(1, UploadSize::Exact(60_000), at(0));
         for sent in [0, 30_000, 30_000] {
             windows.sent(1, sent, at(0));
-            assert!(windows.has_room(UploadSize::Exact(5535)) && windows.has_room(UploadSize::None));
-            assert!(!windows.has_room(UploadSize::Exact(5536)) && !windows.has_room(UploadSize::Unknown));
+            assert!(
+                windows.has_room(UploadSize::Exact(5535)) && windows.has_room(UploadSize::None)
+            );
+            assert!(
+                !windows.has_room(UploadSize::Exact(5536))
+                    && !windows.has_room(UploadSize::Unknown)
+            );
         }
     }
 
@@ -225,7 +265,9 @@ mod tests {
             let mut windows = SendWindows::default();
             windows.open(1, UploadSize::Unknown, at(0));
             windows.offer(1, length);
-            assert!(!windows.has_room(UploadSize::Exact(1)) && !windows.has_room(UploadSize::Unknown));
+            assert!(
+                !windows.has_room(UploadSize::Exact(1)) && !windows.has_room(UploadSize::Unknown)
+            );
             windows.finish(1);
             assert!(windows.has_room(UploadSize::Exact(1)));
             assert_eq!(windows.has_room(UploadSize::Unknown), is_shared);
@@ -252,8 +294,14 @@ mod tests {
             windows.open(stream, UploadSize::Exact(1 << 20), at(0));
             windows.sent(stream, length, at(0));
         }
-        assert_eq!([1, 3].map(|stream| windows.time_left(stream, MINUTE, at(60))), [MINUTE, Duration::ZERO]);
+        assert_eq!(
+            [1, 3].map(|stream| windows.time_left(stream, MINUTE, at(60))),
+            [MINUTE, Duration::ZERO]
+        );
         windows.close(3);
-        assert_eq!([60, 120].map(|now| windows.time_left(1, MINUTE, at(now))), [MINUTE, Duration::ZERO]);
+        assert_eq!(
+            [60, 120].map(|now| windows.time_left(1, MINUTE, at(now))),
+            [MINUTE, Duration::ZERO]
+        );
     }
 }

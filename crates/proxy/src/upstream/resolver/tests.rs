@@ -18,7 +18,8 @@ struct Server {
 impl Server {
     fn set(&self, addresses: &str) {
         let parse = |text: &str| SocketAddr::new(text.parse().unwrap(), 80);
-        self.addresses.replace(Some(addresses.split_whitespace().map(parse).collect()));
+        self.addresses
+            .replace(Some(addresses.split_whitespace().map(parse).collect()));
     }
 
     async fn answer(self: Rc<Self>) -> Result<Found, LookupError> {
@@ -26,25 +27,42 @@ impl Server {
         sleep(self.delay.get()).await;
         match self.addresses.borrow().clone() {
             None => Err(LookupError::Failed("SERVFAIL".into())),
-            Some(none) if none.is_empty() => Err(LookupError::Absent(io::ErrorKind::NotFound.into())),
-            Some(addresses) => Ok(Found { addresses, ttl: 10 * SECOND }),
+            Some(none) if none.is_empty() => {
+                Err(LookupError::Absent(io::ErrorKind::NotFound.into()))
+            }
+            Some(addresses) => Ok(Found {
+                addresses,
+                ttl: 10 * SECOND,
+            }),
         }
     }
 }
 
 fn setup(addresses: &str) -> (Rc<Server>, Resolver, Cluster) {
-    let server = Rc::new(Server { delay: Cell::new(SECOND / 10), ..Server::default() });
+    let server = Rc::new(Server {
+        delay: Cell::new(SECOND / 10),
+        ..Server::default()
+    });
     server.set(addresses);
     let source = server.clone();
-    let resolver =
-        Resolver { source: Rc::new(move |_, _| Box::pin(source.clone().answer())), ..Resolver::default() };
+    let resolver = Resolver {
+        source: Rc::new(move |_, _| Box::pin(source.clone().answer())),
+        ..Resolver::default()
+    };
     let cluster = named(&resolver, "shop", "db.example");
     (server, resolver, cluster)
 }
 
 fn named(resolver: &Resolver, namespace: &str, host: &str) -> Cluster {
     let owner = ObjectName::new(namespace, "web");
-    resolver.backend_of(&owner, &Endpoint::Name { host: host.into(), port: 80 }, true)
+    resolver.backend_of(
+        &owner,
+        &Endpoint::Name {
+            host: host.into(),
+            port: 80,
+        },
+        true,
+    )
 }
 
 /// What a request gets, and whether it had to wait. Time is virtual.
@@ -58,18 +76,32 @@ async fn request(resolver: &Resolver, cluster: &Cluster) -> (String, bool) {
         Vec::from_iter(endpoint.addresses().map(|it| it.ip().to_string())).join("|")
     };
     let text = outcome.map(|it| Vec::from_iter(it.endpoints.iter().map(describe)).join(" "));
-    (text.unwrap_or_else(|error| error.name().into()), !start.elapsed().is_zero())
+    (
+        text.unwrap_or_else(|error| error.name().into()),
+        !start.elapsed().is_zero(),
+    )
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn steady_requests_follow_a_change_without_waiting() {
     let (server, resolver, cluster) = setup("192.0.2.1");
-    assert_eq!(request(&resolver, &cluster).await, ("192.0.2.1".into(), true));
+    assert_eq!(
+        request(&resolver, &cluster).await,
+        ("192.0.2.1".into(), true)
+    );
     server.set("192.0.2.3 192.0.2.2");
     for second in 1..=25 {
         sleep(SECOND).await;
-        let expected = if second <= 10 { "192.0.2.1" } else { "192.0.2.2 192.0.2.3" };
-        assert_eq!(request(&resolver, &cluster).await, (expected.into(), false), "second {second}");
+        let expected = if second <= 10 {
+            "192.0.2.1"
+        } else {
+            "192.0.2.2 192.0.2.3"
+        };
+        assert_eq!(
+            request(&resolver, &cluster).await,
+            (expected.into(), false),
+            "second {second}"
+        );
     }
     assert_eq!(server.queries.get(), 3);
 }
@@ -81,7 +113,10 @@ async fn after_a_pause_no_request_gets_an_old_address() {
     server.set("192.0.2.2");
     sleep(3600 * SECOND).await;
     assert_eq!(server.queries.get(), 1);
-    assert_eq!(request(&resolver, &cluster).await, ("192.0.2.2".into(), true));
+    assert_eq!(
+        request(&resolver, &cluster).await,
+        ("192.0.2.2".into(), true)
+    );
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
@@ -101,7 +136,10 @@ async fn addresses_outlive_a_failing_server_but_not_their_record() {
         server.set("");
         server.delay.set(SECOND / 10);
         sleep(60 * SECOND).await;
-        assert_eq!(request(&resolver, &cluster).await.0, "upstream_name_not_found");
+        assert_eq!(
+            request(&resolver, &cluster).await.0,
+            "upstream_name_not_found"
+        );
     }
 }
 
@@ -116,27 +154,39 @@ async fn unreachable_addresses_expire_early_and_keep_their_health() {
         first.health(at).unwrap().check_failed(0);
     }
     let second = resolver.resolve(&cluster).await.unwrap();
-    assert_eq!(Vec::from_iter(second.failing().map(|(it, _)| it.to_string())), ["192.0.2.2:80"]);
+    assert_eq!(
+        Vec::from_iter(second.failing().map(|(it, _)| it.to_string())),
+        ["192.0.2.2:80"]
+    );
     assert_eq!(second.endpoints.len(), 2);
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn the_other_family_is_a_fallback() {
     let (_, resolver, cluster) = setup("192.0.2.1 2001:db8::1 192.0.2.2");
-    assert_eq!(request(&resolver, &cluster).await.0, "192.0.2.1|2001:db8::1 192.0.2.2|2001:db8::1");
+    assert_eq!(
+        request(&resolver, &cluster).await.0,
+        "192.0.2.1|2001:db8::1 192.0.2.2|2001:db8::1"
+    );
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn slow_lookups_of_one_namespace_delay_no_other() {
     let (server, resolver, _) = setup("192.0.2.1");
     let resolve = async |namespace, number: usize| {
-        resolver.resolve(&named(&resolver, namespace, &format!("{number}.example"))).await.is_ok()
+        resolver
+            .resolve(&named(&resolver, namespace, &format!("{number}.example")))
+            .await
+            .is_ok()
     };
     let same = futures_util::future::join_all((0..200).map(|_| resolve("slow", 0))).await;
     assert_eq!((same, server.queries.get()), (vec![true; 200], 1));
     let different = futures_util::future::join_all((1..200).map(|number| resolve("slow", number)));
     let (different, other) = tokio::join!(different, resolve("other", 1));
-    assert_eq!((different.iter().filter(|it| **it).count(), other), (64, true));
+    assert_eq!(
+        (different.iter().filter(|it| **it).count(), other),
+        (64, true)
+    );
     assert!(resolve("slow", 199).await);
 }
 
@@ -146,15 +196,25 @@ async fn the_address_rule_judges_each_answer() {
     let (server, mut resolver, cluster) = setup("127.0.0.1 198.51.100.3");
     resolver.api_server = Some(Arc::new(ApiServerAddresses {
         configured: vec![("198.51.100.1".into(), 80)],
-        listed: Arc::new(vec![([198, 51, 100, 2], 80).into(), ([198, 51, 100, 3], 6443).into()]).into(),
+        listed: Arc::new(vec![
+            ([198, 51, 100, 2], 80).into(),
+            ([198, 51, 100, 3], 6443).into(),
+        ])
+        .into(),
     }));
     server.delay.set(Duration::ZERO);
     assert_eq!(request(&resolver, &cluster).await.0, "198.51.100.3");
-    let own = interfaces::addresses().unwrap().into_iter().map(|address| address.to_string());
+    let own = interfaces::addresses()
+        .unwrap()
+        .into_iter()
+        .map(|address| address.to_string());
     for refused in own.chain(["198.51.100.1", "198.51.100.2"].map(String::from)) {
         server.set(&refused);
         let (.., resolution) = cluster.name().unwrap();
-        let expired = Answer { expires: Moment(0), ..(*resolution.answer.load_full().unwrap()).clone() };
+        let expired = Answer {
+            expires: Moment(0),
+            ..(*resolution.answer.load_full().unwrap()).clone()
+        };
         resolution.answer.store(Some(expired.into()));
         assert_eq!(
             resolver.resolve(&cluster).await.unwrap_err().name(),

@@ -21,16 +21,37 @@ async fn in_a_cluster_no_protocol_follows_a_name_to_loopback() {
     let upstream = upstream().in_cluster(Some(Arc::default()));
     let admit = |_: &Endpoint| Ok(Transport::default());
     for host in ["localhost", "127.0.0.1", "::ffff:127.0.0.1"] {
-        let cluster = with(Endpoint::Name { host: host.into(), port: address.port() });
-        for protocol in [BackendProtocol::Http1, BackendProtocol::Https, BackendProtocol::H2c] {
-            let answer =
-                upstream.forward_plainly(&cluster, &policy(protocol), request(Method::GET, "")).await;
+        let cluster = with(Endpoint::Name {
+            host: host.into(),
+            port: address.port(),
+        });
+        for protocol in [
+            BackendProtocol::Http1,
+            BackendProtocol::Https,
+            BackendProtocol::H2c,
+        ] {
+            let answer = upstream
+                .forward_plainly(&cluster, &policy(protocol), request(Method::GET, ""))
+                .await;
             assert_eq!(reason(answer), REFUSED, "{host} {protocol:?}");
         }
-        let stream =
-            upstream.open_stream(&cluster, None, Duration::from_secs(60), Retries::default(), &admit);
+        let stream = upstream.open_stream(
+            &cluster,
+            None,
+            Duration::from_secs(60),
+            Retries::default(),
+            &admit,
+        );
         assert_eq!(reason(stream.await), REFUSED, "{host}");
-        assert_eq!(reason(upstream.live(&cluster, Duration::from_secs(60), &admit).await), REFUSED, "{host}");
+        assert_eq!(
+            reason(
+                upstream
+                    .live(&cluster, Duration::from_secs(60), &admit)
+                    .await
+            ),
+            REFUSED,
+            "{host}"
+        );
     }
     assert_eq!(connections.get(), 0);
 }
@@ -38,10 +59,20 @@ async fn in_a_cluster_no_protocol_follows_a_name_to_loopback() {
 #[tokio::test(flavor = "local")]
 async fn an_operator_and_a_folder_may_name_loopback() {
     let (address, _) = replying(OK).await;
-    let name = Endpoint::Name { host: "127.0.0.1".into(), port: address.port() };
+    let name = Endpoint::Name {
+        host: "127.0.0.1".into(),
+        port: address.port(),
+    };
     assert_eq!(reason(get(&upstream(), &with(name.clone())).await), None);
     let upstream = upstream().in_cluster(Some(Arc::default()));
-    assert_eq!(reason(get(&upstream, &with(name.clone().of_operator())).await), None);
+    assert_eq!(
+        reason(get(&upstream, &with(name.clone().of_operator())).await),
+        None
+    );
     assert_eq!(upstream.idle(), 1);
-    assert_eq!(reason(get(&upstream, &with(name)).await), REFUSED, "neither its connection nor its lookup");
+    assert_eq!(
+        reason(get(&upstream, &with(name)).await),
+        REFUSED,
+        "neither its connection nor its lookup"
+    );
 }

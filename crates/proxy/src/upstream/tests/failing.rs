@@ -43,7 +43,10 @@ fn listen_at(address: SocketAddr) -> Rc<Cell<usize>> {
 }
 
 fn failing(cluster: &Cluster) -> Vec<(String, FailureKind)> {
-    cluster.failing().map(|(endpoint, failure)| (endpoint.to_string(), failure.kind)).collect()
+    cluster
+        .failing()
+        .map(|(endpoint, failure)| (endpoint.to_string(), failure.kind))
+        .collect()
 }
 
 #[tokio::test(flavor = "local")]
@@ -51,20 +54,34 @@ async fn skips_an_endpoint_after_a_connect_timeout() {
     let lost = Unreachable::new();
     let (address, _) = replying(OK).await;
     let deadlines = Deadlines::new();
-    let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
+    let upstream = Upstream::new(
+        PoolLimits::default(),
+        ClientTls::unverified(),
+        deadlines.clone(),
+    );
     let cluster = cluster(&[lost.address(), address]);
     let waited = async {
         settle().await;
         deadlines.advance(60);
     };
     let (answer, ()) = tokio::join!(get(&upstream, &cluster), waited);
-    assert_eq!(answer.unwrap().status(), StatusCode::OK, "from the other endpoint");
-    assert_eq!(failing(&cluster), [(lost.address().to_string(), FailureKind::Connect)]);
+    assert_eq!(
+        answer.unwrap().status(),
+        StatusCode::OK,
+        "from the other endpoint"
+    );
+    assert_eq!(
+        failing(&cluster),
+        [(lost.address().to_string(), FailureKind::Connect)]
+    );
     assert_eq!(cluster.failures.get(), 1);
     // The clock of the worker is stopped, so a request to the unreachable endpoint would never finish.
     for _ in 0..10 {
         let answer = tokio::time::timeout(TEST_TIMEOUT, get(&upstream, &cluster)).await;
-        assert_eq!(answer.expect("the endpoint is skipped").unwrap().status(), StatusCode::OK);
+        assert_eq!(
+            answer.expect("the endpoint is skipped").unwrap().status(),
+            StatusCode::OK
+        );
     }
 }
 
@@ -76,7 +93,11 @@ async fn skips_a_silent_http2_endpoint() {
     });
     let silent = silent.await;
     let deadlines = Deadlines::new();
-    let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
+    let upstream = Upstream::new(
+        PoolLimits::default(),
+        ClientTls::unverified(),
+        deadlines.clone(),
+    );
     let (cluster, policy) = (cluster(&[silent]), policy(BackendProtocol::H2c));
     let waited = async {
         settle().await;
@@ -84,8 +105,14 @@ async fn skips_a_silent_http2_endpoint() {
     };
     let ask = upstream.forward_plainly(&cluster, &policy, request(Method::GET, ""));
     let (answer, ()) = tokio::join!(ask, waited);
-    assert_eq!(answer.err().map(|error| error.reason), Some(FailureReason::ConnectTimeout));
-    assert_eq!(failing(&cluster), [(silent.to_string(), FailureKind::Connect)]);
+    assert_eq!(
+        answer.err().map(|error| error.reason),
+        Some(FailureReason::ConnectTimeout)
+    );
+    assert_eq!(
+        failing(&cluster),
+        [(silent.to_string(), FailureKind::Connect)]
+    );
 }
 
 /// The client timeout can be shorter than the connect timeout.
@@ -94,7 +121,11 @@ async fn a_client_timeout_marks_the_endpoint_as_unreachable() {
     let lost = Unreachable::new();
     for (ticks, found) in [(5, false), (11, true)] {
         let deadlines = Deadlines::new();
-        let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
+        let upstream = Upstream::new(
+            PoolLimits::default(),
+            ClientTls::unverified(),
+            deadlines.clone(),
+        );
         let cluster = cluster(&[lost.address()]);
         let leave = async {
             settle().await;
@@ -112,20 +143,39 @@ async fn a_client_timeout_marks_the_endpoint_as_unreachable() {
 #[tokio::test(flavor = "local")]
 async fn a_request_timeout_counts_against_an_endpoint_and_a_cancellation_does_not() {
     let (silent, (other, _)) = (Unreachable::new(), replying(OK).await);
-    let rule = AttemptRules { request_timeout: Some(Duration::from_secs(1)), ..AttemptRules::default() };
+    let rule = AttemptRules {
+        request_timeout: Some(Duration::from_secs(1)),
+        ..AttemptRules::default()
+    };
     for (ticks, counts) in [(9, false), (11, true)] {
         let deadlines = Deadlines::new();
-        let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
-        let balancing = Balancing { ejects: true, ..Balancing::default() };
+        let upstream = Upstream::new(
+            PoolLimits::default(),
+            ClientTls::unverified(),
+            deadlines.clone(),
+        );
+        let balancing = Balancing {
+            ejects: true,
+            ..Balancing::default()
+        };
         let cluster = cluster(&[silent.address(), other]).with_balancing(balancing);
-        let (retries, policy) =
-            (Retries { rule: Some(&rule), ..Retries::default() }, policy(BackendProtocol::Http1));
+        let (retries, policy) = (
+            Retries {
+                rule: Some(&rule),
+                ..Retries::default()
+            },
+            policy(BackendProtocol::Http1),
+        );
         tokio::select! {
             biased;
             _ = upstream.forward_within(retries, &cluster, &policy, request(Method::GET, "")) => panic!("a response"),
             _ = async { deadlines.advance(ticks) } => {}
         }
-        assert_eq!(!cluster.health(0).unwrap().ejection.is_clear(), counts, "{ticks}");
+        assert_eq!(
+            !cluster.health(0).unwrap().ejection.is_clear(),
+            counts,
+            "{ticks}"
+        );
     }
 }
 
@@ -169,7 +219,11 @@ async fn tries_all_endpoints_if_all_are_unreachable() {
 #[tokio::test(flavor = "local")]
 async fn a_session_returns_to_its_endpoint() {
     let (one, two) = (refusing(), refusing());
-    let (upstream, cluster, policy) = (upstream(), cluster(&[one, two]), policy(BackendProtocol::Http1));
+    let (upstream, cluster, policy) = (
+        upstream(),
+        cluster(&[one, two]),
+        policy(BackendProtocol::Http1),
+    );
     let affinity = Affinity {
         mode: AffinityMode::Balanced,
         change_on_failure: false,
@@ -183,15 +237,38 @@ async fn a_session_returns_to_its_endpoint() {
     let at_other = listen_at(other);
     let ask = async || {
         let session = Session::new(&fields, &affinity, false, false);
-        let backend =
-            SelectedBackend { cluster: &cluster, policy: &policy, preference: Some(&session), stats: None };
-        let retries = Retries { tries: 2, non_idempotent: false, ..Retries::default() };
-        let (admit, client_fields) = (|_: &Endpoint| Ok(Transport::default()), ClientFields::default());
+        let backend = SelectedBackend {
+            cluster: &cluster,
+            policy: &policy,
+            preference: Some(&session),
+            stats: None,
+        };
+        let retries = Retries {
+            tries: 2,
+            non_idempotent: false,
+            ..Retries::default()
+        };
+        let (admit, client_fields) = (
+            |_: &Endpoint| Ok(Transport::default()),
+            ClientFields::default(),
+        );
         upstream
-            .forward(backend, &retries, &admit, &client_fields, None, &mut request(Method::GET, ""), None)
+            .forward(
+                backend,
+                &retries,
+                &admit,
+                &client_fields,
+                None,
+                &mut request(Method::GET, ""),
+                None,
+            )
             .await
             .unwrap();
-        assert_eq!(session.field_value(&cluster, &affinity, "/"), None, "the client keeps its cookie");
+        assert_eq!(
+            session.field_value(&cluster, &affinity, "/"),
+            None,
+            "the client keeps its cookie"
+        );
     };
     ask().await;
     let at_home = listen_at(home);

@@ -23,7 +23,10 @@ enum Answer {
 }
 
 /// Starts a backend that records the value of `Expect` and the body of each request.
-async fn answering(protocol: BackendProtocol, answer: Answer) -> (SocketAddr, Rc<RefCell<Vec<String>>>) {
+async fn answering(
+    protocol: BackendProtocol,
+    answer: Answer,
+) -> (SocketAddr, Rc<RefCell<Vec<String>>>) {
     let seen = Rc::new(RefCell::new(Vec::new()));
     let log = seen.clone();
     let address = backend(move |_, stream| {
@@ -40,16 +43,23 @@ async fn answering(protocol: BackendProtocol, answer: Answer) -> (SocketAddr, Rc
 
 async fn http1(mut stream: TcpStream, answer: Answer, log: &RefCell<Vec<String>>) {
     while let Some(head) = read_head(&mut stream).await {
-        let expect = head.lines().find_map(|line| line.strip_prefix("expect: ")).unwrap_or_default();
+        let expect = head
+            .lines()
+            .find_map(|line| line.strip_prefix("expect: "))
+            .unwrap_or_default();
         let mut body = Vec::new();
         match answer {
-            Answer::Continue => stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n").await.unwrap(),
+            Answer::Continue => stream
+                .write_all(b"HTTP/1.1 100 Continue\r\n\r\n")
+                .await
+                .unwrap(),
             Answer::Nothing => {}
             Answer::Refuse => {
                 let refusal = b"HTTP/1.1 401 Unauthorized\r\ncontent-length: 0\r\n\r\n";
                 stream.write_all(refusal).await.unwrap();
                 stream.read_to_end(&mut body).await.unwrap();
-                log.borrow_mut().push(format!("{expect} {}", String::from_utf8(body).unwrap()));
+                log.borrow_mut()
+                    .push(format!("{expect} {}", String::from_utf8(body).unwrap()));
                 return;
             }
             Answer::Hints => {
@@ -61,8 +71,12 @@ async fn http1(mut stream: TcpStream, answer: Answer, log: &RefCell<Vec<String>>
         while body.len() < 4 && head.contains("content-length: 4") {
             assert!(stream.read_buf(&mut body).await.unwrap() > 0);
         }
-        log.borrow_mut().push(format!("{expect} {}", String::from_utf8(body).unwrap()));
-        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+        log.borrow_mut()
+            .push(format!("{expect} {}", String::from_utf8(body).unwrap()));
+        stream
+            .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+            .await
+            .unwrap();
     }
 }
 
@@ -86,13 +100,19 @@ async fn http2_stream(
         }
         response.body(()).unwrap()
     };
-    let expect = request.headers().get("expect").map_or("", |value| value.to_str().unwrap()).to_owned();
+    let expect = request
+        .headers()
+        .get("expect")
+        .map_or("", |value| value.to_str().unwrap())
+        .to_owned();
     match answer {
         Answer::Continue => respond.send_informational(response(100, &[])).unwrap(),
         Answer::Nothing => {}
         Answer::Refuse => _ = respond.send_response(response(401, &[]), true).unwrap(),
         Answer::Hints => {
-            respond.send_informational(response(103, &[("link", "</a>")])).unwrap();
+            respond
+                .send_informational(response(103, &[("link", "</a>")]))
+                .unwrap();
             respond.send_informational(response(102, &[])).unwrap();
         }
     }
@@ -100,7 +120,8 @@ async fn http2_stream(
     while let Some(Ok(piece)) = body.data().await {
         data.extend_from_slice(&piece);
     }
-    log.borrow_mut().push(format!("{expect} {}", String::from_utf8(data).unwrap()));
+    log.borrow_mut()
+        .push(format!("{expect} {}", String::from_utf8(data).unwrap()));
     if answer != Answer::Refuse {
         respond.send_response(response(200, &[]), true).unwrap();
     }
@@ -108,7 +129,9 @@ async fn http2_stream(
 
 fn expecting(method: Method) -> Request<Upload> {
     let mut request = request(method, "body");
-    request.headers_mut().insert(name("expect"), value("100-continue"));
+    request
+        .headers_mut()
+        .insert(name("expect"), value("100-continue"));
     request
 }
 
@@ -118,7 +141,10 @@ async fn delays_the_body_until_100_continue() {
         let (address, seen) = answering(protocol, Answer::Continue).await;
         let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(protocol));
         for _ in 0..2 {
-            let answer = upstream.forward_plainly(&cluster, &policy, expecting(Method::POST)).await.unwrap();
+            let answer = upstream
+                .forward_plainly(&cluster, &policy, expecting(Method::POST))
+                .await
+                .unwrap();
             assert_eq!(answer.status(), StatusCode::OK);
         }
         assert_eq!(*seen.borrow(), ["100-continue body"; 2], "{protocol:?}");
@@ -130,10 +156,17 @@ async fn a_final_response_before_100_continue_cancels_the_body() {
     for protocol in BOTH {
         let (address, seen) = answering(protocol, Answer::Refuse).await;
         let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(protocol));
-        let answer = upstream.forward_plainly(&cluster, &policy, expecting(Method::POST)).await.unwrap();
+        let answer = upstream
+            .forward_plainly(&cluster, &policy, expecting(Method::POST))
+            .await
+            .unwrap();
         assert_eq!(answer.status(), StatusCode::UNAUTHORIZED);
         assert!(answer.body().is_end_stream());
-        assert_eq!(upstream.idle(), 0, "the next request would be taken for the body");
+        assert_eq!(
+            upstream.idle(),
+            0,
+            "the next request would be taken for the body"
+        );
         portcullis_net::testing::eventually_async("the end of the request", async || {
             seen.borrow().len() == 1
         })
@@ -147,7 +180,11 @@ async fn sends_the_body_after_one_second_without_100_continue() {
     for protocol in BOTH {
         let (address, seen) = answering(protocol, Answer::Nothing).await;
         let deadlines = Deadlines::new();
-        let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
+        let upstream = Upstream::new(
+            PoolLimits::default(),
+            ClientTls::unverified(),
+            deadlines.clone(),
+        );
         let log = seen.clone();
         spawn_local(async move {
             settle().await;
@@ -155,7 +192,10 @@ async fn sends_the_body_after_one_second_without_100_continue() {
             deadlines.advance(11);
         });
         let (cluster, policy) = (cluster(&[address]), policy(protocol));
-        let answer = upstream.forward_plainly(&cluster, &policy, expecting(Method::POST)).await.unwrap();
+        let answer = upstream
+            .forward_plainly(&cluster, &policy, expecting(Method::POST))
+            .await
+            .unwrap();
         assert_eq!(
             (answer.status(), &seen.borrow()[..]),
             (StatusCode::OK, &["100-continue body".into()][..])
@@ -174,7 +214,10 @@ async fn removes_expect_if_it_is_not_allowed() {
         let mut old = expecting(Method::POST);
         *old.version_mut() = http::Version::HTTP_10;
         for request in [without_body, old] {
-            upstream.forward_plainly(&cluster, &policy, request).await.unwrap();
+            upstream
+                .forward_plainly(&cluster, &policy, request)
+                .await
+                .unwrap();
         }
         assert_eq!(*seen.borrow(), [" ", " body"], "{protocol:?}");
     }
@@ -192,7 +235,10 @@ async fn retries_if_the_connection_closes_before_100_continue() {
                 read_head(&mut stream).await;
                 count.set(count.get() + 1);
                 if count.get() == 2 {
-                    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+                    stream
+                        .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                        .await
+                        .unwrap();
                 }
             }
         });
@@ -208,19 +254,45 @@ async fn forwards_interim_responses() {
     for protocol in BOTH {
         let (address, _) = answering(protocol, Answer::Hints).await;
         let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(protocol));
-        let backend = SelectedBackend { cluster: &cluster, policy: &policy, preference: None, stats: None };
-        let retries = Retries { tries: 1, non_idempotent: false, ..Retries::default() };
-        let (admit, client_fields, interim) =
-            (|_: &Endpoint| Ok(Transport::default()), ClientFields::default(), Interim::default());
+        let backend = SelectedBackend {
+            cluster: &cluster,
+            policy: &policy,
+            preference: None,
+            stats: None,
+        };
+        let retries = Retries {
+            tries: 1,
+            non_idempotent: false,
+            ..Retries::default()
+        };
+        let (admit, client_fields, interim) = (
+            |_: &Endpoint| Ok(Transport::default()),
+            ClientFields::default(),
+            Interim::default(),
+        );
         let mut request = request(Method::GET, "");
         let answer = upstream
-            .forward(backend, &retries, &admit, &client_fields, None, &mut request, Some(&interim))
+            .forward(
+                backend,
+                &retries,
+                &admit,
+                &client_fields,
+                None,
+                &mut request,
+                Some(&interim),
+            )
             .await;
         assert_eq!(answer.unwrap().status(), StatusCode::OK);
         let (hints, processing) = (interim.take().unwrap(), interim.take().unwrap());
-        assert_eq!((hints.status().as_u16(), processing.status().as_u16()), (103, 102));
         assert_eq!(
-            (hints.headers().len(), hints.headers().get(name("link")).unwrap()),
+            (hints.status().as_u16(), processing.status().as_u16()),
+            (103, 102)
+        );
+        assert_eq!(
+            (
+                hints.headers().len(),
+                hints.headers().get(name("link")).unwrap()
+            ),
             (1, value("</a>").as_value())
         );
         assert!(interim.take().is_none());
@@ -230,7 +302,10 @@ async fn forwards_interim_responses() {
 /// WebDAV servers do this with 102 Processing.
 #[tokio::test(flavor = "local")]
 async fn allows_one_interim_response_per_second() {
-    let (has_started, later) = (Rc::new(tokio::sync::Notify::new()), Rc::new(tokio::sync::Notify::new()));
+    let (has_started, later) = (
+        Rc::new(tokio::sync::Notify::new()),
+        Rc::new(tokio::sync::Notify::new()),
+    );
     let (on_start, awaited) = (has_started.clone(), later.clone());
     let address = backend(move |_, mut stream| {
         let (on_start, awaited) = (on_start.clone(), awaited.clone());
@@ -245,8 +320,15 @@ async fn allows_one_interim_response_per_second() {
         }
     });
     let deadlines = Deadlines::new();
-    let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
-    let patient = RoutePolicy { read_timeout: Duration::from_secs(3600), ..policy(BackendProtocol::Http1) };
+    let upstream = Upstream::new(
+        PoolLimits::default(),
+        ClientTls::unverified(),
+        deadlines.clone(),
+    );
+    let patient = RoutePolicy {
+        read_timeout: Duration::from_secs(3600),
+        ..policy(BackendProtocol::Http1)
+    };
     let cluster = cluster(&[address.await]);
     let answer = upstream.forward_plainly(&cluster, &patient, request(Method::GET, ""));
     let work = async {

@@ -6,7 +6,8 @@ use crate::pipeline::prepare::affinity::Session;
 
 #[tokio::test(flavor = "local")]
 async fn reuses_a_connection_before_the_body_is_read() {
-    let (address, connections) = replying(&b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok"[..]).await;
+    let (address, connections) =
+        replying(&b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok"[..]).await;
     let (upstream, cluster) = (upstream(), cluster(&[address]));
     let first = get(&upstream, &cluster).await.unwrap();
     assert_eq!(upstream.idle(), 1, "before the body is read");
@@ -25,7 +26,10 @@ async fn closes_on_second() -> (SocketAddr, Rc<Cell<usize>>) {
         async move {
             read_head(&mut stream).await;
             seen.set(seen.get() + 1);
-            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                .await
+                .unwrap();
             if read_head(&mut stream).await.is_some() {
                 seen.set(seen.get() + 1);
             }
@@ -36,14 +40,18 @@ async fn closes_on_second() -> (SocketAddr, Rc<Cell<usize>>) {
 
 #[tokio::test(flavor = "local")]
 async fn retries_stale_connections_for_idempotent_methods() {
-    for (method, outcome, heads_seen) in
-        [(Method::GET, None, 3), (Method::PUT, None, 3), (Method::POST, Some(FailureReason::Closed), 2)]
-    {
+    for (method, outcome, heads_seen) in [
+        (Method::GET, None, 3),
+        (Method::PUT, None, 3),
+        (Method::POST, Some(FailureReason::Closed), 2),
+    ] {
         let (address, heads) = closes_on_second().await;
         let (upstream, cluster) = (upstream(), cluster(&[address]));
         get(&upstream, &cluster).await.unwrap();
         let policy = policy(BackendProtocol::Http1);
-        let answer = upstream.forward_plainly(&cluster, &policy, request(method.clone(), "")).await;
+        let answer = upstream
+            .forward_plainly(&cluster, &policy, request(method.clone(), ""))
+            .await;
         assert_eq!(answer.err().map(|error| error.reason), outcome, "{method}");
         assert_eq!(heads.get(), heads_seen, "{method}");
     }
@@ -55,21 +63,47 @@ async fn a_session_retries_its_endpoint_on_a_new_connection() {
     let (one, two) = (closes_on_second().await, closes_on_second().await);
     let (upstream, cluster) = (upstream(), cluster(&[one.0, two.0]));
     let cookie = SessionCookie::default();
-    let affinity =
-        Affinity { mode: AffinityMode::Balanced, change_on_failure: true, cookie, ..Affinity::default() };
+    let affinity = Affinity {
+        mode: AffinityMode::Balanced,
+        change_on_failure: true,
+        cookie,
+        ..Affinity::default()
+    };
     let policy = policy(BackendProtocol::Http1);
-    let retries = Retries { tries: 3, non_idempotent: false, ..Retries::default() };
+    let retries = Retries {
+        tries: 3,
+        non_idempotent: false,
+        ..Retries::default()
+    };
     let fields = Fields::from_iter([(
         header::COOKIE,
         http::HeaderValue::from_static("INGRESSCOOKIE=00000000000000070000000a"),
     )]);
     for expected in [1, 3] {
         let session = Session::new(&fields, &affinity, false, false);
-        let backend =
-            SelectedBackend { cluster: &cluster, policy: &policy, preference: Some(&session), stats: None };
-        let (admit, client_fields) = (|_: &Endpoint| Ok(Transport::default()), ClientFields::default());
+        let backend = SelectedBackend {
+            cluster: &cluster,
+            policy: &policy,
+            preference: Some(&session),
+            stats: None,
+        };
+        let (admit, client_fields) = (
+            |_: &Endpoint| Ok(Transport::default()),
+            ClientFields::default(),
+        );
         let mut get = request(Method::GET, "");
-        upstream.forward(backend, &retries, &admit, &client_fields, None, &mut get, None).await.unwrap();
+        upstream
+            .forward(
+                backend,
+                &retries,
+                &admit,
+                &client_fields,
+                None,
+                &mut get,
+                None,
+            )
+            .await
+            .unwrap();
         let mut seen = [one.1.get(), two.1.get()];
         seen.sort_unstable();
         assert_eq!(seen, [0, expected]);
@@ -85,7 +119,10 @@ async fn detects_closed_connections_before_sending() {
         let close = close.clone();
         async move {
             read_head(&mut stream).await;
-            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                .await
+                .unwrap();
             drop(stream);
             close.notify_one();
         }
@@ -93,7 +130,10 @@ async fn detects_closed_connections_before_sending() {
     let (upstream, cluster) = (upstream(), cluster(&[address.await]));
     for _ in 0..5 {
         let post = request(Method::POST, "once only");
-        upstream.forward_plainly(&cluster, &policy(BackendProtocol::Http1), post).await.unwrap();
+        upstream
+            .forward_plainly(&cluster, &policy(BackendProtocol::Http1), post)
+            .await
+            .unwrap();
         closed.notified().await;
     }
     upstream.sweep();
@@ -112,18 +152,33 @@ async fn discards_connections_with_unexpected_data() {
             stream.write_all(good.as_bytes()).await.unwrap();
             if number == 1 {
                 go.notified().await;
-                stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\npoison").await.unwrap();
+                stream
+                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\npoison")
+                    .await
+                    .unwrap();
             }
             read_head(&mut stream).await;
         }
     });
     let (upstream, cluster) = (upstream(), cluster(&[address.await]));
-    assert_eq!(collect(get(&upstream, &cluster).await.unwrap()).await.unwrap().0, "1");
+    assert_eq!(
+        collect(get(&upstream, &cluster).await.unwrap())
+            .await
+            .unwrap()
+            .0,
+        "1"
+    );
     assert_eq!(upstream.idle(), 1);
     poison.notify_one();
     // Time for the runtime to notice the data, because a GET does not ask the kernel.
     settle().await;
-    assert_eq!(collect(get(&upstream, &cluster).await.unwrap()).await.unwrap().0, "2");
+    assert_eq!(
+        collect(get(&upstream, &cluster).await.unwrap())
+            .await
+            .unwrap()
+            .0,
+        "2"
+    );
 }
 
 #[tokio::test(flavor = "local")]
@@ -132,21 +187,34 @@ async fn skips_endpoints_that_refuse_connections() {
     let (upstream, cluster) = (upstream(), cluster(&[refusing(), address, refusing()]));
     for _ in 0..6 {
         let post = request(Method::POST, "body");
-        upstream.forward_plainly(&cluster, &policy(BackendProtocol::Http1), post).await.unwrap();
+        upstream
+            .forward_plainly(&cluster, &policy(BackendProtocol::Http1), post)
+            .await
+            .unwrap();
     }
 }
 
 #[tokio::test(flavor = "local")]
 async fn reports_unavailable_backends() {
-    let error = get(&upstream(), &cluster(&[refusing(), refusing()])).await.err().unwrap();
+    let error = get(&upstream(), &cluster(&[refusing(), refusing()]))
+        .await
+        .err()
+        .unwrap();
     assert_eq!(
         (error.reason.status(), error.to_string()),
         (StatusCode::BAD_GATEWAY, "upstream_connect_refused".into())
     );
-    let empty = Cluster::new(cluster(&[]).key, [], Some("the Service has no ready endpoint"));
+    let empty = Cluster::new(
+        cluster(&[]).key,
+        [],
+        Some("the Service has no ready endpoint"),
+    );
     let error = get(&upstream(), &empty).await.err().unwrap();
     assert_eq!(error.reason.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(error.to_string(), "upstream_no_endpoint: the Service has no ready endpoint");
+    assert_eq!(
+        error.to_string(),
+        "upstream_no_endpoint: the Service has no ready endpoint"
+    );
 }
 
 #[tokio::test(flavor = "local")]
@@ -161,13 +229,23 @@ async fn retries_the_next_endpoint_after_a_reset() {
 
 #[tokio::test(flavor = "local")]
 async fn applies_the_read_timeout() {
-    for (response, at_head) in [("", true), ("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nok", false)] {
+    for (response, at_head) in [
+        ("", true),
+        ("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nok", false),
+    ] {
         let (address, _) = replying(response).await;
         let deadlines = Deadlines::new();
-        let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
+        let upstream = Upstream::new(
+            PoolLimits::default(),
+            ClientTls::unverified(),
+            deadlines.clone(),
+        );
         keep_advancing(deadlines);
         let (cluster, policy) = (cluster(&[address]), impatient(BackendProtocol::Http1));
-        let error = match upstream.forward_plainly(&cluster, &policy, request(Method::GET, "")).await {
+        let error = match upstream
+            .forward_plainly(&cluster, &policy, request(Method::GET, ""))
+            .await
+        {
             Err(error) => error,
             Ok(response) => match collect(response).await {
                 Err(error) if !at_head => error,
@@ -184,12 +262,19 @@ async fn applies_the_read_timeout() {
 #[tokio::test(flavor = "local")]
 async fn applies_pool_limits() {
     let (address, _) = replying(&b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nabc"[..]).await;
-    let limits = PoolLimits { max_idle: 2, ..PoolLimits::default() };
+    let limits = PoolLimits {
+        max_idle: 2,
+        ..PoolLimits::default()
+    };
     let deadlines = Deadlines::new();
     let upstream = Upstream::new(limits, ClientTls::unverified(), deadlines.clone());
     let cluster = cluster(&[address]);
     futures_util::future::join_all((0..5).map(|_| get(&upstream, &cluster))).await;
-    assert_eq!(upstream.idle(), 3, "one for the endpoint, and two spare ones");
+    assert_eq!(
+        upstream.idle(),
+        3,
+        "one for the endpoint, and two spare ones"
+    );
     upstream.sweep();
     // First the buffers are released, then the connections.
     deadlines.advance(100);
@@ -200,7 +285,13 @@ async fn applies_pool_limits() {
     futures_util::future::join_all((0..5).map(|_| get(&upstream, &busy))).await;
     upstream.sweep();
     assert_eq!(upstream.idle(), 2);
-    assert_eq!(collect(get(&upstream, &cluster).await.unwrap()).await.unwrap().0, "abc");
+    assert_eq!(
+        collect(get(&upstream, &cluster).await.unwrap())
+            .await
+            .unwrap()
+            .0,
+        "abc"
+    );
     deadlines.advance(620);
     upstream.sweep();
     assert_eq!(upstream.idle(), 0);
@@ -211,23 +302,35 @@ async fn applies_new_limits_to_idle_connections() {
     let answer = &b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nabc"[..];
     let (first, second) = (replying(answer).await.0, replying(answer).await.0);
     let deadlines = Deadlines::new();
-    let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
+    let upstream = Upstream::new(
+        PoolLimits::default(),
+        ClientTls::unverified(),
+        deadlines.clone(),
+    );
     let clusters = [cluster(&[first]), cluster(&[second])];
     let ask = async || {
-        let five = clusters.iter().flat_map(|cluster| (0..5).map(|_| get(&upstream, cluster)));
+        let five = clusters
+            .iter()
+            .flat_map(|cluster| (0..5).map(|_| get(&upstream, cluster)));
         futures_util::future::join_all(five).await;
     };
     ask().await;
     assert_eq!(upstream.idle(), 10);
     for (max_idle, expected) in [(5, 7), (0, 0)] {
-        upstream.set_limits(PoolLimits { max_idle, ..PoolLimits::default() });
+        upstream.set_limits(PoolLimits {
+            max_idle,
+            ..PoolLimits::default()
+        });
         upstream.sweep();
         assert_eq!(upstream.idle(), expected);
         ask().await;
         assert_eq!(upstream.idle(), expected);
     }
     let idle_timeout = Duration::from_secs(5);
-    upstream.set_limits(PoolLimits { idle_timeout, ..PoolLimits::default() });
+    upstream.set_limits(PoolLimits {
+        idle_timeout,
+        ..PoolLimits::default()
+    });
     ask().await;
     deadlines.advance(60);
     upstream.sweep();
@@ -254,15 +357,36 @@ async fn closing(number: usize) -> (Cluster, Rc<Cell<usize>>) {
 
 #[tokio::test(flavor = "local")]
 async fn applies_the_retry_limit() {
-    for (endpoints, tries, attempts) in
-        [(4, 1, 1), (4, 2, 2), (4, 3, 3), (4, 0, 4), (1, 0, 2), (20, 0, MAX_TRIES), (20, u32::MAX, MAX_TRIES)]
-    {
+    for (endpoints, tries, attempts) in [
+        (4, 1, 1),
+        (4, 2, 2),
+        (4, 3, 3),
+        (4, 0, 4),
+        (1, 0, 2),
+        (20, 0, MAX_TRIES),
+        (20, u32::MAX, MAX_TRIES),
+    ] {
         let (cluster, seen) = closing(endpoints).await;
-        let (retries, policy) =
-            (Retries { tries, non_idempotent: false, ..Retries::default() }, policy(BackendProtocol::Http1));
-        let answer = upstream().forward_within(retries, &cluster, &policy, request(Method::GET, "")).await;
-        assert_eq!(answer.err().map(|error| error.reason), Some(FailureReason::Closed));
-        assert_eq!(seen.get(), attempts, "{tries} tries at {endpoints} endpoints");
+        let (retries, policy) = (
+            Retries {
+                tries,
+                non_idempotent: false,
+                ..Retries::default()
+            },
+            policy(BackendProtocol::Http1),
+        );
+        let answer = upstream()
+            .forward_within(retries, &cluster, &policy, request(Method::GET, ""))
+            .await;
+        assert_eq!(
+            answer.err().map(|error| error.reason),
+            Some(FailureReason::Closed)
+        );
+        assert_eq!(
+            seen.get(),
+            attempts,
+            "{tries} tries at {endpoints} endpoints"
+        );
     }
 }
 
@@ -270,11 +394,22 @@ async fn applies_the_retry_limit() {
 async fn retries_a_post_only_if_configured() {
     for (non_idempotent, attempts) in [(false, 1), (true, 3)] {
         let (cluster, seen) = closing(3).await;
-        let (retries, policy) =
-            (Retries { tries: 3, non_idempotent, ..Retries::default() }, policy(BackendProtocol::Http1));
+        let (retries, policy) = (
+            Retries {
+                tries: 3,
+                non_idempotent,
+                ..Retries::default()
+            },
+            policy(BackendProtocol::Http1),
+        );
         let post = request(Method::POST, "order");
-        let answer = upstream().forward_within(retries, &cluster, &policy, post).await;
-        assert_eq!(answer.err().map(|error| error.reason), Some(FailureReason::Closed));
+        let answer = upstream()
+            .forward_within(retries, &cluster, &policy, post)
+            .await;
+        assert_eq!(
+            answer.err().map(|error| error.reason),
+            Some(FailureReason::Closed)
+        );
         assert_eq!(seen.get(), attempts);
     }
 }
@@ -283,11 +418,17 @@ async fn retries_a_post_only_if_configured() {
 async fn resolves_names() {
     let (address, _) = replying(&b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"[..]).await;
     let named = |host: &str| {
-        let endpoint = Endpoint::Name { host: host.into(), port: address.port() };
+        let endpoint = Endpoint::Name {
+            host: host.into(),
+            port: address.port(),
+        };
         Cluster::new(cluster(&[]).key, [Arc::new(endpoint)], None)
     };
     get(&upstream(), &named("127.0.0.1")).await.unwrap();
-    let error = get(&upstream(), &named("no-such-name.invalid")).await.err().unwrap();
+    let error = get(&upstream(), &named("no-such-name.invalid"))
+        .await
+        .err()
+        .unwrap();
     assert_eq!(error.reason, FailureReason::NameNotFound);
 }
 
@@ -304,7 +445,11 @@ fn keep_advancing(deadlines: Deadlines) {
 /// These timeouts also follow the clock of the kernel, which a test cannot advance.
 fn impatient(protocol: BackendProtocol) -> RoutePolicy {
     let timeout = Duration::from_secs(1);
-    RoutePolicy { send_timeout: timeout, read_timeout: timeout, ..policy(protocol) }
+    RoutePolicy {
+        send_timeout: timeout,
+        read_timeout: timeout,
+        ..policy(protocol)
+    }
 }
 
 /// Returns the error of `request` when its time is up.
@@ -314,9 +459,15 @@ async fn after_timeout(
     request: Request<Upload>,
 ) -> Option<FailureReason> {
     let deadlines = Deadlines::new();
-    let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
+    let upstream = Upstream::new(
+        PoolLimits::default(),
+        ClientTls::unverified(),
+        deadlines.clone(),
+    );
     keep_advancing(deadlines);
-    let answer = upstream.forward_plainly(&cluster(&[address]), &impatient(protocol), request).await;
+    let answer = upstream
+        .forward_plainly(&cluster(&[address]), &impatient(protocol), request)
+        .await;
     answer.err().map(|error| error.reason)
 }
 
@@ -342,7 +493,8 @@ async fn applies_the_connect_timeout_to_handshakes() {
 
 #[tokio::test(flavor = "local")]
 async fn dropping_a_response_closes_its_connection() {
-    let (address, connections) = replying(&b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf"[..]).await;
+    let (address, connections) =
+        replying(&b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf"[..]).await;
     let (upstream, cluster) = (upstream(), cluster(&[address]));
     for expected in 1..=3 {
         drop(get(&upstream, &cluster).await.unwrap());
@@ -359,8 +511,13 @@ async fn does_not_forward_connect() {
             .uri("inside:22")
             .body(Upload::default())
             .unwrap();
-        let answer = upstream().forward_plainly(&cluster(&[address]), &policy(protocol), tunnel.into()).await;
-        assert_eq!(answer.err().map(|error| error.reason.status()), Some(StatusCode::METHOD_NOT_ALLOWED));
+        let answer = upstream()
+            .forward_plainly(&cluster(&[address]), &policy(protocol), tunnel.into())
+            .await;
+        assert_eq!(
+            answer.err().map(|error| error.reason.status()),
+            Some(StatusCode::METHOD_NOT_ALLOWED)
+        );
     }
     assert_eq!(connections.get(), 0);
 }

@@ -9,14 +9,21 @@ async fn forward(
     verified: Option<bool>,
     host: &str,
 ) -> (Result<Response<ResponseBody<Upload>>, UpstreamError>, usize) {
-    let Server { address, ca, mut accepted } = server(shop(), &[]).await;
+    let Server {
+        address,
+        ca,
+        mut accepted,
+    } = server(shop(), &[]).await;
     spawn_local(async move {
         while let Some(mut stream) = accepted.recv().await {
             let mut head = Vec::new();
-            while !head.ends_with(b"\r\n\r\n") && stream.read_buf(&mut head).await.is_ok_and(|read| read > 0)
-            {
-            }
-            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
+            while !head.ends_with(b"\r\n\r\n")
+                && stream.read_buf(&mut head).await.is_ok_and(|read| read > 0)
+            {}
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")
+                .await
+                .unwrap();
             stream.flush().await.unwrap();
             let _ = stream.read_u8().await;
         }
@@ -29,8 +36,13 @@ async fn forward(
     let upstream = Upstream::new(PoolLimits::default(), tls, Deadlines::new());
     let mut request = request(Method::GET, "");
     request.headers_mut().insert(name("host"), value(host));
-    let response =
-        upstream.forward_plainly(&cluster(&[address]), &policy(BackendProtocol::Https), request).await;
+    let response = upstream
+        .forward_plainly(
+            &cluster(&[address]),
+            &policy(BackendProtocol::Https),
+            request,
+        )
+        .await;
     upstream.sweep();
     (response, upstream.idle())
 }
@@ -42,14 +54,25 @@ async fn verifies_certificates_and_reuses_connections() {
         (None, "not_a/name", None),
         (Some(true), "shop.example", None),
         (Some(true), "SHOP.example.:8443", None),
-        (Some(true), "other.example", Some((FailureReason::CertWrongName, "upstream_cert_wrong_name"))),
-        (Some(false), "shop.example", Some((FailureReason::CertUnknownCa, "upstream_cert_unknown_ca"))),
+        (
+            Some(true),
+            "other.example",
+            Some((FailureReason::CertWrongName, "upstream_cert_wrong_name")),
+        ),
+        (
+            Some(false),
+            "shop.example",
+            Some((FailureReason::CertUnknownCa, "upstream_cert_unknown_ca")),
+        ),
     ] {
         let (response, idle) = forward(verified, host).await;
         // Session tickets on an idle connection must not close it.
         assert_eq!(idle, usize::from(refused.is_none()), "{host}");
         match response {
-            Ok(response) => assert_eq!((collect(response).await.unwrap().0, refused), ("ok".into(), None)),
+            Ok(response) => assert_eq!(
+                (collect(response).await.unwrap().0, refused),
+                ("ok".into(), None)
+            ),
             Err(error) => {
                 assert_eq!(refused, Some((error.reason, error.reason.name())), "{host}");
                 assert_eq!(error.reason.status(), StatusCode::BAD_GATEWAY);
@@ -66,17 +89,28 @@ async fn reports_backends_without_tls() {
         let _ = TcpStream::connect(address).await;
     });
     let policy = policy(BackendProtocol::Https);
-    let answer =
-        upstream().forward_plainly(&cluster(&[address.await]), &policy, request(Method::GET, "")).await;
+    let answer = upstream()
+        .forward_plainly(
+            &cluster(&[address.await]),
+            &policy,
+            request(Method::GET, ""),
+        )
+        .await;
     assert_eq!(
         answer.err().map(|error| error.reason),
-        Some(FailureReason::TlsFailed(portcullis_base::backend_tls_fault::TlsFault::NotTls))
+        Some(FailureReason::TlsFailed(
+            portcullis_base::backend_tls_fault::TlsFault::NotTls
+        ))
     );
 }
 
 #[tokio::test(flavor = "local")]
 async fn reuses_tls_connections_for_posts() {
-    let Server { address, mut accepted, .. } = server(shop(), &[]).await;
+    let Server {
+        address,
+        mut accepted,
+        ..
+    } = server(shop(), &[]).await;
     let connections = Rc::new(Cell::new(0));
     let count = connections.clone();
     spawn_local(async move {
@@ -84,19 +118,33 @@ async fn reuses_tls_connections_for_posts() {
             count.set(count.get() + 1);
             spawn_local(async move {
                 let mut request = Vec::new();
-                while stream.read_buf(&mut request).await.is_ok_and(|read| read > 0) {
+                while stream
+                    .read_buf(&mut request)
+                    .await
+                    .is_ok_and(|read| read > 0)
+                {
                     if request.ends_with(b"once") {
                         request.clear();
-                        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+                        stream
+                            .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                            .await
+                            .unwrap();
                         stream.flush().await.unwrap();
                     }
                 }
             });
         }
     });
-    let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(BackendProtocol::Https));
+    let (upstream, cluster, policy) = (
+        upstream(),
+        cluster(&[address]),
+        policy(BackendProtocol::Https),
+    );
     for _ in 0..5 {
-        upstream.forward_plainly(&cluster, &policy, request(Method::POST, "once")).await.unwrap();
+        upstream
+            .forward_plainly(&cluster, &policy, request(Method::POST, "once"))
+            .await
+            .unwrap();
     }
     assert_eq!((connections.get(), upstream.idle()), (1, 1));
 }

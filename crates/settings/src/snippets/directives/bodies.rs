@@ -20,7 +20,9 @@ impl Reader<'_> {
             }
             ("sub_filter_once", [on]) => body.substitutes_once = Some(units::switch(on)?),
             ("sub_filter_types", _) => add_types(&mut body.substituted_types, arguments)?,
-            ("sub_filter_last_modified", [on]) => body.keeps_last_modified = Some(units::switch(on)?),
+            ("sub_filter_last_modified", [on]) => {
+                body.keeps_last_modified = Some(units::switch(on)?)
+            }
             ("gzip", [on]) => body.gzip = Some(units::switch(on)?),
             ("gzip_types", _) => add_types(&mut body.gzip_types, arguments)?,
             ("gzip_min_length", [size]) => body.gzip_min_length = Some(units::size(size)?),
@@ -35,7 +37,11 @@ impl Reader<'_> {
 }
 
 fn add_types(known: &mut Option<MediaTypes>, more: &[&str]) -> Option<()> {
-    let all = known.iter().flatten().cloned().chain(more.iter().map(|it| it.to_ascii_lowercase()));
+    let all = known
+        .iter()
+        .flatten()
+        .cloned()
+        .chain(more.iter().map(|it| it.to_ascii_lowercase()));
     let all: MediaTypes = all.collect();
     let is_valid = (1..=MAX_TYPES).contains(&all.len()) && all.iter().all(|it| it.len() <= 255);
     is_valid.then(|| *known = Some(all))

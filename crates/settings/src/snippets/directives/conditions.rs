@@ -11,7 +11,9 @@ pub(super) fn condition(words: &[&str], reader: &mut Reader<'_>) -> Option<Condi
     *words.last_mut()? = words.last()?.strip_suffix(')')?;
     words.retain(|word| !word.is_empty());
     let (variable, rest) = words.split_first()?;
-    let text = reader.text(variable).filter(|_| variable.starts_with('$'))?;
+    let text = reader
+        .text(variable)
+        .filter(|_| variable.starts_with('$'))?;
     Some(match rest {
         [] => Condition::Holds(text),
         [operator @ ("=" | "!="), value @ ..] if value.len() < 2 => Condition::Equals {

@@ -40,23 +40,43 @@ impl Declarations {
     }
 
     fn position(&self, name: &str) -> Option<usize> {
-        self.names.iter().position(|known| known.eq_ignore_ascii_case(name))
+        self.names
+            .iter()
+            .position(|known| known.eq_ignore_ascii_case(name))
     }
 
-    fn collect(&mut self, directives: &[Directive], is_conditional: bool) -> Result<(), SnippetError> {
-        for Directive { name, arguments, block } in directives {
+    fn collect(
+        &mut self,
+        directives: &[Directive],
+        is_conditional: bool,
+    ) -> Result<(), SnippetError> {
+        for Directive {
+            name,
+            arguments,
+            block,
+        } in directives
+        {
             match (&**name, &**arguments) {
                 ("set" | "auth_request_set", [variable, value]) => {
                     let is_constant = name == "set" && !is_conditional && !value.contains('$');
                     let variable = variable.strip_prefix('$');
-                    variable.map(|it| self.add(it, is_constant.then(|| value.clone()))).transpose()?;
+                    variable
+                        .map(|it| self.add(it, is_constant.then(|| value.clone())))
+                        .transpose()?;
                 }
                 ("if" | "location", _) => {
-                    let pattern = arguments.iter().skip_while(|word| !word.ends_with(['~', '*'])).nth(1);
+                    let pattern = arguments
+                        .iter()
+                        .skip_while(|word| !word.ends_with(['~', '*']))
+                        .nth(1);
                     let pattern = pattern.map_or("", String::as_str);
                     // The bracket of `if` can be part of the word.
-                    let groups = [pattern, pattern.strip_suffix(')').unwrap_or_default()].map(named_groups);
-                    groups.iter().flatten().try_for_each(|(name, _)| self.add(name, None))?;
+                    let groups =
+                        [pattern, pattern.strip_suffix(')').unwrap_or_default()].map(named_groups);
+                    groups
+                        .iter()
+                        .flatten()
+                        .try_for_each(|(name, _)| self.add(name, None))?;
                 }
                 _ => {}
             }
@@ -66,11 +86,21 @@ impl Declarations {
     }
 
     fn add(&mut self, name: &str, constant: Option<String>) -> Result<(), SnippetError> {
-        match self.position(name).and_then(|at| self.constants.get_mut(at)) {
-            Some(known) => *known = known.take().filter(|known| Some(known) == constant.as_ref()),
+        match self
+            .position(name)
+            .and_then(|at| self.constants.get_mut(at))
+        {
+            Some(known) => {
+                *known = known
+                    .take()
+                    .filter(|known| Some(known) == constant.as_ref())
+            }
             None if is_reserved(name) => {}
             None if self.names.len() == MAX_VARIABLES => {
-                return Err(SnippetError::Limit { limit: MAX_VARIABLES, what: "variables" });
+                return Err(SnippetError::Limit {
+                    limit: MAX_VARIABLES,
+                    what: "variables",
+                });
             }
             None => {
                 self.names.push(name.into());
@@ -103,6 +133,9 @@ pub(in crate::snippets) fn named_groups(pattern: &str) -> Vec<(String, u32)> {
         }
     }
     let has_names = pattern.contains("(?<") || pattern.contains("(?P<");
-    let tree = has_names.then(|| ast::parse::Parser::new().parse(pattern).ok()).flatten();
-    tree.and_then(|tree| ast::visit(&tree, Names(Vec::new())).ok()).unwrap_or_default()
+    let tree = has_names
+        .then(|| ast::parse::Parser::new().parse(pattern).ok())
+        .flatten();
+    tree.and_then(|tree| ast::visit(&tree, Names(Vec::new())).ok())
+        .unwrap_or_default()
 }

@@ -25,12 +25,19 @@ impl Reader<'_> {
             }
             _ => (PageStatus::OfError, words),
         };
-        let error =
-            |word: &&str| word.parse().ok().filter(|it: &StatusCode| (300..600).contains(&it.as_u16()));
+        let error = |word: &&str| {
+            word.parse()
+                .ok()
+                .filter(|it: &StatusCode| (300..600).contains(&it.as_u16()))
+        };
         let statuses: Box<[_]> = statuses.iter().map(error).collect::<Option<_>>()?;
         (!statuses.is_empty() && self.snippet.error_rules.len() < MAX_RULES).then_some(())?;
         let rule = if target.starts_with('@') {
-            ErrorRule { statuses, status, page: Page::Named((*target).into()) }
+            ErrorRule {
+                statuses,
+                status,
+                page: Page::Named((*target).into()),
+            }
         } else {
             ErrorRule {
                 statuses,
@@ -45,8 +52,12 @@ impl Reader<'_> {
     /// Keeps a location that responds by itself. Others are only a fault where `error_page` names them.
     pub(super) fn named_location(&mut self, name: &str, directives: &[Directive]) {
         let mut findings = Findings::default();
-        let block = Reader::new(Context::Location, self.context, self.scope, &mut findings).read(directives);
-        let headers = HeaderRules { response: Vec::new(), ..block.headers.clone() };
+        let block = Reader::new(Context::Location, self.context, self.scope, &mut findings)
+            .read(directives);
+        let headers = HeaderRules {
+            response: Vec::new(),
+            ..block.headers.clone()
+        };
         let rest = Snippet {
             statements: Vec::new(),
             media_type: None,
@@ -71,7 +82,16 @@ impl Reader<'_> {
             _ => StatusCode::FOUND,
         };
         let text = self.text(url).filter(|_| super::statements::is_url(url))?;
-        let statements = vec![Statement::Return(Reply { status, text: Some(text) })];
-        Some(Snippet { statements, ..Snippet::default() }.into())
+        let statements = vec![Statement::Return(Reply {
+            status,
+            text: Some(text),
+        })];
+        Some(
+            Snippet {
+                statements,
+                ..Snippet::default()
+            }
+            .into(),
+        )
     }
 }

@@ -29,7 +29,9 @@ impl Reader<'_> {
             ("more_clear_headers", names) if is_plain(names) => {
                 for name in names.iter().map(|name| name.trim_end_matches(':')) {
                     rules.push(match name.strip_suffix('*') {
-                        Some(start) => ResponseRule::RemovePrefix(start.to_ascii_lowercase().into()),
+                        Some(start) => {
+                            ResponseRule::RemovePrefix(start.to_ascii_lowercase().into())
+                        }
                         None => ResponseRule::Remove(name.parse().ok()?),
                     });
                 }
@@ -39,7 +41,11 @@ impl Reader<'_> {
                 if name.eq_ignore_ascii_case("set-cookie") && self.is_login_cookie(value) => {}
             ("add_header", [name, value, rest @ ..]) if matches!(rest, [] | ["always"]) => {
                 let (name, value) = (name.parse().ok()?, self.text(value)?);
-                rules.push(ResponseRule::Add { name, value, always: !rest.is_empty() });
+                rules.push(ResponseRule::Add {
+                    name,
+                    value,
+                    always: !rest.is_empty(),
+                });
             }
             ("expires", [time]) => rules.push(ResponseRule::Expires(expiry(time)?)),
             _ => return None,
@@ -53,17 +59,23 @@ impl Reader<'_> {
         let headers = &mut self.snippet.headers;
         match (name, arguments) {
             ("proxy_hide_header", [name]) => headers.hidden.push(name.parse().ok()?),
-            ("proxy_pass_header", [name]) if is_accel(name) => headers.pass_accel(&name.parse().ok()?),
+            ("proxy_pass_header", [name]) if is_accel(name) => {
+                headers.pass_accel(&name.parse().ok()?)
+            }
             ("proxy_ignore_headers", fields) if fields.iter().any(|field| is_accel(field)) => {
                 let has = |name| fields.iter().any(|field| field.eq_ignore_ascii_case(name));
                 headers.ignores_accel_redirect |= has("x-accel-redirect");
                 headers.ignores_accel_buffering |= has("x-accel-buffering");
                 // The other `X-Accel-*` fields have no effect anyway.
                 let others = fields.iter().filter(|field| !is_accel(field));
-                self.findings.left_out.extend(others.map(|field| format!("{name} {field}").into()));
+                self.findings
+                    .left_out
+                    .extend(others.map(|field| format!("{name} {field}").into()));
             }
             ("proxy_redirect", _) => self.replacement(ResponsePart::Redirect, arguments)?,
-            ("proxy_cookie_domain", _) => self.replacement(ResponsePart::CookieDomain, arguments)?,
+            ("proxy_cookie_domain", _) => {
+                self.replacement(ResponsePart::CookieDomain, arguments)?
+            }
             ("proxy_cookie_path", _) => self.replacement(ResponsePart::CookiePath, arguments)?,
             ("proxy_cookie_flags", ["off"]) => headers.cookie_flags = Some(Vec::new().into()),
             ("proxy_cookie_flags", [cookies, flags @ ..]) if !flags.is_empty() => {
@@ -117,9 +129,14 @@ impl Reader<'_> {
                 }
             }
             ("auth_request_set", [variable, value]) => {
-                let name = variable.strip_prefix('$').filter(|name| !is_reserved(name))?;
+                let name = variable
+                    .strip_prefix('$')
+                    .filter(|name| !is_reserved(name))?;
                 let value = self.text(value)?;
-                self.snippet.headers.login_variables.push((name.into(), value));
+                self.snippet
+                    .headers
+                    .login_variables
+                    .push((name.into(), value));
             }
             _ => return self.input_field(name, arguments),
         }
@@ -138,7 +155,10 @@ impl Reader<'_> {
             }
             ("more_clear_input_headers", names) if is_plain(names) => {
                 for name in names {
-                    self.snippet.headers.input.push(removal(name.trim_end_matches(':'))?);
+                    self.snippet
+                        .headers
+                        .input
+                        .push(removal(name.trim_end_matches(':'))?);
                 }
             }
             _ => return None,
@@ -158,9 +178,12 @@ impl Reader<'_> {
     fn is_login_cookie(&self, variable: &str) -> bool {
         let mut known = self.snippet.headers.login_variables.iter();
         match known.find(|(known, _)| variable.strip_prefix('$') == Some(known)) {
-            Some((_, value)) => RequestText::parse("$upstream_http_set_cookie").is_ok_and(|it| it == *value),
+            Some((_, value)) => {
+                RequestText::parse("$upstream_http_set_cookie").is_ok_and(|it| it == *value)
+            }
             None => {
-                variable == "$auth_cookie" && self.scope.variables.iter().all(|it| &**it != "auth_cookie")
+                variable == "$auth_cookie"
+                    && self.scope.variables.iter().all(|it| &**it != "auth_cookie")
             }
         }
     }
@@ -171,11 +194,18 @@ impl Reader<'_> {
         let headers = &mut self.snippet.headers;
         match directive {
             "proxy_set_header" => {
-                let name = arguments.first().and_then(|name| name.parse().ok()).filter(|name| name != HOST);
-                headers.request.extend(name.map(|name| (name, RequestText::literal(""))));
+                let name = arguments
+                    .first()
+                    .and_then(|name| name.parse().ok())
+                    .filter(|name| name != HOST);
+                headers
+                    .request
+                    .extend(name.map(|name| (name, RequestText::literal(""))));
             }
             "more_set_input_headers" | "more_clear_input_headers" => {
-                let names = arguments.iter().filter_map(|field| field.trim().split([':', ' ']).next());
+                let names = arguments
+                    .iter()
+                    .filter_map(|field| field.trim().split([':', ' ']).next());
                 headers.input.extend(names.filter_map(removal));
             }
             _ => {}
@@ -188,7 +218,10 @@ fn name_and_value(field: &str) -> Option<(HeaderName, &str)> {
     let field = field.trim();
     let (name, rest) = field.split_at(field.find([':', ' ', '\t']).unwrap_or(field.len()));
     let rest = rest.trim_start();
-    Some((name.parse().ok()?, rest.strip_prefix(':').unwrap_or(rest).trim_start()))
+    Some((
+        name.parse().ok()?,
+        rest.strip_prefix(':').unwrap_or(rest).trim_start(),
+    ))
 }
 
 /// Whether it is one of the `X-Accel-*` fields that nginx knows.

@@ -12,36 +12,61 @@ const SYSTEM_ROOTS: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/ssl
 impl Reader<'_> {
     /// Only for a location, or an `if` in one: the location of a route already has a `proxy_pass`.
     pub(super) fn pass(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
-        let is_allowed =
-            matches!((self.level(), self.context), (Context::Location, _) | (Context::Route, Context::If));
-        let ("proxy_pass", [written], true, None) = (name, arguments, is_allowed, &self.snippet.pass) else {
+        let is_allowed = matches!(
+            (self.level(), self.context),
+            (Context::Location, _) | (Context::Route, Context::If)
+        );
+        let ("proxy_pass", [written], true, None) =
+            (name, arguments, is_allowed, &self.snippet.pass)
+        else {
             return None;
         };
         // A variable for the host makes nginx resolve it for each request.
         let url = replace_variables(written, |name| self.constant(name).map(str::to_owned));
-        let (scheme, rest) =
-            url.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
+        let (scheme, rest) = url
+            .split_once("://")
+            .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
         let (authority, target) = rest.split_at(rest.find(['/', '?', '$']).unwrap_or(rest.len()));
         let (is_https, namespace) = (scheme == "https", self.scope.namespace?);
         let server = match authority {
             BALANCER => None,
-            _ => Some((ServicePort::of_authority(authority, is_https, namespace)?, authority.into())),
+            _ => Some((
+                ServicePort::of_authority(authority, is_https, namespace)?,
+                authority.into(),
+            )),
         };
         let target = match target {
             "" => PassedTarget::Unchanged,
             _ if written.contains('$') => PassedTarget::Whole(self.text(target)?),
             _ if target.contains('?') => return None,
-            _ => PassedTarget::Prefix { from: self.prefix?.into(), to: target.into() },
+            _ => PassedTarget::Prefix {
+                from: self.prefix?.into(),
+                to: target.into(),
+            },
         };
-        self.findings.services.extend(server.as_ref().map(|(service, _)| service.clone()));
-        self.snippet.pass = Some(ProxyPass { server, is_https, target }.into());
+        self.findings
+            .services
+            .extend(server.as_ref().map(|(service, _)| service.clone()));
+        self.snippet.pass = Some(
+            ProxyPass {
+                server,
+                is_https,
+                target,
+            }
+            .into(),
+        );
         Some(())
     }
 
     /// The value of a variable that has only one.
     fn constant(&self, name: &str) -> Option<&str> {
-        let is_namespace = name == "namespace" && self.scope.variables.iter().all(|own| **own != *name);
-        if is_namespace { self.scope.namespace } else { self.scope.declared.constant(name) }
+        let is_namespace =
+            name == "namespace" && self.scope.variables.iter().all(|own| **own != *name);
+        if is_namespace {
+            self.scope.namespace
+        } else {
+            self.scope.declared.constant(name)
+        }
     }
 
     pub(super) fn access(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
@@ -61,8 +86,12 @@ impl Reader<'_> {
 
     /// Limits and timeouts. The settings have their own keys for them.
     pub(super) fn limit(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
-        let ([value], Some(_)) = (arguments, self.scope.namespace) else { return None };
-        let (proxy, time) = (&mut self.snippet.proxy, || units::time(value).filter(|time| !time.is_zero()));
+        let ([value], Some(_)) = (arguments, self.scope.namespace) else {
+            return None;
+        };
+        let (proxy, time) = (&mut self.snippet.proxy, || {
+            units::time(value).filter(|time| !time.is_zero())
+        });
         match name {
             "client_max_body_size" => proxy.max_body = Some(units::size(value)?),
             "proxy_connect_timeout" => proxy.connect_timeout = Some(time()?),
@@ -78,7 +107,10 @@ impl Reader<'_> {
 
     /// Directives for TLS, which have the effect of an annotation.
     pub(super) fn tls(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
-        let (is_for_grpc, name) = (name.starts_with("grpc_"), &*name.replacen("grpc_ssl_", "proxy_ssl_", 1));
+        let (is_for_grpc, name) = (
+            name.starts_with("grpc_"),
+            &*name.replacen("grpc_ssl_", "proxy_ssl_", 1),
+        );
         let is_number = |text: &str| text.parse::<u8>().is_ok_and(|number| number > 0);
         let annotation = match (name, arguments) {
             // The default behavior.
@@ -89,15 +121,21 @@ impl Reader<'_> {
             ) => {
                 return Some(());
             }
-            ("proxy_ssl_trusted_certificate", [file]) => return SYSTEM_ROOTS.contains(file).then_some(()),
-            ("proxy_ssl_server_name", ["on"]) if self.context == Context::Location => return Some(()),
+            ("proxy_ssl_trusted_certificate", [file]) => {
+                return SYSTEM_ROOTS.contains(file).then_some(());
+            }
+            ("proxy_ssl_server_name", ["on"]) if self.context == Context::Location => {
+                return Some(());
+            }
             ("proxy_ssl_server_name", ["on" | "off"]) => "proxy-ssl-server-name",
             ("proxy_ssl_name", [name]) if !name.contains('$') => "proxy-ssl-name",
             ("proxy_ssl_verify", ["on"]) => "proxy-ssl-verify",
             ("proxy_ssl_verify_depth", [depth]) if is_number(depth) => "proxy-ssl-verify-depth",
             ("proxy_ssl_protocols", [_, ..]) => "proxy-ssl-protocols",
             ("proxy_ssl_ciphers", [_]) => "proxy-ssl-ciphers",
-            ("ssl_verify_client", ["on" | "optional" | "optional_no_ca"]) => "auth-tls-verify-client",
+            ("ssl_verify_client", ["on" | "optional" | "optional_no_ca"]) => {
+                "auth-tls-verify-client"
+            }
             ("ssl_verify_depth", [depth]) if is_number(depth) => "auth-tls-verify-depth",
             _ => return None,
         };
@@ -110,8 +148,11 @@ impl Reader<'_> {
             }
             _ => false,
         };
-        let list =
-            if is_for_grpc { &mut self.snippet.grpc_annotations } else { &mut self.snippet.annotations };
+        let list = if is_for_grpc {
+            &mut self.snippet.grpc_annotations
+        } else {
+            &mut self.snippet.annotations
+        };
         applies.then(|| list.push((annotation, arguments.join(" "))))
     }
 }

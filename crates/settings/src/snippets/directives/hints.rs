@@ -9,23 +9,50 @@ pub(super) const LIMIT_EXCEPT: &str = "only `allow` and `deny` are supported in 
 const INSTEAD: &[(&str, &str)] = &[
     ("allow", "it takes `all` or a network"),
     ("deny", "it takes `all` or a network"),
-    ("add_header", "it takes a name, a value and optionally `always`"),
-    ("more_*", "use it without options, and for requests not in an `if` of the server"),
-    ("proxy_set_header", "it takes a name and a value, outside of `if`"),
-    ("if", "use `=`, `!=`, `~` or `~*`, without look-around and references"),
+    (
+        "add_header",
+        "it takes a name, a value and optionally `always`",
+    ),
+    (
+        "more_*",
+        "use it without options, and for requests not in an `if` of the server",
+    ),
+    (
+        "proxy_set_header",
+        "it takes a name and a value, outside of `if`",
+    ),
+    (
+        "if",
+        "use `=`, `!=`, `~` or `~*`, without look-around and references",
+    ),
     ("return", "use a status and a text, or a URL"),
-    ("rewrite", "use a regular expression without look-around and references"),
-    ("location", "use a path, or a regular expression without look-around and references"),
+    (
+        "rewrite",
+        "use a regular expression without look-around and references",
+    ),
+    (
+        "location",
+        "use a path, or a regular expression without look-around and references",
+    ),
     (
         "proxy_pass",
         "use it in a `location` or `if` of an annotation, with NAME.NAMESPACE.svc; other servers need an ExternalName Service",
     ),
     ("proxy_ignore_headers", "use it outside of `if`"),
-    ("limit_except", "use it in configuration-snippet or in a `location`"),
-    ("auth_basic*", "use the annotations `auth-type` and `auth-secret`"),
+    (
+        "limit_except",
+        "use it in configuration-snippet or in a `location`",
+    ),
+    (
+        "auth_basic*",
+        "use the annotations `auth-type` and `auth-secret`",
+    ),
     ("auth_request*", "use the annotation `auth-url`"),
     ("limit_req_zone", "define it in the setting http-snippet"),
-    ("limit_req*", "use at most 8 in a block, outside of `if`, or the annotation `limit-rps`"),
+    (
+        "limit_req*",
+        "use at most 8 in a block, outside of `if`, or the annotation `limit-rps`",
+    ),
     ("limit_conn*", "use the annotation `limit-connections`"),
     ("limit_rate*", "use the annotation `limit-rate`"),
     ("satisfy", "use the annotation `satisfy`"),
@@ -33,18 +60,30 @@ const INSTEAD: &[(&str, &str)] = &[
         "error_page",
         "name a URL, or a `location @NAME` of server-snippet that ends with `return` and forwards nothing; for a page of a Service, use the annotation `custom-http-errors`",
     ),
-    ("proxy_intercept_errors", "use the annotation `custom-http-errors`"),
+    (
+        "proxy_intercept_errors",
+        "use the annotation `custom-http-errors`",
+    ),
     ("grpc_ssl_*", "use the annotations `proxy-ssl-*`"),
     ("proxy_ssl_*", "use the annotations `proxy-ssl-*`"),
-    ("ssl_client_certificate", "use the annotation `auth-tls-secret`"),
-    ("ssl_verify_client", "use the annotation `auth-tls-verify-client`"),
+    (
+        "ssl_client_certificate",
+        "use the annotation `auth-tls-secret`",
+    ),
+    (
+        "ssl_verify_client",
+        "use the annotation `auth-tls-verify-client`",
+    ),
     ("ssl_*", "use the settings `ssl-*`"),
     ("sub_filter*", "use at most 255 in a block, outside of `if`"),
     ("*_by_lua*", "no code is run; use a backend that does it"),
     ("root", "files are served by a backend"),
     ("alias", "files are served by a backend"),
     ("try_files", "files are served by a backend"),
-    ("modsecurity*", "run the firewall beside the gateway, see docs/companions.md#a-firewall"),
+    (
+        "modsecurity*",
+        "run the firewall beside the gateway, see docs/companions.md#a-firewall",
+    ),
 ];
 
 /// For a variable that controls nginx, or whose value comes from the request.
@@ -53,12 +92,16 @@ pub(super) fn for_assignment(variable: &str) -> &'static str {
         "proxy_upstream_name" => {
             "assign it in the location of an annotation, as NAMESPACE-SERVICE-PORT with its own namespace and a port number"
         }
-        "proxy_alternative_upstream_name" => "it cannot be assigned; use the annotations `canary-*`",
+        "proxy_alternative_upstream_name" => {
+            "it cannot be assigned; use the annotations `canary-*`"
+        }
         "limit_rate" => "it cannot be assigned; use the annotation `limit-rate`",
         "ssl_redirect" | "force_ssl_redirect" | "force_no_ssl_redirect" => {
             "it cannot be assigned; use the annotation `ssl-redirect` or `force-ssl-redirect`"
         }
-        _ => "it cannot be assigned; use another name, and `proxy_set_header` for fields of the backend",
+        _ => {
+            "it cannot be assigned; use another name, and `proxy_set_header` for fields of the backend"
+        }
     }
 }
 
@@ -69,5 +112,8 @@ pub(super) fn instead_of(directive: &str) -> &'static str {
         (None, None) => directive == name,
     };
     let found = INSTEAD.iter().find(|(name, _)| matches(name));
-    found.map_or("use an equivalent annotation, see docs/annotations.md", |(_, instead)| instead)
+    found.map_or(
+        "use an equivalent annotation, see docs/annotations.md",
+        |(_, instead)| instead,
+    )
 }

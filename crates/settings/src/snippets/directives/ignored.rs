@@ -93,5 +93,7 @@ pub(super) fn is_left_out(directive: &str, context: Context) -> bool {
 }
 
 fn is_listed(names: &[&str], directive: &str) -> bool {
-    names.iter().any(|name| name_pattern::matches(name, directive))
+    names
+        .iter()
+        .any(|name| name_pattern::matches(name, directive))
 }

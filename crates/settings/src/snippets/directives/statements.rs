@@ -16,13 +16,20 @@ impl Reader<'_> {
         let statement = match (name, arguments) {
             ("set", [name, value]) => self.assignment(name.strip_prefix('$')?, value)?,
             ("break", []) if !is_login => Statement::Break,
-            ("return", [url]) if is_url(url) => {
-                Statement::Return(Reply { status: StatusCode::FOUND, text: Some(self.text(url)?) })
-            }
+            ("return", [url]) if is_url(url) => Statement::Return(Reply {
+                status: StatusCode::FOUND,
+                text: Some(self.text(url)?),
+            }),
             // nginx closes the connection for 444. An error response denies access too.
-            ("return", ["444"]) => Statement::Return(Reply { status: StatusCode::FORBIDDEN, text: None }),
+            ("return", ["444"]) => Statement::Return(Reply {
+                status: StatusCode::FORBIDDEN,
+                text: None,
+            }),
             ("return", [status, text @ ..]) if text.len() < 2 => {
-                let status: StatusCode = status.parse().ok().filter(|it: &StatusCode| it.as_u16() >= 200)?;
+                let status: StatusCode = status
+                    .parse()
+                    .ok()
+                    .filter(|it: &StatusCode| it.as_u16() >= 200)?;
                 let text = match text {
                     [text] => Some(self.text(text)?),
                     _ if matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308) => return None,
@@ -54,19 +61,30 @@ impl Reader<'_> {
         }
     }
 
-    fn rewrite(&mut self, pattern: &str, replacement: &str, flag: &[&str]) -> Option<RewriteDirective> {
+    fn rewrite(
+        &mut self,
+        pattern: &str,
+        replacement: &str,
+        flag: &[&str],
+    ) -> Option<RewriteDirective> {
         let then = match flag {
             ["permanent"] => RewriteFlag::Redirect(StatusCode::MOVED_PERMANENTLY),
             ["redirect"] => RewriteFlag::Redirect(StatusCode::FOUND),
-            [] | ["last" | "break"] if is_url(replacement) => RewriteFlag::Redirect(StatusCode::FOUND),
+            [] | ["last" | "break"] if is_url(replacement) => {
+                RewriteFlag::Redirect(StatusCode::FOUND)
+            }
             [] => RewriteFlag::Next,
             ["last"] => RewriteFlag::Last,
             ["break"] => RewriteFlag::Break,
             _ => return None,
         };
         let groups = named_groups(pattern);
-        let number =
-            |name: &str| groups.iter().find(|it| it.0 == name).map(|(_, number)| format!("${number}"));
+        let number = |name: &str| {
+            groups
+                .iter()
+                .find(|it| it.0 == name)
+                .map(|(_, number)| format!("${number}"))
+        };
         let replacement = replace_variables(replacement, number);
         let kept = replacement.strip_suffix('?');
         Some(RewriteDirective {
@@ -84,9 +102,14 @@ pub(super) fn assign_groups(pattern: &str) -> Vec<Statement> {
         let group = RequestText::parse_in_snippet(&format!("${number}"), &[]).ok()?;
         (!is_reserved(&name)).then(|| Statement::Set(name.into(), group))
     };
-    named_groups(pattern).into_iter().filter_map(assign).collect()
+    named_groups(pattern)
+        .into_iter()
+        .filter_map(assign)
+        .collect()
 }
 
 pub(super) fn is_url(text: &str) -> bool {
-    ["http://", "https://", "$scheme://"].iter().any(|start| text.starts_with(start))
+    ["http://", "https://", "$scheme://"]
+        .iter()
+        .any(|start| text.starts_with(start))
 }

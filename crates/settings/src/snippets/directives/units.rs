@@ -17,13 +17,18 @@ const TIME_UNITS: [(&str, u64); 9] = [
 ];
 
 pub(super) fn switch(text: &str) -> Option<bool> {
-    ["off", "on"].iter().position(|it| it.eq_ignore_ascii_case(text)).map(|at| at == 1)
+    ["off", "on"]
+        .iter()
+        .position(|it| it.eq_ignore_ascii_case(text))
+        .map(|at| at == 1)
 }
 
 /// In bytes.
 pub(super) fn size(text: &str) -> Option<u64> {
     let (number, unit) = number(text)?;
-    let exponent = ["", "k", "m", "g"].iter().position(|it| it.eq_ignore_ascii_case(unit))?;
+    let exponent = ["", "k", "m", "g"]
+        .iter()
+        .position(|it| it.eq_ignore_ascii_case(unit))?;
     number.checked_mul(1 << (10 * exponent))
 }
 
@@ -32,9 +37,12 @@ pub(super) fn time(mut text: &str) -> Option<Duration> {
     let mut total = 0_u64;
     loop {
         let (number, rest) = number(text)?;
-        let (rest, unit) =
-            TIME_UNITS.iter().find_map(|(name, unit)| Some((rest.strip_prefix(name)?, *unit)))?;
-        total = total.checked_add(number.checked_mul(unit)?).filter(|total| *total <= 36_500 * DAY)?;
+        let (rest, unit) = TIME_UNITS
+            .iter()
+            .find_map(|(name, unit)| Some((rest.strip_prefix(name)?, *unit)))?;
+        total = total
+            .checked_add(number.checked_mul(unit)?)
+            .filter(|total| *total <= 36_500 * DAY)?;
         text = rest.trim_start();
         if text.is_empty() {
             return Some(Duration::from_millis(total));
@@ -43,6 +51,9 @@ pub(super) fn time(mut text: &str) -> Option<Duration> {
 }
 
 fn number(text: &str) -> Option<(u64, &str)> {
-    let (digits, rest) = text.split_at(text.find(|it: char| !it.is_ascii_digit()).unwrap_or(text.len()));
+    let (digits, rest) = text.split_at(
+        text.find(|it: char| !it.is_ascii_digit())
+            .unwrap_or(text.len()),
+    );
     Some((digits.parse().ok()?, rest))
 }

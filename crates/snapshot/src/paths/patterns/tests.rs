@@ -59,14 +59,24 @@ fn capture_groups_return_parts_of_the_path() {
         ("/something/a%2Fb", "/", "a%2Fb"),
     ] {
         let captures = something.captures(path);
-        assert_eq!((captures.get(1), captures.get(2)), (first, second), "{path}");
-        assert_eq!((captures.get(3), captures.get(9), captures.get(1000)), ("", "", ""));
+        assert_eq!(
+            (captures.get(1), captures.get(2)),
+            (first, second),
+            "{path}"
+        );
+        assert_eq!(
+            (captures.get(3), captures.get(9), captures.get(1000)),
+            ("", "", "")
+        );
     }
     assert_eq!(something.captures("/other").get(2), "");
     assert_eq!(pattern("/(a)|/(b)").captures("/b").get(2), "b");
     assert_eq!(pattern("/plain").captures("/plain").get(1), "");
     let many = pattern("/(a)(b)(c)(d)(e)(f)(g)(h)(i)(j)(k)");
-    assert_eq!((many.groups(), many.captures("/abcdefghijk").get(9)), (11, "i"));
+    assert_eq!(
+        (many.groups(), many.captures("/abcdefghijk").get(9)),
+        (11, "i")
+    );
     assert_eq!(Captures::none().get(1), "");
 }
 
@@ -92,7 +102,11 @@ fn unsupported_expressions_are_rejected() {
     ] {
         assert!(refused(text).contains(reason), "{text}: {}", refused(text));
     }
-    for large in ["/.{0,100000}", "/((a{0,100}){0,100}){0,100}", "/[^/]{5000}(.{5000}){50}"] {
+    for large in [
+        "/.{0,100000}",
+        "/((a{0,100}){0,100}){0,100}",
+        "/[^/]{5000}(.{5000}){50}",
+    ] {
         assert!(refused(large).contains("limit of 1024 KiB"), "{large}");
     }
     let nested = format!("/{}a{}", "(".repeat(2_000), ")".repeat(2_000));

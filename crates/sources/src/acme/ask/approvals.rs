@@ -33,16 +33,29 @@ struct Marked {
 
 impl Approvals {
     pub fn new(limit: usize, per_hour: usize) -> Self {
-        Self { limit, per_hour, ..Self::default() }
+        Self {
+            limit,
+            per_hour,
+            ..Self::default()
+        }
     }
 
     pub fn domains(&self) -> BTreeSet<HostName> {
-        let certified = self.stored.iter().filter(|(_, marked)| marked.not_after.is_some());
-        certified.map(|(name, _)| name).chain(self.recent.keys()).cloned().collect()
+        let certified = self
+            .stored
+            .iter()
+            .filter(|(_, marked)| marked.not_after.is_some());
+        certified
+            .map(|(name, _)| name)
+            .chain(self.recent.keys())
+            .cloned()
+            .collect()
     }
 
     pub fn problem(&self) -> Option<String> {
-        self.problem.as_ref().map(|(problem, _)| format!("customer domains: {problem}"))
+        self.problem
+            .as_ref()
+            .map(|(problem, _)| format!("customer domains: {problem}"))
     }
 
     pub fn is_decided(&self, name: &HostName) -> bool {
@@ -50,13 +63,22 @@ impl Approvals {
     }
 
     pub fn unstored(&self) -> impl Iterator<Item = &HostName> {
-        self.recent.keys().filter(|name| !self.stored.contains_key(*name))
+        self.recent
+            .keys()
+            .filter(|name| !self.stored.contains_key(*name))
     }
 
     pub fn observe(&mut self, name: &HostName, record: Option<&Record>, now: i64) {
         let marked = record.and_then(|record| {
-            let not_after = record.certificates().map(|(_, it)| it.not_after).max().filter(|end| *end > now);
-            Some(Marked { approved: record.approved?, not_after })
+            let not_after = record
+                .certificates()
+                .map(|(_, it)| it.not_after)
+                .max()
+                .filter(|end| *end > now);
+            Some(Marked {
+                approved: record.approved?,
+                not_after,
+            })
         });
         let before = match marked {
             Some(marked) => self.stored.insert(name.clone(), marked),
@@ -84,37 +106,57 @@ impl Approvals {
                 self.problem = problem.map(|problem| (problem, now));
             }
         }
-        if is_admitted == Ok(true) { &mut self.recent } else { &mut self.refused }.insert(name, now);
+        if is_admitted == Ok(true) {
+            &mut self.recent
+        } else {
+            &mut self.refused
+        }
+        .insert(name, now);
     }
 
     /// A name that was approved before does not count for the rate: its failures delay its own orders.
     fn check_room(&self, name: &HostName, now: i64) -> Result<(), String> {
-        let Self { limit, per_hour, .. } = *self;
+        let Self {
+            limit, per_hour, ..
+        } = *self;
         // Another replica may still be ordering it.
-        let counts =
-            |marked: &Marked| marked.not_after.is_some() || now.saturating_sub(marked.approved) < PATIENCE;
+        let counts = |marked: &Marked| {
+            marked.not_after.is_some() || now.saturating_sub(marked.approved) < PATIENCE
+        };
         let is_counted = |name: &HostName| self.stored.get(name).is_some_and(counts);
         let all = self.stored.values().filter(|marked| counts(marked)).count()
             + self.recent.keys().filter(|name| !is_counted(name)).count();
         if all >= limit && !is_counted(name) {
             return Err(format!("acme-ask-limit ({limit}) is reached: raise it"));
         }
-        let new = self.stored.values().filter(|marked| (now - HOUR..=now + HOUR).contains(&marked.approved));
+        let new = self
+            .stored
+            .values()
+            .filter(|marked| (now - HOUR..=now + HOUR).contains(&marked.approved));
         if new.count() + self.unstored().count() >= per_hour && !self.stored.contains_key(name) {
-            return Err(format!("acme-ask-rate ({per_hour} in an hour) is reached: wait, or raise it"));
+            return Err(format!(
+                "acme-ask-rate ({per_hour} in an hour) is reached: wait, or raise it"
+            ));
         }
         Ok(())
     }
 
     /// Returns whether the domains or the problem may have changed since the last call.
     pub fn advance(&mut self, now: i64) -> bool {
-        let (recent, lasts) =
-            (self.recent.len(), |since: i64, seconds| now.abs_diff(since) < i64::unsigned_abs(seconds));
+        let (recent, lasts) = (self.recent.len(), |since: i64, seconds| {
+            now.abs_diff(since) < i64::unsigned_abs(seconds)
+        });
         self.refused.retain(|_, since| lasts(*since, REFUSAL));
         self.recent.retain(|_, since| lasts(*since, PATIENCE));
-        let expired =
-            self.stored.values_mut().filter_map(|it| it.not_after.take_if(|end| *end <= now)).count();
-        let is_over = self.problem.take_if(|(_, since)| !lasts(*since, PATIENCE)).is_some();
+        let expired = self
+            .stored
+            .values_mut()
+            .filter_map(|it| it.not_after.take_if(|end| *end <= now))
+            .count();
+        let is_over = self
+            .problem
+            .take_if(|(_, since)| !lasts(*since, PATIENCE))
+            .is_some();
         std::mem::take(&mut self.is_changed) || self.recent.len() < recent || expired > 0 || is_over
     }
 }
@@ -130,7 +172,10 @@ mod tests {
     }
 
     fn certified(now: i64) -> Record {
-        let mut record = Record { approved: Some(now), ..Record::default() };
+        let mut record = Record {
+            approved: Some(now),
+            ..Record::default()
+        };
         record.succeed("a", CA, certificate(now, 90 * DAY), now);
         record
     }
@@ -146,7 +191,14 @@ mod tests {
         let mut approvals = Approvals::new(10, 10);
         assert!(admits(&mut approvals, 1, 0) && admits(&mut approvals, 2, 0));
         approvals.observe(&name(1), Some(&certified(0)), 0);
-        approvals.observe(&name(3), Some(&Record { approved: None, ..certified(0) }), 0);
+        approvals.observe(
+            &name(3),
+            Some(&Record {
+                approved: None,
+                ..certified(0)
+            }),
+            0,
+        );
         assert_eq!(approvals.domains(), [name(1), name(2)].into());
         assert!(approvals.advance(PATIENCE) && !approvals.advance(PATIENCE));
         assert_eq!(approvals.domains(), [name(1)].into());
@@ -158,7 +210,12 @@ mod tests {
         let mut approvals = Approvals::new(3, 2);
         approvals.observe(&name(1), Some(&certified(0)), 0);
         assert!(admits(&mut approvals, 2, 0) && !admits(&mut approvals, 3, 0));
-        assert!(approvals.problem().unwrap().contains("acme-ask-rate (2 in an hour)"));
+        assert!(
+            approvals
+                .problem()
+                .unwrap()
+                .contains("acme-ask-rate (2 in an hour)")
+        );
         approvals.observe(&name(2), Some(&certified(0)), 0);
         assert!(admits(&mut approvals, 3, HOUR + 1) && approvals.problem().is_none());
         assert!(!admits(&mut approvals, 4, HOUR + 1));
@@ -168,7 +225,14 @@ mod tests {
     #[test]
     fn a_domain_that_another_replica_is_ordering_counts() {
         let mut approvals = Approvals::new(1, 10);
-        approvals.observe(&name(1), Some(&Record { approved: Some(0), ..Record::default() }), 0);
+        approvals.observe(
+            &name(1),
+            Some(&Record {
+                approved: Some(0),
+                ..Record::default()
+            }),
+            0,
+        );
         assert!(!admits(&mut approvals, 2, 1) && admits(&mut approvals, 2, PATIENCE));
     }
 
@@ -189,11 +253,15 @@ mod tests {
         assert!(!approvals.advance(REFUSAL - 1) && approvals.is_decided(&name(1)));
         approvals.decide(name(2), Err("HTTP status 503".into()), REFUSAL);
         assert!(
-            approvals.advance(REFUSAL) && approvals.problem().is_some() && !approvals.is_decided(&name(1))
+            approvals.advance(REFUSAL)
+                && approvals.problem().is_some()
+                && !approvals.is_decided(&name(1))
         );
         approvals.advance(REFUSAL + PATIENCE);
         assert!(
-            approvals.problem().is_none() && approvals.refused.is_empty() && approvals.domains().is_empty()
+            approvals.problem().is_none()
+                && approvals.refused.is_empty()
+                && approvals.domains().is_empty()
         );
     }
 }

@@ -29,28 +29,51 @@ pub struct Hook {
 impl Hook {
     pub async fn change(&self, change: Change, name: &Name, value: &str) -> anyhow::Result<()> {
         let (endpoint, headers) = self.client()?;
-        let action = if change == Change::Add { "present" } else { "cleanup" };
+        let action = if change == Change::Add {
+            "present"
+        } else {
+            "cleanup"
+        };
         let path = format!("{}/{action}", endpoint.url.path.trim_end_matches('/'));
         let body = json!({ "fqdn": name.to_ascii(), "value": value }).to_string();
-        let status = endpoint.status(Method::POST, &path, headers, body.into()).await?;
-        ensure!(status.is_success(), "{}: HTTP status {status} for {action}", endpoint.url.origin());
+        let status = endpoint
+            .status(Method::POST, &path, headers, body.into())
+            .await?;
+        ensure!(
+            status.is_success(),
+            "{}: HTTP status {status} for {action}",
+            endpoint.url.origin()
+        );
         Ok(())
     }
 
     /// The files are read for each change, so that they can be rotated without a restart.
     fn client(&self) -> anyhow::Result<(Endpoint, HeaderMap)> {
         let url = HttpUrl::parse_trusted(&self.url).context("url")?;
-        ensure!(!url.path.contains('?'), "url: must not have a query: use authorization-file for a token");
+        ensure!(
+            !url.path.contains('?'),
+            "url: must not have a query: use authorization-file for a token"
+        );
         let mut headers =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         if let Some(file) = &self.authorization_file {
             // Without the path, which may be the token itself.
             let text = text::read_to_string(file).context("cannot read authorization-file")?;
             let value = HeaderValue::from_str(Zeroizing::new(text).trim()).map_err(|_| {
-                anyhow!("authorization-file: {} must contain one line, such as Bearer TOKEN", file.display())
+                anyhow!(
+                    "authorization-file: {} must contain one line, such as Bearer TOKEN",
+                    file.display()
+                )
             })?;
             headers.insert(AUTHORIZATION, value);
         }
-        Ok((Endpoint { url, roots: self.roots.clone(), timeout: TIMEOUT }, headers))
+        Ok((
+            Endpoint {
+                url,
+                roots: self.roots.clone(),
+                timeout: TIMEOUT,
+            },
+            headers,
+        ))
     }
 }

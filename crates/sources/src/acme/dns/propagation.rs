@@ -14,12 +14,21 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits for all `servers` that answer, of which there must be one. The CA does not use a server that is down either,
 /// and many machines cannot reach IPv6 addresses.
-pub async fn wait(servers: &[Server], name: &Name, value: &str, patience: Duration) -> anyhow::Result<()> {
+pub async fn wait(
+    servers: &[Server],
+    name: &Name,
+    value: &str,
+    patience: Duration,
+) -> anyhow::Result<()> {
     let deadline = Instant::now() + patience;
     // A server that once answered without the value counts until it has it, even if it fails meanwhile.
-    let mut known: Vec<anyhow::Result<bool>> = servers.iter().map(|_| Err(anyhow!("no answer"))).collect();
+    let mut known: Vec<anyhow::Result<bool>> =
+        servers.iter().map(|_| Err(anyhow!("no answer"))).collect();
     loop {
-        let pending = servers.iter().zip(&mut known).filter(|(_, known)| !matches!(known, Ok(true)));
+        let pending = servers
+            .iter()
+            .zip(&mut known)
+            .filter(|(_, known)| !matches!(known, Ok(true)));
         join_all(pending.map(async |(server, known)| {
             let answer = has_value(server, name, value).await;
             if answer.is_ok() || known.is_err() {
@@ -27,9 +36,15 @@ pub async fn wait(servers: &[Server], name: &Name, value: &str, patience: Durati
             }
         }))
         .await;
-        let lagging = servers.iter().zip(&known).find(|(_, known)| matches!(known, Ok(false)));
+        let lagging = servers
+            .iter()
+            .zip(&known)
+            .find(|(_, known)| matches!(known, Ok(false)));
         let name = shown(name);
-        let problem = match (lagging, known.iter().find(|known| known.is_ok()).or(known.first())) {
+        let problem = match (
+            lagging,
+            known.iter().find(|known| known.is_ok()).or(known.first()),
+        ) {
             (Some((server, _)), _) => anyhow!(
                 "DNS server {server} does not have the TXT record of {name} after {} s: check the zone transfer, or \
                  raise timeout",
@@ -49,7 +64,10 @@ pub async fn wait(servers: &[Server], name: &Name, value: &str, patience: Durati
 
 async fn has_value(server: &Server, name: &Name, value: &str) -> anyhow::Result<bool> {
     let response = server.query(name, RecordType::TXT).await?;
-    ensure!(response.authoritative, "DNS server {server} is not authoritative");
+    ensure!(
+        response.authoritative,
+        "DNS server {server} is not authoritative"
+    );
     Ok(answers_for(&response, name)
         .any(|data| matches!(data, RData::TXT(text) if text.txt_data.concat() == value.as_bytes())))
 }

@@ -23,5 +23,9 @@ pub fn shown(name: &Name) -> String {
 
 /// The answers for `name` itself, without those for the target of a CNAME.
 pub fn answers_for<'a>(response: &'a Message, name: &'a Name) -> impl Iterator<Item = &'a RData> {
-    response.answers.iter().filter(move |record| record.name == *name).map(|record| &record.data)
+    response
+        .answers
+        .iter()
+        .filter(move |record| record.name == *name)
+        .map(|record| &record.data)
 }

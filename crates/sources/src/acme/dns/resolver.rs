@@ -36,29 +36,42 @@ impl Resolver {
                 None => return Ok(name),
             }
         }
-        bail!("more than {MAX_ALIASES} CNAME records lead to {}: check for a loop", shown(&name))
+        bail!(
+            "more than {MAX_ALIASES} CNAME records lead to {}: check for a loop",
+            shown(&name)
+        )
     }
 
     /// A CNAME that a sibling has too comes from a wildcard record. That usually points to a load balancer, and
     /// ceases to apply when the TXT record exists.
     async fn delegation(&self, name: &Name) -> anyhow::Result<Option<Name>> {
-        let Some(target) = self.alias(name).await? else { return Ok(None) };
+        let Some(target) = self.alias(name).await? else {
+            return Ok(None);
+        };
         let sibling = name.base_name().prepend_label(&b"_wildcard"[..]);
-        let Ok(sibling) = sibling else { return Ok(Some(target)) };
+        let Ok(sibling) = sibling else {
+            return Ok(Some(target));
+        };
         Ok((self.alias(&sibling).await?.as_ref() != Some(&target)).then_some(target))
     }
 
     async fn alias(&self, name: &Name) -> anyhow::Result<Option<Name>> {
         let response = self.query(name, RecordType::CNAME).await?;
         let mut answers = answers_for(&response, name);
-        Ok(answers.find_map(
-            |data| if let RData::CNAME(target) = data { Some(target.to_lowercase()) } else { None },
-        ))
+        Ok(answers.find_map(|data| {
+            if let RData::CNAME(target) = data {
+                Some(target.to_lowercase())
+            } else {
+                None
+            }
+        }))
     }
 
     /// The zone that contains `name`.
     pub async fn zone(&self, name: &Name) -> anyhow::Result<Name> {
-        for name in successors(Some(name.clone()), |name| Some(name.base_name()).filter(|it| !it.is_root())) {
+        for name in successors(Some(name.clone()), |name| {
+            Some(name.base_name()).filter(|it| !it.is_root())
+        }) {
             // The SOA record of an alias is that of its target.
             if self.alias(&name).await?.is_some() {
                 continue;
@@ -82,9 +95,14 @@ impl Resolver {
             let RData::NS(server) = data else { continue };
             for kind in [RecordType::A, RecordType::AAAA] {
                 // Like the CA, this tolerates a server whose name does not resolve.
-                let answers = self.query(server, kind).await.map(|response| response.answers);
-                let addresses =
-                    answers.unwrap_or_default().into_iter().filter_map(|record| record.data.ip_addr());
+                let answers = self
+                    .query(server, kind)
+                    .await
+                    .map(|response| response.answers);
+                let addresses = answers
+                    .unwrap_or_default()
+                    .into_iter()
+                    .filter_map(|record| record.data.ip_addr());
                 servers.extend(addresses.take(MAX_SERVERS).map(Server::from));
             }
         }
@@ -97,7 +115,9 @@ impl Resolver {
     }
 
     async fn query(&self, name: &Name, kind: RecordType) -> anyhow::Result<Message> {
-        let mut outcome = Err(anyhow!("{SYSTEM_CONFIGURATION} has no nameserver: set resolvers"));
+        let mut outcome = Err(anyhow!(
+            "{SYSTEM_CONFIGURATION} has no nameserver: set resolvers"
+        ));
         for server in &self.0 {
             outcome = server.query(name, kind).await;
             if outcome.is_ok() {
@@ -109,7 +129,11 @@ impl Resolver {
 }
 
 fn name_servers_in(configuration: &str) -> Vec<Server> {
-    let values =
-        configuration.lines().filter_map(|line| line.strip_prefix("nameserver")?.split_whitespace().next());
-    values.filter_map(|value| value.parse::<IpAddr>().ok()).map(Server::from).collect()
+    let values = configuration
+        .lines()
+        .filter_map(|line| line.strip_prefix("nameserver")?.split_whitespace().next());
+    values
+        .filter_map(|value| value.parse::<IpAddr>().ok())
+        .map(Server::from)
+        .collect()
 }

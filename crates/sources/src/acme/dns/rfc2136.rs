@@ -30,19 +30,33 @@ pub struct Rfc2136 {
 }
 
 impl Rfc2136 {
-    pub async fn change(&self, change: Change, zone: &Name, name: &Name, value: &str) -> anyhow::Result<()> {
+    pub async fn change(
+        &self,
+        change: Change,
+        zone: &Name,
+        name: &Name,
+        value: &str,
+    ) -> anyhow::Result<()> {
         let (key, server) = (self.key()?, &self.server);
         let mut request = update(zone, change, name, value)?;
         request.finalize(&key, clock::seconds())?;
-        let mac = request.signature.as_ref().map_or(&[][..], |signature| &signature.data.mac);
+        let mac = request
+            .signature
+            .as_ref()
+            .map_or(&[][..], |signature| &signature.data.mac);
         let (response, received) = server.exchange(&request).await?;
-        match (tsig::verify(&key, &response, &received, mac), response.response_code) {
-            (Ok(()) | Err(SignatureError::Unsigned), code) if code != ResponseCode::NoError => bail!(
-                "DNS server {server} rejected the update ({}): allow key {} to change TXT records in zone {}",
-                code_of(&response),
-                self.key_name,
-                shown(zone)
-            ),
+        match (
+            tsig::verify(&key, &response, &received, mac),
+            response.response_code,
+        ) {
+            (Ok(()) | Err(SignatureError::Unsigned), code) if code != ResponseCode::NoError => {
+                bail!(
+                    "DNS server {server} rejected the update ({}): allow key {} to change TXT records in zone {}",
+                    code_of(&response),
+                    self.key_name,
+                    shown(zone)
+                )
+            }
             (verified, _) => verified.with_context(|| format!("DNS server {server}")),
         }
     }
@@ -53,16 +67,28 @@ impl Rfc2136 {
         let file = self.key_file.display();
         // Without the path, which may be the secret itself.
         let text = text::read_to_string(&self.key_file).context("cannot read key-file")?;
-        let secret = BASE64.decode(Zeroizing::new(text).trim().as_bytes()).ok().filter(|it| !it.is_empty());
-        let secret =
-            secret.ok_or_else(|| anyhow!("key-file: {file} must contain only the secret, in base64"))?;
-        Ok(TSigner::new(secret, self.algorithm.into(), name, tsig::FUDGE)?)
+        let secret = BASE64
+            .decode(Zeroizing::new(text).trim().as_bytes())
+            .ok()
+            .filter(|it| !it.is_empty());
+        let secret = secret
+            .ok_or_else(|| anyhow!("key-file: {file} must contain only the secret, in base64"))?;
+        Ok(TSigner::new(
+            secret,
+            self.algorithm.into(),
+            name,
+            tsig::FUDGE,
+        )?)
     }
 }
 
 /// Leaves the other values of `name` as they are.
 fn update(zone: &Name, change: Change, name: &Name, value: &str) -> anyhow::Result<Message> {
-    let (class, ttl) = if change == Change::Add { (DNSClass::IN, TTL) } else { (DNSClass::NONE, 0) };
+    let (class, ttl) = if change == Change::Add {
+        (DNSClass::IN, TTL)
+    } else {
+        (DNSClass::NONE, 0)
+    };
     let text = TXT::try_new(value.as_bytes().chunks(255))?;
     let mut record = Record::from_rdata(name.clone(), ttl, RData::TXT(text));
     record.dns_class = class;

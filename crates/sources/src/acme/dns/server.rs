@@ -32,8 +32,16 @@ impl Server {
         request.metadata.recursion_desired = true;
         request.add_query(Query::query(name.clone(), kind));
         let (response, _) = self.exchange(&request).await?;
-        let is_answer = matches!(response.response_code, ResponseCode::NoError | ResponseCode::NXDomain);
-        ensure!(is_answer, "DNS server {self}: {} for {}", code_of(&response), shown(name));
+        let is_answer = matches!(
+            response.response_code,
+            ResponseCode::NoError | ResponseCode::NXDomain
+        );
+        ensure!(
+            is_answer,
+            "DNS server {self}: {} for {}",
+            code_of(&response),
+            shown(name)
+        );
         Ok(response)
     }
 
@@ -46,13 +54,23 @@ impl Server {
     }
 
     async fn send(&self, request: &Message) -> anyhow::Result<(Message, Vec<u8>)> {
-        let mut stream = outgoing::connect_directly((self.host.trim_matches(['[', ']']), self.port)).await?;
+        let mut stream =
+            outgoing::connect_directly((self.host.trim_matches(['[', ']']), self.port)).await?;
         let sent = request.to_vec()?;
-        stream.write_all(&[&u16::try_from(sent.len())?.to_be_bytes(), &*sent].concat()).await?;
+        stream
+            .write_all(&[&u16::try_from(sent.len())?.to_be_bytes(), &*sent].concat())
+            .await?;
         let mut received = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut received).await?;
-        let answers = |it: &Message| it.id == request.id && it.message_type == MessageType::Response;
-        Ok((Message::from_vec(&received).ok().filter(answers).context("malformed response")?, received))
+        let answers =
+            |it: &Message| it.id == request.id && it.message_type == MessageType::Response;
+        Ok((
+            Message::from_vec(&received)
+                .ok()
+                .filter(answers)
+                .context("malformed response")?,
+            received,
+        ))
     }
 }
 
@@ -67,7 +85,10 @@ impl From<SocketAddr> for Server {
             IpAddr::V4(address) => address.to_string(),
             IpAddr::V6(address) => format!("[{address}]"),
         };
-        Self { host, port: address.port() }
+        Self {
+            host,
+            port: address.port(),
+        }
     }
 }
 
@@ -85,8 +106,14 @@ impl TryFrom<String> for Server {
             return Ok(address.into());
         }
         let port = text.rsplit_once(':').filter(|_| !text.ends_with(']'));
-        match (HostName::new(&text), port.map_or(Ok(PORT), |(_, port)| port.parse())) {
-            (Ok(host), Ok(port)) => Ok(Self { host: host.to_string(), port }),
+        match (
+            HostName::new(&text),
+            port.map_or(Ok(PORT), |(_, port)| port.parse()),
+        ) {
+            (Ok(host), Ok(port)) => Ok(Self {
+                host: host.to_string(),
+                port,
+            }),
             _ => Err("expected a DNS server as HOST or HOST:PORT"),
         }
     }

@@ -64,16 +64,41 @@ async fn delegations_are_followed_but_not_wildcards_or_loops() {
         alias("loop.example", "loop.example"),
     ])
     .await;
-    let canonical = async |start: &str| resolver.canonical(name(start)).await.map(|name| shown(&name));
-    assert_eq!(canonical("_acme-challenge.a.example").await.unwrap(), "c.acme.example");
-    assert_eq!(canonical("_acme-challenge.wild.example").await.unwrap(), "_acme-challenge.wild.example");
-    assert!(canonical("loop.example").await.unwrap_err().to_string().contains("check for a loop"));
+    let canonical = async |start: &str| {
+        resolver
+            .canonical(name(start))
+            .await
+            .map(|name| shown(&name))
+    };
+    assert_eq!(
+        canonical("_acme-challenge.a.example").await.unwrap(),
+        "c.acme.example"
+    );
+    assert_eq!(
+        canonical("_acme-challenge.wild.example").await.unwrap(),
+        "_acme-challenge.wild.example"
+    );
+    assert!(
+        canonical("loop.example")
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("check for a loop")
+    );
 }
 
 #[tokio::test]
 async fn the_servers_of_the_closest_zone_are_found() {
     let [v4, v6]: [IpAddr; 2] = ["127.0.0.1", "::1"].map(|address| address.parse().unwrap());
-    let start = RData::SOA(SOA::new(name("one.example"), name("admin.example"), 1, 1, 1, 1, 1));
+    let start = RData::SOA(SOA::new(
+        name("one.example"),
+        name("admin.example"),
+        1,
+        1,
+        1,
+        1,
+        1,
+    ));
     let resolver = resolver(vec![
         ("example", start.clone()),
         ("a.example", start),
@@ -83,13 +108,24 @@ async fn the_servers_of_the_closest_zone_are_found() {
         ("two.example", v6.into()),
     ])
     .await;
-    let zone = resolver.zone(&name("_acme-challenge.www.a.example")).await.unwrap();
-    assert_eq!(resolver.authoritative(&zone).await.unwrap(), [v4.into(), v6.into()]);
+    let zone = resolver
+        .zone(&name("_acme-challenge.www.a.example"))
+        .await
+        .unwrap();
+    assert_eq!(
+        resolver.authoritative(&zone).await.unwrap(),
+        [v4.into(), v6.into()]
+    );
 }
 
 #[tokio::test]
 async fn the_wait_ends_when_all_servers_that_answer_have_the_value() {
-    let text = |value: &[u8]| ("a.example", RData::TXT(TXT::try_new(value.chunks(2)).unwrap()));
+    let text = |value: &[u8]| {
+        (
+            "a.example",
+            RData::TXT(TXT::try_new(value.chunks(2)).unwrap()),
+        )
+    };
     let queries = Arc::new(Mutex::new(0));
     let counted = queries.clone();
     let lagging = serve(move || {
@@ -97,15 +133,34 @@ async fn the_wait_ends_when_all_servers_that_answer_have_the_value() {
         *count += 1;
         vec![text(if *count > 2 { b"new" } else { b"old" })]
     });
-    let servers = [broken().await, serve(move || vec![text(b"old"), text(b"new")]).await, lagging.await];
+    let servers = [
+        broken().await,
+        serve(move || vec![text(b"old"), text(b"new")]).await,
+        lagging.await,
+    ];
     let wait = async |servers: &[Server], seconds| {
-        propagation::wait(servers, &name("a.example"), "new", Duration::from_secs(seconds)).await
+        propagation::wait(
+            servers,
+            &name("a.example"),
+            "new",
+            Duration::from_secs(seconds),
+        )
+        .await
     };
     let error = wait(&servers, 0).await.unwrap_err().to_string();
-    assert!(error.starts_with(&format!("DNS server {} does not have", servers[2])), "{error}");
+    assert!(
+        error.starts_with(&format!("DNS server {} does not have", servers[2])),
+        "{error}"
+    );
     wait(&servers, 60).await.unwrap();
     assert_eq!(*queries.lock().unwrap(), 3);
-    assert!(wait(&servers[..1], 0).await.unwrap_err().to_string().starts_with("no name server"));
+    assert!(
+        wait(&servers[..1], 0)
+            .await
+            .unwrap_err()
+            .to_string()
+            .starts_with("no name server")
+    );
     wait(&[], 0).await.unwrap();
 }
 
@@ -116,8 +171,11 @@ fn the_longest_domain_decides_which_namespaces_may_use_it() {
           {domains: [pay.example.com], namespaces: [pay], hook: {url: 'http://localhost'}}]",
     )
     .unwrap();
-    let permits =
-        |host, namespace| providers.of(&HostName::new(host).unwrap()).map(|it| it.permits(namespace));
+    let permits = |host, namespace| {
+        providers
+            .of(&HostName::new(host).unwrap())
+            .map(|it| it.permits(namespace))
+    };
     assert_eq!(permits("example.com", "shop"), Some(true));
     assert_eq!(permits("a.pay.example.com", "shop"), Some(false));
     assert_eq!(permits("a.pay.example.com", "pay"), Some(true));
@@ -128,12 +186,30 @@ fn the_longest_domain_decides_which_namespaces_may_use_it() {
 fn invalid_providers_are_explained() {
     let valid = "{domains: [a.example], namespaces: [a], hook: {url: 'http://localhost'}}";
     for (yaml, expected) in [
-        (valid.replace("[a]", "[]"), "provider 1: namespaces: list those"),
-        (valid.replace("namespaces: [a], ", ""), "missing field `namespaces`"),
-        (valid.replace(", hook: {url: 'http://localhost'}", ""), "provider 1: set either rfc2136 or hook"),
-        (valid.replace("[a],", "[a], delay: 3601,"), "at most 3600 seconds"),
-        (valid.replace("[a],", "[a], resolvers: ['a:b'],"), "expected a DNS server"),
-        (format!("{valid}, {valid}"), "provider 2: domains: a.example already has a provider"),
+        (
+            valid.replace("[a]", "[]"),
+            "provider 1: namespaces: list those",
+        ),
+        (
+            valid.replace("namespaces: [a], ", ""),
+            "missing field `namespaces`",
+        ),
+        (
+            valid.replace(", hook: {url: 'http://localhost'}", ""),
+            "provider 1: set either rfc2136 or hook",
+        ),
+        (
+            valid.replace("[a],", "[a], delay: 3601,"),
+            "at most 3600 seconds",
+        ),
+        (
+            valid.replace("[a],", "[a], resolvers: ['a:b'],"),
+            "expected a DNS server",
+        ),
+        (
+            format!("{valid}, {valid}"),
+            "provider 2: domains: a.example already has a provider",
+        ),
     ] {
         let error = with_causes(&DnsProviders::parse(&format!("[{yaml}]")).err().unwrap());
         assert!(error.contains(expected), "{error}");
@@ -149,6 +225,9 @@ fn servers_have_port_53_by_default() {
         ("[::1]", "[::1]:53"),
         ("[::1]:54", "[::1]:54"),
     ] {
-        assert_eq!(Server::try_from(text.to_owned()).unwrap().to_string(), expected);
+        assert_eq!(
+            Server::try_from(text.to_owned()).unwrap().to_string(),
+            expected
+        );
     }
 }

@@ -49,7 +49,13 @@ pub fn verify(
     received: &[u8],
     request_mac: &[u8],
 ) -> Result<(), SignatureError> {
-    match response.signature.as_ref().ok_or(SignatureError::Unsigned)?.data.error {
+    match response
+        .signature
+        .as_ref()
+        .ok_or(SignatureError::Unsigned)?
+        .data
+        .error
+    {
         Some(TsigError::BadKey) => Err(SignatureError::UnknownKey),
         Some(TsigError::BadSig) => Err(SignatureError::WrongSecret),
         Some(TsigError::BadTime) => Err(SignatureError::Clock),
@@ -71,8 +77,18 @@ mod tests {
     const REQUEST_MAC: &str = "33368b9688dcae2366db29c209ab3ec75a972f4f54b466e0dd02090551eb1331";
 
     fn check(secret: &[u8], message: &[u8], mac: &[u8]) -> Option<Result<(), SignatureError>> {
-        let key = TSigner::new(secret.into(), Algorithm::Sha256.into(), "portcullis".parse().unwrap(), FUDGE);
-        Some(verify(&key.unwrap(), &Message::from_vec(message).ok()?, message, mac))
+        let key = TSigner::new(
+            secret.into(),
+            Algorithm::Sha256.into(),
+            "portcullis".parse().unwrap(),
+            FUDGE,
+        );
+        Some(verify(
+            &key.unwrap(),
+            &Message::from_vec(message).ok()?,
+            message,
+            mac,
+        ))
     }
 
     #[test]
@@ -81,9 +97,18 @@ mod tests {
         let mut refused = RESPONSE.to_vec();
         refused[3] |= 5;
         assert_eq!(check(b"secret", RESPONSE, &mac), Some(Ok(())));
-        assert_eq!(check(b"other", RESPONSE, &mac), Some(Err(SignatureError::Unsigned)));
-        assert_eq!(check(b"secret", RESPONSE, &[0; 32]), Some(Err(SignatureError::Unsigned)));
-        assert_eq!(check(b"secret", &refused, &mac), Some(Err(SignatureError::Unsigned)));
+        assert_eq!(
+            check(b"other", RESPONSE, &mac),
+            Some(Err(SignatureError::Unsigned))
+        );
+        assert_eq!(
+            check(b"secret", RESPONSE, &[0; 32]),
+            Some(Err(SignatureError::Unsigned))
+        );
+        assert_eq!(
+            check(b"secret", &refused, &mac),
+            Some(Err(SignatureError::Unsigned))
+        );
     }
 
     #[test]
@@ -91,7 +116,8 @@ mod tests {
         let mut random = fastrand::Rng::with_seed(2136);
         for _ in 0..20_000 {
             let mut message = RESPONSE.to_vec();
-            (0..random.u8(1..4)).for_each(|_| message[random.usize(..RESPONSE.len())] = random.u8(..));
+            (0..random.u8(1..4))
+                .for_each(|_| message[random.usize(..RESPONSE.len())] = random.u8(..));
             assert_ne!(check(b"other", &message, &[0; 32]), Some(Ok(())));
         }
     }

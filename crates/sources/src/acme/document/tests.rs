@@ -9,7 +9,13 @@ const MAX_SECRET: usize = 1024 * 1024;
 fn claim(stored: &mut Stored, subject: &Subject, wanted: &Wanted) -> Claimed {
     let (seen, place) = (stored.get(subject).cloned(), stored.place_of_order(subject));
     let expected = stored.at(place).get(subject).cloned();
-    let claim = Claim { subject, holder: "a", seen: seen.as_ref(), skew: 0, wanted };
+    let claim = Claim {
+        subject,
+        holder: "a",
+        seen: seen.as_ref(),
+        skew: 0,
+        wanted,
+    };
     stored.at_mut(place).claim(&claim, expected.as_ref(), NOW)
 }
 
@@ -21,34 +27,50 @@ fn attempt(
     finish: impl FnOnce(&mut Record),
 ) -> bool {
     claim(stored, subject, wanted) == Claimed::Granted
-        && stored.at_mut(stored.home(subject)).change(subject, |record| {
-            finish(record);
-            true
-        })
+        && stored
+            .at_mut(stored.home(subject))
+            .change(subject, |record| {
+                finish(record);
+                true
+            })
 }
 
 fn issue(stored: &mut Stored, subject: &Subject, wanted: &Wanted, directory: &str) -> bool {
-    attempt(stored, subject, wanted, |it| it.succeed("a", directory, certificate(NOW, NOW + 90 * DAY), NOW))
+    attempt(stored, subject, wanted, |it| {
+        it.succeed("a", directory, certificate(NOW, NOW + 90 * DAY), NOW)
+    })
 }
 
 fn fail(stored: &mut Stored, subject: &Subject, wanted: &Wanted, cause: Cause) -> bool {
     attempt(stored, subject, wanted, |record| {
         record.begin(CA, order());
-        record.fail("a", CA, &Setback::new(cause, &"a \"word\" ".repeat(99)), NOW);
+        record.fail(
+            "a",
+            CA,
+            &Setback::new(cause, &"a \"word\" ".repeat(99)),
+            NOW,
+        );
     })
 }
 
 /// One Secret with as many of `wanted` as fit.
 fn full(wanted: &Wanted) -> (Stored, Vec<Subject>) {
     let mut stored = Stored::new(true);
-    let issued = wanted.keys().filter(|it| issue(&mut stored, it, wanted, CA)).cloned().collect();
+    let issued = wanted
+        .keys()
+        .filter(|it| issue(&mut stored, it, wanted, CA))
+        .cloned()
+        .collect();
     (stored, issued)
 }
 
 #[track_caller]
 fn assert_fits(document: &Document) {
     let (actual, estimate) = (encode(document).unwrap().len(), document.size());
-    assert!(actual <= estimate && estimate < MAX_SECRET, "{actual} bytes, estimated {estimate}");
+    assert!(
+        actual <= estimate && estimate < MAX_SECRET,
+        "{actual} bytes, estimated {estimate}"
+    );
 }
 
 #[test]
@@ -58,8 +80,14 @@ fn ten_thousand_certificates_fit_into_secrets() {
         stored.at_mut(Place::Main).is_sharded |= stored.needs_shards(subject);
         assert!(issue(&mut stored, subject, &wanted, CA));
     }
-    let largest = Place::shards().map(|place| stored.at(place)).max_by_key(|it| it.size()).unwrap();
-    assert!(largest.size() < MAX_SECRET / 2, "room for a second certificate of each name");
+    let largest = Place::shards()
+        .map(|place| stored.at(place))
+        .max_by_key(|it| it.size())
+        .unwrap();
+    assert!(
+        largest.size() < MAX_SECRET / 2,
+        "room for a second certificate of each name"
+    );
     assert_fits(largest);
     assert_fits(stored.at(Place::Main));
 }
@@ -86,17 +114,33 @@ fn a_full_secret_takes_no_new_name_but_survives_failures_and_a_change_of_the_ca(
         assert!(issue(&mut stored, subject, &wanted, OTHER_CA));
     }
     assert_fits(stored.at(Place::Main));
-    assert!(issued.iter().all(|it| stored.get(it).unwrap().entry(OTHER_CA).unwrap().certificate.is_some()));
+    assert!(issued.iter().all(|it| {
+        stored
+            .get(it)
+            .unwrap()
+            .entry(OTHER_CA)
+            .unwrap()
+            .certificate
+            .is_some()
+    }));
 }
 
 #[test]
 fn running_orders_reserve_their_room() {
     let (mut stored, wanted) = (Stored::new(true), wanted("shops", 400));
-    let granted: Vec<_> =
-        wanted.keys().filter(|it| claim(&mut stored, it, &wanted) == Claimed::Granted).collect();
+    let granted: Vec<_> = wanted
+        .keys()
+        .filter(|it| claim(&mut stored, it, &wanted) == Claimed::Granted)
+        .collect();
     assert!(granted.len() > 100);
-    granted.iter().for_each(|subject| _ = issue(&mut stored, subject, &wanted, CA));
-    assert!(granted.iter().all(|subject| stored.get(subject).unwrap().newest().is_some()));
+    granted
+        .iter()
+        .for_each(|subject| _ = issue(&mut stored, subject, &wanted, CA));
+    assert!(
+        granted
+            .iter()
+            .all(|subject| stored.get(subject).unwrap().newest().is_some())
+    );
     assert_fits(stored.at(Place::Main));
 }
 
@@ -104,17 +148,35 @@ fn running_orders_reserve_their_room() {
 fn deleted_names_make_room_only_when_it_is_needed() {
     let (mut stored, previews) = full(&wanted("previews", 200));
     let wanted = wanted("shops", 1);
-    assert!(wanted.keys().all(|subject| issue(&mut stored, subject, &wanted, CA)));
-    assert_eq!(previews.iter().filter(|subject| stored.get(subject).is_none()).count(), 1);
+    assert!(
+        wanted
+            .keys()
+            .all(|subject| issue(&mut stored, subject, &wanted, CA))
+    );
+    assert_eq!(
+        previews
+            .iter()
+            .filter(|subject| stored.get(subject).is_none())
+            .count(),
+        1
+    );
 }
 
 #[test]
 fn failing_names_of_one_namespace_do_not_lock_out_another() {
-    let (mut stored, failing, shops) = (Stored::new(true), wanted("failing", 820), wanted("shops", 3));
+    let (mut stored, failing, shops) = (
+        Stored::new(true),
+        wanted("failing", 820),
+        wanted("shops", 3),
+    );
     let all: Wanted = failing.clone().into_iter().chain(shops.clone()).collect();
-    failing.keys().for_each(|subject| _ = fail(&mut stored, subject, &all, Cause::Validation));
+    failing
+        .keys()
+        .for_each(|subject| _ = fail(&mut stored, subject, &all, Cause::Validation));
     assert!(
-        shops.keys().all(|subject| stored.needs_shards(subject) && issue(&mut stored, subject, &all, CA))
+        shops
+            .keys()
+            .all(|subject| stored.needs_shards(subject) && issue(&mut stored, subject, &all, CA))
     );
     assert_fits(stored.at(Place::Main));
 }
@@ -123,7 +185,13 @@ fn failing_names_of_one_namespace_do_not_lock_out_another() {
 fn a_claim_fails_if_the_record_changed_or_names_go_to_shards_by_now() {
     let (mut main, wanted) = (Stored::new(true).at(Place::Main).blank(), Wanted::new());
     let (a, b) = (subject("a.example"), subject("b.example"));
-    let claim = |subject| Claim { subject, holder: "a", seen: None, skew: 0, wanted: &wanted };
+    let claim = |subject| Claim {
+        subject,
+        holder: "a",
+        seen: None,
+        skew: 0,
+        wanted: &wanted,
+    };
     assert_eq!(main.claim(&claim(&a), None, NOW), Claimed::Granted);
     assert_eq!(main.claim(&claim(&a), None, NOW), Claimed::NotNow);
     main.is_sharded = true;
@@ -135,9 +203,21 @@ fn a_name_moves_to_its_shard_when_the_main_document_has_no_room_for_its_renewal(
     let wanted = wanted("shops", 200);
     let (mut stored, issued) = full(&wanted);
     stored.at_mut(Place::Main).is_sharded = true;
-    assert!(issued.iter().all(|subject| issue(&mut stored, subject, &wanted, OTHER_CA)));
-    assert!(issued.iter().all(|subject| stored.get(subject).unwrap().certificates().count() == 2));
-    assert!(issued.iter().any(|subject| stored.home(subject) != Place::Main));
+    assert!(
+        issued
+            .iter()
+            .all(|subject| issue(&mut stored, subject, &wanted, OTHER_CA))
+    );
+    assert!(
+        issued
+            .iter()
+            .all(|subject| stored.get(subject).unwrap().certificates().count() == 2)
+    );
+    assert!(
+        issued
+            .iter()
+            .any(|subject| stored.home(subject) != Place::Main)
+    );
     assert_fits(stored.at(Place::Main));
 }
 
@@ -145,10 +225,18 @@ fn a_name_moves_to_its_shard_when_the_main_document_has_no_room_for_its_renewal(
 fn pauses_are_bounded_and_that_of_the_account_stays() {
     let mut main = Stored::new(true).at(Place::Main).blank();
     let pause = |scope, seconds| {
-        let setback = Setback { retry_after: Some(seconds), ..Setback::new(Cause::Limit(scope), "") };
+        let setback = Setback {
+            retry_after: Some(seconds),
+            ..Setback::new(Cause::Limit(scope), "")
+        };
         Pause::of("account".into(), &setback, NOW).unwrap()
     };
     assert!(main.pause(&pause(Scope::Account, 60)) && !main.pause(&pause(Scope::Account, 30)));
-    assert!((0..99).all(|number| main.pause(&pause(Scope::Domain(format!("{number}.example")), DAY))));
-    assert_eq!((main.pauses.len(), &main.pauses[0]), (MAX_PAUSES, &pause(Scope::Account, 60)));
+    assert!(
+        (0..99).all(|number| main.pause(&pause(Scope::Domain(format!("{number}.example")), DAY)))
+    );
+    assert_eq!(
+        (main.pauses.len(), &main.pauses[0]),
+        (MAX_PAUSES, &pause(Scope::Account, 60))
+    );
 }

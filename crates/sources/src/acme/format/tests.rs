@@ -56,7 +56,11 @@ mod earlier {
 }
 
 fn real(name: &str) -> Certificate {
-    let pair = Authority::new("ca").leaf(&[name]).valid(NOW - DAY, NOW + 89 * DAY).issue().parse();
+    let pair = Authority::new("ca")
+        .leaf(&[name])
+        .valid(NOW - DAY, NOW + 89 * DAY)
+        .issue()
+        .parse();
     Certificate::of(&pair, Pem::split(&pair.to_pem()))
 }
 
@@ -65,8 +69,7 @@ fn read(place: Place, json: &[u8]) -> Option<Document> {
 }
 
 fn earlier_state() -> Value {
-    let certificate =
-        json!({ "pem": *real("a.example").pem.join(), "directory": CA, "not_after": NOW + 89 * DAY });
+    let certificate = json!({ "pem": *real("a.example").pem.join(), "directory": CA, "not_after": NOW + 89 * DAY });
     let lease = json!({ "holder": "old", "until": NOW + 200, "key_authorization": "token.key" });
     let failure = json!({ "count": 3, "at": NOW - 10, "message": "refused" });
     json!({ "accounts": { "id": "credentials" }, "hosts": {
@@ -89,8 +92,20 @@ fn planner_with(document: &Document) -> Planner {
     for (subject, record) in document.records() {
         planner.observe(subject, Some(record.clone()), Arrival::Restored, NOW);
     }
-    planner
-        .want(&document.records().keys().map(|it| (it.clone(), Request { namespace: "a".into() })).collect());
+    planner.want(
+        &document
+            .records()
+            .keys()
+            .map(|it| {
+                (
+                    it.clone(),
+                    Request {
+                        namespace: "a".into(),
+                    },
+                )
+            })
+            .collect(),
+    );
     planner
 }
 
@@ -100,8 +115,17 @@ fn an_earlier_state_opens_whole_and_causes_no_order() {
     let document = read(Place::Main, state.to_string().as_bytes()).unwrap();
     let mut planner = planner_with(&document);
     assert!(matches!(planner.plan(NOW).jobs[..], [Job::Check(_)]));
-    assert_eq!(planner.served(NOW).map(|(it, _)| it.to_string()).collect::<Vec<_>>(), ["a.example"]);
-    assert_eq!(planner.key_authorizations().collect::<Vec<_>>(), [(&subject("b.example"), "token.key")]);
+    assert_eq!(
+        planner
+            .served(NOW)
+            .map(|(it, _)| it.to_string())
+            .collect::<Vec<_>>(),
+        ["a.example"]
+    );
+    assert_eq!(
+        planner.key_authorizations().collect::<Vec<_>>(),
+        [(&subject("b.example"), "token.key")]
+    );
 
     by_earlier_release(&document, |written| {
         written.accounts.remove(CONTENT_KEY);
@@ -111,8 +135,11 @@ fn an_earlier_state_opens_whole_and_causes_no_order() {
 
 #[test]
 fn an_earlier_release_finds_certificates_and_challenges_and_keeps_the_rest() {
-    let (mut document, name, issued) =
-        (read(Place::Main, b"").unwrap(), subject("a.example"), real("a.example"));
+    let (mut document, name, issued) = (
+        read(Place::Main, b"").unwrap(),
+        subject("a.example"),
+        real("a.example"),
+    );
     document.is_sharded = true;
     document.change(&name, |record| {
         record.succeed("new", CA, issued.clone(), NOW);
@@ -123,9 +150,18 @@ fn an_earlier_release_finds_certificates_and_challenges_and_keeps_the_rest() {
     });
     let after = by_earlier_release(&document, |state| {
         let host = &state.hosts["a.example"];
-        let (certificate, lease) = (host.certificate.as_ref().unwrap(), host.lease.as_ref().unwrap());
-        assert_eq!((&*certificate.pem, &*certificate.directory), (&*issued.pem.join(), CA));
-        assert_eq!((lease.until, lease.key_authorization.as_deref()), (NOW + 300, Some("token.key")));
+        let (certificate, lease) = (
+            host.certificate.as_ref().unwrap(),
+            host.lease.as_ref().unwrap(),
+        );
+        assert_eq!(
+            (&*certificate.pem, &*certificate.directory),
+            (&*issued.pem.join(), CA)
+        );
+        assert_eq!(
+            (lease.until, lease.key_authorization.as_deref()),
+            (NOW + 300, Some("token.key"))
+        );
     });
     assert!(after.is_sharded && after.records() == document.records());
 }
@@ -141,13 +177,22 @@ fn an_earlier_release_with_another_ca_does_not_keep_overwriting_a_certificate() 
     });
     let staging = real("a.example").pem.join().to_string();
     let after = by_earlier_release(&document, |state| {
-        let certificate =
-            earlier::Certificate { pem: staging.clone(), directory: OTHER_CA.into(), not_after: 0 };
+        let certificate = earlier::Certificate {
+            pem: staging.clone(),
+            directory: OTHER_CA.into(),
+            not_after: 0,
+        };
         state.hosts.get_mut("a.example").unwrap().certificate = Some(certificate);
     });
-    assert_eq!(planner_with(&after).served(NOW).next(), Some((&name, &production)));
+    assert_eq!(
+        planner_with(&after).served(NOW).next(),
+        Some((&name, &production))
+    );
     by_earlier_release(&after, |it| {
-        assert_eq!(it.hosts["a.example"].certificate.as_ref().unwrap().pem, staging)
+        assert_eq!(
+            it.hosts["a.example"].certificate.as_ref().unwrap().pem,
+            staging
+        )
     });
 }
 
@@ -160,8 +205,14 @@ fn a_shard_has_each_chain_once() {
         shard.put(subject, record);
     }
     let json = encode(&shard).unwrap();
-    assert_eq!(memchr::memmem::find_iter(&json, b"BEGIN CERTIFICATE").count(), 3 + 1);
-    assert_eq!(read(Place::Shard(0), &json).unwrap().records(), shard.records());
+    assert_eq!(
+        memchr::memmem::find_iter(&json, b"BEGIN CERTIFICATE").count(),
+        3 + 1
+    );
+    assert_eq!(
+        read(Place::Shard(0), &json).unwrap().records(),
+        shard.records()
+    );
 }
 
 proptest! {

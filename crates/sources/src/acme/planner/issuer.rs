@@ -70,12 +70,19 @@ pub struct Queue {
 
 impl Queue {
     fn new() -> Self {
-        Self { waiting: FairQueue::new(usize::MAX), running: 0, running_by_namespace: BTreeMap::new() }
+        Self {
+            waiting: FairQueue::new(usize::MAX),
+            running: 0,
+            running_by_namespace: BTreeMap::new(),
+        }
     }
 
     pub fn start(&mut self, namespace: &Arc<str>) {
         self.running += 1;
-        *self.running_by_namespace.entry(namespace.clone()).or_default() += 1;
+        *self
+            .running_by_namespace
+            .entry(namespace.clone())
+            .or_default() += 1;
     }
 
     pub fn finish(&mut self, namespace: &str) {
@@ -91,23 +98,45 @@ impl Queue {
         if self.running >= limit + reserve {
             return None;
         }
-        let share = if self.running < limit { MAX_ORDERS_OF_NAMESPACE } else { 1 };
-        let has_share = |(namespace, _): &(Arc<str>, Lane)| {
-            self.running_by_namespace.get(namespace).is_none_or(|count| *count < share)
+        let share = if self.running < limit {
+            MAX_ORDERS_OF_NAMESPACE
+        } else {
+            1
         };
-        self.waiting.pop_where(has_share).map(|(_, subject)| subject)
+        let has_share = |(namespace, _): &(Arc<str>, Lane)| {
+            self.running_by_namespace
+                .get(namespace)
+                .is_none_or(|count| *count < share)
+        };
+        self.waiting
+            .pop_where(has_share)
+            .map(|(_, subject)| subject)
     }
 }
 
 impl Issuer {
     pub fn new(account: Rc<AccountConfig>) -> Self {
         let (orders, checks, impatient) = (Queue::new(), Queue::new(), BTreeSet::new());
-        Self { account, orders, checks, impatient, outage: None, pauses: Vec::new(), checks_from: i64::MIN }
+        Self {
+            account,
+            orders,
+            checks,
+            impatient,
+            outage: None,
+            pauses: Vec::new(),
+            checks_from: i64::MIN,
+        }
     }
 
     pub fn enqueue(&mut self, ticket: Ticket, namespace: &Arc<str>, subject: Subject) {
-        let queue = if ticket.work == Work::Order { &mut self.orders } else { &mut self.checks };
-        queue.waiting.push((namespace.clone(), ticket.lane), subject);
+        let queue = if ticket.work == Work::Order {
+            &mut self.orders
+        } else {
+            &mut self.checks
+        };
+        queue
+            .waiting
+            .push((namespace.clone(), ticket.lane), subject);
     }
 
     /// The name whose turn it is, if a job may start.
@@ -131,18 +160,28 @@ impl Issuer {
     pub fn wake_at(&self, now: i64) -> Option<i64> {
         let orders = (!self.orders.waiting.is_empty()).then(|| self.orders_from());
         let checks = (!self.checks.waiting.is_empty()).then(|| self.checks_from());
-        orders.filter(|at| *at > now).into_iter().chain(checks.filter(|at| *at > now)).min()
+        orders
+            .filter(|at| *at > now)
+            .into_iter()
+            .chain(checks.filter(|at| *at > now))
+            .min()
     }
 
     /// The earliest time at which another order can be expected to start.
     pub fn available_at(&self, now: i64) -> i64 {
         let is_probing = self.outages() > 1 && self.orders.running > 0;
-        self.orders_from().max(if is_probing { now + OUTAGE_DELAYS[1] } else { now })
+        self.orders_from().max(if is_probing {
+            now + OUTAGE_DELAYS[1]
+        } else {
+            now
+        })
     }
 
     pub fn orders_from(&self) -> i64 {
         let pause = self.pause_of_account().map(|pause| pause.delay.end());
-        pause.max(self.outage.as_ref().map(|outage| outage.until)).unwrap_or(i64::MIN)
+        pause
+            .max(self.outage.as_ref().map(|outage| outage.until))
+            .unwrap_or(i64::MIN)
     }
 
     pub fn checks_from(&self) -> i64 {
@@ -154,7 +193,8 @@ impl Issuer {
     }
 
     pub fn is_closed(&self, now: i64) -> bool {
-        self.pause_of_account().is_some_and(|pause| pause.is_outage && pause.delay.end() > now)
+        self.pause_of_account()
+            .is_some_and(|pause| pause.is_outage && pause.delay.end() > now)
     }
 
     fn pause_of_account(&self) -> Option<&Pause> {
@@ -163,22 +203,36 @@ impl Issuer {
 
     pub fn pause_of_domain(&self, subject: &Subject, now: i64) -> Option<&Pause> {
         let name = subject.domain()?.as_str();
-        let covers = |pause: &&Pause| pause.domain.as_ref().is_some_and(|domain| is_within(name, domain));
-        self.pauses.iter().filter(|pause| pause.delay.end() > now).find(covers)
+        let covers = |pause: &&Pause| {
+            pause
+                .domain
+                .as_ref()
+                .is_some_and(|domain| is_within(name, domain))
+        };
+        self.pauses
+            .iter()
+            .filter(|pause| pause.delay.end() > now)
+            .find(covers)
     }
 
     /// Why no order succeeds, in the words of the CA.
     pub fn problem(&self, now: i64) -> Option<&str> {
-        let pause = self.pause_of_account().filter(|pause| pause.delay.end() > now);
-        pause.map(|pause| &*pause.message).or(self.outage.as_ref().map(|outage| &*outage.message))
+        let pause = self
+            .pause_of_account()
+            .filter(|pause| pause.delay.end() > now);
+        pause
+            .map(|pause| &*pause.message)
+            .or(self.outage.as_ref().map(|outage| &*outage.message))
     }
 
     /// `from` is the start of the pause on this clock.
     pub fn pause(&mut self, pause: &Pause, from: i64, now: i64) {
         let mut pause = pause.clone();
         pause.delay.from = from;
-        let is_shorter = |it: &Pause| it.domain == pause.domain && it.delay.end() < pause.delay.end();
-        self.pauses.retain(|it| it.delay.end() > now && !is_shorter(it));
+        let is_shorter =
+            |it: &Pause| it.domain == pause.domain && it.delay.end() < pause.delay.end();
+        self.pauses
+            .retain(|it| it.delay.end() > now && !is_shorter(it));
         if self.pauses.iter().all(|it| it.domain != pause.domain) {
             self.pauses.push(pause);
         }
@@ -189,7 +243,13 @@ impl Issuer {
     }
 
     /// `outages` is their number at the start of the order: orders that fail together count once.
-    pub fn order_failed(&mut self, setback: &Setback, outages: usize, longest_delay: i64, now: i64) {
+    pub fn order_failed(
+        &mut self,
+        setback: &Setback,
+        outages: usize,
+        longest_delay: i64,
+        now: i64,
+    ) {
         if let Some(pause) = Pause::of(self.account.id(), setback, now) {
             self.pause(&pause, now, now);
         }
@@ -197,14 +257,24 @@ impl Issuer {
             self.recover();
         } else if outages == self.outages() {
             let backoff = OUTAGE_DELAYS[outages.min(OUTAGE_DELAYS.len() - 1)].min(longest_delay);
-            let until = now + setback.retry_after.map_or(backoff, |it| it.max(OUTAGE_DELAYS[0]));
-            self.outage = Some(Outage { count: outages + 1, until, message: setback.message.clone() });
+            let until = now
+                + setback
+                    .retry_after
+                    .map_or(backoff, |it| it.max(OUTAGE_DELAYS[0]));
+            self.outage = Some(Outage {
+                count: outages + 1,
+                until,
+                message: setback.message.clone(),
+            });
         }
     }
 
     pub fn check_failed(&mut self, setback: &Setback, now: i64) {
         if setback.concerns_all_names() {
-            let delay = setback.retry_after.unwrap_or(0).max(OUTAGE_DELAYS[OUTAGE_DELAYS.len() - 1]);
+            let delay = setback
+                .retry_after
+                .unwrap_or(0)
+                .max(OUTAGE_DELAYS[OUTAGE_DELAYS.len() - 1]);
             self.checks_from = self.checks_from.max(now + delay);
         }
     }
@@ -212,6 +282,9 @@ impl Issuer {
     pub fn shift(&mut self, seconds: i64) {
         let outage = self.outage.iter_mut().map(|outage| &mut outage.until);
         let pauses = self.pauses.iter_mut().map(|pause| &mut pause.delay.from);
-        outage.chain(pauses).chain([&mut self.checks_from]).for_each(|at| *at = at.saturating_add(seconds));
+        outage
+            .chain(pauses)
+            .chain([&mut self.checks_from])
+            .for_each(|at| *at = at.saturating_add(seconds));
     }
 }

@@ -57,7 +57,10 @@ pub enum Step {
 
 impl Decision {
     fn wait(until: i64) -> Self {
-        Self { wake_at: Some(until), ..Self::default() }
+        Self {
+            wake_at: Some(until),
+            ..Self::default()
+        }
     }
 
     fn wake_by(&mut self, at: i64, now: i64) {
@@ -77,19 +80,33 @@ struct Current<'a> {
 
 impl Name {
     pub fn new(issuers: Vec<usize>) -> Self {
-        Self { issuers, ..Self::default() }
+        Self {
+            issuers,
+            ..Self::default()
+        }
     }
 
-    pub fn observe(&mut self, record: Option<Rc<Record>>, arrival: Arrival, issuers: &[Issuer], now: i64) {
+    pub fn observe(
+        &mut self,
+        record: Option<Rc<Record>>,
+        arrival: Arrival,
+        issuers: &[Issuer],
+        now: i64,
+    ) {
         let before = std::mem::replace(&mut self.record, record);
         let written = self.record.as_ref().map(|record| record.written);
         if written != before.as_ref().map(|record| record.written) {
             let age = now.saturating_sub(written.unwrap_or(now));
-            self.skew = if arrival == Arrival::Live { age } else { age.min(0) };
+            self.skew = if arrival == Arrival::Live {
+                age
+            } else {
+                age.min(0)
+            };
         }
         (self.is_restored, self.deferred) = (arrival == Arrival::Restored, None);
 
-        let Some(Current { certificate, .. }) = self.current_in(self.record.as_deref(), issuers) else {
+        let Some(Current { certificate, .. }) = self.current_in(self.record.as_deref(), issuers)
+        else {
             if let Some(lost) = self.current_in(before.as_deref(), issuers) {
                 self.vanished = Some(lost.certificate.clone());
                 self.losses += 1;
@@ -97,11 +114,20 @@ impl Name {
             self.renewal = None;
             return;
         };
-        if self.renewal.as_ref().is_none_or(|renewal| renewal.of != certificate.fingerprint) {
-            let schedule = if self.is_restored { Renewal::of_restored } else { Renewal::of_new };
+        if self
+            .renewal
+            .as_ref()
+            .is_none_or(|renewal| renewal.of != certificate.fingerprint)
+        {
+            let schedule = if self.is_restored {
+                Renewal::of_restored
+            } else {
+                Renewal::of_new
+            };
             self.renewal = Some(schedule(certificate, now));
             let stored = || self.record.iter().flat_map(|record| record.certificates());
-            self.rejected.retain(|rejected| stored().any(|(_, it)| it.fingerprint == *rejected));
+            self.rejected
+                .retain(|rejected| stored().any(|(_, it)| it.fingerprint == *rejected));
             self.vanished = None;
         }
     }
@@ -109,7 +135,11 @@ impl Name {
     /// Returns whether that is news.
     pub fn reject(&mut self, is_rejected: impl Fn(&Fingerprint) -> bool) -> bool {
         let known = self.rejected.len();
-        let stored = self.record.iter().flat_map(|record| record.certificates()).map(|(_, it)| it);
+        let stored = self
+            .record
+            .iter()
+            .flat_map(|record| record.certificates())
+            .map(|(_, it)| it);
         for Certificate { fingerprint, .. } in stored.chain(&self.vanished) {
             if is_rejected(fingerprint) && !self.rejected.contains(fingerprint) {
                 self.rejected.push(*fingerprint);
@@ -118,8 +148,17 @@ impl Name {
         self.rejected.len() > known
     }
 
-    pub fn checked(&mut self, certificate: &Certificate, outcome: Result<Suggestion, Setback>, now: i64) {
-        let Some(renewal) = self.renewal.as_mut().filter(|it| it.of == certificate.fingerprint) else {
+    pub fn checked(
+        &mut self,
+        certificate: &Certificate,
+        outcome: Result<Suggestion, Setback>,
+        now: i64,
+    ) {
+        let Some(renewal) = self
+            .renewal
+            .as_mut()
+            .filter(|it| it.of == certificate.fingerprint)
+        else {
             return;
         };
         match outcome {
@@ -129,13 +168,22 @@ impl Name {
     }
 
     pub fn shift(&mut self, seconds: i64) {
-        let check = self.renewal.iter_mut().flat_map(|it| [&mut it.check_at, &mut it.earliest]);
+        let check = self
+            .renewal
+            .iter_mut()
+            .flat_map(|it| [&mut it.check_at, &mut it.earliest]);
         let deferred = self.deferred.iter_mut().map(|(until, _)| until);
-        check.chain(deferred).chain([&mut self.skew]).for_each(|at| *at = at.saturating_add(seconds));
+        check
+            .chain(deferred)
+            .chain([&mut self.skew])
+            .for_each(|at| *at = at.saturating_add(seconds));
     }
 
     pub fn decide(&self, subject: &Subject, issuers: &[Issuer], now: i64) -> Decision {
-        let lease = self.record.as_ref().and_then(|record| record.lease.as_ref());
+        let lease = self
+            .record
+            .as_ref()
+            .and_then(|record| record.lease.as_ref());
         let leased = lease.map(|lease| self.local(lease.term.end()));
         if let Some(until) = leased.max(self.deferred.as_ref().map(|(until, _)| *until))
             && until > now
@@ -145,26 +193,50 @@ impl Name {
         if self.request.is_none() || self.issuers.is_empty() {
             return match self.record.as_ref().map(|record| self.useful_until(record)) {
                 Some(until) if until > now => Decision::wait(until),
-                until => Decision { step: until.map(|_| Step::Evict), ..Decision::default() },
+                until => Decision {
+                    step: until.map(|_| Step::Evict),
+                    ..Decision::default()
+                },
             };
         }
 
         let current = self.current(issuers);
-        let (due_at, urgent_at) = (self.due_at(current.as_ref(), now), self.urgent_at(current.as_ref()));
-        let mut decision = Decision { is_due: due_at <= now, ..Decision::default() };
+        let (due_at, urgent_at) = (
+            self.due_at(current.as_ref(), now),
+            self.urgent_at(current.as_ref()),
+        );
+        let mut decision = Decision {
+            is_due: due_at <= now,
+            ..Decision::default()
+        };
         decision.wake_by(due_at, now);
         if let (Some(current), Some(renewal)) = (&current, &self.renewal) {
             let may_check = current.certificate.not_after > now;
-            let check =
-                |lane| Some(Step::Contact(Ticket { issuer: current.issuer, work: Work::Check, lane }));
+            let check = |lane| {
+                Some(Step::Contact(Ticket {
+                    issuer: current.issuer,
+                    work: Work::Check,
+                    lane,
+                }))
+            };
             match (may_check && renewal.check_at <= now, decision.is_due) {
                 (false, false) => decision.wake_by(renewal.check_at, now),
-                (true, false) => return Decision { step: check(Lane::Routine), ..decision },
+                (true, false) => {
+                    return Decision {
+                        step: check(Lane::Routine),
+                        ..decision
+                    };
+                }
                 // The CA may have moved the renewal.
                 (true, true) if due_at > i64::MIN && now < urgent_at => {
                     if issuers[current.issuer].checks_from() <= now {
                         let (step, depends_on) = (check(Lane::Renewal), Some(current.issuer));
-                        return Decision { step, depends_on, wake_at: Some(urgent_at), ..decision };
+                        return Decision {
+                            step,
+                            depends_on,
+                            wake_at: Some(urgent_at),
+                            ..decision
+                        };
                     }
                 }
                 (_, true) => {}
@@ -184,21 +256,29 @@ impl Name {
         issuers: &[Issuer],
         now: i64,
     ) {
-        let has_order = |issuer: usize| self.entry(&issuers[issuer]).is_some_and(|it| it.order.is_some());
+        let has_order = |issuer: usize| {
+            self.entry(&issuers[issuer])
+                .is_some_and(|it| it.order.is_some())
+        };
         let ready_at = |issuer: usize| self.ready_at(subject, &issuers[issuer], now);
         let first = self.issuers[0];
         let has_fallback = decision.is_due && self.issuers.len() > 1;
         let falls_back = has_fallback && urgent_at <= now && ready_at(first) > now + PATIENCE;
         let is_due = decision.is_due;
         let candidates = self.issuers.iter().copied();
-        let candidates = candidates.filter(|it| falls_back || (is_due && *it == first) || has_order(*it));
-        let best = candidates.clone().min_by_key(|issuer| (ready_at(*issuer), !has_order(*issuer)));
+        let candidates =
+            candidates.filter(|it| falls_back || (is_due && *it == first) || has_order(*it));
+        let best = candidates
+            .clone()
+            .min_by_key(|issuer| (ready_at(*issuer), !has_order(*issuer)));
         let Some(issuer) = best else { return };
 
         if has_fallback {
             decision.wake_by(urgent_at, now);
             decision.depends_on = (urgent_at <= now || issuer != first).then_some(issuer);
-            candidates.filter(|other| *other != issuer).for_each(|it| decision.wake_by(ready_at(it), now));
+            candidates
+                .filter(|other| *other != issuer)
+                .for_each(|it| decision.wake_by(ready_at(it), now));
         }
         if let Some((until, _)) = self.obstacle(subject, &issuers[issuer], now) {
             return decision.wake_by(until, now);
@@ -208,16 +288,27 @@ impl Name {
             None if self.renewal.is_some() => Lane::Renewal,
             None => Lane::Routine,
         };
-        decision.step = Some(Step::Contact(Ticket { issuer, work: Work::Order, lane }));
+        decision.step = Some(Step::Contact(Ticket {
+            issuer,
+            work: Work::Order,
+            lane,
+        }));
     }
 
     /// `i64::MIN` if the reason is not the age of the certificate.
     fn due_at(&self, current: Option<&Current<'_>>, now: i64) -> i64 {
-        let is_requested = self.record.as_ref().is_some_and(|record| record.is_renewal_requested);
+        let is_requested = self
+            .record
+            .as_ref()
+            .is_some_and(|record| record.is_renewal_requested);
         match (current, &self.renewal, &self.vanished) {
             (Some(it), Some(renewal), _) if !is_requested && !self.is_rejected(it.certificate) => {
                 // After a failure, the brake may have counted a certificate that could not be used.
-                let brake = it.entry.brake.as_ref().filter(|_| it.entry.failure.is_none());
+                let brake = it
+                    .entry
+                    .brake
+                    .as_ref()
+                    .filter(|_| it.entry.failure.is_none());
                 renewal.due(it.certificate, brake, now)
             }
             // Another gateway with other names keeps evicting it, and the brake with it.
@@ -232,7 +323,9 @@ impl Name {
     }
 
     fn ready_at(&self, subject: &Subject, issuer: &Issuer, now: i64) -> i64 {
-        self.obstacle(subject, issuer, now).map_or(now, |(until, _)| until).max(issuer.available_at(now))
+        self.obstacle(subject, issuer, now)
+            .map_or(now, |(until, _)| until)
+            .max(issuer.available_at(now))
     }
 
     /// What holds back this name at `issuer`, and until when. Of several, the one that lasts longest.
@@ -244,15 +337,25 @@ impl Name {
     ) -> Option<(i64, Obstacle<'a>)> {
         let entry = self.entry(issuer);
         let is_new = entry.is_none_or(|entry| entry.order.is_none());
-        let is_first = is_new && self.valid_certificate(&issuer.account.directory, now).is_none();
-        let brake = entry.filter(|_| is_new).and_then(|entry| entry.brake.as_ref()?.holds_until(now));
+        let is_first = is_new
+            && self
+                .valid_certificate(&issuer.account.directory, now)
+                .is_none();
+        let brake = entry
+            .filter(|_| is_new)
+            .and_then(|entry| entry.brake.as_ref()?.holds_until(now));
         let pause = issuer.pause_of_domain(subject, now).filter(|_| is_first);
         let obstacles = [
             brake.map(|until| (until, Obstacle::Brake)),
             pause.map(|pause| (pause.delay.end(), Obstacle::Reported(&pause.message))),
-            self.failure(issuer).map(|it| (self.retry_at(it), Obstacle::Reported(&it.message))),
+            self.failure(issuer)
+                .map(|it| (self.retry_at(it), Obstacle::Reported(&it.message))),
         ];
-        obstacles.into_iter().flatten().filter(|(until, _)| *until > now).max_by_key(|(until, _)| *until)
+        obstacles
+            .into_iter()
+            .flatten()
+            .filter(|(until, _)| *until > now)
+            .max_by_key(|(until, _)| *until)
     }
 
     fn retry_at(&self, failure: &Failure) -> i64 {
@@ -267,21 +370,39 @@ impl Name {
     fn useful_until(&self, record: &Record) -> i64 {
         let after = |seconds| self.local(record.written.saturating_add(seconds));
         let of_entry = |entry: &Entry| {
-            let failure = entry.failure.as_ref().map(|it| after(DAY).max(self.local(it.retry.end())));
+            let failure = entry
+                .failure
+                .as_ref()
+                .map(|it| after(DAY).max(self.local(it.retry.end())));
             let order = entry.order.as_ref().map(|_| after(WEEK));
-            entry.certificate.as_ref().map(|it| it.not_after).max(failure).max(order)
+            entry
+                .certificate
+                .as_ref()
+                .map(|it| it.not_after)
+                .max(failure)
+                .max(order)
         };
-        record.entries.iter().filter_map(of_entry).max().unwrap_or(i64::MIN)
+        record
+            .entries
+            .iter()
+            .filter_map(of_entry)
+            .max()
+            .unwrap_or(i64::MIN)
     }
 
     /// A certificate of a CA that is no longer configured is served until it is replaced.
     pub fn served(&self, issuers: &[Issuer], now: i64) -> Option<&Certificate> {
         let stored = self.record.iter().flat_map(|record| record.certificates());
-        let stored =
-            stored.map(|(entry, certificate)| (self.issuer_of(entry, issuers).is_some(), certificate));
-        let all = self.vanished.iter().map(|certificate| (true, certificate)).chain(stored);
-        let best =
-            all.max_by_key(|(is_configured, it)| (it.not_after > now, *is_configured, !self.is_rejected(it)));
+        let stored = stored
+            .map(|(entry, certificate)| (self.issuer_of(entry, issuers).is_some(), certificate));
+        let all = self
+            .vanished
+            .iter()
+            .map(|certificate| (true, certificate))
+            .chain(stored);
+        let best = all.max_by_key(|(is_configured, it)| {
+            (it.not_after > now, *is_configured, !self.is_rejected(it))
+        });
         best.map(|(_, certificate)| certificate)
     }
 
@@ -289,12 +410,15 @@ impl Name {
         self.request.as_ref()?;
         if self.issuers.is_empty() {
             return Some(
-                "no ACME account covers it: set acme-email, or add its domain to acme-accounts".into(),
+                "no ACME account covers it: set acme-email, or add its domain to acme-accounts"
+                    .into(),
             );
         }
         let current = self.current(issuers);
         if self.due_at(current.as_ref(), now) > now {
-            let Current { entry, certificate, .. } = current?;
+            let Current {
+                entry, certificate, ..
+            } = current?;
             let issued = entry.brake.as_ref()?.last;
             return (certificate.last(3) <= issued && issued <= now)
                 .then(|| "the new certificate is already due for renewal: check the clock".into());
@@ -312,36 +436,67 @@ impl Name {
                         "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that"
                     ),
                 },
-                None => issuer.problem(now).or(self.failure(issuer).map(|failure| &*failure.message))?,
+                None => issuer
+                    .problem(now)
+                    .or(self.failure(issuer).map(|failure| &*failure.message))?,
             };
             // The time stays after it has come, so that the message does not change while the attempt runs.
             let failure = self.failure(issuer).map(|failure| self.retry_at(failure));
             let obstacle = self.obstacle(subject, issuer, now).map(|(until, _)| until);
-            let at = issuer.orders_from().max(obstacle.max(failure).unwrap_or(i64::MIN));
-            let at = OffsetDateTime::from_unix_timestamp(at).ok().and_then(|at| at.format(&Rfc3339).ok());
-            Some(at.map_or_else(|| reason.to_owned(), |at| format!("{reason}; next attempt at {at}")))
+            let at = issuer
+                .orders_from()
+                .max(obstacle.max(failure).unwrap_or(i64::MIN));
+            let at = OffsetDateTime::from_unix_timestamp(at)
+                .ok()
+                .and_then(|at| at.format(&Rfc3339).ok());
+            Some(at.map_or_else(
+                || reason.to_owned(),
+                |at| format!("{reason}; next attempt at {at}"),
+            ))
         };
         let first = of_issuer(&self.issuers[0])?;
         let fallback = self.issuers.get(1).and_then(of_issuer);
-        Some(fallback.map_or_else(|| first.clone(), |fallback| format!("{first}; fallback: {fallback}")))
+        Some(fallback.map_or_else(
+            || first.clone(),
+            |fallback| format!("{first}; fallback: {fallback}"),
+        ))
     }
 
     pub fn valid_certificate(&self, directory: &str, now: i64) -> Option<&Certificate> {
-        self.record.as_ref()?.entry(directory)?.certificate.as_ref().filter(|it| it.not_after > now)
+        self.record
+            .as_ref()?
+            .entry(directory)?
+            .certificate
+            .as_ref()
+            .filter(|it| it.not_after > now)
     }
 
     fn current(&self, issuers: &[Issuer]) -> Option<Current<'_>> {
         self.current_in(self.record.as_deref(), issuers)
     }
 
-    fn current_in<'a>(&self, record: Option<&'a Record>, issuers: &[Issuer]) -> Option<Current<'a>> {
-        record?.certificates().rev().find_map(|(entry, certificate)| {
-            Some(Current { issuer: self.issuer_of(entry, issuers)?, entry, certificate })
-        })
+    fn current_in<'a>(
+        &self,
+        record: Option<&'a Record>,
+        issuers: &[Issuer],
+    ) -> Option<Current<'a>> {
+        record?
+            .certificates()
+            .rev()
+            .find_map(|(entry, certificate)| {
+                Some(Current {
+                    issuer: self.issuer_of(entry, issuers)?,
+                    entry,
+                    certificate,
+                })
+            })
     }
 
     fn issuer_of(&self, entry: &Entry, issuers: &[Issuer]) -> Option<usize> {
-        self.issuers.iter().copied().find(|issuer| *issuers[*issuer].account.directory == *entry.directory)
+        self.issuers
+            .iter()
+            .copied()
+            .find(|issuer| *issuers[*issuer].account.directory == *entry.directory)
     }
 
     fn entry(&self, issuer: &Issuer) -> Option<&Entry> {

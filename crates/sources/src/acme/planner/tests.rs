@@ -14,7 +14,12 @@ fn planner(namespaces: &[(&str, usize)]) -> Planner {
 - {{ domains: [corp.example], email: a@example.com, directory: '{OTHER_CA}' }}
 - {{ domains: [backed.example], email: b@example.com, directory: '{OTHER_CA}', fallback: true }}"
     )));
-    planner.want(&namespaces.iter().flat_map(|(namespace, count)| wanted(namespace, *count)).collect());
+    planner.want(
+        &namespaces
+            .iter()
+            .flat_map(|(namespace, count)| wanted(namespace, *count))
+            .collect(),
+    );
     planner
 }
 
@@ -43,21 +48,34 @@ fn sole(orders: Vec<Order>) -> Order {
 }
 
 fn store(planner: &mut Planner, subject: &Subject, now: i64, change: impl FnOnce(&mut Record)) {
-    let stored = planner.names.get(subject).and_then(|name| name.record.as_deref());
+    let stored = planner
+        .names
+        .get(subject)
+        .and_then(|name| name.record.as_deref());
     let mut record = stored.cloned().unwrap_or_default();
     change(&mut record);
-    planner.observe(subject, (!record.is_empty()).then(|| record.into()), Arrival::Live, now);
+    planner.observe(
+        subject,
+        (!record.is_empty()).then(|| record.into()),
+        Arrival::Live,
+        now,
+    );
 }
 
 fn succeed(planner: &mut Planner, order: Order, now: i64) -> Certificate {
     let issued = certificate(now, now + 90 * DAY);
-    store(planner, &order.subject, now, |it| it.succeed("a", &order.account.directory, issued.clone(), now));
+    store(planner, &order.subject, now, |it| {
+        it.succeed("a", &order.account.directory, issued.clone(), now)
+    });
     planner.report(Report::Order(order, Ordered::Issued), now);
     issued
 }
 
 fn fail(planner: &mut Planner, order: Order, cause: Cause, retry_after: Option<i64>, now: i64) {
-    let setback = Setback { retry_after, ..Setback::new(cause, "the words of the CA") };
+    let setback = Setback {
+        retry_after,
+        ..Setback::new(cause, "the words of the CA")
+    };
     store(planner, &order.subject, now, |record| {
         record.acquire("a", order.skew, now);
         record.fail("a", &order.account.directory, &setback, now);
@@ -76,9 +94,20 @@ fn with_certificate(namespace: &str) -> (Planner, Certificate) {
 fn issuers_and_namespaces_do_not_wait_for_each_other() {
     let mut planner = planner(&[("a", 820), ("corp", 99), ("shops", 1)]);
     let started = orders(&mut planner, NOW);
-    let count = |namespace| started.iter().filter(|it| &*it.request.namespace == namespace).count();
-    assert_eq!(["a", "corp", "shops"].map(count), [MAX_ORDERS_OF_NAMESPACE, MAX_ORDERS_OF_NAMESPACE, 1]);
-    assert_eq!(orders(&mut self::planner(&[("a", 99), ("b", 99), ("c", 99)]), NOW).len(), MAX_ORDERS);
+    let count = |namespace| {
+        started
+            .iter()
+            .filter(|it| &*it.request.namespace == namespace)
+            .count()
+    };
+    assert_eq!(
+        ["a", "corp", "shops"].map(count),
+        [MAX_ORDERS_OF_NAMESPACE, MAX_ORDERS_OF_NAMESPACE, 1]
+    );
+    assert_eq!(
+        orders(&mut self::planner(&[("a", 99), ("b", 99), ("c", 99)]), NOW).len(),
+        MAX_ORDERS
+    );
 }
 
 #[test]
@@ -87,7 +116,11 @@ fn slow_orders_of_two_namespaces_leave_one_for_each_other() {
     assert_eq!(orders(&mut planner, NOW).len(), MAX_ORDERS);
     planner.want(&wanted("c", 5).into_iter().collect());
     assert_eq!(&*sole(orders(&mut planner, NOW)).request.namespace, "c");
-    planner.want(&(0..99).flat_map(|number| wanted(&format!("n{number}"), 2)).collect());
+    planner.want(
+        &(0..99)
+            .flat_map(|number| wanted(&format!("n{number}"), 2))
+            .collect(),
+    );
     assert_eq!(orders(&mut planner, NOW).len(), RESERVED_ORDERS - 1);
 }
 
@@ -98,7 +131,11 @@ fn an_unusable_certificate_is_ordered_again_until_the_brake_holds() {
     for delay in [5, 60, 600, 1800] {
         let order = sole(orders(&mut planner, now));
         fail(&mut planner, order, Cause::Unusable, None, now);
-        assert!(planner.problems(now).any(|(_, it)| it.starts_with("the words of the CA; next attempt")));
+        assert!(
+            planner
+                .problems(now)
+                .any(|(_, it)| it.starts_with("the words of the CA; next attempt"))
+        );
         now += delay;
     }
     assert!(orders(&mut planner, now + DAY).is_empty());
@@ -107,10 +144,15 @@ fn an_unusable_certificate_is_ordered_again_until_the_brake_holds() {
 #[test]
 fn an_outage_is_probed_by_one_order_and_reported_for_all_names() {
     let mut planner = planner(&[("shops", 20)]);
-    orders(&mut planner, NOW).into_iter().for_each(|it| fail(&mut planner, it, Cause::Outage, None, NOW));
+    orders(&mut planner, NOW)
+        .into_iter()
+        .for_each(|it| fail(&mut planner, it, Cause::Outage, None, NOW));
     assert!(orders(&mut planner, NOW + 4).is_empty());
     assert_eq!(
-        planner.problems(NOW).filter(|(_, it)| it.starts_with("the words of the CA; next")).count(),
+        planner
+            .problems(NOW)
+            .filter(|(_, it)| it.starts_with("the words of the CA; next"))
+            .count(),
         20
     );
     let probe = sole(orders(&mut planner, NOW + 5));
@@ -126,10 +168,17 @@ fn retry_after_holds_back_the_names_that_the_limit_concerns() {
         let mut planner = planner(&[("shops", 1)]);
         let order = sole(orders(&mut planner, NOW));
         fail(&mut planner, order, Cause::Limit(scope), Some(HOUR), NOW);
-        planner.want(&wanted("shops", 2).into_iter().chain(wanted("other", 1)).collect());
+        planner.want(
+            &wanted("shops", 2)
+                .into_iter()
+                .chain(wanted("other", 1))
+                .collect(),
+        );
         let early = orders(&mut planner, NOW + HOUR - 1);
         assert_eq!(early.len(), started);
-        early.into_iter().for_each(|order| _ = succeed(&mut planner, order, NOW + HOUR - 1));
+        early
+            .into_iter()
+            .for_each(|order| _ = succeed(&mut planner, order, NOW + HOUR - 1));
         assert!(!orders(&mut planner, NOW + HOUR).is_empty());
     }
 }
@@ -140,16 +189,31 @@ fn a_restart_and_a_request_shorten_a_backoff_but_no_retry_after() {
         let mut record = Record::default();
         for _ in 0..5 {
             record.acquire("a", 0, NOW);
-            record.fail("a", CA, &Setback { retry_after, ..Setback::new(Cause::Refused, "") }, NOW);
+            record.fail(
+                "a",
+                CA,
+                &Setback {
+                    retry_after,
+                    ..Setback::new(Cause::Refused, "")
+                },
+                NOW,
+            );
         }
         let mut restarted = planner(&[("shops", 1)]);
-        restarted.observe(&subject(SHOP), Some(record.clone().into()), Arrival::Restored, NOW);
+        restarted.observe(
+            &subject(SHOP),
+            Some(record.clone().into()),
+            Arrival::Restored,
+            NOW,
+        );
         assert_eq!(orders(&mut restarted, NOW + 60).len(), started);
 
         let mut running = planner(&[("shops", 1)]);
         store(&mut running, &subject(SHOP), NOW, |stored| *stored = record);
         assert!(orders(&mut running, NOW + 60).is_empty());
-        store(&mut running, &subject(SHOP), NOW + 60, |record| record.request_renewal(NOW + 60));
+        store(&mut running, &subject(SHOP), NOW + 60, |record| {
+            record.request_renewal(NOW + 60)
+        });
         assert_eq!(orders(&mut running, NOW + 60).len(), started);
     }
 }
@@ -158,7 +222,9 @@ fn a_restart_and_a_request_shorten_a_backoff_but_no_retry_after() {
 fn delays_last_their_duration_whatever_the_clocks_say() {
     for (writer, jump) in [(DAY, 0), (-DAY, 0), (0, DAY), (0, -DAY)] {
         let mut planner = planner(&[("shops", 1)]);
-        store(&mut planner, &subject(SHOP), NOW, |record| record.acquire("b", 0, NOW + writer));
+        store(&mut planner, &subject(SHOP), NOW, |record| {
+            record.acquire("b", 0, NOW + writer)
+        });
         assert!(orders(&mut planner, NOW).is_empty());
         planner.shift(jump);
         assert!(orders(&mut planner, NOW + jump + LEASE - 1).is_empty());
@@ -169,14 +235,24 @@ fn delays_last_their_duration_whatever_the_clocks_say() {
 #[test]
 fn a_stored_order_is_resumed_although_no_renewal_is_due() {
     let (mut planner, _) = with_certificate("shops");
-    store(&mut planner, &subject(SHOP), NOW, |record| record.begin(CA, order()));
-    assert!(sole(orders(&mut planner, NOW)).entry().unwrap().order.is_some());
+    store(&mut planner, &subject(SHOP), NOW, |record| {
+        record.begin(CA, order())
+    });
+    assert!(
+        sole(orders(&mut planner, NOW))
+            .entry()
+            .unwrap()
+            .order
+            .is_some()
+    );
 }
 
 #[test]
 fn the_certificate_of_another_ca_is_served_until_the_own_one_exists_and_then_ignored() {
     let (mut planner, staging) = (planner(&[("shops", 1)]), certificate(NOW, NOW + DAY));
-    store(&mut planner, &subject(SHOP), NOW, |it| it.succeed("b", OTHER_CA, staging.clone(), NOW));
+    store(&mut planner, &subject(SHOP), NOW, |it| {
+        it.succeed("b", OTHER_CA, staging.clone(), NOW)
+    });
     assert_eq!(planner.served(NOW).next().unwrap().1, &staging);
     let order = sole(orders(&mut planner, NOW));
     assert_eq!(order.replaces, None);
@@ -200,7 +276,14 @@ fn revoked_certificates_are_replaced_at_once_until_the_brake_holds() {
     }
     planner.reject(|_| true);
     assert!(orders(&mut planner, NOW + 7 * DAY - 1).is_empty());
-    assert!(planner.problems(NOW).next().unwrap().1.contains("replaced early 3 times"));
+    assert!(
+        planner
+            .problems(NOW)
+            .next()
+            .unwrap()
+            .1
+            .contains("replaced early 3 times")
+    );
     sole(orders(&mut planner, NOW + 7 * DAY));
 }
 
@@ -208,14 +291,26 @@ fn revoked_certificates_are_replaced_at_once_until_the_brake_holds() {
 fn the_fallback_issues_only_what_is_urgent_and_the_first_ca_renews_it() {
     let (mut planner, first) = with_certificate("backed");
     let order = sole(orders(&mut planner, first.last(3)));
-    fail(&mut planner, order, Cause::Outage, Some(20 * DAY), first.last(3));
+    fail(
+        &mut planner,
+        order,
+        Cause::Outage,
+        Some(20 * DAY),
+        first.last(3),
+    );
     assert!(orders(&mut planner, first.last(6) - 1).is_empty());
     let order = sole(orders(&mut planner, first.last(6)));
-    assert_eq!((&*order.account.directory, &order.replaces), (OTHER_CA, &None));
+    assert_eq!(
+        (&*order.account.directory, &order.replaces),
+        (OTHER_CA, &None)
+    );
     let second = succeed(&mut planner, order, first.last(6));
     assert_eq!(planner.served(first.last(6)).next().unwrap().1, &second);
     assert!(orders(&mut planner, second.last(3) - 1).is_empty());
-    assert_eq!(sole(orders(&mut planner, second.last(3))).account.directory, CA);
+    assert_eq!(
+        sole(orders(&mut planner, second.last(3))).account.directory,
+        CA
+    );
 }
 
 #[test]
@@ -227,7 +322,10 @@ fn a_first_certificate_comes_from_the_fallback_after_two_failures() {
             assert_eq!(order.account.directory, CA);
             fail(&mut planner, order, cause.clone(), None, now);
         }
-        assert_eq!(sole(orders(&mut planner, NOW + 5)).account.directory, OTHER_CA);
+        assert_eq!(
+            sole(orders(&mut planner, NOW + 5)).account.directory,
+            OTHER_CA
+        );
     }
 }
 
@@ -248,5 +346,8 @@ fn the_certificate_of_a_deleted_name_is_evicted_when_it_expires() {
     let (mut planner, issued) = with_certificate("shops");
     planner.want(&Wanted::new());
     assert_eq!(planner.plan(NOW).wake_at, Some(issued.not_after));
-    assert!(matches!(planner.plan(issued.not_after).jobs[..], [Job::Evict(_)]));
+    assert!(matches!(
+        planner.plan(issued.not_after).jobs[..],
+        [Job::Evict(_)]
+    ));
 }

@@ -77,10 +77,22 @@ impl Ca {
     }
 
     pub fn new(name: &str, lifetime: i64, has_ari: bool, mut rng: Rng) -> Self {
-        let longest = [600, 600, HOUR, HOUR, 6 * HOUR, 6 * HOUR, DAY, (lifetime / 4).min(3 * DAY) + DAY / 2];
+        let longest = [
+            600,
+            600,
+            HOUR,
+            HOUR,
+            6 * HOUR,
+            6 * HOUR,
+            DAY,
+            (lifetime / 4).min(3 * DAY) + DAY / 2,
+        ];
         let outages = longest.map(|longest| {
             let from = rng.i64(START + DAY..END - 14 * DAY);
-            (from..from + rng.i64(longest / 2..longest), rng.bool().then(|| rng.i64(1..=900)))
+            (
+                from..from + rng.i64(longest / 2..longest),
+                rng.bool().then(|| rng.i64(1..=900)),
+            )
         });
         Self {
             directory: Self::directory(name),
@@ -99,7 +111,9 @@ impl Ca {
     }
 
     pub fn was_down(&self, during: Range<i64>) -> bool {
-        self.outages.iter().any(|(outage, _)| outage.start < during.end && during.start < outage.end)
+        self.outages
+            .iter()
+            .any(|(outage, _)| outage.start < during.end && during.start < outage.end)
     }
 
     pub fn issued(&self) -> impl Iterator<Item = (&Subject, &Certificate)> {
@@ -116,15 +130,25 @@ impl Ca {
 
     /// The start of each request.
     fn answer(&mut self, caller: Caller<'_>) -> Result<(), Setback> {
-        let outage = self.outages.iter().find(|(outage, _)| outage.contains(&caller.now));
+        let outage = self
+            .outages
+            .iter()
+            .find(|(outage, _)| outage.contains(&caller.now));
         let retry_after = outage.map(|(_, retry_after)| *retry_after);
         // A promise outlasts its outage by less than an hour.
         if self.was_down(caller.now - HOUR..caller.now + 1) {
             self.assert_waited("outage", caller);
         }
-        let Some(retry_after) = retry_after else { return Ok(()) };
-        retry_after.iter().for_each(|seconds| self.promise("outage".into(), *seconds, caller));
-        Err(Setback { retry_after, ..Setback::new(Cause::Outage, "down for maintenance") })
+        let Some(retry_after) = retry_after else {
+            return Ok(());
+        };
+        retry_after
+            .iter()
+            .for_each(|seconds| self.promise("outage".into(), *seconds, caller));
+        Err(Setback {
+            retry_after,
+            ..Setback::new(Cause::Outage, "down for maintenance")
+        })
     }
 
     /// The start of each request for an order. One in 500 fails.
@@ -139,15 +163,30 @@ impl Ca {
 
     fn promise(&mut self, scope: String, seconds: i64, caller: Caller<'_>) {
         let during = caller.now + PROPAGATION..caller.now + seconds;
-        self.promises.insert(scope, Promise { during, to_wrong_clock: caller.has_wrong_clock });
+        self.promises.insert(
+            scope,
+            Promise {
+                during,
+                to_wrong_clock: caller.has_wrong_clock,
+            },
+        );
     }
 
     /// A process cannot know the age of a delay that a wrong clock dated before its start.
     fn assert_waited(&self, scope: &str, caller: Caller<'_>) {
-        let Some(Promise { during, to_wrong_clock }) = self.promises.get(scope) else { return };
+        let Some(Promise {
+            during,
+            to_wrong_clock,
+        }) = self.promises.get(scope)
+        else {
+            return;
+        };
         let is_unknowable = *to_wrong_clock && caller.started + PROPAGATION >= during.start;
         let Caller { name, now, .. } = caller;
-        assert!(is_unknowable || !during.contains(&now), "{name} at {now} ignores {during:?} for {scope}");
+        assert!(
+            is_unknowable || !during.contains(&now),
+            "{name} at {now} ignores {during:?} for {scope}"
+        );
     }
 
     fn limit(
@@ -158,14 +197,19 @@ impl Ca {
         caller: Caller<'_>,
     ) -> Result<(), Setback> {
         self.assert_waited(scope, caller);
-        let wait =
-            self.buckets.get(scope).map_or(0, |full_at| full_at + period / count - period - caller.now);
+        let wait = self
+            .buckets
+            .get(scope)
+            .map_or(0, |full_at| full_at + period / count - period - caller.now);
         if wait <= 0 {
             return Ok(());
         }
         self.promise(scope.to_owned(), wait, caller);
         let cause = Cause::Limit(Scope::of(detail, caller.name));
-        Err(Setback { retry_after: Some(wait), ..Setback::new(cause, detail) })
+        Err(Setback {
+            retry_after: Some(wait),
+            ..Setback::new(cause, detail)
+        })
     }
 
     fn spend(&mut self, scope: String, (count, period): Limit, now: i64) {
@@ -182,17 +226,35 @@ impl Ca {
         self.answer_for_order(caller)?;
         let Caller { name, now, .. } = caller;
         let is_renewal = replaces.is_some();
-        let replaces = replaces.map(|certificate| certificate.fingerprint).filter(|old| {
-            let order = self.certificates.get(old).expect("`replaces` names a certificate of another CA");
-            assert_eq!(self.orders[*order].name, *name, "`replaces` names another identifier");
-            self.has_ari && self.replaced.insert(*old)
-        });
+        let replaces = replaces
+            .map(|certificate| certificate.fingerprint)
+            .filter(|old| {
+                let order = self
+                    .certificates
+                    .get(old)
+                    .expect("`replaces` names a certificate of another CA");
+                assert_eq!(
+                    self.orders[*order].name, *name,
+                    "`replaces` names another identifier"
+                );
+                self.has_ari && self.replaced.insert(*old)
+            });
         if replaces.is_none() {
             let text = name.to_string();
             let domain = parent_of(&text).unwrap();
             let (orders, of_domain) = ("orders".to_owned(), format!("domain {domain}"));
-            self.limit(&format!("failed {name}"), FAILED, "too many failed authorizations", caller)?;
-            self.limit(&orders, ORDERS, "too many new orders from this account", caller)?;
+            self.limit(
+                &format!("failed {name}"),
+                FAILED,
+                "too many failed authorizations",
+                caller,
+            )?;
+            self.limit(
+                &orders,
+                ORDERS,
+                "too many new orders from this account",
+                caller,
+            )?;
             if !is_renewal && !self.issued.contains_key(name) {
                 self.limit(
                     &of_domain,
@@ -204,14 +266,19 @@ impl Ca {
             }
             self.spend(orders, ORDERS, now);
         }
-        self.orders.push(Order { name: name.clone(), replaces, status: Status::Pending });
+        self.orders.push(Order {
+            name: name.clone(),
+            replaces,
+            status: Status::Pending,
+        });
         Ok(self.orders.len() - 1)
     }
 
     /// The next request of a client that continues from the status of the order. Returns the status before it.
     pub fn advance(&mut self, order: usize, caller: Caller<'_>) -> Result<Status, Setback> {
         self.answer_for_order(caller)?;
-        let (Caller { name, now, .. }, is_renewal) = (caller, self.orders[order].replaces.is_some());
+        let (Caller { name, now, .. }, is_renewal) =
+            (caller, self.orders[order].replaces.is_some());
         assert_eq!(self.orders[order].name, *name);
         let before = self.orders[order].status.clone();
         self.orders[order].status = match before {
@@ -223,8 +290,15 @@ impl Ca {
             Status::Ready => {
                 let times = self.issued.entry(name.clone()).or_default();
                 times.extend((!is_renewal).then_some(now));
-                let within_week = times.iter().rev().take_while(|at| **at > now - WEEK).count();
-                assert!(within_week < 5, "{name} is issued five times in a week: {times:?}");
+                let within_week = times
+                    .iter()
+                    .rev()
+                    .take_while(|at| **at > now - WEEK)
+                    .count();
+                assert!(
+                    within_week < 5,
+                    "{name} is issued five times in a week: {times:?}"
+                );
                 let certificate = certificate(now, now + self.lifetime);
                 self.certificates.insert(certificate.fingerprint, order);
                 Status::Valid(certificate)
@@ -256,7 +330,13 @@ impl Ca {
             false => certificate.last(if self.lifetime < WEEK { 2 } else { 3 }),
         };
         let window = start..start + (self.lifetime / 50).min(HOUR);
-        let info = Some(crate::revocation::RenewalInfo { window, explanation: None });
-        Ok(Suggestion::Window { info, retry_after: Some((self.lifetime / 4).min(DAY)) })
+        let info = Some(crate::revocation::RenewalInfo {
+            window,
+            explanation: None,
+        });
+        Ok(Suggestion::Window {
+            info,
+            retry_after: Some((self.lifetime / 4).min(DAY)),
+        })
     }
 }

@@ -38,7 +38,12 @@ pub struct Step {
 
 impl Process {
     fn caller<'a>(&self, name: &'a Subject, now: i64) -> Caller<'a> {
-        Caller { name, now, started: self.started, has_wrong_clock: self.offset != 0 }
+        Caller {
+            name,
+            now,
+            started: self.started,
+            has_wrong_clock: self.offset != 0,
+        }
     }
 }
 
@@ -47,17 +52,37 @@ impl World {
         let mut planner = Planner::new(accounts(self.is_reconfigured[replica]));
         for place in [Place::Main].into_iter().chain(Place::shards()) {
             for name in self.stored.at(place).records().keys() {
-                planner.observe(name, self.stored.get(name).cloned(), Arrival::Restored, self.now);
+                planner.observe(
+                    name,
+                    self.stored.get(name).cloned(),
+                    Arrival::Restored,
+                    self.now,
+                );
             }
         }
-        planner.observe_pauses(&self.stored.at(Place::Main).pauses, Arrival::Restored, self.now);
+        planner.observe_pauses(
+            &self.stored.at(Place::Main).pauses,
+            Arrival::Restored,
+            self.now,
+        );
         planner.want(&self.wanted);
         // It requests OCSP responses and CRLs again.
-        planner.reject(|fingerprint| self.revoked.iter().any(|(_, it)| it.fingerprint == *fingerprint));
+        planner.reject(|fingerprint| {
+            self.revoked
+                .iter()
+                .any(|(_, it)| it.fingerprint == *fingerprint)
+        });
         let (holder, started) = (format!("{replica}_{}", self.now), self.now);
         let (unread, wake, next_checks) = Default::default();
-        self.processes[replica] =
-            Some(Process { planner, holder, started, offset: 0, unread, wake, next_checks });
+        self.processes[replica] = Some(Process {
+            planner,
+            holder,
+            started,
+            offset: 0,
+            unread,
+            wake,
+            next_checks,
+        });
         self.wake_by(replica, self.now);
     }
 
@@ -70,20 +95,30 @@ impl World {
 
     pub(super) fn set_clock(&mut self, replica: usize, offset: i64) {
         if let Some(process) = &mut self.processes[replica] {
-            process.planner.shift(offset - std::mem::replace(&mut process.offset, offset));
+            process
+                .planner
+                .shift(offset - std::mem::replace(&mut process.offset, offset));
             self.wake_by(replica, self.now);
         }
     }
 
     pub(super) fn tell_all(&mut self, tell: impl Fn(&mut Planner, &Wanted)) {
-        self.processes.iter_mut().flatten().for_each(|process| tell(&mut process.planner, &self.wanted));
+        self.processes
+            .iter_mut()
+            .flatten()
+            .for_each(|process| tell(&mut process.planner, &self.wanted));
         (0..REPLICAS).for_each(|replica| self.wake_by(replica, self.now));
     }
 
     fn wake_by(&mut self, replica: usize, time: i64) {
-        let Some(process) = &mut self.processes[replica] else { return };
+        let Some(process) = &mut self.processes[replica] else {
+            return;
+        };
         if process.wake.is_none_or(|(planned, _)| time < planned) {
-            process.wake.replace((time, self.sequence + 1)).map(|planned| self.events.remove(&planned));
+            process
+                .wake
+                .replace((time, self.sequence + 1))
+                .map(|planned| self.events.remove(&planned));
             self.at(time, Event::Wake(replica));
         }
     }
@@ -102,7 +137,9 @@ impl World {
     /// The replicas read a change within a second.
     fn announce(&mut self, name: &Subject) {
         for replica in 0..REPLICAS {
-            self.processes[replica].iter_mut().for_each(|process| process.unread.push(name.clone()));
+            self.processes[replica]
+                .iter_mut()
+                .for_each(|process| process.unread.push(name.clone()));
             self.wake_by(replica, self.now + 1);
         }
     }
@@ -113,7 +150,9 @@ impl World {
         let now = self.now + process.offset;
         process.unread.dedup();
         for name in process.unread.drain(..) {
-            process.planner.observe(&name, self.stored.get(&name).cloned(), Arrival::Live, now);
+            process
+                .planner
+                .observe(&name, self.stored.get(&name).cloned(), Arrival::Live, now);
         }
         Some((process, now))
     }
@@ -125,7 +164,9 @@ impl World {
     }
 
     pub(super) fn wake(&mut self, replica: usize) {
-        let Some((process, now)) = self.read(replica) else { return };
+        let Some((process, now)) = self.read(replica) else {
+            return;
+        };
         process.wake = None;
         let (plan, offset) = (process.planner.plan(now), process.offset);
         for job in plan.jobs {
@@ -133,7 +174,9 @@ impl World {
                 Job::Order(job) => self.claim(replica, job),
                 Job::Check(job) => self.check(replica, job),
                 Job::Evict(job) => {
-                    self.stored.at_mut(self.stored.home(&job.subject)).evict(&job.subject, &job.seen);
+                    self.stored
+                        .at_mut(self.stored.home(&job.subject))
+                        .evict(&job.subject, &job.seen);
                     self.announce(&job.subject);
                     self.report(replica, Report::Evict(job));
                 }
@@ -146,16 +189,30 @@ impl World {
     }
 
     fn check(&mut self, replica: usize, job: Check) {
-        let (ca, fingerprint, now) =
-            (self.ca_of(&job.account.directory), job.certificate.fingerprint, self.now);
+        let (ca, fingerprint, now) = (
+            self.ca_of(&job.account.directory),
+            job.certificate.fingerprint,
+            self.now,
+        );
         let process = self.processes[replica].as_mut().unwrap();
         let is_replaced = self.history[&fingerprint].1.is_some_and(|at| at < now - 2);
         // During the rollout, the replicas have different current certificates.
-        assert!(!is_replaced || job.subject.to_string().contains("moving"), "ARI for a replaced certificate");
-        let outcome = self.cas[ca].renewal_info(&job.certificate, process.caller(&job.subject, now));
-        if let Ok(Suggestion::Window { retry_after: Some(seconds), .. }) = outcome {
+        assert!(
+            !is_replaced || job.subject.to_string().contains("moving"),
+            "ARI for a replaced certificate"
+        );
+        let outcome =
+            self.cas[ca].renewal_info(&job.certificate, process.caller(&job.subject, now));
+        if let Ok(Suggestion::Window {
+            retry_after: Some(seconds),
+            ..
+        }) = outcome
+        {
             let promised = process.next_checks.insert(fingerprint, now + seconds);
-            assert!(promised.is_none_or(|at| at <= now), "ARI before its Retry-After");
+            assert!(
+                promised.is_none_or(|at| at <= now),
+                "ARI before its Retry-After"
+            );
         }
         if let Err(setback) = &outcome {
             self.share_pause(replica, job.account.id(), setback);
@@ -165,7 +222,9 @@ impl World {
 
     fn share_pause(&mut self, replica: usize, account: String, setback: &Setback) {
         let now = self.now + self.processes[replica].as_ref().unwrap().offset;
-        let Some(pause) = Pause::of(account, setback, now) else { return };
+        let Some(pause) = Pause::of(account, setback, now) else {
+            return;
+        };
         self.seen.insert(match setback.cause {
             Cause::Limit(Scope::Account) => "a limit of the account",
             Cause::Limit(_) => "a limit of a domain",
@@ -174,7 +233,9 @@ impl World {
         let main = self.stored.at_mut(Place::Main);
         main.pause(&pause);
         for process in self.processes.iter_mut().flatten() {
-            process.planner.observe_pauses(&main.pauses, Arrival::Live, self.now + process.offset);
+            process
+                .planner
+                .observe_pauses(&main.pauses, Arrival::Live, self.now + process.offset);
         }
         (0..REPLICAS).for_each(|replica| self.wake_by(replica, self.now + 1));
     }
@@ -196,36 +257,70 @@ impl World {
         let expected = self.stored.at(place).get(name).cloned();
         let is_current = self.stored.get(name) == claim.seen;
         let now = self.now + process.offset;
-        if !is_current || self.stored.at_mut(place).claim(&claim, expected.as_ref(), now) != Claimed::Granted
+        if !is_current
+            || self
+                .stored
+                .at_mut(place)
+                .claim(&claim, expected.as_ref(), now)
+                != Claimed::Granted
         {
             self.seen.insert("a lost race for a lease");
             return self.report(replica, Report::Order(job, Ordered::NotNow));
         }
         self.announce(name);
-        let number = job.entry().and_then(|entry| entry.order.as_ref()?.url.parse().ok());
+        let number = job
+            .entry()
+            .and_then(|entry| entry.order.as_ref()?.url.parse().ok());
         self.seen.extend(number.map(|_| "a resumed order"));
-        self.at(self.now, Event::Step(Step { replica, holder, job, place, number }.into()));
+        self.at(
+            self.now,
+            Event::Step(
+                Step {
+                    replica,
+                    holder,
+                    job,
+                    place,
+                    number,
+                }
+                .into(),
+            ),
+        );
     }
 
     pub(super) fn step(&mut self, mut step: Step) {
-        let Some(process) = self.processes[step.replica].as_ref().filter(|it| it.holder == step.holder)
+        let Some(process) = self.processes[step.replica]
+            .as_ref()
+            .filter(|it| it.holder == step.holder)
         else {
             return;
         };
         let (job, now) = (&step.job, self.now + process.offset);
-        let (ca, caller) = (self.ca_of(&job.account.directory), process.caller(&job.subject, self.now));
+        let (ca, caller) = (
+            self.ca_of(&job.account.directory),
+            process.caller(&job.subject, self.now),
+        );
         let is_late = self.now > END - 14 * DAY;
         let crashes = |world: &mut Self| !is_late && world.rng.u32(..2000) == 0;
         if process.planner.is_closed(job.issuer, now) {
-            return self.finish(step, Err(Setback::new(Cause::Outage, "the CA is unavailable")));
+            return self.finish(
+                step,
+                Err(Setback::new(Cause::Outage, "the CA is unavailable")),
+            );
         }
         match step.number {
             None => match self.cas[ca].new_order(job.replaces.as_ref(), caller) {
                 Ok(_) if crashes(self) => return self.crash(step.replica),
                 Ok(number) => {
-                    let order = PendingOrder { url: number.to_string(), ..testing::order() };
+                    let order = PendingOrder {
+                        url: number.to_string(),
+                        ..testing::order()
+                    };
                     let begin = |record: &mut Record| record.begin(&job.account.directory, order);
-                    assert!(self.write(step.place, &job.subject, |it| it.advance(&step.holder, now, begin)));
+                    assert!(self.write(step.place, &job.subject, |it| it.advance(
+                        &step.holder,
+                        now,
+                        begin
+                    )));
                     step.number = Some(number);
                 }
                 Err(setback) => return self.finish(step, Err(setback)),
@@ -247,13 +342,25 @@ impl World {
     }
 
     fn finish(&mut self, step: Step, outcome: Result<Certificate, Setback>) {
-        let Step { replica, holder, job, place, .. } = step;
-        let (now, directory) =
-            (self.now + self.processes[replica].as_ref().unwrap().offset, &job.account.directory);
+        let Step {
+            replica,
+            holder,
+            job,
+            place,
+            ..
+        } = step;
+        let (now, directory) = (
+            self.now + self.processes[replica].as_ref().unwrap().offset,
+            &job.account.directory,
+        );
         let outcome = match outcome {
             Ok(certificate) => {
                 self.receive(&job.subject, &certificate);
-                self.seen.extend(directory.contains("fallback").then_some("a certificate from the fallback"));
+                self.seen.extend(
+                    directory
+                        .contains("fallback")
+                        .then_some("a certificate from the fallback"),
+                );
                 self.write(place, &job.subject, |record| {
                     record.succeed(&holder, directory, certificate, now);
                     true
@@ -262,7 +369,9 @@ impl World {
             }
             Err(setback) => {
                 self.share_pause(replica, job.account.id(), &setback);
-                self.write(place, &job.subject, |record| record.fail(&holder, directory, &setback, now));
+                self.write(place, &job.subject, |record| {
+                    record.fail(&holder, directory, &setback, now)
+                });
                 Ordered::Failed(setback)
             }
         };

@@ -39,7 +39,11 @@ impl Files {
         json: Json,
         version: Option<&str>,
     ) -> anyhow::Result<Option<String>> {
-        let (folder, path, version) = (self.folder.clone(), self.path(place), version.map(str::to_owned));
+        let (folder, path, version) = (
+            self.folder.clone(),
+            self.path(place),
+            version.map(str::to_owned),
+        );
         let write = move || {
             let staged = state_files::stage(&folder, &json)?;
             let lock = File::create(folder.join("lock"))?;
@@ -57,7 +61,8 @@ impl Files {
         let mut last = None;
         loop {
             let metadata = tokio::fs::metadata(self.path(place)).await.ok();
-            let stamp = metadata.map(|file| (file.ino(), file.size(), file.ctime(), file.ctime_nsec()));
+            let stamp =
+                metadata.map(|file| (file.ino(), file.size(), file.ctime(), file.ctime_nsec()));
             if last.replace(stamp) != Some(stamp) {
                 changed(None).await;
             }

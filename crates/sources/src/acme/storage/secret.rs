@@ -34,8 +34,12 @@ impl Secrets {
 
     pub async fn read(&self, place: Place) -> anyhow::Result<(Json, Version)> {
         let path = self.secrets().path_of(&self.name(place).name);
-        let found = timeout(READ_TIMEOUT, self.api.find(&path)).await.unwrap_or(Err(ApiError::Timeout))?;
-        let Some(body) = found else { return Ok((Json::default(), Version::Absent)) };
+        let found = timeout(READ_TIMEOUT, self.api.find(&path))
+            .await
+            .unwrap_or(Err(ApiError::Timeout))?;
+        let Some(body) = found else {
+            return Ok((Json::default(), Version::Absent));
+        };
         let secret = ApiObject::parse(&body)?;
         let encoded = secret.document.text_at(["data", KEY]).unwrap_or_default();
         let json = BASE64.decode(encoded.as_bytes()).context(KEY)?;
@@ -52,9 +56,16 @@ impl Secrets {
         let name = self.name(place).name.clone();
         let metadata = json!({ "name": name, "resourceVersion": version });
         let data = Zeroizing::new(BASE64.encode(&json));
-        let body = format!(r#"{{"metadata":{metadata},"data":{{"{KEY}":"{}"}}}}"#, *data);
+        let body = format!(
+            r#"{{"metadata":{metadata},"data":{{"{KEY}":"{}"}}}}"#,
+            *data
+        );
         let (method, path, media_type) = match version {
-            Some(_) => (Method::PATCH, self.secrets().path_of(&name), "application/merge-patch+json"),
+            Some(_) => (
+                Method::PATCH,
+                self.secrets().path_of(&name),
+                "application/merge-patch+json",
+            ),
             None => (Method::POST, self.secrets().path(&[]), "application/json"),
         };
         match self.api.write(method, &path, media_type, body.into()).await {
@@ -66,12 +77,17 @@ impl Secrets {
 
     /// Passes the new version, if it is known.
     pub async fn watch(&self, place: Place, changed: impl AsyncFn(Option<&str>)) {
-        let mut watch = Watch::new(List::new(self.api.clone(), self.secrets().single(&self.name(place))));
+        let mut watch = Watch::new(List::new(
+            self.api.clone(),
+            self.secrets().single(&self.name(place)),
+        ));
         loop {
             match watch.next().await {
                 WatchEvent::Opened | WatchEvent::Idle | WatchEvent::Confirmed(_) => {}
                 WatchEvent::Applied(secret) => changed(Some(secret.version())).await,
-                WatchEvent::Page(page) => changed(page.objects.first().map(ApiObject::version)).await,
+                WatchEvent::Page(page) => {
+                    changed(page.objects.first().map(ApiObject::version)).await
+                }
                 WatchEvent::Deleted(_) | WatchEvent::Failed(_) => changed(None).await,
             }
         }

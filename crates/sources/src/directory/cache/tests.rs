@@ -20,7 +20,9 @@ impl Fixture {
     fn new(files: &[(&str, &str)]) -> Self {
         let fixture = Self(tempfile::tempdir().unwrap());
         fs::create_dir(fixture.path("root")).unwrap();
-        files.iter().for_each(|(name, text)| fixture.write(name, text));
+        files
+            .iter()
+            .for_each(|(name, text)| fixture.write(name, text));
         fixture
     }
 
@@ -42,16 +44,27 @@ impl Fixture {
     /// Starts and stops. Returns the ConfigMaps that are in use at the start, of `a`, `b` and `c`.
     fn run(&self) -> String {
         let mut store = Store::new();
-        self.start().take_batch().unwrap().events.into_iter().for_each(|event| store.apply(event));
+        self.start()
+            .take_batch()
+            .unwrap()
+            .events
+            .into_iter()
+            .for_each(|event| store.apply(event));
         ["a", "b", "c"]
             .into_iter()
-            .filter(|name| store.config_map(&ObjectName::new("default", *name)).is_some())
+            .filter(|name| {
+                store
+                    .config_map(&ObjectName::new("default", *name))
+                    .is_some()
+            })
             .collect()
     }
 
     fn entries(&self) -> Vec<PathBuf> {
-        let mut all: Vec<_> =
-            fs::read_dir(self.path("cache")).unwrap().map(|entry| entry.unwrap().path()).collect();
+        let mut all: Vec<_> = fs::read_dir(self.path("cache"))
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+            .collect();
         all.sort();
         all
     }
@@ -63,9 +76,20 @@ fn objects_outlive_a_stop_while_their_file_is_invalid_empty_or_unreadable() {
     assert_eq!(fixture.run(), "ab");
     for text in [BROKEN, "", &(map("c") + "---\n" + BROKEN)] {
         fixture.write("1.yaml", text);
-        assert_eq!(fixture.run(), if text.contains("name: c") { "abc" } else { "ab" }, "{text}");
+        assert_eq!(
+            fixture.run(),
+            if text.contains("name: c") {
+                "abc"
+            } else {
+                "ab"
+            },
+            "{text}"
+        );
     }
-    fs::File::create(fixture.path("root/1.yaml")).unwrap().set_len(9 << 20).unwrap();
+    fs::File::create(fixture.path("root/1.yaml"))
+        .unwrap()
+        .set_len(9 << 20)
+        .unwrap();
     assert_eq!(fixture.run(), "ab");
     fs::remove_dir_all(fixture.path("root")).unwrap();
     assert_eq!([fixture.run(), fixture.run()], ["ab", "ab"]);
@@ -79,7 +103,9 @@ fn what_is_removed_during_a_stop_does_not_come_back() {
     fixture.write("1.yaml", &map("a"));
     fs::remove_file(fixture.path("root/2.yaml")).unwrap();
     assert_eq!(fixture.run(), "a");
-    ["1.yaml", "2.yaml"].into_iter().for_each(|name| fixture.write(name, BROKEN));
+    ["1.yaml", "2.yaml"]
+        .into_iter()
+        .for_each(|name| fixture.write(name, BROKEN));
     assert_eq!(fixture.run(), "a");
 }
 
@@ -89,10 +115,14 @@ fn what_is_removed_while_running_does_not_come_back() {
     let (mut tree, now) = (fixture.start(), Instant::now());
     fixture.write("1.yaml", &map("a"));
     fs::remove_file(fixture.path("root/2.yaml")).unwrap();
-    ["root/1.yaml", "root/2.yaml"].into_iter().for_each(|name| tree.touch(&fixture.path(name), now));
+    ["root/1.yaml", "root/2.yaml"]
+        .into_iter()
+        .for_each(|name| tree.touch(&fixture.path(name), now));
     tree.tick(now + Duration::from_secs(1));
     drop(tree);
-    ["1.yaml", "2.yaml"].into_iter().for_each(|name| fixture.write(name, BROKEN));
+    ["1.yaml", "2.yaml"]
+        .into_iter()
+        .for_each(|name| fixture.write(name, BROKEN));
     assert_eq!(fixture.run(), "a");
 }
 
@@ -106,9 +136,14 @@ fn secrets_comments_and_other_kinds_are_not_stored() {
     );
     let fixture = Fixture::new(&[("1.yaml", &text)]);
     assert_eq!(fixture.run(), "a");
-    let [entry] = &fixture.entries()[..] else { panic!() };
+    let [entry] = &fixture.entries()[..] else {
+        panic!()
+    };
     assert!(!fs::read_to_string(entry).unwrap().contains("hunter2"));
-    assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(
+        entry.metadata().unwrap().permissions().mode() & 0o777,
+        0o600
+    );
     fixture.write("1.yaml", BROKEN);
     assert_eq!(fixture.run(), "a");
 }
@@ -118,14 +153,26 @@ fn a_start_neither_restores_nor_writes_unchanged_manifests() {
     let annotated = map("a").replace("name: a", "name: a, annotations: {}");
     let fixture = Fixture::new(&[("1.yaml", &annotated), ("2.yaml", &map("b"))]);
     fixture.run();
-    let inodes = || fixture.entries().iter().map(|entry| entry.metadata().unwrap().ino()).collect::<Vec<_>>();
+    let inodes = || {
+        fixture
+            .entries()
+            .iter()
+            .map(|entry| entry.metadata().unwrap().ino())
+            .collect::<Vec<_>>()
+    };
     let before = inodes();
-    fixture
-        .entries()
-        .iter()
-        .for_each(|entry| fs::write(entry, format!("\"\"\n{}", annotated.replace(": a,", ": c,"))).unwrap());
+    fixture.entries().iter().for_each(|entry| {
+        fs::write(
+            entry,
+            format!("\"\"\n{}", annotated.replace(": a,", ": c,")),
+        )
+        .unwrap()
+    });
     let events = fixture.start().take_batch().unwrap().events;
-    assert!(matches!(&events[..], [Event::Apply(_), Event::Apply(_)]), "{events:?}");
+    assert!(
+        matches!(&events[..], [Event::Apply(_), Event::Apply(_)]),
+        "{events:?}"
+    );
     assert_eq!(inodes(), before);
 }
 
@@ -138,10 +185,15 @@ fn a_damaged_cache_counts_as_missing_and_the_newer_of_two_entries_wins() {
     fixture.write("1.yaml", &map("b"));
     fixture.run();
     fs::write(&older, content).unwrap();
-    fs::File::open(&older).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    fs::File::open(&older)
+        .unwrap()
+        .set_modified(std::time::UNIX_EPOCH)
+        .unwrap();
     fixture.write("1.yaml", BROKEN);
     assert_eq!(fixture.run(), "b");
-    let [entry] = &fixture.entries()[..] else { panic!() };
+    let [entry] = &fixture.entries()[..] else {
+        panic!()
+    };
     for damaged in [&b""[..], b"\"\"\n{\"apiV", b"\xff"] {
         fs::write(entry, damaged).unwrap();
         assert_eq!(fixture.run(), "");

@@ -9,8 +9,15 @@ use super::super::roots::Roots;
 use super::{Folder, Folders, Place, Subfolders, is_still};
 
 /// Magic numbers of ext2 to ext4, XFS, Btrfs, tmpfs, OverlayFS, ZFS and F2FS, as in `statfs(2)`.
-const LOCAL_FILE_SYSTEMS: [u32; 7] =
-    [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0xf2f5_2010];
+const LOCAL_FILE_SYSTEMS: [u32; 7] = [
+    0xef53,
+    0x5846_5342,
+    0x9123_683e,
+    0x0102_1994,
+    0x794c_7630,
+    0x2fc1_2fc1,
+    0xf2f5_2010,
+];
 
 /// Where the rotation continues.
 pub(super) struct Position {
@@ -20,7 +27,8 @@ pub(super) struct Position {
 
 /// inotify does not report what other machines, or the server of a FUSE file system, change.
 pub(super) fn is_local(folder: &Path) -> bool {
-    rustix::fs::statfs(folder).is_ok_and(|found| LOCAL_FILE_SYSTEMS.contains(&(found.f_type as u32)))
+    rustix::fs::statfs(folder)
+        .is_ok_and(|found| LOCAL_FILE_SYSTEMS.contains(&(found.f_type as u32)))
 }
 
 impl Folders {
@@ -30,7 +38,11 @@ impl Folders {
 
     /// Whether `path` still leads to the folder that was listed.
     pub fn is_unchanged(&self, path: &Path) -> bool {
-        !self.has_problem(path) && self.known.get(path).is_some_and(|known| is_still(path, known.identity))
+        !self.has_problem(path)
+            && self
+                .known
+                .get(path)
+                .is_some_and(|known| is_still(path, known.identity))
     }
 
     /// For a path with an event, which does not cause a listing of its folder.
@@ -42,10 +54,15 @@ impl Folders {
 
     /// Lists the folders in which a change can lack an event. Returns their current and removed units.
     pub fn scan_without_events(&mut self, roots: &Roots) -> Vec<Arc<Place>> {
-        let due = self.known.iter().filter(|(path, folder)| !self.has_events(path, folder));
+        let due = self
+            .known
+            .iter()
+            .filter(|(path, folder)| !self.has_events(path, folder));
         let due: Vec<_> = due.map(|(path, _)| path.clone()).collect();
         self.retry_watches();
-        due.iter().flat_map(|path| self.scan_one(roots, path)).collect()
+        due.iter()
+            .flat_map(|path| self.scan_one(roots, path))
+            .collect()
     }
 
     /// The next `budget` units of the other folders. A folder is listed when its turn starts, which counts as one and
@@ -63,34 +80,59 @@ impl Folders {
                 return places;
             }
             let previous = self.position.take();
-            let after = previous.as_ref().map_or(Unbounded, |position| Excluded(position.folder.as_path()));
+            let after = previous
+                .as_ref()
+                .map_or(Unbounded, |position| Excluded(position.folder.as_path()));
             let mut later = self.known.range::<Path, _>((after, Unbounded));
-            let Some((folder, _)) = later.find(|(path, folder)| self.has_events(path, folder)) else {
+            let Some((folder, _)) = later.find(|(path, folder)| self.has_events(path, folder))
+            else {
                 return places;
             };
             let folder = folder.clone();
-            places.extend(self.scan_one(roots, &folder).into_iter().filter(|place| !self.has(place)));
-            self.position = Some(Position { folder, last_checked: None });
+            places.extend(
+                self.scan_one(roots, &folder)
+                    .into_iter()
+                    .filter(|place| !self.has(place)),
+            );
+            self.position = Some(Position {
+                folder,
+                last_checked: None,
+            });
             budget -= 1;
         }
     }
 
     fn rest_of_folder(&self) -> impl Iterator<Item = &Arc<Place>> {
-        let rest = self.position.as_ref().and_then(|Position { folder, last_checked }| {
-            let after = last_checked.as_ref().map_or(Unbounded, Excluded);
-            Some(self.readable(folder)?.units.range::<Arc<Place>, _>((after, Unbounded)))
-        });
+        let rest = self.position.as_ref().and_then(
+            |Position {
+                 folder,
+                 last_checked,
+             }| {
+                let after = last_checked.as_ref().map_or(Unbounded, Excluded);
+                Some(
+                    self.readable(folder)?
+                        .units
+                        .range::<Arc<Place>, _>((after, Unbounded)),
+                )
+            },
+        );
         rest.into_iter().flatten()
     }
 
     fn scan_one(&mut self, roots: &Roots, path: &Path) -> Vec<Arc<Place>> {
-        let Some(root) = self.readable(path).map(|folder| folder.root) else { return Vec::new() };
+        let Some(root) = self.readable(path).map(|folder| folder.root) else {
+            return Vec::new();
+        };
         self.walk(root, roots.path(root), path, false, Subfolders::New)
     }
 
     /// Unreadable folders keep their files, and have a schedule of their own.
     fn readable(&self, path: &Path) -> Option<&Folder> {
-        self.known.get(path).filter(|_| !path.ancestors().any(|path| self.why_unreadable(path).is_some()))
+        self.known.get(path).filter(|_| {
+            !path
+                .ancestors()
+                .any(|path| self.why_unreadable(path).is_some())
+        })
     }
 
     fn has_events(&self, path: &Path, folder: &Folder) -> bool {
@@ -100,6 +142,8 @@ impl Folders {
 
     #[cfg(test)]
     pub fn assume_local(&mut self, is_local: impl Fn(&Path) -> bool) {
-        self.known.iter_mut().for_each(|(path, folder)| folder.is_local = is_local(path));
+        self.known
+            .iter_mut()
+            .for_each(|(path, folder)| folder.is_local = is_local(path));
     }
 }

@@ -26,11 +26,16 @@ impl Fixture {
 
     /// Waits for a single diagnostic and returns its object, field and message.
     async fn until_diagnostic(&mut self, reason: &str) -> (Option<ObjectRef>, String, String) {
-        self.until(reason, |fixture| fixture.reasons().contains(&reason)).await;
+        self.until(reason, |fixture| fixture.reasons().contains(&reason))
+            .await;
         let mut all = self.diagnostics.values().flatten();
         let diagnostic = all.find(|it| it.reason.as_str() == reason).unwrap();
         assert_eq!(diagnostic.severity, Severity::Error);
-        (diagnostic.object.clone(), diagnostic.field.clone(), diagnostic.message.clone())
+        (
+            diagnostic.object.clone(),
+            diagnostic.field.clone(),
+            diagnostic.message.clone(),
+        )
     }
 }
 
@@ -44,10 +49,22 @@ async fn an_invalid_object_keeps_its_last_valid_version() {
     let shop = ObjectRef::new(Kind::Ingress, &ObjectName::new("default", "shop"));
     let (without_spec, _) = INGRESS.split_once("spec:").unwrap();
     let cases = [
-        ("NoUsableRule", "spec.rules", INGRESS.replace("shop.test", "shop..test")),
-        ("UnsupportedVersion", "apiVersion", INGRESS.replace("io/v1", "io/v1beta1")),
+        (
+            "NoUsableRule",
+            "spec.rules",
+            INGRESS.replace("shop.test", "shop..test"),
+        ),
+        (
+            "UnsupportedVersion",
+            "apiVersion",
+            INGRESS.replace("io/v1", "io/v1beta1"),
+        ),
         ("MissingField", "", without_spec.to_owned()),
-        ("EmptyIngress", "spec", without_spec.to_owned() + "spec:\n  rules:\n"),
+        (
+            "EmptyIngress",
+            "spec",
+            without_spec.to_owned() + "spec:\n  rules:\n",
+        ),
     ];
     for (reason, field, text) in cases {
         fixture.log.clear();
@@ -55,29 +72,63 @@ async fn an_invalid_object_keeps_its_last_valid_version() {
         let (object, named, message) = fixture.until_diagnostic(reason).await;
         assert_eq!((object.as_ref(), &*named), (Some(&shop), field));
         assert!(
-            message.ends_with("stays in use, if there is one. Otherwise the paths that it names get 503"),
+            message.ends_with(
+                "stays in use, if there is one. Otherwise the paths that it names get 503"
+            ),
             "{message}"
         );
         assert_eq!(fixture.host().as_deref(), Some("shop.test"), "{reason}");
-        assert_eq!(fixture.data("beside"), Some("1"), "it may be in the truncated part");
-        rename_into(&fixture.path("a.yaml"), &(INGRESS.to_owned() + "---\n" + &config_map("beside", "1")));
-        fixture.until("the repair", |fixture| fixture.reasons().is_empty()).await;
-        assert_eq!(fixture.log, ["close Ingress default/shop", "apply Ingress default/shop"]);
+        assert_eq!(
+            fixture.data("beside"),
+            Some("1"),
+            "it may be in the truncated part"
+        );
+        rename_into(
+            &fixture.path("a.yaml"),
+            &(INGRESS.to_owned() + "---\n" + &config_map("beside", "1")),
+        );
+        fixture
+            .until("the repair", |fixture| fixture.reasons().is_empty())
+            .await;
+        assert_eq!(
+            fixture.log,
+            ["close Ingress default/shop", "apply Ingress default/shop"]
+        );
     }
-    rename_into(&fixture.path("a.yaml"), &INGRESS.replace("shop.test", "new.test"));
-    fixture.until("a change", |fixture| fixture.host().as_deref() == Some("new.test")).await;
-    assert_eq!(fixture.data("beside"), None, "an object missing from a valid file is removed");
+    rename_into(
+        &fixture.path("a.yaml"),
+        &INGRESS.replace("shop.test", "new.test"),
+    );
+    fixture
+        .until("a change", |fixture| {
+            fixture.host().as_deref() == Some("new.test")
+        })
+        .await;
+    assert_eq!(
+        fixture.data("beside"),
+        None,
+        "an object missing from a valid file is removed"
+    );
     fs::remove_file(fixture.path("a.yaml")).unwrap();
-    fixture.until("the end", |fixture| fixture.host().is_none()).await;
+    fixture
+        .until("the end", |fixture| fixture.host().is_none())
+        .await;
 }
 
 #[tokio::test]
 async fn an_unidentifiable_object_keeps_all_objects_of_its_file() {
     let both = config_map("a", "1") + "---\n" + &config_map("b", "1");
-    let mut fixture = Fixture::start(|folder| fs::write(folder.join("a.yaml"), &both).unwrap()).await;
+    let mut fixture =
+        Fixture::start(|folder| fs::write(folder.join("a.yaml"), &both).unwrap()).await;
     let cases = [
-        ("MissingField", "apiVersion: v1\nkind: ConfigMap\nmetadata:\n"),
-        ("InvalidName", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: A}\n"),
+        (
+            "MissingField",
+            "apiVersion: v1\nkind: ConfigMap\nmetadata:\n",
+        ),
+        (
+            "InvalidName",
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: A}\n",
+        ),
         ("NotAnObject", "tls.crt: one\ntls.key: other\n"),
         ("NotAnObject", "apiVersion: v1\nkind: List\nitems:\n"),
     ];
@@ -85,20 +136,36 @@ async fn an_unidentifiable_object_keeps_all_objects_of_its_file() {
         fixture.log.clear();
         rename_into(&fixture.path("a.yaml"), text);
         fixture.until_diagnostic(reason).await;
-        assert_eq!((fixture.data("a"), fixture.data("b")), (Some("1"), Some("1")), "{text}");
+        assert_eq!(
+            (fixture.data("a"), fixture.data("b")),
+            (Some("1"), Some("1")),
+            "{text}"
+        );
         rename_into(&fixture.path("a.yaml"), &both);
-        fixture.until("the repair", |fixture| fixture.reasons().is_empty()).await;
+        fixture
+            .until("the repair", |fixture| fixture.reasons().is_empty())
+            .await;
         assert!(fixture.log.is_empty(), "{:?}", fixture.log);
     }
     rename_into(&fixture.path("a.yaml"), &config_map("b", "1"));
-    fixture.until("the removal", |fixture| fixture.data("a").is_none()).await;
+    fixture
+        .until("the removal", |fixture| fixture.data("a").is_none())
+        .await;
 }
 
 #[tokio::test]
 async fn an_empty_list_deletes_its_previous_objects() {
     let list = "apiVersion: v1\nkind: List\nitems:\n  - {apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {value: x}}\n";
-    let mut fixture = Fixture::start(|folder| fs::write(folder.join("a.yaml"), list).unwrap()).await;
+    let mut fixture =
+        Fixture::start(|folder| fs::write(folder.join("a.yaml"), list).unwrap()).await;
     assert_eq!(fixture.data("a"), Some("x"));
-    rename_into(&fixture.path("a.yaml"), "apiVersion: v1\nkind: List\nitems: []\n");
-    fixture.until("the removal", |fixture| fixture.data("a").is_none() && fixture.reasons().is_empty()).await;
+    rename_into(
+        &fixture.path("a.yaml"),
+        "apiVersion: v1\nkind: List\nitems: []\n",
+    );
+    fixture
+        .until("the removal", |fixture| {
+            fixture.data("a").is_none() && fixture.reasons().is_empty()
+        })
+        .await;
 }

@@ -14,18 +14,32 @@ async fn a_folder_is_read_through_another_link_if_one_is_removed() {
     assert_eq!(fixture.origin("a"), Some(fixture.path("one/a.yaml")));
     assert!(fixture.reasons().is_empty());
     fs::remove_file(fixture.path("one")).unwrap();
-    fixture.until("the other link", |fixture| fixture.origin("a") == Some(fixture.path("two/a.yaml"))).await;
+    fixture
+        .until("the other link", |fixture| {
+            fixture.origin("a") == Some(fixture.path("two/a.yaml"))
+        })
+        .await;
     rename_into(&fixture.path("two/a.yaml"), &config_map("a", "2"));
-    fixture.until("a change behind it", |fixture| fixture.data("a") == Some("2")).await;
+    fixture
+        .until("a change behind it", |fixture| {
+            fixture.data("a") == Some("2")
+        })
+        .await;
     // A link with a new target is no longer an alternative.
     symlink(".shared", fixture.path("three")).unwrap();
     fs::create_dir(fixture.path(".other")).unwrap();
     symlink(".other", fixture.path(".link")).unwrap();
     fs::rename(fixture.path(".link"), fixture.path("two")).unwrap();
     fixture
-        .until("the third link", |fixture| fixture.origin("a") == Some(fixture.path("three/a.yaml")))
+        .until("the third link", |fixture| {
+            fixture.origin("a") == Some(fixture.path("three/a.yaml"))
+        })
         .await;
-    assert!(!fixture.log.iter().any(|line| line.starts_with("delete")), "{:?}", fixture.log);
+    assert!(
+        !fixture.log.iter().any(|line| line.starts_with("delete")),
+        "{:?}",
+        fixture.log
+    );
 }
 
 /// Secrets are named after their folder, so a restarted gateway must select the same path.
@@ -36,7 +50,12 @@ async fn the_path_without_links_takes_precedence() {
         fs::create_dir(folder.join("a")).unwrap();
     };
     let secrets = |fixture: &Fixture| {
-        let secret = |name| fixture.store.secret(&ObjectName::new("pem", name)).is_some();
+        let secret = |name| {
+            fixture
+                .store
+                .secret(&ObjectName::new("pem", name))
+                .is_some()
+        };
         (secret("shop"), secret("link"))
     };
     let started = Fixture::start(|folder| {
@@ -54,11 +73,15 @@ async fn the_path_without_links_takes_precedence() {
     fs::rename(fixture.path("shop"), fixture.path(".away")).unwrap();
     fs::remove_file(fixture.path("a/link")).unwrap();
     symlink("../.away", fixture.path("a/link")).unwrap();
-    fixture.until("the link", |fixture| secrets(fixture) == (false, true)).await;
+    fixture
+        .until("the link", |fixture| secrets(fixture) == (false, true))
+        .await;
     fs::rename(fixture.path(".away"), fixture.path("shop")).unwrap();
     fs::remove_file(fixture.path("a/link")).unwrap();
     symlink("../shop", fixture.path("a/link")).unwrap();
-    fixture.until("the folder", |fixture| secrets(fixture) == (true, false)).await;
+    fixture
+        .until("the folder", |fixture| secrets(fixture) == (true, false))
+        .await;
     assert!(fixture.reasons().is_empty());
 }
 
@@ -72,11 +95,21 @@ async fn the_first_of_several_links_takes_precedence() {
     .await;
     assert_eq!(fixture.origin("a"), Some(fixture.path("two/a.yaml")));
     symlink(".shared", fixture.path("one")).unwrap();
-    fixture.until("the first link", |fixture| fixture.origin("a") == Some(fixture.path("one/a.yaml"))).await;
+    fixture
+        .until("the first link", |fixture| {
+            fixture.origin("a") == Some(fixture.path("one/a.yaml"))
+        })
+        .await;
     rename_into(&fixture.path("one/a.yaml"), &config_map("a", "2"));
-    fixture.until("a change behind it", |fixture| fixture.data("a") == Some("2")).await;
+    fixture
+        .until("a change behind it", |fixture| {
+            fixture.data("a") == Some("2")
+        })
+        .await;
     fs::remove_file(fixture.path("one/a.yaml")).unwrap();
-    fixture.until("it to go", |fixture| fixture.data("a").is_none()).await;
+    fixture
+        .until("it to go", |fixture| fixture.data("a").is_none())
+        .await;
     assert!(fixture.reasons().is_empty(), "{:?}", fixture.diagnostics);
 }
 
@@ -88,9 +121,17 @@ fn a_root_that_is_also_linked_from_another_is_read_once() {
     fs::create_dir(at("two")).unwrap();
     fs::write(at("two/a.yaml"), config_map("a", "1")).unwrap();
     symlink("../two", at("one/link")).unwrap();
-    let batch = Directory { roots: vec![at("one"), at("two")], pem_namespace: "pem".into() }.read();
+    let batch = Directory {
+        roots: vec![at("one"), at("two")],
+        pem_namespace: "pem".into(),
+    }
+    .read();
     assert!(batch.diagnostics.is_empty());
-    let files: Vec<_> = batch.origins.iter().map(|(_, file)| file.as_deref().cloned()).collect();
+    let files: Vec<_> = batch
+        .origins
+        .iter()
+        .map(|(_, file)| file.as_deref().cloned())
+        .collect();
     assert_eq!(files, [Some(at("two/a.yaml"))]);
 }
 
@@ -99,12 +140,23 @@ async fn the_leaf_of_certbot_stands_in_only_while_its_full_chain_is_absent() {
     let write = |folder: &Path, names: &[&str], serial| {
         let pem = pem(serial);
         for name in names {
-            let text = if *name == "privkey" { &pem.key } else { &pem.certificate };
+            let text = if *name == "privkey" {
+                &pem.key
+            } else {
+                &pem.certificate
+            };
             rename_into(&folder.join(format!("shop/{name}.pem")), text);
         }
     };
     let serial = |fixture: &Fixture| {
-        Some(fixture.store.secret(&ObjectName::new("pem", "shop"))?.key_pair()?.serial.to_string())
+        Some(
+            fixture
+                .store
+                .secret(&ObjectName::new("pem", "shop"))?
+                .key_pair()?
+                .serial
+                .to_string(),
+        )
     };
     let mut fixture = Fixture::start(|folder| {
         fs::create_dir(folder.join("shop")).unwrap();
@@ -113,5 +165,9 @@ async fn the_leaf_of_certbot_stands_in_only_while_its_full_chain_is_absent() {
     .await;
     assert_eq!(serial(&fixture).as_deref(), Some("01"));
     write(&fixture.path(""), &["fullchain", "privkey", "cert"], 2);
-    fixture.until("the renewal", |it| serial(it).as_deref() == Some("02") && it.reasons().is_empty()).await;
+    fixture
+        .until("the renewal", |it| {
+            serial(it).as_deref() == Some("02") && it.reasons().is_empty()
+        })
+        .await;
 }

@@ -9,9 +9,14 @@ use zeroize::Zeroizing;
 const MANIFEST: &str = include_str!("../fixtures/manifest.yaml");
 
 fn decode_bytes(bytes: &[u8]) -> usize {
-    let unit = Unit { path: std::sync::Arc::new("a.yaml".into()), key: None };
+    let unit = Unit {
+        path: std::sync::Arc::new("a.yaml".into()),
+        key: None,
+    };
     let contents = [Zeroizing::new(bytes.to_vec()), Zeroizing::default()];
-    decode(&unit, &contents, &"pem".into(), &ahash::RandomState::new()).objects.len()
+    decode(&unit, &contents, &"pem".into(), &ahash::RandomState::new())
+        .objects
+        .len()
 }
 
 #[test]

@@ -14,9 +14,19 @@ use crate::directory::{Directory, read as file};
 pub fn read(prepare: impl FnOnce(&Path)) -> (Vec<Event>, Vec<Diagnostic>) {
     let folder = tempfile::tempdir().unwrap();
     prepare(folder.path());
-    let source = Directory { roots: vec![folder.path().into()], pem_namespace: "pem".into() };
+    let source = Directory {
+        roots: vec![folder.path().into()],
+        pem_namespace: "pem".into(),
+    };
     let batch = source.read();
-    (batch.events, batch.diagnostics.into_iter().flat_map(|file| file.diagnostics).collect())
+    (
+        batch.events,
+        batch
+            .diagnostics
+            .into_iter()
+            .flat_map(|file| file.diagnostics)
+            .collect(),
+    )
 }
 
 pub fn names(events: &[Event]) -> Vec<String> {
@@ -40,9 +50,15 @@ fn an_invalid_document_does_not_affect_others() {
     for text in [text.clone(), text.replace('\n', "\r\n")] {
         let (events, diagnostics) = read(|folder| fs::write(folder.join("a.yaml"), &text).unwrap());
         assert_eq!(names(&events), ["a", "b", "c"]);
-        let [diagnostic] = &diagnostics[..] else { panic!("{diagnostics:?}") };
+        let [diagnostic] = &diagnostics[..] else {
+            panic!("{diagnostics:?}")
+        };
         assert_eq!(diagnostic.reason.as_str(), "InvalidYaml");
-        assert!(diagnostic.message.starts_with("line 8: "), "{}", diagnostic.message);
+        assert!(
+            diagnostic.message.starts_with("line 8: "),
+            "{}",
+            diagnostic.message
+        );
     }
 }
 
@@ -51,7 +67,9 @@ fn separators_inside_a_block_scalar_are_content_when_indented() {
     let scalar = "|\n    -----BEGIN X-----\n    ---\n    ...";
     let text = config_map("a", "1").replace("\"1\"", scalar);
     let (events, diagnostics) = read(|folder| fs::write(folder.join("a.yaml"), text).unwrap());
-    let [Event::Apply(Object::ConfigMap(map))] = &events[..] else { panic!("{diagnostics:?}") };
+    let [Event::Apply(Object::ConfigMap(map))] = &events[..] else {
+        panic!("{diagnostics:?}")
+    };
     assert_eq!(map.data["value"], "-----BEGIN X-----\n---\n...\n");
 }
 
@@ -68,7 +86,13 @@ fn items_of_lists_are_read() {
         fs::write(folder.join("typed.json"), typed).unwrap();
     });
     assert_eq!(names(&events), ["a", "b", "c", "d"]);
-    assert_eq!(diagnostics.iter().map(|it| it.reason.as_str()).collect::<Vec<_>>(), ["NotAnObject"]);
+    assert_eq!(
+        diagnostics
+            .iter()
+            .map(|it| it.reason.as_str())
+            .collect::<Vec<_>>(),
+        ["NotAnObject"]
+    );
 }
 
 #[test]
@@ -79,10 +103,28 @@ fn a_settings_file_is_not_an_error() {
         fs::create_dir(folder.join("more")).unwrap();
         fs::write(folder.join("more/settings.yaml"), "log-level: debug\n").unwrap();
     });
-    assert_eq!(names(&events), ["kept"], "objects are read from a file of any name");
-    let reported: Vec<_> = diagnostics.iter().map(|it| (it.severity, it.reason.as_str())).collect();
-    assert_eq!(reported, [(Severity::Error, "NotAnObject"), (Severity::Info, "SettingsFile")]);
-    assert!(diagnostics.iter().all(|it| it.message.contains("--settings")), "{diagnostics:?}");
+    assert_eq!(
+        names(&events),
+        ["kept"],
+        "objects are read from a file of any name"
+    );
+    let reported: Vec<_> = diagnostics
+        .iter()
+        .map(|it| (it.severity, it.reason.as_str()))
+        .collect();
+    assert_eq!(
+        reported,
+        [
+            (Severity::Error, "NotAnObject"),
+            (Severity::Info, "SettingsFile")
+        ]
+    );
+    assert!(
+        diagnostics
+            .iter()
+            .all(|it| it.message.contains("--settings")),
+        "{diagnostics:?}"
+    );
 }
 
 #[test]
@@ -108,16 +150,27 @@ fn malicious_files_are_rejected_with_a_reason() {
     for (name, text, reason) in cases {
         let (events, diagnostics) = read(|folder| fs::write(folder.join(name), text).unwrap());
         assert!(events.is_empty(), "{name}");
-        let [diagnostic] = &diagnostics[..] else { panic!("{name}: {diagnostics:?}") };
-        assert!(reason.is_empty() || diagnostic.reason.as_str() == reason, "{name}: {diagnostic}");
-        assert!(diagnostic.message.len() < 300 && diagnostic.file.is_some(), "{diagnostic}");
+        let [diagnostic] = &diagnostics[..] else {
+            panic!("{name}: {diagnostics:?}")
+        };
+        assert!(
+            reason.is_empty() || diagnostic.reason.as_str() == reason,
+            "{name}: {diagnostic}"
+        );
+        assert!(
+            diagnostic.message.len() < 300 && diagnostic.file.is_some(),
+            "{diagnostic}"
+        );
     }
 }
 
 #[test]
 fn large_files_deep_folders_and_loops_are_limited() {
     let (events, diagnostics) = read(|folder| {
-        fs::File::create(folder.join("large.yaml")).unwrap().set_len(file::MAX_FILE_SIZE + 1).unwrap();
+        fs::File::create(folder.join("large.yaml"))
+            .unwrap()
+            .set_len(file::MAX_FILE_SIZE + 1)
+            .unwrap();
         let mut deep = folder.to_owned();
         (0..20).for_each(|_| deep.push("d"));
         fs::create_dir_all(&deep).unwrap();
@@ -135,10 +188,16 @@ fn large_files_deep_folders_and_loops_are_limited() {
 
 #[test]
 fn a_missing_root_is_reported() {
-    let source = Directory { roots: vec!["/nonexistent/manifests".into()], pem_namespace: "pem".into() };
+    let source = Directory {
+        roots: vec!["/nonexistent/manifests".into()],
+        pem_namespace: "pem".into(),
+    };
     let batch = source.read();
     assert!(batch.synced);
-    assert_eq!(batch.diagnostics[0].diagnostics[0].reason.as_str(), "Unreadable");
+    assert_eq!(
+        batch.diagnostics[0].diagnostics[0].reason.as_str(),
+        "Unreadable"
+    );
 }
 
 #[test]
@@ -147,7 +206,11 @@ fn secrets_of_pem_files_are_named_after_their_folder_or_file() {
         write_pair(&folder.join("Shop_A"), &pem(1));
         fs::create_dir(folder.join("live.example")).unwrap();
         let certbot = pem(2);
-        fs::write(folder.join("live.example/fullchain.pem"), certbot.certificate).unwrap();
+        fs::write(
+            folder.join("live.example/fullchain.pem"),
+            certbot.certificate,
+        )
+        .unwrap();
         fs::write(folder.join("live.example/privkey.pem"), certbot.key).unwrap();
         fs::write(folder.join("live.example/chain.pem"), "not read").unwrap();
         let plain = pem(3);
@@ -184,10 +247,20 @@ fn pem_files_with_the_same_secret_name_are_reported() {
         write_pair(&folder.join("shop"), &pem(2));
     });
     assert_eq!(names(&events), ["shop"]);
-    let [diagnostic] = &diagnostics[..] else { panic!("{diagnostics:?}") };
+    let [diagnostic] = &diagnostics[..] else {
+        panic!("{diagnostics:?}")
+    };
     assert_eq!(diagnostic.reason.as_str(), "Duplicate");
-    assert!(diagnostic.to_string().contains("/shop/tls.crt: Secret pem/shop: "), "{diagnostic}");
-    assert!(diagnostic.message.contains("/Shop/tls.crt "), "{diagnostic}");
+    assert!(
+        diagnostic
+            .to_string()
+            .contains("/shop/tls.crt: Secret pem/shop: "),
+        "{diagnostic}"
+    );
+    assert!(
+        diagnostic.message.contains("/Shop/tls.crt "),
+        "{diagnostic}"
+    );
 }
 
 #[test]
@@ -203,8 +276,20 @@ fn errors_of_a_key_refer_to_its_file() {
         fs::write(folder.join("alone.key"), super::pem(2).key).unwrap();
     });
     let reported = |diagnostic: &Diagnostic| {
-        let file = diagnostic.file.as_ref().unwrap().file_name().unwrap().to_str().unwrap().to_owned();
-        (file, diagnostic.object.as_ref().unwrap().to_string(), diagnostic.reason.as_str())
+        let file = diagnostic
+            .file
+            .as_ref()
+            .unwrap()
+            .file_name()
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .to_owned();
+        (
+            file,
+            diagnostic.object.as_ref().unwrap().to_string(),
+            diagnostic.reason.as_str(),
+        )
     };
     let reported: Vec<_> = diagnostics.iter().map(reported).collect();
     let expected = [
@@ -213,7 +298,10 @@ fn errors_of_a_key_refer_to_its_file() {
         ("folder.key", "Secret pem/folder", "NotAFile"),
         ("missing.crt", "Secret pem/missing", "KeyMissing"),
     ];
-    assert_eq!(reported, expected.map(|(file, object, reason)| (file.to_owned(), object.to_owned(), reason)));
+    assert_eq!(
+        reported,
+        expected.map(|(file, object, reason)| (file.to_owned(), object.to_owned(), reason))
+    );
 }
 
 #[test]
@@ -223,14 +311,32 @@ fn pkcs_12_files_are_reported_and_do_not_affect_the_pair_beside_them() {
         fs::write(folder.join("shop.crt"), &pem.certificate).unwrap();
         fs::write(folder.join("shop.key"), &pem.key).unwrap();
         for name in ["shop.pfx", "other.P12"] {
-            let export = "pkcs12 -export -in shop.crt -inkey shop.key -passout pass:secret -out".split(' ');
+            let export =
+                "pkcs12 -export -in shop.crt -inkey shop.key -passout pass:secret -out".split(' ');
             let mut openssl = std::process::Command::new("openssl");
-            assert!(openssl.args(export).arg(name).current_dir(folder).status().unwrap().success());
+            assert!(
+                openssl
+                    .args(export)
+                    .arg(name)
+                    .current_dir(folder)
+                    .status()
+                    .unwrap()
+                    .success()
+            );
         }
     });
-    assert_eq!((names(&events), diagnostics.len()), (vec!["shop".to_owned()], 2));
-    for Diagnostic { severity, message, .. } in diagnostics {
-        assert!(severity == Severity::Warning && message.contains("openssl pkcs12"), "{message}");
+    assert_eq!(
+        (names(&events), diagnostics.len()),
+        (vec!["shop".to_owned()], 2)
+    );
+    for Diagnostic {
+        severity, message, ..
+    } in diagnostics
+    {
+        assert!(
+            severity == Severity::Warning && message.contains("openssl pkcs12"),
+            "{message}"
+        );
     }
 }
 
@@ -238,19 +344,49 @@ fn pkcs_12_files_are_reported_and_do_not_affect_the_pair_beside_them() {
 fn diagnostics_of_one_file_are_limited() {
     let (events, diagnostics) = read(|folder| {
         fs::write(folder.join("words.yaml"), "---\nx\n".repeat(10_000)).unwrap();
-        let kinds = |number| format!("---\napiVersion: v1\nkind: K{number}\nmetadata: {{name: a}}\n");
-        fs::write(folder.join("kinds.yaml"), (0..10_000).map(kinds).collect::<String>()).unwrap();
-        let same =
-            (0..1000).map(|number| config_map(&format!("m{number}"), "1") + "---\n").collect::<String>();
+        let kinds =
+            |number| format!("---\napiVersion: v1\nkind: K{number}\nmetadata: {{name: a}}\n");
+        fs::write(
+            folder.join("kinds.yaml"),
+            (0..10_000).map(kinds).collect::<String>(),
+        )
+        .unwrap();
+        let same = (0..1000)
+            .map(|number| config_map(&format!("m{number}"), "1") + "---\n")
+            .collect::<String>();
         fs::write(folder.join("a.yaml"), &same).unwrap();
         fs::write(folder.join("b.yaml"), &same).unwrap();
     });
     assert_eq!(events.len(), 1000);
-    let count = |reason| diagnostics.iter().filter(|diagnostic| diagnostic.reason.as_str() == reason).count();
-    assert_eq!((count("NotAnObject"), count("UnknownKind"), count("Duplicate")), (200, 201, 200));
-    assert!(diagnostics.iter().any(|it| it.message == "9800 more problems in this file are not shown"));
-    assert!(diagnostics.iter().any(|it| it.message == "and 9800 objects of other kinds that are not read"));
-    assert!(diagnostics.iter().any(|it| it.message == "800 more problems in this file are not shown"));
+    let count = |reason| {
+        diagnostics
+            .iter()
+            .filter(|diagnostic| diagnostic.reason.as_str() == reason)
+            .count()
+    };
+    assert_eq!(
+        (
+            count("NotAnObject"),
+            count("UnknownKind"),
+            count("Duplicate")
+        ),
+        (200, 201, 200)
+    );
+    assert!(
+        diagnostics
+            .iter()
+            .any(|it| it.message == "9800 more problems in this file are not shown")
+    );
+    assert!(
+        diagnostics
+            .iter()
+            .any(|it| it.message == "and 9800 objects of other kinds that are not read")
+    );
+    assert!(
+        diagnostics
+            .iter()
+            .any(|it| it.message == "800 more problems in this file are not shown")
+    );
 }
 
 #[test]
@@ -263,17 +399,24 @@ fn diagnostics_never_quote_secret_data() {
         format!(
             "apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\nstringData:\n  tls.crt: |\n    {canary}\n  tls.key: |\n  {canary}\n bad\n"
         ),
-        format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\nstringData: {{tls.key: \"{canary}\nx"),
+        format!(
+            "apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\nstringData: {{tls.key: \"{canary}\nx"
+        ),
         format!(
             "apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\nstringData: {{tls.crt: [{canary}], tls.key: {canary}}}\n"
         ),
-        format!("{{\"apiVersion\":\"v1\",\"kind\":\"Secret\",\"data\":{{\"tls.key\":\"{canary}\n\"}}}}"),
+        format!(
+            "{{\"apiVersion\":\"v1\",\"kind\":\"Secret\",\"data\":{{\"tls.key\":\"{canary}\n\"}}}}"
+        ),
         format!("apiVersion: v1\nkind: Secret\ndata:\n  tls.key: *{canary}\n"),
         format!("apiVersion: v1\nkind: Secret\ndata: !!{canary} &{canary} !!int {canary}\n"),
     ];
     for text in texts {
         let (_, diagnostics) = read(|folder| fs::write(folder.join("a.yaml"), &text).unwrap());
         assert!(!diagnostics.is_empty(), "{text}");
-        assert!(!format!("{diagnostics:?}").contains("CANARY"), "{diagnostics:?}");
+        assert!(
+            !format!("{diagnostics:?}").contains("CANARY"),
+            "{diagnostics:?}"
+        );
     }
 }

@@ -16,14 +16,19 @@ fn lead(link: &Path, target: &str) {
 
 impl Fixture {
     async fn until_data(&mut self, value: &str) {
-        self.until(value, |fixture| fixture.data("a") == Some(value)).await;
+        self.until(value, |fixture| fixture.data("a") == Some(value))
+            .await;
     }
 
     /// Waits until the source is healthy, then for a change of `a.yaml` in `folder`.
     async fn until_followed(&mut self, folder: &str) {
-        let well = |fixture: &Self| fixture.reasons().is_empty() && fixture.health == Health::Healthy;
+        let well =
+            |fixture: &Self| fixture.reasons().is_empty() && fixture.health == Health::Healthy;
         self.until("all to be well", well).await;
-        rename_into(&self.path(folder).join("a.yaml"), &config_map("a", "followed"));
+        rename_into(
+            &self.path(folder).join("a.yaml"),
+            &config_map("a", "followed"),
+        );
         self.until_data("followed").await;
     }
 }
@@ -38,26 +43,41 @@ async fn a_missing_root_keeps_its_objects() {
     .await;
     let root = fixture.path("manifests");
     fs::rename(&root, fixture.path("old")).unwrap();
-    fixture.until("the diagnostic", |fixture| fixture.reasons() == ["Unreadable"]).await;
+    fixture
+        .until("the diagnostic", |fixture| {
+            fixture.reasons() == ["Unreadable"]
+        })
+        .await;
     assert_eq!(fixture.diagnostics[&root].len(), 1);
-    assert!(matches!(&fixture.health, Health::Unhealthy(why) if why.starts_with(root.to_str().unwrap())));
+    assert!(
+        matches!(&fixture.health, Health::Unhealthy(why) if why.starts_with(root.to_str().unwrap()))
+    );
     // Much longer than the delay after which a missing file counts as deleted.
     tokio::time::sleep(Duration::from_millis(300)).await;
     fs::rename(fixture.path("new"), &root).unwrap();
     fixture.until_data("2").await;
     assert!(
-        !fixture.log.iter().any(|line| line.starts_with("delete ConfigMap default/a")),
+        !fixture
+            .log
+            .iter()
+            .any(|line| line.starts_with("delete ConfigMap default/a")),
         "{:?}",
         fixture.log
     );
-    fixture.until("what is not in the new one to go", |fixture| fixture.data("b").is_none()).await;
+    fixture
+        .until("what is not in the new one to go", |fixture| {
+            fixture.data("b").is_none()
+        })
+        .await;
     fixture.until_followed("manifests/deep").await;
 }
 
 #[tokio::test]
 async fn a_recreated_root_is_watched() {
-    let mut fixture =
-        Fixture::start_at("manifests", |folder| release(&folder.join("manifests/deep"), "1")).await;
+    let mut fixture = Fixture::start_at("manifests", |folder| {
+        release(&folder.join("manifests/deep"), "1")
+    })
+    .await;
     for value in ["2", "3"] {
         fs::remove_dir_all(fixture.path("manifests")).unwrap();
         release(&fixture.path("manifests/deep"), value);
@@ -111,7 +131,11 @@ async fn a_single_file_as_root_is_watched() {
     rename_into(&fixture.path("a.yaml"), &config_map("a", "2"));
     fixture.until_data("2").await;
     fs::remove_file(fixture.path("a.yaml")).unwrap();
-    fixture.until("the diagnostic", |fixture| fixture.reasons() == ["Unreadable"]).await;
+    fixture
+        .until("the diagnostic", |fixture| {
+            fixture.reasons() == ["Unreadable"]
+        })
+        .await;
     assert_eq!(fixture.data("a"), Some("2"));
     fs::write(fixture.path("a.yaml"), config_map("a", "3")).unwrap();
     fixture.until_data("3").await;
@@ -120,8 +144,10 @@ async fn a_single_file_as_root_is_watched() {
 
 #[tokio::test]
 async fn the_key_of_a_certificate_as_root_is_watched() {
-    let mut fixture =
-        Fixture::start_at("shop/tls.crt", |folder| write_pair(&folder.join("shop"), &pem(1))).await;
+    let mut fixture = Fixture::start_at("shop/tls.crt", |folder| {
+        write_pair(&folder.join("shop"), &pem(1))
+    })
+    .await;
     let new = pem(2);
     rename_into(&fixture.path("shop/tls.crt"), &new.certificate);
     rename_into(&fixture.path("shop/tls.key"), &new.key);
@@ -140,7 +166,8 @@ async fn a_root_can_be_created_later() {
 
 #[tokio::test]
 async fn a_root_can_change_between_file_and_folder() {
-    let mut fixture = Fixture::start_at("a.yaml", |folder| release(&folder.join("a.yaml"), "1")).await;
+    let mut fixture =
+        Fixture::start_at("a.yaml", |folder| release(&folder.join("a.yaml"), "1")).await;
     fs::remove_dir_all(fixture.path("a.yaml")).unwrap();
     rename_into(&fixture.path("a.yaml"), &config_map("a", "2"));
     fixture.until_data("2").await;

@@ -9,15 +9,20 @@ use super::reading::{names, read};
 use super::{config_map, pem};
 
 fn utf16(text: &str) -> Vec<u8> {
-    [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect()
+    [0xfeff]
+        .into_iter()
+        .chain(text.encode_utf16())
+        .flat_map(u16::to_le_bytes)
+        .collect()
 }
 
 /// The serial numbers of the Secrets by name.
 fn pairs(events: &[Event]) -> Vec<(String, String)> {
     let pair = |event: &Event| match event {
-        Event::Apply(Object::Secret(secret)) => {
-            (secret.metadata.name.name.to_string(), secret.pair.clone().unwrap().unwrap().serial.to_string())
-        }
+        Event::Apply(Object::Secret(secret)) => (
+            secret.metadata.name.name.to_string(),
+            secret.pair.clone().unwrap().unwrap().serial.to_string(),
+        ),
         other => panic!("{other:?}"),
     };
     let mut pairs: Vec<_> = events.iter().map(pair).collect();
@@ -30,7 +35,11 @@ fn extensions_are_case_insensitive_and_utf_16_is_supported() {
     let (events, diagnostics) = read(|folder| {
         fs::write(folder.join("a.YAML"), config_map("a", "1")).unwrap();
         fs::write(folder.join("b.Yml"), config_map("b", "1")).unwrap();
-        fs::write(folder.join("c.yaml"), utf16(&config_map("c", "1").replace('\n', "\r\n"))).unwrap();
+        fs::write(
+            folder.join("c.yaml"),
+            utf16(&config_map("c", "1").replace('\n', "\r\n")),
+        )
+        .unwrap();
     });
     assert_eq!(names(&events), ["a", "b", "c"], "{diagnostics:?}");
 }
@@ -49,9 +58,17 @@ fn pem_files_of_common_tools_are_found() {
         write("shop/cert.pem", "shop/key.pem", 3);
         write("windows/TLS.CRT", "windows/TLS.KEY", 4);
         let both = pem(5);
-        fs::write(folder.join("both.pem"), both.key.clone() + &both.certificate).unwrap();
+        fs::write(
+            folder.join("both.pem"),
+            both.key.clone() + &both.certificate,
+        )
+        .unwrap();
         let wide = pem(6);
-        fs::write(folder.join("wide.pem"), utf16(&(wide.certificate + &wide.key))).unwrap();
+        fs::write(
+            folder.join("wide.pem"),
+            utf16(&(wide.certificate + &wide.key)),
+        )
+        .unwrap();
         // certbot's folder: one pair, whose parts stand in further files.
         write("live/fullchain.pem", "live/privkey.pem", 7);
         fs::write(folder.join("live/cert.pem"), &pem(8).certificate).unwrap();
@@ -71,8 +88,15 @@ fn pem_files_of_common_tools_are_found() {
     let mut expected = expected.to_vec();
     expected.sort();
     assert_eq!(pairs(&events), expected);
-    let [unused] = &diagnostics[..] else { panic!("{diagnostics:?}") };
-    assert!(unused.to_string().contains("roots.pem: not used: no private key"), "{unused}");
+    let [unused] = &diagnostics[..] else {
+        panic!("{diagnostics:?}")
+    };
+    assert!(
+        unused
+            .to_string()
+            .contains("roots.pem: not used: no private key"),
+        "{unused}"
+    );
 }
 
 #[test]
@@ -90,17 +114,35 @@ fn endpoints_are_converted_to_endpoint_slices() {
             other => panic!("{other:?}"),
         })
         .collect();
-    assert!(slices.iter().all(|slice| slice.service.as_deref() == Some("web")));
-    assert!(slices.iter().all(|slice| &*slice.metadata.name.namespace == "shop"));
+    assert!(
+        slices
+            .iter()
+            .all(|slice| slice.service.as_deref() == Some("web"))
+    );
+    assert!(
+        slices
+            .iter()
+            .all(|slice| &*slice.metadata.name.namespace == "shop")
+    );
     let endpoints = |at: usize| {
         let slice = slices[at];
-        let ready: Vec<_> =
-            slice.endpoints.iter().map(|it| (it.addresses[0].to_string(), it.ready)).collect();
+        let ready: Vec<_> = slice
+            .endpoints
+            .iter()
+            .map(|it| (it.addresses[0].to_string(), it.ready))
+            .collect();
         (slice.ports[0].port, ready)
     };
     let ready = |address: &str, ready| (address.to_owned(), ready);
-    let first = vec![ready("10.0.0.1", true), ready("10.0.0.2", true), ready("10.0.0.3", false)];
+    let first = vec![
+        ready("10.0.0.1", true),
+        ready("10.0.0.2", true),
+        ready("10.0.0.3", false),
+    ];
     assert_eq!(endpoints(0), (Some(8080), first));
     assert_eq!(endpoints(1), (Some(8081), vec![ready("10.0.0.4", true)]));
-    assert_eq!(Object::EndpointSlice(slices[0].clone()).kind(), Kind::EndpointSlice);
+    assert_eq!(
+        Object::EndpointSlice(slices[0].clone()).kind(),
+        Kind::EndpointSlice
+    );
 }

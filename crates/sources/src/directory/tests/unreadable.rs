@@ -24,7 +24,13 @@ impl Fixture {
         prepare(folder.path());
         let tree = Tree::new(vec![folder.path().into()], "pem");
         let (store, diagnostics) = (Store::new(), BTreeMap::new());
-        let mut fixture = Self { folder, tree, store, diagnostics, now: Instant::now() };
+        let mut fixture = Self {
+            folder,
+            tree,
+            store,
+            diagnostics,
+            now: Instant::now(),
+        };
         fixture.scan();
         fixture
     }
@@ -53,16 +59,26 @@ impl Fixture {
     }
 
     fn take(&mut self) {
-        let Some(batch) = self.tree.take_batch() else { return };
-        batch.events.into_iter().for_each(|event| self.store.apply(event));
+        let Some(batch) = self.tree.take_batch() else {
+            return;
+        };
+        batch
+            .events
+            .into_iter()
+            .for_each(|event| self.store.apply(event));
         for file in batch.diagnostics {
-            self.diagnostics.insert(file.file.to_path_buf(), file.diagnostics);
+            self.diagnostics
+                .insert(file.file.to_path_buf(), file.diagnostics);
         }
     }
 
     /// Without the warning that the folder has no objects.
     fn reasons(&self) -> Vec<&str> {
-        let all = self.diagnostics.values().flatten().map(|diagnostic| diagnostic.reason.as_str());
+        let all = self
+            .diagnostics
+            .values()
+            .flatten()
+            .map(|diagnostic| diagnostic.reason.as_str());
         all.filter(|reason| *reason != "NoManifests").collect()
     }
 
@@ -106,14 +122,18 @@ fn a_restored_key_file_ends_the_retries() {
 
 #[test]
 fn unreadable_files_are_retried() {
-    let mut fixture = Fixture::new(|folder| fs::write(folder.join("a.yaml"), config_map("a", "1")).unwrap());
+    let mut fixture =
+        Fixture::new(|folder| fs::write(folder.join("a.yaml"), config_map("a", "1")).unwrap());
     bar(&fixture.path("a.yaml"));
     fixture.touch("a.yaml");
     for _ in 0..20 {
         let before = fixture.now;
         assert!(fixture.tick());
         assert!(fixture.now - before <= Duration::from_secs(5));
-        assert_eq!((fixture.data("a"), fixture.reasons()), (Some("1"), vec!["Unreadable"]));
+        assert_eq!(
+            (fixture.data("a"), fixture.reasons()),
+            (Some("1"), vec!["Unreadable"])
+        );
     }
     fs::remove_file(fixture.path("a.yaml")).unwrap();
     fs::write(fixture.path("a.yaml"), config_map("a", "2")).unwrap();
@@ -140,11 +160,17 @@ fn unreadable_files_do_not_count_as_deleted() {
     }
     assert_eq!(fixture.reasons(), ["Unreadable"; 3]);
     assert_eq!(
-        (fixture.data("a"), fixture.data("b"), fixture.has_pair("shop")),
+        (
+            fixture.data("a"),
+            fixture.data("b"),
+            fixture.has_pair("shop")
+        ),
         (Some("1"), Some("1"), true)
     );
 
-    names.iter().for_each(|name| fs::remove_file(fixture.path(name)).unwrap());
+    names
+        .iter()
+        .for_each(|name| fs::remove_file(fixture.path(name)).unwrap());
     rename_into(&fixture.path("a.yaml"), &config_map("a", "2"));
     write_pair(&fixture.path("shop"), &pem(2));
     fs::write(fixture.path(".data/b.yaml"), config_map("b", "2")).unwrap();
@@ -153,7 +179,10 @@ fn unreadable_files_do_not_count_as_deleted() {
         fixture.tick();
     }
     assert_eq!(fixture.reasons(), [""; 0]);
-    assert_eq!((fixture.data("a"), fixture.data("b")), (Some("2"), Some("2")));
+    assert_eq!(
+        (fixture.data("a"), fixture.data("b")),
+        (Some("2"), Some("2"))
+    );
     assert!(!fixture.tick());
 }
 
@@ -187,8 +216,13 @@ fn large_files_and_folders_are_read_on_a_blocking_thread() {
         fs::write(folder.join("large.yaml"), "# large\n".repeat(40_000)).unwrap();
     });
     let is_expensive = |fixture: &Fixture, names: &[&str]| {
-        let paths = names.iter().map(|name| (fixture.path(name), watch::Touch::Done)).collect();
-        fixture.tree.is_expensive(&Touched { paths, lost: false }, fixture.now)
+        let paths = names
+            .iter()
+            .map(|name| (fixture.path(name), watch::Touch::Done))
+            .collect();
+        fixture
+            .tree
+            .is_expensive(&Touched { paths, lost: false }, fixture.now)
     };
     assert!(!is_expensive(&fixture, &["small.yaml", "gone.yaml"]));
     assert!(is_expensive(&fixture, &["small.yaml", "large.yaml"]));
@@ -234,10 +268,17 @@ fn folders_without_a_watch_are_reported_and_retried() {
     fixture.tree.watch(Err(WatchError::TooMany));
     fixture.scan();
     assert!(!fixture.tree.has_watcher());
-    assert_eq!(fixture.diagnostics[fixture.folder.path()][0].reason.as_str(), "NotWatched");
+    assert_eq!(
+        fixture.diagnostics[fixture.folder.path()][0]
+            .reason
+            .as_str(),
+        "NotWatched"
+    );
 
     let room = Arc::new(AtomicBool::new(false));
-    fixture.tree.watch(Ok(Watcher::from(Box::new(Scarce(room.clone())))));
+    fixture
+        .tree
+        .watch(Ok(Watcher::from(Box::new(Scarce(room.clone())))));
     for _ in 0..2 {
         fixture.scan();
         assert!(fixture.tree.has_watcher());

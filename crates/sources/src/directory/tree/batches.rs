@@ -28,7 +28,15 @@ impl Tree {
             synced: self.synced,
             ..Batch::default()
         };
-        let Batch { events, origins, diagnostics, health, outdated, unreadable, .. } = &batch;
+        let Batch {
+            events,
+            origins,
+            diagnostics,
+            health,
+            outdated,
+            unreadable,
+            ..
+        } = &batch;
         let news = !events.is_empty()
             || !origins.is_empty()
             || !diagnostics.is_empty()
@@ -40,21 +48,38 @@ impl Tree {
 
     fn take_unreadable(&mut self) -> Option<Unreadable> {
         let secrets = self.stale.values().flatten().cloned().collect();
-        let current =
-            Unreadable { secrets, has_manifests: self.stale.keys().any(|place| place.unit.key.is_none()) };
-        (std::mem::replace(&mut self.unreadable, current) != self.unreadable).then(|| self.unreadable.clone())
+        let current = Unreadable {
+            secrets,
+            has_manifests: self.stale.keys().any(|place| place.unit.key.is_none()),
+        };
+        (std::mem::replace(&mut self.unreadable, current) != self.unreadable)
+            .then(|| self.unreadable.clone())
     }
 
     /// Passes on the current texts of manifests that are about to be read again, in case the generation dies of their new
     /// version. `None` unless such a version is long enough to be refused as a text. The next batch withdraws them.
-    pub fn last_good_before<'a>(&mut self, paths: impl Iterator<Item = &'a PathBuf>) -> Option<Batch> {
+    pub fn last_good_before<'a>(
+        &mut self,
+        paths: impl Iterator<Item = &'a PathBuf>,
+    ) -> Option<Batch> {
         let last_good = |path: &PathBuf| {
-            let root = self.roots.over(path).next().or_else(|| self.roots.around(path))?;
-            let known =
-                self.units.get(&Place { root, unit: Unit::of(path)? }).filter(|it| it.digest.is_some())?;
+            let root = self
+                .roots
+                .over(path)
+                .next()
+                .or_else(|| self.roots.around(path))?;
+            let known = self
+                .units
+                .get(&Place {
+                    root,
+                    unit: Unit::of(path)?,
+                })
+                .filter(|it| it.digest.is_some())?;
             let text = known.text.clone()?;
-            (path.metadata().ok()?.len() >= MIN_REFUSED_TEXT as u64)
-                .then(|| LastGood { path: path.clone(), text })
+            (path.metadata().ok()?.len() >= MIN_REFUSED_TEXT as u64).then(|| LastGood {
+                path: path.clone(),
+                text,
+            })
         };
         let mut texts: Vec<_> = paths.filter_map(last_good).collect();
         if texts.is_empty() {
@@ -63,7 +88,11 @@ impl Tree {
         self.outdated = true;
         texts.extend(self.take_outdated()?);
         self.outdated = true;
-        Some(Batch { outdated: Some(texts), synced: self.synced, ..Batch::default() })
+        Some(Batch {
+            outdated: Some(texts),
+            synced: self.synced,
+            ..Batch::default()
+        })
     }
 
     /// Diagnostics of the files for which they changed.
@@ -72,47 +101,73 @@ impl Tree {
         for path in self.folders.take_dirty() {
             // A root that is a file can have diagnostics of both the path and the content.
             if let Some(unit) = Unit::of(&path) {
-                self.dirty
-                    .extend(self.roots.over(&path).map(|root| Arc::new(Place { root, unit: unit.clone() })));
+                self.dirty.extend(self.roots.over(&path).map(|root| {
+                    Arc::new(Place {
+                        root,
+                        unit: unit.clone(),
+                    })
+                }));
             }
             files.insert(path.clone(), self.folders.diagnostics_about(&path));
         }
         for place in std::mem::take(&mut self.dirty) {
             for file in place.unit.files() {
-                files.entry(file.to_owned()).or_insert_with(|| self.folders.diagnostics_about(file));
+                files
+                    .entry(file.to_owned())
+                    .or_insert_with(|| self.folders.diagnostics_about(file));
             }
             for diagnostic in self.diagnostics_of(&place) {
                 let file = place.unit.file_of(&diagnostic.field).to_owned();
                 files.entry(file).or_default().push(diagnostic);
             }
         }
-        for root in self.roots.paths().iter().filter(|root| self.folders.contains(root)) {
-            let found = files.entry(root.clone()).or_insert_with(|| self.folders.diagnostics_about(root));
+        for root in self
+            .roots
+            .paths()
+            .iter()
+            .filter(|root| self.folders.contains(root))
+        {
+            let found = files
+                .entry(root.clone())
+                .or_insert_with(|| self.folders.diagnostics_about(root));
             if found.is_empty() && self.has_nothing() {
                 found.push(no_manifests());
             }
         }
-        files.into_iter().filter_map(|(path, diagnostics)| self.reported.update(path, diagnostics)).collect()
+        files
+            .into_iter()
+            .filter_map(|(path, diagnostics)| self.reported.update(path, diagnostics))
+            .collect()
     }
 
     /// Whether there is neither an object nor a file whose diagnostics explain that.
     fn has_nothing(&self) -> bool {
         self.synced
             && self.objects.is_empty()
-            && self.units.values().all(|unit| !unit.findings().has_reports())
+            && self
+                .units
+                .values()
+                .all(|unit| !unit.findings().has_reports())
     }
 
     fn diagnostics_of(&self, place: &Arc<Place>) -> Vec<Diagnostic> {
-        let Some(known) = self.units.get(place) else { return Vec::new() };
+        let Some(known) = self.units.get(place) else {
+            return Vec::new();
+        };
         let mut diagnostics = Capped::default();
         for (id, _) in &known.objects {
-            let Some(first) = self.objects.first(id).filter(|first| *first != place) else { continue };
+            let Some(first) = self.objects.first(id).filter(|first| *first != place) else {
+                continue;
+            };
             let message = match place.unit.key {
                 Some(_) => format!(
                     "{} has the same name as a Secret and comes first: rename one",
                     first.unit.path.display()
                 ),
-                None => format!("{} defines it too and comes first", first.unit.path.display()),
+                None => format!(
+                    "{} defines it too and comes first",
+                    first.unit.path.display()
+                ),
             };
             diagnostics.push(Diagnostic::new(
                 Severity::Error,
@@ -122,12 +177,20 @@ impl Tree {
                 message,
             ));
         }
-        for unknown in known.findings().unknown.iter().filter(|it| self.unknown.first(it) == Some(place)) {
+        for unknown in known
+            .findings()
+            .unknown
+            .iter()
+            .filter(|it| self.unknown.first(it) == Some(place))
+        {
             let (kind, api_version) = (quoted(&unknown.kind), quoted(&unknown.api_version));
-            let message =
-                format!("objects of kind {kind} ({api_version}) are not read (reported once per kind)");
-            diagnostics
-                .push(Diagnostic { severity: Severity::Info, ..file_error(Reason::UnknownKind, message) });
+            let message = format!(
+                "objects of kind {kind} ({api_version}) are not read (reported once per kind)"
+            );
+            diagnostics.push(Diagnostic {
+                severity: Severity::Info,
+                ..file_error(Reason::UnknownKind, message)
+            });
         }
         let mut all = known.findings().diagnostics.clone();
         all.extend(diagnostics.into_list());
@@ -141,10 +204,16 @@ impl Tree {
         }
         let unreadable: Vec<_> = self.folders.all_unreadable().collect();
         let outdated = self.units.iter().filter(|(place, known)| {
-            known.digest.is_none() || unreadable.iter().any(|folder| place.unit.path.starts_with(folder))
+            known.digest.is_none()
+                || unreadable
+                    .iter()
+                    .any(|folder| place.unit.path.starts_with(folder))
         });
         let last_good = outdated.filter_map(|(place, known)| {
-            Some(LastGood { path: place.unit.path.to_path_buf(), text: known.text.clone()? })
+            Some(LastGood {
+                path: place.unit.path.to_path_buf(),
+                text: known.text.clone()?,
+            })
         });
         Some(last_good.collect())
     }

@@ -38,7 +38,8 @@ impl Tree {
         let is_or_was_invalid = content.broken || known.is_some_and(|known| known.digest.is_none());
         self.outdated |= is_or_was_invalid && place.unit.key.is_none();
         if content.empty && !before.is_empty() {
-            let message = "the file is empty: its objects stay as they were; delete the file to remove them";
+            let message =
+                "the file is empty: its objects stay as they were; delete the file to remove them";
             let diagnostic = file_error(Reason::EmptyFile, message.into());
             self.schedule.retry(place, false, now);
             return self.keep(place, stamps, vec![diagnostic]);
@@ -53,13 +54,21 @@ impl Tree {
             };
         }
         let stand_ins = stand_ins(place, &mut content, &before);
-        let defined: Vec<_> =
-            content.objects.iter().chain(&stand_ins).map(|defined| (defined.id(), defined.digest)).collect();
+        let defined: Vec<_> = content
+            .objects
+            .iter()
+            .chain(&stand_ins)
+            .map(|defined| (defined.id(), defined.digest))
+            .collect();
         let kept: AHashSet<_> = defined.iter().map(|(id, _)| id).collect();
-        self.events.extend(SharedFile::new(ids(&before), ids(&defined), content.bytes).map(Event::File));
+        self.events
+            .extend(SharedFile::new(ids(&before), ids(&defined), content.bytes).map(Event::File));
         // Missing objects may be in an invalid document.
-        let (mut objects, gone): (Vec<_>, Vec<_>) =
-            before.iter().filter(|(id, _)| !kept.contains(id)).cloned().partition(|_| content.broken);
+        let (mut objects, gone): (Vec<_>, Vec<_>) = before
+            .iter()
+            .filter(|(id, _)| !kept.contains(id))
+            .cloned()
+            .partition(|_| content.broken);
         if content.broken {
             self.stale.insert(place.clone(), secrets(&objects));
         } else {
@@ -84,7 +93,11 @@ impl Tree {
         let loaded = Loaded {
             stamps,
             digest: (!content.broken).then_some(digest),
-            text: if content.broken { last_good } else { content.text },
+            text: if content.broken {
+                last_good
+            } else {
+                content.text
+            },
             objects: objects.into(),
             findings: (content.broken || findings.has_reports()).then(|| findings.into()),
         };
@@ -93,14 +106,30 @@ impl Tree {
             self.dirty.insert(place.clone());
         }
         self.units.insert(place.clone(), Box::new(loaded));
-        if content.broken { _ = self.schedule.retry(place, false, now) } else { self.schedule.solved(place) }
+        if content.broken {
+            _ = self.schedule.retry(place, false, now)
+        } else {
+            self.schedule.solved(place)
+        }
     }
 
     /// Ends the refusals of versions that `place` no longer has, and schedules the retry of the others.
-    pub(super) fn set_refusals(&mut self, place: &Arc<Place>, refusals: Vec<Refusal>, now: Instant) {
-        let ended = self.refusals.remove(place).into_iter().flatten().filter(|it| !refusals.contains(it));
+    pub(super) fn set_refusals(
+        &mut self,
+        place: &Arc<Place>,
+        refusals: Vec<Refusal>,
+        now: Instant,
+    ) {
+        let ended = self
+            .refusals
+            .remove(place)
+            .into_iter()
+            .flatten()
+            .filter(|it| !refusals.contains(it));
         // The others end by themselves. Until then, they make a crash during the retry the second one.
-        ended.filter(|it| it.retry_at.is_none()).for_each(|it| crash_marks::lift(it.version));
+        ended
+            .filter(|it| it.retry_at.is_none())
+            .for_each(|it| crash_marks::lift(it.version));
         if let Some(at) = refusals.iter().filter_map(|it| it.retry_at).min() {
             let delay = Duration::from_secs(u64::try_from(at - clock::now()).unwrap_or(0));
             self.schedule.retry_at_last(place, now + delay);
@@ -118,7 +147,8 @@ impl Tree {
             return;
         }
         if before.as_ref() != Some(place) {
-            self.origins.push((object_ref(&id), Some(place.unit.path.clone())));
+            self.origins
+                .push((object_ref(&id), Some(place.unit.path.clone())));
             if before.is_some() {
                 self.update_duplicates(&id);
             }
@@ -132,7 +162,8 @@ impl Tree {
         let was_served = self.objects.first(id).is_some();
         match self.objects.withdraw(id, place).cloned() {
             Some(other) => {
-                self.origins.push((object_ref(id), Some(other.unit.path.clone())));
+                self.origins
+                    .push((object_ref(id), Some(other.unit.path.clone())));
                 self.update_duplicates(id);
                 // Forces decoding, even if the files are unchanged or only readable later.
                 if let Some(known) = self.units.get_mut(&other) {
@@ -155,7 +186,11 @@ impl Tree {
     }
 
     fn note_unknown(&mut self, place: &Arc<Place>, unknown: &[Unknown]) {
-        let before = self.units.get(place).map(|known| known.findings().unknown.clone()).unwrap_or_default();
+        let before = self
+            .units
+            .get(place)
+            .map(|known| known.findings().unknown.clone())
+            .unwrap_or_default();
         for kind in unknown {
             let first = self.unknown.add(kind, place);
             self.dirty.extend(first);
@@ -170,7 +205,9 @@ impl Tree {
     pub(super) fn not_read(&mut self, place: &Arc<Place>, error: &ReadError, now: Instant) {
         self.restore_cached(place, None, now);
         self.schedule.mark_present(place);
-        let first = self.schedule.retry(place, error.problem.is_transient(), now);
+        let first = self
+            .schedule
+            .retry(place, error.problem.is_transient(), now);
         if self.is_between_halves(place, first) {
             self.keep_silently(place, Stamps::default())
         } else {
@@ -193,8 +230,10 @@ impl Tree {
                 .key
                 .as_ref()
                 .map(|_| ObjectName::new(self.namespace.clone(), place.unit.secret_name()));
-            self.stale
-                .insert(place.clone(), of_pair.map_or_else(|| secrets(&known.objects), |name| vec![name]));
+            self.stale.insert(
+                place.clone(),
+                of_pair.map_or_else(|| secrets(&known.objects), |name| vec![name]),
+            );
             known.findings.get_or_insert_default().diagnostics = diagnostics;
             self.dirty.insert(place.clone());
         }
@@ -204,7 +243,10 @@ impl Tree {
         let known = self.units.entry(place.clone()).or_default();
         known.stamps = stamps;
         known.digest = None;
-        known.findings.iter_mut().for_each(|it| it.invalid_digest = None);
+        known
+            .findings
+            .iter_mut()
+            .for_each(|it| it.invalid_digest = None);
         // A pair has no text to pass on, and the pause after a batch would delay its second file.
         self.outdated |= place.unit.key.is_none();
     }
@@ -237,8 +279,11 @@ impl Tree {
         self.note_unknown(place, &[]);
         if let Some(known) = self.units.remove(place) {
             self.outdated |= known.digest.is_none();
-            self.cache.iter().for_each(|cache| cache.set(&place.unit.path, None));
-            self.events.extend(SharedFile::new(ids(&known.objects), ids(&[]), 0).map(Event::File));
+            self.cache
+                .iter()
+                .for_each(|cache| cache.set(&place.unit.path, None));
+            self.events
+                .extend(SharedFile::new(ids(&known.objects), ids(&[]), 0).map(Event::File));
             for (id, _) in &known.objects {
                 self.withdraw(place, id);
             }
@@ -248,7 +293,11 @@ impl Tree {
 }
 
 fn secrets(objects: &[(ObjectId, u64)]) -> Vec<ObjectName> {
-    objects.iter().filter(|((kind, _), _)| *kind == Kind::Secret).map(|((_, name), _)| name.clone()).collect()
+    objects
+        .iter()
+        .filter(|((kind, _), _)| *kind == Kind::Secret)
+        .map(|((_, name), _)| name.clone())
+        .collect()
 }
 
 /// Takes the stand-ins that the store needs. `before` are the previous objects of the file.
@@ -257,14 +306,22 @@ fn stand_ins(place: &Place, content: &mut Content, before: &[(ObjectId, u64)]) -
     if all.is_empty() && unnamed.is_empty() {
         return all;
     }
-    let named: AHashSet<_> = content.objects.iter().chain(&all).map(Defined::id).collect();
+    let named: AHashSet<_> = content
+        .objects
+        .iter()
+        .chain(&all)
+        .map(Defined::id)
+        .collect();
     let mut missing = AHashMap::<_, VecDeque<_>>::new();
     for (kind, name) in ids(before).filter(|id| !named.contains(id)) {
         missing.entry(*kind).or_default().push_back(name);
     }
     for (number, (stand_in, digest)) in unnamed.into_iter().enumerate() {
         // It is most likely an object that the file has lost.
-        let object = match missing.get_mut(&stand_in.kind).and_then(VecDeque::pop_front) {
+        let object = match missing
+            .get_mut(&stand_in.kind)
+            .and_then(VecDeque::pop_front)
+        {
             Some(name) => stand_in.named(Some(&name.namespace), &name.name),
             None => {
                 let file = hash(&[&place.unit.path.to_string_lossy()]);
@@ -277,7 +334,9 @@ fn stand_ins(place: &Place, content: &mut Content, before: &[(ObjectId, u64)]) -
     let mut seen: AHashSet<_> = content.objects.iter().map(Defined::id).collect();
     all.retain(|stand_in| {
         let is_needed = match &stand_in.object {
-            _ if known.contains(&stand_in.id()) => is_compared_with_last_good(stand_in.object.kind()),
+            _ if known.contains(&stand_in.id()) => {
+                is_compared_with_last_good(stand_in.object.kind())
+            }
             // A patch would otherwise take the place of the object in another file.
             object => !has_unknown_hosts(object),
         };

@@ -21,11 +21,17 @@ pub(super) enum Read {
 
 impl Tree {
     /// Reads a manifest, or a certificate with its key. `stamps` says which files of a pair exist.
-    pub(super) fn read(&mut self, place: &Arc<Place>, stamps: Stamps) -> Result<(Read, Stamps), ReadError> {
+    pub(super) fn read(
+        &mut self,
+        place: &Arc<Place>,
+        stamps: Stamps,
+    ) -> Result<(Read, Stamps), ReadError> {
         let unit = &place.unit;
         let file = match (&unit.key, stamps) {
             (Some(key), [None, Some(_)]) => Some(key),
-            (Some(key), [Some(_), stamp]) if stamp.is_none() || *key == *unit.path => Some(&*unit.path),
+            (Some(key), [Some(_), stamp]) if stamp.is_none() || *key == *unit.path => {
+                Some(&*unit.path)
+            }
             _ => None,
         };
         if let Some(file) = file {
@@ -40,35 +46,60 @@ impl Tree {
         let authorities = CaCertificate::all_of(&bytes);
         let intermediates = authorities.iter().filter(|it| !it.is_root).count();
         if intermediates > 0 {
-            self.events.push(Event::Intermediates(self.namespace.clone(), authorities.clone()));
+            self.events.push(Event::Intermediates(
+                self.namespace.clone(),
+                authorities.clone(),
+            ));
         }
         if is_ca_bundle(file) {
             return Ok(Read::NoSecret(None));
         }
-        let half = Half { file: file.to_owned(), contents: FileContents::of(&bytes) };
-        self.again.extend(self.unpaired.set(place, Some(half.clone())));
-        let had_pair = self.units.get(place).is_some_and(|known| !known.objects.is_empty());
+        let half = Half {
+            file: file.to_owned(),
+            contents: FileContents::of(&bytes),
+        };
+        self.again
+            .extend(self.unpaired.set(place, Some(half.clone())));
+        let had_pair = self
+            .units
+            .get(place)
+            .is_some_and(|known| !known.objects.is_empty());
         // Other extensions are also common for CA bundles and DH parameters.
         let expects_pair = had_pair
-            || file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("crt"))
+            || file
+                .extension()
+                .is_some_and(|extension| extension.eq_ignore_ascii_case("crt"))
             || file != *place.unit.path;
-        let failed = |problem| Err(ReadError { file: file.to_owned(), problem });
+        let failed = |problem| {
+            Err(ReadError {
+                file: file.to_owned(),
+                problem,
+            })
+        };
         match (half.contents, self.unpaired.counterpart(&half)) {
             (FileContents::Both, _) => Ok(Read::Contents([bytes.clone(), bytes])),
             (FileContents::Pkcs12, _) if !expects_pair => {
                 let error = KeyPairError::Pkcs12(Part::Certificate);
                 let diagnostic = file_error(error.reason(), format!("not used: {error}"));
-                Ok(Read::NoSecret(Some(Diagnostic { severity: Severity::Warning, ..diagnostic })))
+                Ok(Read::NoSecret(Some(Diagnostic {
+                    severity: Severity::Warning,
+                    ..diagnostic
+                })))
             }
             (FileContents::Key(_), Some(_)) => Ok(Read::NoSecret(None)),
             (FileContents::Key(_), None) => failed(FileProblem::CertificateMissing),
-            (FileContents::Certificates { .. }, Some(key)) => match self.unpaired.superseding(&half) {
-                Some(other) => Ok(unused(&format!("{} has the same certificate", other.display()))),
-                None => match read::read_file(key) {
-                    Err(error) if error.is_absence() => failed(FileProblem::KeyMissing),
-                    key => Ok(Read::Contents([bytes, key?.0])),
-                },
-            },
+            (FileContents::Certificates { .. }, Some(key)) => {
+                match self.unpaired.superseding(&half) {
+                    Some(other) => Ok(unused(&format!(
+                        "{} has the same certificate",
+                        other.display()
+                    ))),
+                    None => match read::read_file(key) {
+                        Err(error) if error.is_absence() => failed(FileProblem::KeyMissing),
+                        key => Ok(Read::Contents([bytes, key?.0])),
+                    },
+                }
+            }
             (FileContents::Certificates { count, .. }, None)
                 if intermediates > 0 && count == authorities.len() && !had_pair =>
             {
@@ -78,8 +109,12 @@ impl Tree {
             (FileContents::Certificates { .. }, None) if is_part_of_full_chain(file) => {
                 Ok(Read::NoSecret(None))
             }
-            (FileContents::Certificates { .. }, None) if expects_pair => failed(FileProblem::KeyMissing),
-            (FileContents::Certificates { .. }, None) => Ok(unused(&FileProblem::KeyMissing.to_string())),
+            (FileContents::Certificates { .. }, None) if expects_pair => {
+                failed(FileProblem::KeyMissing)
+            }
+            (FileContents::Certificates { .. }, None) => {
+                Ok(unused(&FileProblem::KeyMissing.to_string()))
+            }
             (FileContents::Pkcs12, _) => Ok(Read::Contents([bytes.clone(), bytes])),
             // Decoding reports why the key is invalid, and in which line.
             (FileContents::Other, _) if file == *place.unit.path && has_key_block(&bytes) => {
@@ -93,13 +128,18 @@ impl Tree {
 
 fn unused(reason: &str) -> Read {
     let message = format!("not used: {reason}");
-    Read::NoSecret(Some(Diagnostic { severity: Severity::Info, ..file_error(Reason::UnusedFile, message) }))
+    Read::NoSecret(Some(Diagnostic {
+        severity: Severity::Info,
+        ..file_error(Reason::UnusedFile, message)
+    }))
 }
 
 /// certbot writes the leaf a second time. It replaces its links one by one, so either of the others can be absent.
 fn is_part_of_full_chain(file: &Path) -> bool {
     file.ends_with("cert.pem")
-        && ["fullchain.pem", "privkey.pem"].iter().any(|it| file.with_file_name(it).exists())
+        && ["fullchain.pem", "privkey.pem"]
+            .iter()
+            .any(|it| file.with_file_name(it).exists())
 }
 
 fn has_key_block(bytes: &[u8]) -> bool {

@@ -15,9 +15,15 @@ const MIN_FILES: usize = 32;
 
 impl Tree {
     /// Applies the new manifests among `places`, and returns the places that must still be checked.
-    pub(super) fn add_new_manifests(&mut self, places: &[Arc<Place>], now: Instant) -> Vec<Arc<Place>> {
-        let (new, mut others): (Vec<_>, Vec<_>) =
-            places.iter().cloned().partition(|place| self.is_new_manifest(place));
+    pub(super) fn add_new_manifests(
+        &mut self,
+        places: &[Arc<Place>],
+        now: Instant,
+    ) -> Vec<Arc<Place>> {
+        let (new, mut others): (Vec<_>, Vec<_>) = places
+            .iter()
+            .cloned()
+            .partition(|place| self.is_new_manifest(place));
         let decoded = map(&new, |place| {
             let (contents, stamps) = read::read(&place.unit).ok()?;
             let content = content::decode(&place.unit, &contents, &self.namespace, &self.hasher);
@@ -49,11 +55,18 @@ fn map<T: Sync, R: Send>(items: &[T], convert: impl Fn(&T) -> R + Sync) -> Vec<R
     if items.len() < 2 * MIN_FILES {
         return convert_all(items);
     }
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
+    let threads = thread::available_parallelism()
+        .map_or(1, usize::from)
+        .min(MAX_THREADS);
     let length = items.len().div_ceil(threads).max(MIN_FILES);
     let (first, rest) = items.split_at(length);
     thread::scope(|scope| {
-        let spawn = |share| (share, thread::Builder::new().spawn_scoped(scope, move || convert_all(share)));
+        let spawn = |share| {
+            (
+                share,
+                thread::Builder::new().spawn_scoped(scope, move || convert_all(share)),
+            )
+        };
         let started: Vec<_> = rest.chunks(length).map(spawn).collect();
         let mut results = convert_all(first);
         for (share, thread) in started {

@@ -57,10 +57,16 @@ mod tests {
         fn new(files: usize) -> Self {
             let folder = tempfile::tempdir().unwrap();
             let tree = Tree::new(vec![folder.path().join("root")], "pem");
-            let mut fixture = Self { folder, tree, now: Instant::now() };
+            let mut fixture = Self {
+                folder,
+                tree,
+                now: Instant::now(),
+            };
             (0..files).for_each(|number| fixture.write(&format!("root/many/m{number}"), ""));
             fixture.write("root/other/o", "");
-            fixture.tree.watch(Watcher::new(Arc::new(Inbox::new(fixture.tree.roots()))));
+            fixture
+                .tree
+                .watch(Watcher::new(Arc::new(Inbox::new(fixture.tree.roots()))));
             fixture.tree.scan(fixture.now);
             fixture.tree.folders.assume_local(|_| true);
             fixture.tree.take_batch();
@@ -69,7 +75,10 @@ mod tests {
 
         /// Writes a ConfigMap with the name of the file.
         fn write(&self, path: &str, value: &str) {
-            let (name, path) = (path.rsplit('/').next().unwrap(), self.folder.path().join(path));
+            let (name, path) = (
+                path.rsplit('/').next().unwrap(),
+                self.folder.path().join(path),
+            );
             let text = format!(
                 "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}, data: {{a: '{value}'}}}}"
             );
@@ -87,7 +96,12 @@ mod tests {
                 Event::Delete(_, name) => format!("-{}", name.name),
                 other => panic!("{other:?}"),
             };
-            self.tree.take_batch().into_iter().flat_map(|batch| batch.events).map(name).collect()
+            self.tree
+                .take_batch()
+                .into_iter()
+                .flat_map(|batch| batch.events)
+                .map(name)
+                .collect()
         }
     }
 
@@ -99,7 +113,10 @@ mod tests {
                 (0..files).for_each(|number| fixture.write(&format!("root/many/m{number}"), value));
                 let rounds = (files + 4).div_ceil(SMALL_BUDGET);
                 let found: Vec<_> = (0..rounds).map(|_| fixture.rescan().len()).collect();
-                assert!(found.iter().all(|found| *found <= SMALL_BUDGET), "{found:?}");
+                assert!(
+                    found.iter().all(|found| *found <= SMALL_BUDGET),
+                    "{found:?}"
+                );
                 assert_eq!(found.iter().sum::<usize>(), files, "{found:?}");
             }
         }
@@ -120,7 +137,10 @@ mod tests {
     #[test]
     fn each_check_covers_network_file_systems() {
         let mut fixture = Fixture::new(95);
-        fixture.tree.folders.assume_local(|path| !path.ends_with("other"));
+        fixture
+            .tree
+            .folders
+            .assume_local(|path| !path.ends_with("other"));
         for name in ["p", "q", "r"] {
             fixture.write("root/other/o", &name.repeat(fixture.tree.units.len()));
             fixture.write(&format!("root/other/{name}"), "");
@@ -133,7 +153,10 @@ mod tests {
         let mut fixture = Fixture::new(95);
         fixture.write("outside/file", "");
         fixture.write("outside/folder/within", "");
-        for (target, link) in [("../../outside/file.yaml", "file.yaml"), ("../../outside/folder", "folder")] {
+        for (target, link) in [
+            ("../../outside/file.yaml", "file.yaml"),
+            ("../../outside/folder", "folder"),
+        ] {
             let link = fixture.folder.path().join("root/other").join(link);
             symlink(target, &link).unwrap();
             fixture.tree.touch(&link, fixture.now);
@@ -150,7 +173,11 @@ mod tests {
     fn a_missing_root_keeps_its_objects_and_a_replaced_one_is_read() {
         let mut fixture = Fixture::new(25);
         fixture.rescan();
-        fs::rename(fixture.folder.path().join("root"), fixture.folder.path().join("away")).unwrap();
+        fs::rename(
+            fixture.folder.path().join("root"),
+            fixture.folder.path().join("away"),
+        )
+        .unwrap();
         assert_eq!([fixture.rescan().len(), fixture.rescan().len()], [0, 0]);
         fixture.write("root/only", "");
         assert_eq!(fixture.rescan().len(), 1 + 26);

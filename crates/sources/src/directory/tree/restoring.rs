@@ -22,8 +22,14 @@ impl Tree {
     /// Restores last good manifests. Those of the previous generation must come before the first scan.
     pub fn restore(&mut self, manifests: &[LastGood], now: Instant) {
         for LastGood { path, text } in manifests {
-            let root = self.roots.over(path).next().or_else(|| self.roots.around(path));
-            let Some((root, unit)) = root.zip(Unit::of(path)) else { continue };
+            let root = self
+                .roots
+                .over(path)
+                .next()
+                .or_else(|| self.roots.around(path));
+            let Some((root, unit)) = root.zip(Unit::of(path)) else {
+                continue;
+            };
             let place = Arc::new(Place { root, unit });
             if !self.units.contains_key(&place) {
                 self.restore_text(&place, text, now);
@@ -34,15 +40,25 @@ impl Tree {
     /// Restores the cached version of a manifest before its first version of this run is applied. `valid` is the
     /// text of that, if it can be used.
     pub(super) fn restore_cached(&mut self, place: &Arc<Place>, valid: Option<&str>, now: Instant) {
-        let Some(cache) = self.cache.as_mut().filter(|_| place.unit.key.is_none()) else { return };
-        let cached = cache.claim(&place.unit.path, valid).filter(|_| !self.units.contains_key(place));
+        let Some(cache) = self.cache.as_mut().filter(|_| place.unit.key.is_none()) else {
+            return;
+        };
+        let cached = cache
+            .claim(&place.unit.path, valid)
+            .filter(|_| !self.units.contains_key(place));
         let Some(mut text) = cached else { return };
         if valid.is_some() {
             // The store only needs the objects that can have guards, to compare them with the new versions.
             let may_guard = |line: &&str| {
-                [r#""annotations":"#, r#""filters":"#, r#""frontend":"#].iter().any(|it| line.contains(it))
+                [r#""annotations":"#, r#""filters":"#, r#""frontend":"#]
+                    .iter()
+                    .any(|it| line.contains(it))
             };
-            text = text.lines().filter(may_guard).flat_map(|line| [line, "\n---\n"]).collect();
+            text = text
+                .lines()
+                .filter(may_guard)
+                .flat_map(|line| [line, "\n---\n"])
+                .collect();
         }
         self.restore_text(place, &text, now);
     }
@@ -50,7 +66,10 @@ impl Tree {
     /// After the first scan: a manifest that it has not found is deleted, unless its folder is unreadable.
     pub(super) fn restore_unlisted(&mut self, now: Instant) {
         let unreadable: Vec<_> = self.folders.all_unreadable().collect();
-        let kept = self.cache.as_mut().map(|cache| cache.claim_rest(&unreadable));
+        let kept = self
+            .cache
+            .as_mut()
+            .map(|cache| cache.claim_rest(&unreadable));
         self.restore(&kept.unwrap_or_default(), now);
     }
 

@@ -27,7 +27,11 @@ fn a_deletion_in_a_replaced_folder_is_detected() {
     tree.touch(&folder.path().join("sub"), now);
     tree.tick(now + Duration::from_secs(1));
     let batch = tree.take_batch().unwrap();
-    assert!(matches!(&*batch.events, [Event::Delete(Kind::ConfigMap, _)]), "{:?}", batch.events);
+    assert!(
+        matches!(&*batch.events, [Event::Delete(Kind::ConfigMap, _)]),
+        "{:?}",
+        batch.events
+    );
 }
 
 #[test]
@@ -36,7 +40,11 @@ fn folders_that_change_places_keep_their_objects() {
         let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
         let (mut tree, at) = (tree(folder.path()), |path: &str| folder.path().join(path));
         fs::create_dir(at("other")).unwrap();
-        fs::write(at("other/b.yaml"), "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b}\n").unwrap();
+        fs::write(
+            at("other/b.yaml"),
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b}\n",
+        )
+        .unwrap();
         tree.touch(&at("other"), now);
         assert_eq!(tree.take_batch().unwrap().events.len(), 1);
         for (from, to) in [("sub", ".away"), ("other", "sub"), (".away", "other")] {
@@ -80,7 +88,9 @@ fn a_duplicate_takes_over_when_it_becomes_readable() {
     fs::rename(at(".away"), at("sub")).unwrap();
     tree.touch(&at("sub"), now + Duration::from_secs(1));
     let batch = tree.take_batch().unwrap();
-    let [Event::Apply(Object::ConfigMap(map))] = &*batch.events else { panic!("{:?}", batch.events) };
+    let [Event::Apply(Object::ConfigMap(map))] = &*batch.events else {
+        panic!("{:?}", batch.events)
+    };
     assert!(map.data.is_empty());
 }
 
@@ -92,10 +102,15 @@ fn a_scan_of_many_files_equals_their_single_events() {
     for number in 0..PIECE + 100 {
         let path = folder.path().join(format!("{number:03}.yaml"));
         // Includes duplicates, invalid files and files that cannot be read.
-        let text = format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: m{}}}}}", number % 400);
+        let text = format!(
+            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: m{}}}}}",
+            number % 400
+        );
         match number {
             7 | 450 => fs::write(&path, &text[..20]),
-            8 | 451 => fs::File::create(&path).unwrap().set_len(read::MAX_FILE_SIZE + 1),
+            8 | 451 => fs::File::create(&path)
+                .unwrap()
+                .set_len(read::MAX_FILE_SIZE + 1),
             _ => fs::write(&path, text),
         }
         .unwrap();
@@ -104,7 +119,12 @@ fn a_scan_of_many_files_equals_their_single_events() {
     let mut scanned = Tree::new(vec![folder.path().into()], "pem");
     scanned.scan(now);
     let [expected, found] = [touched, scanned].map(|mut tree| {
-        let Batch { origins, diagnostics, events, .. } = tree.take_batch().unwrap();
+        let Batch {
+            origins,
+            diagnostics,
+            events,
+            ..
+        } = tree.take_batch().unwrap();
         assert_eq!((events.len(), diagnostics.len()), (400, 200));
         format!("{origins:?} {diagnostics:?}")
     });
@@ -136,7 +156,10 @@ fn a_new_tree_restores_last_good_manifests() {
     fs::write(at("root/a.yaml"), "kind: [").unwrap();
     first.touch(&at("root/a.yaml"), now);
     let outdated = first.take_batch().unwrap().outdated.unwrap();
-    assert_eq!(outdated.iter().map(|it| &it.path).collect::<Vec<_>>(), [&at("root/a.yaml")]);
+    assert_eq!(
+        outdated.iter().map(|it| &it.path).collect::<Vec<_>>(),
+        [&at("root/a.yaml")]
+    );
     let mut second = new();
     second.restore(&outdated, now);
     second.scan(now);
@@ -162,7 +185,11 @@ fn a_new_tree_restores_last_good_manifests() {
     fourth.take_batch();
     fourth.tick(now + Duration::from_secs(1));
     let batch = fourth.take_batch().unwrap();
-    assert!(matches!(&*batch.events, [Event::Delete(Kind::ConfigMap, _)]), "{:?}", batch.events);
+    assert!(
+        matches!(&*batch.events, [Event::Delete(Kind::ConfigMap, _)]),
+        "{:?}",
+        batch.events
+    );
     assert!(batch.outdated.unwrap().is_empty());
 }
 
@@ -178,22 +205,29 @@ fn ingress_named(name: &str, host: &str) -> serde_json::Value {
 fn outcome(tree: &mut Tree) -> (Option<bool>, Vec<&'static str>) {
     let batch = tree.take_batch().unwrap_or_default();
     let forwards = match &*batch.events {
-        [Event::Apply(Object::Ingress(_))] | [Event::Apply(Object::Ingress(_)), Event::Close(_)] => {
-            Some(true)
-        }
+        [Event::Apply(Object::Ingress(_))]
+        | [Event::Apply(Object::Ingress(_)), Event::Close(_)] => Some(true),
         [Event::Close(Object::Ingress(_))] => Some(false),
         _ => None,
     };
     (
         forwards,
-        batch.diagnostics.iter().flat_map(|file| &file.diagnostics).map(|it| it.reason.as_str()).collect(),
+        batch
+            .diagnostics
+            .iter()
+            .flat_map(|file| &file.diagnostics)
+            .map(|it| it.reason.as_str())
+            .collect(),
     )
 }
 
 #[test]
 fn a_refusal_ends_when_the_file_is_deleted() {
     let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
-    let (path, object) = (folder.path().join("a.json"), ingress_named("deleted", "a.test"));
+    let (path, object) = (
+        folder.path().join("a.json"),
+        ingress_named("deleted", "a.test"),
+    );
     crate::refusals::tests::refuse(Kind::Ingress, &object, None);
     fs::write(&path, object.to_string()).unwrap();
     let mut tree = Tree::new(vec![folder.path().into()], "pem");
@@ -212,14 +246,21 @@ fn a_refusal_ends_when_the_file_is_deleted() {
 fn an_uncertain_refusal_is_tried_again_without_a_file_event() {
     let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
     let object = ingress_named("retried", "a.test");
-    crate::refusals::tests::refuse(Kind::Ingress, &object, Some(portcullis_base::clock::now() + 1000));
+    crate::refusals::tests::refuse(
+        Kind::Ingress,
+        &object,
+        Some(portcullis_base::clock::now() + 1000),
+    );
     fs::write(folder.path().join("a.json"), object.to_string()).unwrap();
     let mut tree = Tree::new(vec![folder.path().into()], "pem");
     tree.scan(now);
     (1..10).for_each(|step| tree.tick(now + Duration::from_secs(10 * step)));
     assert_eq!(outcome(&mut tree), (Some(false), vec!["RefusedAfterCrash"]));
     // As if the time had passed.
-    tree.refusals.values().flatten().for_each(|refusal| portcullis_base::crash_marks::lift(refusal.version));
+    tree.refusals
+        .values()
+        .flatten()
+        .for_each(|refusal| portcullis_base::crash_marks::lift(refusal.version));
     tree.tick(tree.next_due().unwrap());
     assert_eq!(outcome(&mut tree), (Some(true), vec![]));
 }
@@ -232,15 +273,23 @@ fn the_last_good_version_outlives_a_crash_of_the_parser() {
     let new = || Tree::new(vec![folder.path().into()], "pem");
     let mut crashed = new();
     crashed.scan(now);
-    let long = ingress_named("parsed", "b.test").to_string() + &" ".repeat(content::MIN_REFUSED_TEXT);
+    let long =
+        ingress_named("parsed", "b.test").to_string() + &" ".repeat(content::MIN_REFUSED_TEXT);
     fs::write(&path, &long).unwrap();
-    let last_good = crashed.last_good_before([&path].into_iter()).unwrap().outdated.unwrap();
+    let last_good = crashed
+        .last_good_before([&path].into_iter())
+        .unwrap()
+        .outdated
+        .unwrap();
     crate::refusals::tests::refuse_text(&long);
     for (inherited, forwards) in [(&last_good[..], true), (&[], false)] {
         let mut next = new();
         next.restore(inherited, now);
         next.scan(now);
-        assert_eq!(outcome(&mut next), (Some(forwards), vec!["RefusedAfterCrash"]));
+        assert_eq!(
+            outcome(&mut next),
+            (Some(forwards), vec!["RefusedAfterCrash"])
+        );
     }
 }
 
@@ -254,7 +303,10 @@ fn a_route_that_crashed_the_parser_is_closed() {
     crate::refusals::tests::refuse_text(&text);
     let mut tree = Tree::new(vec![folder.path().into()], "pem");
     tree.scan(Instant::now());
-    assert!(matches!(&*tree.take_batch().unwrap().events, [Event::Close(Object::GatewayRoute(_))]));
+    assert!(matches!(
+        &*tree.take_batch().unwrap().events,
+        [Event::Close(Object::GatewayRoute(_))]
+    ));
 }
 
 #[test]
@@ -264,9 +316,15 @@ fn a_retry_does_not_parse_the_same_invalid_manifest_again() {
     fs::write(&path, "{").unwrap();
     let mut tree = Tree::new(vec![folder.path().into()], "pem");
     tree.scan(now);
-    tree.units.values_mut().for_each(|unit| unit.findings.as_mut().unwrap().diagnostics.clear());
+    tree.units
+        .values_mut()
+        .for_each(|unit| unit.findings.as_mut().unwrap().diagnostics.clear());
     tree.tick(now + Duration::from_secs(10));
-    assert!(tree.units.values().all(|unit| unit.findings().diagnostics.is_empty()));
+    assert!(
+        tree.units
+            .values()
+            .all(|unit| unit.findings().diagnostics.is_empty())
+    );
     fs::write(&path, ingress_named("completed", "a.test").to_string()).unwrap();
     tree.tick(now + Duration::from_secs(20));
     assert_eq!(outcome(&mut tree), (Some(true), vec![]));
@@ -277,7 +335,12 @@ fn a_file_has_one_copy_of_its_path() {
     let folder = tempfile::tempdir().unwrap();
     let mut tree = tree(folder.path());
     let listed = tree.list();
-    assert!(tree.units.keys().map(Arc::as_ptr).eq(listed.iter().map(Arc::as_ptr)));
+    assert!(
+        tree.units
+            .keys()
+            .map(Arc::as_ptr)
+            .eq(listed.iter().map(Arc::as_ptr))
+    );
 }
 
 /// A tree with a pair, and the next certificate and key.
@@ -285,9 +348,14 @@ fn rotation(folder: &Path) -> (Tree, [(PathBuf, String); 2]) {
     let authority = portcullis_certs::testing::certificates::Authority::new("test");
     let files = || {
         let pair = authority.leaf(&["a.test"]).issue();
-        [(folder.join("a.crt"), pair.certificates_pem()), (folder.join("a.key"), pair.key_pem.to_string())]
+        [
+            (folder.join("a.crt"), pair.certificates_pem()),
+            (folder.join("a.key"), pair.key_pem.to_string()),
+        ]
     };
-    files().iter().for_each(|(path, text)| fs::write(path, text).unwrap());
+    files()
+        .iter()
+        .for_each(|(path, text)| fs::write(path, text).unwrap());
     let mut tree = Tree::new(vec![folder.into()], "pem");
     tree.scan(Instant::now());
     assert_eq!(tree.take_batch().unwrap().events.len(), 1);
@@ -312,7 +380,9 @@ fn the_first_file_of_a_rotated_pair_causes_no_batch() {
 fn a_pair_is_not_read_while_one_of_its_files_is_open() {
     let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
     let (mut tree, files) = rotation(folder.path());
-    files.iter().for_each(|(path, text)| fs::write(path, text).unwrap());
+    files
+        .iter()
+        .for_each(|(path, text)| fs::write(path, text).unwrap());
     let [(certificate, _), (key, _)] = files;
     tree.write_started(certificate.clone(), now);
     tree.touch(&key, now);

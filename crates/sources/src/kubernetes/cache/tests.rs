@@ -13,8 +13,11 @@ fn cache(folder: &Path) -> ObjectCache {
 /// The sorted objects of a partition.
 fn texts(cache: &ObjectCache, partition: &Partition) -> Vec<String> {
     let loaded = cache.load(partition).expect("the partition is complete");
-    let mut texts: Vec<_> =
-        loaded.objects.iter().map(|text| String::from_utf8(text.to_vec()).unwrap()).collect();
+    let mut texts: Vec<_> = loaded
+        .objects
+        .iter()
+        .map(|text| String::from_utf8(text.to_vec()).unwrap())
+        .collect();
     texts.sort();
     texts
 }
@@ -38,15 +41,33 @@ fn stored_objects_are_loaded_until_they_are_removed() {
     cache.confirm(&partition, "17", 1_800_000_000).unwrap();
     assert_eq!(texts(&cache, &partition), ["1", "2", "3"]);
     let label = cache.load(&partition).unwrap().label;
-    assert_eq!((label.version.as_str(), label.confirmed), ("17", 1_800_000_000));
+    assert_eq!(
+        (label.version.as_str(), label.confirmed),
+        ("17", 1_800_000_000)
+    );
 
     partition.put(&name("shop", "tls"), b"4").unwrap();
     partition.remove(&long).unwrap();
     partition.remove(&long).unwrap();
     assert_eq!(texts(&cache, &partition), ["2", "4"]);
-    assert_eq!(cache.load_one(&partition, &name("shop", "tls")).unwrap().objects[0].as_slice(), b"4");
-    assert!(cache.load_one(&partition, &long).unwrap().objects.is_empty());
-    partition.retain(&HashSet::from([name("", "class")])).unwrap();
+    assert_eq!(
+        cache
+            .load_one(&partition, &name("shop", "tls"))
+            .unwrap()
+            .objects[0]
+            .as_slice(),
+        b"4"
+    );
+    assert!(
+        cache
+            .load_one(&partition, &long)
+            .unwrap()
+            .objects
+            .is_empty()
+    );
+    partition
+        .retain(&HashSet::from([name("", "class")]))
+        .unwrap();
     assert_eq!(texts(&cache, &partition), ["2"]);
 }
 
@@ -71,8 +92,10 @@ fn only_the_owner_can_read_the_cache() {
 #[test]
 fn objects_of_another_server_are_ignored_and_deleted() {
     let folder = tempfile::tempdir().unwrap();
-    let (one, other) =
-        (cache(folder.path()), ObjectCache::new(folder.path().join("objects"), "other.test".into()));
+    let (one, other) = (
+        cache(folder.path()),
+        ObjectCache::new(folder.path().join("objects"), "other.test".into()),
+    );
     let partition = one.partition("secrets");
     one.prepare(&partition).unwrap();
     partition.put(&name("shop", "tls"), b"key").unwrap();
@@ -104,7 +127,10 @@ fn a_damaged_file_does_not_affect_others() {
     assert_eq!((loaded.objects.len(), loaded.unreadable), (1, 1));
 
     fs::write(partition.path.join(LABEL), "{").unwrap();
-    assert!(cache.load(&partition).is_none(), "the server is unknown without the label");
+    assert!(
+        cache.load(&partition).is_none(),
+        "the server is unknown without the label"
+    );
 }
 
 #[test]

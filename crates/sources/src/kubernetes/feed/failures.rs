@@ -56,11 +56,17 @@ impl Feed {
         match error {
             // There can be many of these watches.
             _ if self.decoder.is_polled => tracing::debug!(what = %self.target.name, "{message}"),
-            ApiError::Refused { code: 400 | 401 | 403 | 404, .. } | ApiError::Absent => {
+            ApiError::Refused {
+                code: 400 | 401 | 403 | 404,
+                ..
+            }
+            | ApiError::Absent => {
                 tracing::warn!(what = %self.target.name, "{message}");
             }
             // Usually a restart of the API server.
-            _ => tracing::info!(what = %self.target.name, "{message}: the last known objects stay in use"),
+            _ => {
+                tracing::info!(what = %self.target.name, "{message}: the last known objects stay in use")
+            }
         }
         if self.state.last_error.is_none() {
             self.state.since = now();

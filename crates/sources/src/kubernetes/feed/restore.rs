@@ -15,10 +15,16 @@ impl Feed {
 
     /// Marks the cache as complete at `version`. The first call also removes deleted objects.
     pub(super) async fn confirm(&mut self, version: &str) {
-        let Some(cache_handle) = &self.cache_handle else { return };
+        let Some(cache_handle) = &self.cache_handle else {
+            return;
+        };
         match &self.target.object {
             _ if self.pruned => {}
-            None => cache_handle.only(self.known.keys().cloned().collect()).await,
+            None => {
+                cache_handle
+                    .only(self.known.keys().cloned().collect())
+                    .await
+            }
             Some(name) if !self.known.contains_key(name) => {
                 cache_handle.objects(vec![(name.clone(), None)]).await
             }
@@ -34,9 +40,14 @@ impl Feed {
     /// Restores the last good version of invalid objects from the cache, as the previous generation served it.
     pub(super) async fn restore_unusable(&mut self) {
         let unusable = std::mem::take(&mut self.listing.delta.unusable);
-        let Some(cache_handle) = &self.cache_handle else { return };
+        let Some(cache_handle) = &self.cache_handle else {
+            return;
+        };
         let mut restored = Vec::new();
-        for name in unusable.into_iter().filter(|name| !self.known.contains_key(name)) {
+        for name in unusable
+            .into_iter()
+            .filter(|name| !self.known.contains_key(name))
+        {
             let text = cache_handle.last_good(name).await;
             if let Some(Ok(object)) = text.as_ref().map(|text| ApiObject::parse(text)) {
                 let mut last_good = Delta::default();
@@ -56,7 +67,9 @@ impl Feed {
         if self.state.synced || self.state.stale_since.is_some() {
             return;
         }
-        let Some(cache_handle) = &self.cache_handle else { return };
+        let Some(cache_handle) = &self.cache_handle else {
+            return;
+        };
         let Some(loaded) = cache_handle.restore(self.target.object.clone()).await else {
             if self.target.requirement == Requirement::Optional && self.aggregator.is_restored() {
                 self.forward(Delta::default(), None).await;
@@ -64,13 +77,18 @@ impl Feed {
             return;
         };
         if self.target.object.is_some() && loaded.objects.is_empty() {
-            let is_absent =
-                |receipt| loaded.unreadable == 0 && cache_handle.sibling(receipt).restorable().is_some();
+            let is_absent = |receipt| {
+                loaded.unreadable == 0 && cache_handle.sibling(receipt).restorable().is_some()
+            };
             if !self.aggregator.is_restored() || !self.target.receipt().is_none_or(is_absent) {
                 return;
             }
         }
-        let Loaded { label, objects, mut unreadable } = loaded;
+        let Loaded {
+            label,
+            objects,
+            mut unreadable,
+        } = loaded;
         let mut delta = Delta::default();
         for text in &objects {
             let Ok(object) = ApiObject::parse(text) else {

@@ -25,7 +25,11 @@ fn answer(phase: Phase, path: &str) -> Option<Reply> {
         return Some(Reply::json(503, json!({ "code": 503, "message": "away" })));
     }
     if is_list_of(path, "services") {
-        let name = if phase == Phase::Before { "before" } else { "after" };
+        let name = if phase == Phase::Before {
+            "before"
+        } else {
+            "after"
+        };
         return Some(list(20, &[service(name, 10), service("same", 11)]));
     }
     if is_list_of(path, "ingresses") && phase == Phase::Unusable {
@@ -45,19 +49,32 @@ fn answer(phase: Phase, path: &str) -> Option<Reply> {
 /// Runs `test` with a server, a handle to change its state, and a filled cache.
 fn with_cache<F: Future<Output = ()>>(test: impl FnOnce(Server, Rc<Cell<Phase>>, TempDir) -> F) {
     portcullis_certs::crypto::install_provider();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     LocalSet::new().block_on(&runtime, async {
         let phase = Rc::new(Cell::new(Phase::Before));
         let now = phase.clone();
         let server = Server::start(move |path, _| answer(now.get(), path)).await;
         let folder = tempfile::tempdir().unwrap();
         let (mut seen, task) = follow(&server, Some(cache_options(&folder, true)));
-        seen.until(|seen, _| seen.synced && seen.has_secret("named")).await;
+        seen.until(|seen, _| seen.synced && seen.has_secret("named"))
+            .await;
         // Pending updates are flushed when the source stops.
         task.abort();
-        let all = ["ingresses@shop", "secrets@shop", "services@shop", "endpointslices@shop", "secrets.named"];
+        let all = [
+            "ingresses@shop",
+            "secrets@shop",
+            "services@shop",
+            "endpointslices@shop",
+            "secrets.named",
+        ];
         timeout(Duration::from_secs(20), async {
-            while !all.iter().all(|partition| folder.path().join(partition).join(".label").exists()) {
+            while !all
+                .iter()
+                .all(|partition| folder.path().join(partition).join(".label").exists())
+            {
                 sleep(Duration::from_millis(10)).await;
             }
         })
@@ -69,13 +86,20 @@ fn with_cache<F: Future<Output = ()>>(test: impl FnOnce(Server, Rc<Cell<Phase>>,
 }
 
 fn cache_options(folder: &TempDir, restore: bool) -> CacheOptions {
-    CacheOptions { folder: folder.path().to_owned(), restore }
+    CacheOptions {
+        folder: folder.path().to_owned(),
+        restore,
+    }
 }
 
 fn partition(folder: &TempDir, name: &str) -> Vec<String> {
     let names = |path: &Path| {
-        let entries = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name());
-        entries.map(|name| name.into_string().unwrap()).collect::<Vec<_>>()
+        let entries = fs::read_dir(path)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name());
+        entries
+            .map(|name| name.into_string().unwrap())
+            .collect::<Vec<_>>()
     };
     let mut found = names(&folder.path().join(name).join("shop"));
     found.sort();
@@ -90,20 +114,41 @@ fn cached_objects_are_served_until_the_server_responds() {
         timeout(Duration::from_secs(20), async {
             while !seen.synced {
                 let batch = seen.until(|_, _| true).await;
-                stale.extend(batch.states.into_iter().filter(|state| state.stale_since.is_some()));
+                stale.extend(
+                    batch
+                        .states
+                        .into_iter()
+                        .filter(|state| state.stale_since.is_some()),
+                );
             }
         })
         .await
         .expect("it counts as listed");
         assert!(seen.has_service("before") && seen.has_service("same") && seen.has_secret("named"));
-        let services = stale.iter().find(|state| &*state.name == "services").expect("the error is reported");
-        assert!(!services.synced && services.last_error.as_ref().unwrap().contains("away"), "{services:?}");
+        let services = stale
+            .iter()
+            .find(|state| &*state.name == "services")
+            .expect("the error is reported");
+        assert!(
+            !services.synced && services.last_error.as_ref().unwrap().contains("away"),
+            "{services:?}"
+        );
 
         phase.set(Phase::After);
         let batch = seen.until(|seen, _| seen.has_service("after")).await;
-        assert_eq!(batch.events.len(), 2, "one created, one deleted, unchanged objects omitted: {batch:?}");
-        assert!(!seen.has_service("before") && seen.has_service("same") && seen.has_secret("named"));
-        let services = batch.states.iter().find(|state| &*state.name == "services").unwrap();
+        assert_eq!(
+            batch.events.len(),
+            2,
+            "one created, one deleted, unchanged objects omitted: {batch:?}"
+        );
+        assert!(
+            !seen.has_service("before") && seen.has_service("same") && seen.has_secret("named")
+        );
+        let services = batch
+            .states
+            .iter()
+            .find(|state| &*state.name == "services")
+            .unwrap();
         assert!(services.synced && services.stale_since.is_none());
         timeout(Duration::from_secs(20), async {
             while partition(&folder, "services@shop") != ["after", "same"] {
@@ -128,8 +173,11 @@ fn the_last_good_version_of_an_object_survives_a_restart() {
             }
             let web = seen.store.routes_of(&name).expect("the cached version");
             assert_eq!(web.hosts[0].host.to_string(), "shop.example.com");
-            let reasons: Vec<_> =
-                diagnostics.iter().flat_map(|it| &it.diagnostics).map(|it| it.reason.as_str()).collect();
+            let reasons: Vec<_> = diagnostics
+                .iter()
+                .flat_map(|it| &it.diagnostics)
+                .map(|it| it.reason.as_str())
+                .collect();
             assert!(reasons.contains(&"NoUsableRule"), "{reasons:?}");
             task.abort();
         }
@@ -140,7 +188,14 @@ fn the_last_good_version_of_an_object_survives_a_restart() {
 fn the_cache_is_not_served_while_another_generation_serves() {
     with_cache(|server, _, folder| async move {
         let (mut seen, _task) = follow(&server, Some(cache_options(&folder, false)));
-        seen.until(|seen, _| seen.states.iter().filter(|(_, _, error)| error.is_some()).count() >= 4).await;
+        seen.until(|seen, _| {
+            seen.states
+                .iter()
+                .filter(|(_, _, error)| error.is_some())
+                .count()
+                >= 4
+        })
+        .await;
         assert!(!seen.synced && !seen.has_service("same"));
     });
 }
@@ -148,7 +203,11 @@ fn the_cache_is_not_served_while_another_generation_serves() {
 #[test]
 fn a_damaged_file_is_skipped_and_the_rest_is_served() {
     with_cache(|server, _, folder| async move {
-        fs::write(folder.path().join("services@shop/shop/before"), "{\"metadata\":").unwrap();
+        fs::write(
+            folder.path().join("services@shop/shop/before"),
+            "{\"metadata\":",
+        )
+        .unwrap();
         let (mut seen, _task) = follow(&server, Some(cache_options(&folder, true)));
         seen.until(|seen, _| seen.synced).await;
         assert!(!seen.has_service("before") && seen.has_service("same"));
@@ -163,7 +222,8 @@ fn an_uncached_kind_delays_the_start() {
         seen.until(|seen, _| seen.has_service("same")).await;
         assert!(!seen.synced, "a partial cache must not be served");
         phase.set(Phase::After);
-        seen.until(|seen, _| seen.synced && seen.has_service("after")).await;
+        seen.until(|seen, _| seen.synced && seen.has_service("after"))
+            .await;
     });
 }
 
@@ -171,11 +231,16 @@ fn an_uncached_kind_delays_the_start() {
 fn a_slow_receiver_does_not_time_out_the_first_list() {
     with_cache(|server, phase, folder| async move {
         phase.set(Phase::After);
-        let (mut seen, _task) =
-            follow_through(1, |settings| settings, &server, Some(cache_options(&folder, true)));
+        let (mut seen, _task) = follow_through(
+            1,
+            |settings| settings,
+            &server,
+            Some(cache_options(&folder, true)),
+        );
         // Receives no batches for longer than the timeout of the first list.
         sleep(Duration::from_secs(4)).await;
-        seen.until(|seen, _| seen.synced && seen.has_service("after") && seen.has_secret("named")).await;
+        seen.until(|seen, _| seen.synced && seen.has_service("after") && seen.has_secret("named"))
+            .await;
         timeout(Duration::from_secs(20), async {
             while partition(&folder, "services@shop") != ["after", "same"] {
                 sleep(Duration::from_millis(10)).await;
@@ -202,12 +267,21 @@ fn a_refused_version_leaves_the_cached_one_in_use_and_is_tried_again() {
         });
         let (mut seen, _task) = follow(&server, Some(cache_options(&folder, false)));
         let host = |seen: &Seen| {
-            Some(seen.store.routes_of(&ObjectName::new("shop", "web"))?.hosts[0].host.to_string())
+            Some(
+                seen.store.routes_of(&ObjectName::new("shop", "web"))?.hosts[0]
+                    .host
+                    .to_string(),
+            )
         };
         let batch = seen.until(|seen, _| host(seen).is_some()).await;
         assert_eq!(host(&seen).unwrap(), "shop.example.com");
-        assert_eq!(batch.object_diagnostics[0].diagnostics[0].reason.as_str(), "RefusedAfterCrash");
-        let batch = seen.until(|seen, _| host(seen).unwrap() == "new.example.com").await;
+        assert_eq!(
+            batch.object_diagnostics[0].diagnostics[0].reason.as_str(),
+            "RefusedAfterCrash"
+        );
+        let batch = seen
+            .until(|seen, _| host(seen).unwrap() == "new.example.com")
+            .await;
         assert_eq!(batch.object_diagnostics[0].diagnostics, []);
     });
 }

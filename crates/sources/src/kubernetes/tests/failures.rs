@@ -10,10 +10,13 @@ fn only_differences_are_sent_after_an_expired_version() {
             json!({ "kind": "Status", "code": 410, "message": "too old resource version: 2 (9)" }),
         )])),
         (true, _) => None,
-        (false, 0) if is_list_of(path, "services") => {
-            Some(list(5, &[service("a", 3), service("b", 4), service("c", 5)]))
+        (false, 0) if is_list_of(path, "services") => Some(list(
+            5,
+            &[service("a", 3), service("b", 4), service("c", 5)],
+        )),
+        (false, 1) if is_list_of(path, "services") => {
+            Some(list(9, &[service("a", 3), service("b", 8)]))
         }
-        (false, 1) if is_list_of(path, "services") => Some(list(9, &[service("a", 3), service("b", 8)])),
         _ => None,
     };
     run(script, |mut seen, _| async move {
@@ -45,7 +48,10 @@ fn an_expired_page_restarts_the_list() {
     let script = |path: &str, count| {
         is_list_of(path, "services").then(|| match (count, path.contains("continue=")) {
             (0, false) => page(11, &[service("a", 3), service("b", 4)], "more"),
-            (_, true) => Reply::json(410, json!({ "kind": "Status", "code": 410, "message": "expired" })),
+            (_, true) => Reply::json(
+                410,
+                json!({ "kind": "Status", "code": 410, "message": "expired" }),
+            ),
             (_, false) => list(20, &[service("a", 3), service("c", 12)]),
         })
     };
@@ -69,7 +75,11 @@ fn retry_after_is_respected() {
         let busy = |state: &&(String, bool, Option<String>)| {
             state.0 == "services" && state.2.as_deref() == Some("too many requests (HTTP 429)")
         };
-        assert!(seen.states.iter().any(|state| busy(&state)), "{:?}", seen.states);
+        assert!(
+            seen.states.iter().any(|state| busy(&state)),
+            "{:?}",
+            seen.states
+        );
     });
 }
 
@@ -87,7 +97,10 @@ fn only_an_event_resets_the_backoff_of_watches() {
             sleep(Duration::from_millis(5)).await;
         }
         let without_events = server.watches_of("ingresses");
-        assert!((1..10).contains(&without_events), "{without_events} watches beside 20");
+        assert!(
+            (1..10).contains(&without_events),
+            "{without_events} watches beside 20"
+        );
     });
 }
 
@@ -106,27 +119,40 @@ fn data_of_a_restored_etcd_is_used() {
     run(script, |mut seen, _| async move {
         seen.until(|seen, _| seen.has_service("late")).await;
         let batch = seen.until(|seen, _| !seen.has_service("late")).await;
-        let again =
-            |event: &Event| matches!(event, Event::Apply(object) if &*object.metadata().name.name == "a");
-        assert!(batch.events.iter().any(again), "objects with the same version are read again");
+        let again = |event: &Event| matches!(event, Event::Apply(object) if &*object.metadata().name.name == "a");
+        assert!(
+            batch.events.iter().any(again),
+            "objects with the same version are read again"
+        );
     });
 }
 
 #[test]
 fn a_status_instead_of_a_list_deletes_nothing() {
     let script = |path: &str, count| match (is_watch_of(path, "services"), count) {
-        (true, 0) => Some(Reply::stream([line("ERROR", json!({ "kind": "Status", "code": 410 }))])),
+        (true, 0) => Some(Reply::stream([line(
+            "ERROR",
+            json!({ "kind": "Status", "code": 410 }),
+        )])),
         (false, 0) if is_list_of(path, "services") => Some(list(5, &[service("a", 3)])),
         (false, 1) if is_list_of(path, "services") => {
-            let status = json!({ "kind": "Status", "metadata": {}, "status": "Failure", "code": 500 });
+            let status =
+                json!({ "kind": "Status", "metadata": {}, "status": "Failure", "code": 500 });
             Some(Reply::json(200, status))
         }
-        (false, 2) if is_list_of(path, "services") => Some(list(9, &[service("a", 3), service("b", 8)])),
+        (false, 2) if is_list_of(path, "services") => {
+            Some(list(9, &[service("a", 3), service("b", 8)]))
+        }
         _ => None,
     };
     run(script, |mut seen, _| async move {
         seen.until(|seen, batch| {
-            assert!(!batch.events.iter().any(|event| matches!(event, Event::Delete(..))));
+            assert!(
+                !batch
+                    .events
+                    .iter()
+                    .any(|event| matches!(event, Event::Delete(..)))
+            );
             seen.has_service("b")
         })
         .await;
@@ -136,12 +162,23 @@ fn a_status_instead_of_a_list_deletes_nothing() {
 #[test]
 fn a_kind_that_is_briefly_forbidden_is_still_listed() {
     let script = |path: &str, count| {
-        let refused = || Reply::json(403, json!({ "kind": "Status", "code": 403, "message": "starting" }));
+        let refused = || {
+            Reply::json(
+                403,
+                json!({ "kind": "Status", "code": 403, "message": "starting" }),
+            )
+        };
         let class = json!({
             "metadata": { "name": "edge", "resourceVersion": "3" },
             "spec": { "controller": "portcullis.dev/ingress-controller" },
         });
-        is_list_of(path, "ingressclasses").then(|| if count < 2 { refused() } else { list(5, &[class]) })
+        is_list_of(path, "ingressclasses").then(|| {
+            if count < 2 {
+                refused()
+            } else {
+                list(5, &[class])
+            }
+        })
     };
     run(script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
@@ -151,28 +188,48 @@ fn a_kind_that_is_briefly_forbidden_is_still_listed() {
 
 #[test]
 fn an_optional_kind_without_permission_does_not_delay_the_start() {
-    let forbidden = "ingressclasses.networking.k8s.io is forbidden: User \"gateway\" cannot list resource";
+    let forbidden =
+        "ingressclasses.networking.k8s.io is forbidden: User \"gateway\" cannot list resource";
     let script = move |path: &str, _| {
-        let refused = Reply::json(403, json!({ "kind": "Status", "code": 403, "message": forbidden }));
+        let refused = Reply::json(
+            403,
+            json!({ "kind": "Status", "code": 403, "message": forbidden }),
+        );
         path.contains("/ingressclasses").then_some(refused)
     };
     run(script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
-        let state = seen.states.iter().find(|state| state.0 == "ingressclasses").unwrap();
-        assert!(state.2.as_ref().unwrap().starts_with(forbidden), "{state:?}");
+        let state = seen
+            .states
+            .iter()
+            .find(|state| state.0 == "ingressclasses")
+            .unwrap();
+        assert!(
+            state.2.as_ref().unwrap().starts_with(forbidden),
+            "{state:?}"
+        );
     });
 }
 
 #[test]
 fn a_required_kind_without_permission_delays_the_start() {
     let script = |path: &str, _| {
-        let refused = Reply::json(403, json!({ "kind": "Status", "code": 403, "message": "no" }));
+        let refused = Reply::json(
+            403,
+            json!({ "kind": "Status", "code": 403, "message": "no" }),
+        );
         path.contains("/secrets").then_some(refused)
     };
     run(script, |mut seen, _| async move {
         let failed = |seen: &Seen, _: &Batch| seen.states.iter().any(|state| state.0 == "secrets");
         seen.until(failed).await;
-        assert_eq!(seen.states.iter().filter(|state| state.0 == "secrets" && state.1).count(), 0);
+        assert_eq!(
+            seen.states
+                .iter()
+                .filter(|state| state.0 == "secrets" && state.1)
+                .count(),
+            0
+        );
         assert!(!seen.synced);
     });
 }
@@ -196,8 +253,15 @@ fn an_unresponsive_watch_is_restarted_within_45_seconds() {
                 break batch;
             }
         };
-        assert_eq!(batch.states[0].last_error.as_deref(), Some("the API server did not respond in time"));
+        assert_eq!(
+            batch.states[0].last_error.as_deref(),
+            Some("the API server did not respond in time")
+        );
         // The clock is the paused one, which only timers move.
-        assert!(started.elapsed() <= Duration::from_secs(45), "{:?}", started.elapsed());
+        assert!(
+            started.elapsed() <= Duration::from_secs(45),
+            "{:?}",
+            started.elapsed()
+        );
     });
 }

@@ -13,12 +13,17 @@ use crate::ObjectDiagnostics;
 
 /// Numbered Ingresses, each with its own Secret.
 fn ingresses(count: u64) -> Vec<Value> {
-    (0..count).map(|at| ingress(&format!("i{at:03}"), &format!("m{at:03}"), 100 + at)).collect()
+    (0..count)
+        .map(|at| ingress(&format!("i{at:03}"), &format!("m{at:03}"), 100 + at))
+        .collect()
 }
 
 /// The Secret that a request by name is for.
 fn requested_secret(path: &str) -> Option<&str> {
-    let (_, name) = path.split_once("/secrets?")?.1.split_once("fieldSelector=metadata%2Ename%3D")?;
+    let (_, name) = path
+        .split_once("/secrets?")?
+        .1
+        .split_once("fieldSelector=metadata%2Ename%3D")?;
     Some(name)
 }
 
@@ -44,13 +49,16 @@ fn missing_secrets_do_not_displace_existing_ones() {
             return (name == "real").then(|| list(7, &[secret("real", 3)]));
         }
         if is_watch_of(path, "ingresses") && count == 0 {
-            let flood = ingresses(300).into_iter().map(|ingress| line("ADDED", ingress));
+            let flood = ingresses(300)
+                .into_iter()
+                .map(|ingress| line("ADDED", ingress));
             return Some(Reply::stream([flood.collect::<String>()]).held().open());
         }
         is_list_of(path, "ingresses").then(|| list(5, &[ingress("web", "real", 4)]))
     };
     run(script, |mut seen, server| async move {
-        seen.until(|seen, _| seen.synced && seen.has_secret("real")).await;
+        seen.until(|seen, _| seen.synced && seen.has_secret("real"))
+            .await;
         server.release();
         // All are read, including the polled ones.
         seen.until(|seen, _| {
@@ -77,14 +85,21 @@ fn secrets_beyond_the_watch_limit_are_polled() {
         while !seen.synced {
             let batch = seen.until(|_, _| true).await;
             for ObjectDiagnostics { about, diagnostics } in batch.object_diagnostics {
-                if diagnostics.iter().any(|diagnostic| diagnostic.reason.as_str() == "SeenLate") {
+                if diagnostics
+                    .iter()
+                    .any(|diagnostic| diagnostic.reason.as_str() == "SeenLate")
+                {
                     late.insert(about.name.clone())
                 } else {
                     late.remove(&about.name)
                 };
             }
         }
-        let count = |seen: &Seen| (0..270).filter(|at| seen.has_secret(&format!("m{at:03}"))).count();
+        let count = |seen: &Seen| {
+            (0..270)
+                .filter(|at| seen.has_secret(&format!("m{at:03}")))
+                .count()
+        };
         assert_eq!(count(&seen), 270);
         assert_eq!(late.len(), 270 - 256, "polled Secrets are reported");
         gone.set(true);
@@ -111,44 +126,93 @@ fn existing_objects_have_priority_and_namespaces_alternate() {
     ]);
     references.set_named_by_settings(BTreeSet::from([reference("z", "default")]));
     assert!(references.set_found(&reference("b", "2"), true));
-    assert!(!references.set_found(&reference("b", "2"), true), "that is known");
-    let expected = [("z", "default"), ("b", "2"), ("a", "1"), ("b", "1"), ("c", "1"), ("a", "2"), ("a", "3")];
-    assert_eq!(references.missing(), expected.map(|(namespace, name)| reference(namespace, name)));
+    assert!(
+        !references.set_found(&reference("b", "2"), true),
+        "that is known"
+    );
+    let expected = [
+        ("z", "default"),
+        ("b", "2"),
+        ("a", "1"),
+        ("b", "1"),
+        ("c", "1"),
+        ("a", "2"),
+        ("a", "3"),
+    ];
+    assert_eq!(
+        references.missing(),
+        expected.map(|(namespace, name)| reference(namespace, name))
+    );
 }
 
 #[test]
 fn the_watch_of_all_tls_secrets_takes_precedence() {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
     runtime.block_on(async {
         let (sender, mut batches) = mpsc::channel(8);
         let aggregator = Aggregator::new(sender, AnnotationOptions::default());
         let name = ObjectName::new("shop", "real");
         let reference: NamedObject = (Kind::Secret, name.clone());
         let apply = |kind, object: Value| Event::Apply(decoded(kind, &object));
-        let found = |event| aggregator::Delta { events: vec![event], ..aggregator::Delta::default() };
-        aggregator.send(found(apply(Kind::Ingress, ingress("web", "real", 1))), None).await;
+        let found = |event| aggregator::Delta {
+            events: vec![event],
+            ..aggregator::Delta::default()
+        };
+        aggregator
+            .send(found(apply(Kind::Ingress, ingress("web", "real", 1))), None)
+            .await;
         let about = ObjectRef::new(Kind::Secret, &name);
         let mut odd = found(apply(Kind::Secret, secret("real", 2)));
-        let warning = Diagnostic::new(Severity::Warning, about.clone(), "data", Reason::WrongType, "odd");
-        odd.diagnostics.push(ObjectDiagnostics { about: about.clone(), diagnostics: vec![warning] });
+        let warning = Diagnostic::new(
+            Severity::Warning,
+            about.clone(),
+            "data",
+            Reason::WrongType,
+            "odd",
+        );
+        odd.diagnostics.push(ObjectDiagnostics {
+            about: about.clone(),
+            diagnostics: vec![warning],
+        });
         aggregator.send_named(&reference, odd, None).await;
         assert!(aggregator.is_found(&reference));
         // The Secret is replaced by one of the type that is watched, and the two watches report it in this order.
-        aggregator.send(found(apply(Kind::Secret, secret("real", 4))), None).await;
+        aggregator
+            .send(found(apply(Kind::Secret, secret("real", 4))), None)
+            .await;
         let mut gone = found(Event::Delete(Kind::Secret, name.clone()));
-        gone.diagnostics.push(ObjectDiagnostics { about, diagnostics: Vec::new() });
+        gone.diagnostics.push(ObjectDiagnostics {
+            about,
+            diagnostics: Vec::new(),
+        });
         aggregator.send_named(&reference, gone, None).await;
-        aggregator.send_end(&reference, "secrets/shop/real".into()).await;
+        aggregator
+            .send_end(&reference, "secrets/shop/real".into())
+            .await;
         let mut sent = Vec::new();
         while let Ok(batch) = batches.try_recv() {
-            let counts: Vec<_> = batch.object_diagnostics.iter().map(|it| it.diagnostics.len()).collect();
+            let counts: Vec<_> = batch
+                .object_diagnostics
+                .iter()
+                .map(|it| it.diagnostics.len())
+                .collect();
             sent.push((batch.events.len(), counts));
         }
-        let expected = [(1, vec![]), (1, vec![1]), (1, vec![0]), (0, vec![]), (0, vec![])];
+        let expected = [
+            (1, vec![]),
+            (1, vec![1]),
+            (1, vec![0]),
+            (0, vec![]),
+            (0, vec![]),
+        ];
         assert_eq!(sent, expected, "only its diagnostics are removed");
         assert!(!aggregator.is_found(&reference));
         // The watch by name must restart even if the Secret is deleted before the next reconcile.
-        aggregator.send(found(Event::Delete(Kind::Secret, name)), None).await;
+        aggregator
+            .send(found(Event::Delete(Kind::Secret, name)), None)
+            .await;
         assert_eq!(aggregator.missing(), vec![reference.clone()]);
         assert!(aggregator.take_taken_over().contains(&reference));
     });
@@ -170,15 +234,23 @@ fn the_initial_sync_does_not_wait_for_all_missing_secrets_of_one_namespace() {
         }
         let mut flood = ingress("flood", "", 1);
         flood["metadata"]["namespace"] = "flood".into();
-        flood["spec"]["tls"] = (0..3000).map(|at| json!({ "secretName": format!("m{at}") })).collect();
+        flood["spec"]["tls"] = (0..3000)
+            .map(|at| json!({ "secretName": format!("m{at}") }))
+            .collect();
         is_list_of(path, "ingresses").then(|| list(5, &[ingresses(150), vec![flood]].concat()))
     };
     run_with(
-        |settings| Settings { watch_namespace: None, ..settings },
+        |settings| Settings {
+            watch_namespace: None,
+            ..settings
+        },
         script,
         |mut seen, _| async move {
             seen.until(|seen, _| seen.synced).await;
-            assert!((0..150).all(|at| seen.has_secret(&format!("m{at:03}"))), "existing Secrets are awaited");
+            assert!(
+                (0..150).all(|at| seen.has_secret(&format!("m{at:03}"))),
+                "existing Secrets are awaited"
+            );
         },
     );
 }

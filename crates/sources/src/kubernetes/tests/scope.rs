@@ -6,14 +6,19 @@ use super::*;
 
 /// Discovery responses of a server with these versions of the policy group.
 fn discovery(path: &str, versions: &[&str]) -> Option<Reply> {
-    let versions = versions.iter().map(|version| json!({ "groupVersion": version }));
+    let versions = versions
+        .iter()
+        .map(|version| json!({ "groupVersion": version }));
     match path {
-        "/apis" => {
-            Some(Reply::json(200, json!({ "groups": [{ "versions": versions.collect::<Vec<_>>() }] })))
-        }
+        "/apis" => Some(Reply::json(
+            200,
+            json!({ "groups": [{ "versions": versions.collect::<Vec<_>>() }] }),
+        )),
         _ if path.starts_with("/apis/security.istio.io/") && path.matches('/').count() == 3 => {
-            let resources =
-                [json!({ "name": "requestauthentications" }), json!({ "name": "peerauthentications" })];
+            let resources = [
+                json!({ "name": "requestauthentications" }),
+                json!({ "name": "peerauthentications" }),
+            ];
             Some(Reply::json(200, json!({ "resources": resources })))
         }
         _ => None,
@@ -21,7 +26,10 @@ fn discovery(path: &str, versions: &[&str]) -> Option<Reply> {
 }
 
 fn with_mesh(settings: Settings) -> Settings {
-    Settings { mesh_port: Some(15443), ..settings }
+    Settings {
+        mesh_port: Some(15443),
+        ..settings
+    }
 }
 
 fn not_found() -> Reply {
@@ -38,9 +46,13 @@ fn peer_authentication(version: u64) -> Value {
 #[test]
 fn missing_policy_kinds_do_not_delay_the_start_and_can_be_added_later() {
     let script = |path: &str, count| {
-        let policies = path.contains("/peerauthentications?") || path.contains("/authorizationpolicies?");
+        let policies =
+            path.contains("/peerauthentications?") || path.contains("/authorizationpolicies?");
         match path {
-            _ if path.contains("/shop/") && is_list_of(path, "peerauthentications") && count > 0 => {
+            _ if path.contains("/shop/")
+                && is_list_of(path, "peerauthentications")
+                && count > 0 =>
+            {
                 Some(list(5, &[peer_authentication(4)]))
             }
             _ if is_watch_of(path, "peerauthentications") => None,
@@ -50,11 +62,21 @@ fn missing_policy_kinds_do_not_delay_the_start_and_can_be_added_later() {
     };
     run_with(with_mesh, script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
-        assert!(seen.absent.contains("peerauthentications"), "{:?}", seen.absent);
+        assert!(
+            seen.absent.contains("peerauthentications"),
+            "{:?}",
+            seen.absent
+        );
         assert!(seen.absent.contains("authorizationpolicies"));
-        assert!(seen.states.iter().all(|state| state.2.is_none()), "it is no error: {:?}", seen.states);
-        seen.until(|seen, _| seen.store.peer_authentications().active().count() == 1).await;
-        seen.until(|seen, _| !seen.absent.contains("peerauthentications")).await;
+        assert!(
+            seen.states.iter().all(|state| state.2.is_none()),
+            "it is no error: {:?}",
+            seen.states
+        );
+        seen.until(|seen, _| seen.store.peer_authentications().active().count() == 1)
+            .await;
+        seen.until(|seen, _| !seen.absent.contains("peerauthentications"))
+            .await;
     });
 }
 
@@ -68,7 +90,8 @@ fn an_older_api_version_of_policies_is_used() {
         _ => discovery(path, &["security.istio.io/v1beta1"]),
     };
     run_with(with_mesh, script, |mut seen, _| async move {
-        seen.until(|seen, _| seen.store.peer_authentications().active().count() > 0).await;
+        seen.until(|seen, _| seen.store.peer_authentications().active().count() > 0)
+            .await;
         assert!(!seen.absent.contains("peerauthentications"));
     });
 }
@@ -87,7 +110,9 @@ fn an_unconfirmed_404_deletes_nothing() {
     run_with(with_mesh, script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
         let failed = |seen: &Seen, _: &Batch| {
-            seen.states.iter().any(|state| state.0 == "peerauthentications" && state.2.is_some())
+            seen.states
+                .iter()
+                .any(|state| state.0 == "peerauthentications" && state.2.is_some())
         };
         seen.until(failed).await;
         assert_eq!(seen.store.peer_authentications().active().count(), 1);
@@ -97,7 +122,10 @@ fn an_unconfirmed_404_deletes_nothing() {
 #[test]
 fn forbidden_policies_delay_the_start() {
     let script = |path: &str, _| {
-        let refused = Reply::json(403, json!({ "kind": "Status", "code": 403, "message": "no" }));
+        let refused = Reply::json(
+            403,
+            json!({ "kind": "Status", "code": 403, "message": "no" }),
+        );
         path.contains("/authorizationpolicies?").then_some(refused)
     };
     run_with(with_mesh, script, |mut seen, _| async move {
@@ -106,8 +134,11 @@ fn forbidden_policies_delay_the_start() {
             listed("secrets") && listed("pods") && listed("peerauthentications")
         };
         seen.until(all).await;
-        let failed =
-            |seen: &Seen, _: &Batch| seen.states.iter().any(|state| state.0 == "authorizationpolicies");
+        let failed = |seen: &Seen, _: &Batch| {
+            seen.states
+                .iter()
+                .any(|state| state.0 == "authorizationpolicies")
+        };
         if !failed(&seen, &Batch::default()) {
             seen.until(failed).await;
         }
@@ -118,15 +149,16 @@ fn forbidden_policies_delay_the_start() {
 #[test]
 fn policies_of_the_root_namespace_are_always_watched() {
     let script = |path: &str, _| {
-        path.contains("/namespaces/istio%2Dsystem/peerauthentications?").then(|| {
-            let mut policy = peer_authentication(4);
-            policy["metadata"]["namespace"] = "istio-system".into();
-            if is_list_of(path, "peerauthentications") {
-                list(5, &[policy])
-            } else {
-                Reply::stream([""]).open()
-            }
-        })
+        path.contains("/namespaces/istio%2Dsystem/peerauthentications?")
+            .then(|| {
+                let mut policy = peer_authentication(4);
+                policy["metadata"]["namespace"] = "istio-system".into();
+                if is_list_of(path, "peerauthentications") {
+                    list(5, &[policy])
+                } else {
+                    Reply::stream([""]).open()
+                }
+            })
     };
     run_with(with_mesh, script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
@@ -150,20 +182,33 @@ fn only_selected_namespaces_are_used() {
             Some(list(5, &[namespace("one")]))
         }
         _ if is_watch_of(path, "namespaces") && count == 0 => {
-            let lines = [line("ADDED", namespace("two")), line("DELETED", namespace("one"))].concat();
+            let lines = [
+                line("ADDED", namespace("two")),
+                line("DELETED", namespace("one")),
+            ]
+            .concat();
             Some(Reply::stream([lines]).held().open())
         }
-        _ if is_list_of(path, "services") => Some(list(5, &[of("one", 2), of("two", 3), of("three", 4)])),
+        _ if is_list_of(path, "services") => {
+            Some(list(5, &[of("one", 2), of("two", 3), of("three", 4)]))
+        }
         _ => None,
     };
-    let selecting = |_| Settings { watch_namespace_selector: Some("edge=yes".into()), ..Settings::default() };
+    let selecting = |_| Settings {
+        watch_namespace_selector: Some("edge=yes".into()),
+        ..Settings::default()
+    };
     run_with(selecting, script, |mut seen, server| async move {
-        let has =
-            |seen: &Seen, namespace: &str| seen.store.service(&ObjectName::new(namespace, "web")).is_some();
+        let has = |seen: &Seen, namespace: &str| {
+            seen.store
+                .service(&ObjectName::new(namespace, "web"))
+                .is_some()
+        };
         seen.until(|seen, _| seen.synced).await;
         assert!(has(&seen, "one") && !has(&seen, "two") && !has(&seen, "three"));
         server.release();
-        seen.until(|seen, _| has(seen, "two") && !has(seen, "one")).await;
+        seen.until(|seen, _| has(seen, "two") && !has(seen, "one"))
+            .await;
         assert!(!has(&seen, "three"));
     });
 }
@@ -179,13 +224,23 @@ fn references_in_settings_are_updated() {
         }
     };
     let default = |name: &str| Some(ObjectName::new("shop", name));
-    let first = move |settings| Settings { default_ssl_certificate: default("first"), ..settings };
+    let first = move |settings| Settings {
+        default_ssl_certificate: default("first"),
+        ..settings
+    };
     run_with(first, script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
-        assert!(seen.has_secret("first"), "it is there before anything is served");
+        assert!(
+            seen.has_secret("first"),
+            "it is there before anything is served"
+        );
         let now = Settings::clone(&seen.settings.borrow());
-        seen.settings.send_replace(Arc::new(Settings { default_ssl_certificate: default("second"), ..now }));
-        seen.until(|seen, _| seen.has_secret("second") && !seen.has_secret("first")).await;
+        seen.settings.send_replace(Arc::new(Settings {
+            default_ssl_certificate: default("second"),
+            ..now
+        }));
+        seen.until(|seen, _| seen.has_secret("second") && !seen.has_secret("first"))
+            .await;
     });
 }
 
@@ -207,12 +262,20 @@ fn config_maps_in_settings_have_a_watch_state() {
     run_with(settings, script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
         assert!(seen.store.config_map(&bundle).is_some());
-        assert!(seen.states.iter().any(|state| state.0 == "configmaps/mesh/roots"));
+        assert!(
+            seen.states
+                .iter()
+                .any(|state| state.0 == "configmaps/mesh/roots")
+        );
         let now = Settings::clone(&seen.settings.borrow());
         let other = ObjectName::new("mesh", "other");
-        seen.settings
-            .send_replace(Arc::new(Settings { mesh_trust_bundle: TrustLocation::ConfigMap(other), ..now }));
-        let batch = seen.until(|seen, _| seen.store.config_map(&bundle).is_none()).await;
+        seen.settings.send_replace(Arc::new(Settings {
+            mesh_trust_bundle: TrustLocation::ConfigMap(other),
+            ..now
+        }));
+        let batch = seen
+            .until(|seen, _| seen.store.config_map(&bundle).is_none())
+            .await;
         assert_eq!(batch.ended, ["configmaps/mesh/roots".into()]);
     });
 }

@@ -29,7 +29,13 @@ impl Reply {
     /// A response in several writes.
     pub fn stream<T: Into<String>>(pieces: impl IntoIterator<Item = T>) -> Self {
         let pieces = pieces.into_iter().map(Into::into).collect();
-        Self { status: 200, pieces, held: false, header: None, open: false }
+        Self {
+            status: 200,
+            pieces,
+            held: false,
+            header: None,
+            open: false,
+        }
     }
 
     pub fn open(self) -> Self {
@@ -42,7 +48,10 @@ impl Reply {
     }
 
     pub fn with_header(self, header: &'static str) -> Self {
-        Self { header: Some(header), ..self }
+        Self {
+            header: Some(header),
+            ..self
+        }
     }
 
     pub fn with_status(self, status: u16) -> Self {
@@ -98,7 +107,12 @@ impl Server {
 
     /// Waits for a request whose path contains `part`.
     pub async fn wait_for(&self, part: &str) {
-        while !self.requested.borrow().keys().any(|path| path.contains(part)) {
+        while !self
+            .requested
+            .borrow()
+            .keys()
+            .any(|path| path.contains(part))
+        {
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -139,17 +153,27 @@ impl Server {
             if watch {
                 Reply::stream([""]).open()
             } else {
-                Reply::stream([r#"{"kind":"List","metadata":{"resourceVersion":"1"},"items":null}"#])
+                Reply::stream([
+                    r#"{"kind":"List","metadata":{"resourceVersion":"1"},"items":null}"#,
+                ])
             }
         });
-        let header = reply.header.map(|header| format!("{header}\r\n")).unwrap_or_default();
-        let head = format!("HTTP/1.1 {} Reason\r\n{header}transfer-encoding: chunked\r\n\r\n", reply.status);
+        let header = reply
+            .header
+            .map(|header| format!("{header}\r\n"))
+            .unwrap_or_default();
+        let head = format!(
+            "HTTP/1.1 {} Reason\r\n{header}transfer-encoding: chunked\r\n\r\n",
+            reply.status
+        );
         stream.write_all(head.as_bytes()).await?;
         if reply.held {
             self.released.notified().await;
         }
         for piece in reply.pieces.iter().filter(|piece| !piece.is_empty()) {
-            stream.write_all(format!("{:x}\r\n{piece}\r\n", piece.len()).as_bytes()).await?;
+            stream
+                .write_all(format!("{:x}\r\n{piece}\r\n", piece.len()).as_bytes())
+                .await?;
             stream.flush().await?;
             sleep(Duration::from_millis(5)).await;
         }
@@ -162,10 +186,20 @@ impl Server {
     /// Counts requests for a kind, lists and watches apart; the pages of a list count once.
     fn count(&self, path: &str) -> usize {
         let (plural, query) = path.split_once('?').unwrap_or((path, ""));
-        let watch = if query.contains("watch=1") { "?watch=1" } else { "?" };
-        let named = if query.contains("metadata%2Ename") { "named" } else { "" };
+        let watch = if query.contains("watch=1") {
+            "?watch=1"
+        } else {
+            "?"
+        };
+        let named = if query.contains("metadata%2Ename") {
+            "named"
+        } else {
+            ""
+        };
         let mut requested = self.requested.borrow_mut();
-        let count = requested.entry(format!("{plural}{watch}{named}")).or_default();
+        let count = requested
+            .entry(format!("{plural}{watch}{named}"))
+            .or_default();
         if !query.contains("continue=") {
             *count += 1;
         }

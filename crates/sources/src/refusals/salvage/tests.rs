@@ -35,7 +35,13 @@ fn closed(text: &str) -> Vec<String> {
             Salvaged::Unnamed(unnamed) => unnamed.named(None, "unnamed").unwrap(),
         };
         let mut parts = vec![format!("{} {}", object.kind(), object.metadata().name)];
-        parts.extend(object.metadata().annotations.iter().map(|(key, value)| format!("{key}={value}")));
+        parts.extend(
+            object
+                .metadata()
+                .annotations
+                .iter()
+                .map(|(key, value)| format!("{key}={value}")),
+        );
         match &object {
             Object::Ingress(ingress) => parts.extend(ingress.rules.iter().map(|rule| {
                 let paths: Vec<_> = rule.paths.iter().map(|path| &*path.path).collect();
@@ -44,12 +50,19 @@ fn closed(text: &str) -> Vec<String> {
             Object::GatewayRoute(object) => {
                 parts.extend(object.route.hosts.iter().map(ToString::to_string));
                 parts.extend(
-                    object.route.rules.iter().flat_map(|rule| &rule.matches).map(|it| it.path.to_string()),
+                    object
+                        .route
+                        .rules
+                        .iter()
+                        .flat_map(|rule| &rule.matches)
+                        .map(|it| it.path.to_string()),
                 );
             }
             Object::ListenerSet(set) => {
                 parts.extend(
-                    set.listeners.iter().map(|it| format!("{}:{} {}", it.host, it.port, it.filters.len())),
+                    set.listeners
+                        .iter()
+                        .map(|it| format!("{}:{} {}", it.host, it.port, it.filters.len())),
                 );
             }
             Object::AuthorizationPolicy(policy) => {
@@ -103,52 +116,83 @@ fn objects_of_a_list_and_those_without_a_separator_stay_apart() {
     assert_eq!(closed(&format!("{INGRESS}{other}")), expected);
     let item = |text: &str| format!("- {}\n", text.replace('\n', "\n  ").trim_end());
     assert_eq!(
-        closed(&format!("apiVersion: v1\nitems:\n{}{}kind: List\n", item(INGRESS), item(&other))),
+        closed(&format!(
+            "apiVersion: v1\nitems:\n{}{}kind: List\n",
+            item(INGRESS),
+            item(&other)
+        )),
         expected
     );
 }
 
 #[test]
 fn an_unreadable_host_is_not_taken_for_all_hosts() {
-    let text = INGRESS.replace("a.test", "{{ .Values.host }}").replace("b.test", "b..test");
-    assert!(closed(&text)[0].ends_with(&format!("login/ {UNKNOWN_HOST}[]")), "{:?}", closed(&text));
+    let text = INGRESS
+        .replace("a.test", "{{ .Values.host }}")
+        .replace("b.test", "b..test");
+    assert!(
+        closed(&text)[0].ends_with(&format!("login/ {UNKNOWN_HOST}[]")),
+        "{:?}",
+        closed(&text)
+    );
     let route = "kind: HTTPRoute\nmetadata: {name: web}\nspec:\n  hostnames: [a..test\n";
-    assert_eq!(closed(route), [format!("HTTPRoute default/web {UNKNOWN_HOST} /")]);
+    assert_eq!(
+        closed(route),
+        [format!("HTTPRoute default/web {UNKNOWN_HOST} /")]
+    );
 }
 
 #[test]
 fn other_kinds_have_stand_ins_if_their_absence_would_allow_more() {
-    let of =
-        |kind: &str, spec: &str| closed(&format!("kind: {kind}\nmetadata:\n  name: a: b\nspec:\n  {spec}\n"));
+    let of = |kind: &str, spec: &str| {
+        closed(&format!(
+            "kind: {kind}\nmetadata:\n  name: a: b\nspec:\n  {spec}\n"
+        ))
+    };
     let call = "rules: [{matches: [{method: {service: a.B, method: C}}]}]";
     assert_eq!(of("GRPCRoute", call), ["GRPCRoute default/unnamed /a.B/C"]);
-    let listener =
-        "{name: a, protocol: HTTP, port: 80, hostname: a.test, filters: {requests: [{type: ExternalAuth}]}}";
+    let listener = "{name: a, protocol: HTTP, port: 80, hostname: a.test, filters: {requests: [{type: ExternalAuth}]}}";
     let set = format!("parentRef: {{name: edge}}\n  listeners: [{listener}]");
-    assert_eq!(of("ListenerSet", &set), ["ListenerSet default/unnamed a.test:80 1"]);
+    assert_eq!(
+        of("ListenerSet", &set),
+        ["ListenerSet default/unnamed a.test:80 1"]
+    );
     let selector = "selector: {matchLabels: {app: web}}";
     assert_eq!(
         of("AuthorizationPolicy", selector),
         [r#"AuthorizationPolicy default/unnamed {"app": "web"} true"#]
     );
-    for kind in
-        ["Secret", "Service", "IngressClass", "IngressRoute", "Gateway\napiVersion: networking.istio.io/v1"]
-    {
-        assert_eq!(of(kind, "gatewayClassName: a\n  rules: [{host: a.test}]"), [""; 0], "{kind}");
+    for kind in [
+        "Secret",
+        "Service",
+        "IngressClass",
+        "IngressRoute",
+        "Gateway\napiVersion: networking.istio.io/v1",
+    ] {
+        assert_eq!(
+            of(kind, "gatewayClassName: a\n  rules: [{host: a.test}]"),
+            [""; 0],
+            "{kind}"
+        );
     }
 }
 
 #[test]
 fn aliases_are_expanded_within_a_limit() {
     let text = |levels| {
-        let nested: String = (0..levels).map(|at| format!("m{}: &m{0} [*m{at}, *m{at}]\n", at + 1)).collect();
+        let nested: String = (0..levels)
+            .map(|at| format!("m{}: &m{0} [*m{at}, *m{at}]\n", at + 1))
+            .collect();
         format!(
             "kind: Ingress\nmetadata: {{name: web}}\nm0: &m0 {{paths: [{{path: /a}}]}}\n{nested}spec:\n  rules:\n  \
              - {{host: a.test, http: *m0}}\n"
         )
     };
     assert_eq!(closed(&text(5)), [r#"Ingress default/web a.test["/a"]"#]);
-    assert_eq!(closed(&text(25)), ["Ingress default/web portcullis.dev/<refused>=true *[] a.test[]"]);
+    assert_eq!(
+        closed(&text(25)),
+        ["Ingress default/web portcullis.dev/<refused>=true *[] a.test[]"]
+    );
 }
 
 proptest! {

@@ -41,13 +41,21 @@ impl Token<'_> {
 
 /// `None` beyond the limits.
 pub(super) fn flatten<'a>(nodes: &'a [Node<'a>]) -> Option<Vec<Token<'a>>> {
-    let text_of =
-        |node: usize| if let Some(Node::Text(text)) = nodes.get(node) { Some(&**text) } else { None };
+    let text_of = |node: usize| {
+        if let Some(Node::Text(text)) = nodes.get(node) {
+            Some(&**text)
+        } else {
+            None
+        }
+    };
     let keys: Vec<_> = KEYS.split_whitespace().collect();
     let (mut tokens, mut bytes) = (Vec::new(), 0);
     // Each with its key, the key of its parent, and its depth.
-    let mut pending: Vec<_> =
-        lenient::roots(nodes).into_iter().rev().map(|root| (root, None, None, 0)).collect();
+    let mut pending: Vec<_> = lenient::roots(nodes)
+        .into_iter()
+        .rev()
+        .map(|root| (root, None, None, 0))
+        .collect();
     while let Some((node, written, parent, depth)) = pending.pop() {
         let is_data = matches!(parent, Some("annotations" | "labels" | "matchLabels"));
         let corrected = |key: &'a str| {
@@ -63,15 +71,28 @@ pub(super) fn flatten<'a>(nodes: &'a [Node<'a>]) -> Option<Vec<Token<'a>>> {
             return None;
         }
         if depth > 0 {
-            tokens.push(Token { depth, key, text, is_data });
+            tokens.push(Token {
+                depth,
+                key,
+                text,
+                is_data,
+            });
         }
         match nodes.get(node) {
-            Some(Node::List(items)) => {
-                pending.extend(items.iter().rev().map(|item| (*item, None, None, depth + 1)))
-            }
+            Some(Node::List(items)) => pending.extend(
+                items
+                    .iter()
+                    .rev()
+                    .map(|item| (*item, None, None, depth + 1)),
+            ),
             Some(Node::Map(children)) => {
                 for [name, value] in children.as_chunks().0.iter().rev() {
-                    pending.push((*value, Some(text_of(*name).unwrap_or_default()), key, depth + 1));
+                    pending.push((
+                        *value,
+                        Some(text_of(*name).unwrap_or_default()),
+                        key,
+                        depth + 1,
+                    ));
                 }
             }
             _ => {}
@@ -88,7 +109,9 @@ pub(super) fn position(tokens: &[Token<'_>], key: &str) -> Option<usize> {
 
 /// The token at [`position`] with its content; empty if there is none.
 pub(super) fn field<'t, 'a>(tokens: &'t [Token<'a>], key: &str) -> &'t [Token<'a>] {
-    position(tokens, key).and_then(|at| tokens.get(at..)).map_or(&[], with_content)
+    position(tokens, key)
+        .and_then(|at| tokens.get(at..))
+        .map_or(&[], with_content)
 }
 
 pub(super) fn text<'a>(tokens: &[Token<'a>], key: &str) -> Option<&'a str> {
@@ -97,15 +120,22 @@ pub(super) fn text<'a>(tokens: &[Token<'a>], key: &str) -> Option<&'a str> {
 
 /// The first token with its content.
 pub(super) fn with_content<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
-    let Some((first, rest)) = tokens.split_first() else { return &[] };
-    let length = 1 + rest.iter().take_while(|token| token.depth > first.depth).count();
+    let Some((first, rest)) = tokens.split_first() else {
+        return &[];
+    };
+    let length = 1 + rest
+        .iter()
+        .take_while(|token| token.depth > first.depth)
+        .count();
     tokens.get(..length).unwrap_or_default()
 }
 
 /// Splits the tokens after the first into the items of that list. An item also starts where the key `single` is
 /// repeated, because its dash is missing.
 pub(super) fn items<'t, 'a>(list: &'t [Token<'a>], single: &str) -> Vec<&'t [Token<'a>]> {
-    let Some((first, tokens)) = list.split_first() else { return Vec::new() };
+    let Some((first, tokens)) = list.split_first() else {
+        return Vec::new();
+    };
     let (mut starts, mut has_single, length) = (Vec::new(), false, with_content(list).len() - 1);
     for (at, token) in tokens.iter().enumerate() {
         let is_item = token.key.is_none() && token.depth == first.depth + 1 && at < length;
@@ -118,14 +148,23 @@ pub(super) fn items<'t, 'a>(list: &'t [Token<'a>], single: &str) -> Vec<&'t [Tok
     split_at_all(tokens, &starts)
 }
 
-pub(super) fn split_at_all<'t, 'a>(tokens: &'t [Token<'a>], starts: &[usize]) -> Vec<&'t [Token<'a>]> {
+pub(super) fn split_at_all<'t, 'a>(
+    tokens: &'t [Token<'a>],
+    starts: &[usize],
+) -> Vec<&'t [Token<'a>]> {
     let ends = starts.iter().skip(1).copied().chain([tokens.len()]);
-    starts.iter().zip(ends).filter_map(|(start, end)| tokens.get(*start..end)).collect()
+    starts
+        .iter()
+        .zip(ends)
+        .filter_map(|(start, end)| tokens.get(*start..end))
+        .collect()
 }
 
 /// The value of the first token. Only ports are numbers.
 pub(super) fn value(tokens: &[Token<'_>]) -> Value {
-    let Some((first, mut rest)) = with_content(tokens).split_first() else { return Value::Null };
+    let Some((first, mut rest)) = with_content(tokens).split_first() else {
+        return Value::Null;
+    };
     if let Some(text) = first.text {
         return text
             .parse::<u16>()

@@ -11,8 +11,13 @@ const DIRECTORY: &str = "https://ca.example/directory";
 
 fn settings() -> Settings {
     let urls = [("Corp", DIRECTORY), ("C", "https://shorter.example/")];
-    let ari_directories = urls.map(|(name, url)| (name.into(), HttpUrl::parse(url).unwrap())).into();
-    Settings { ari_directories, ..Settings::default() }
+    let ari_directories = urls
+        .map(|(name, url)| (name.into(), HttpUrl::parse(url).unwrap()))
+        .into();
+    Settings {
+        ari_directories,
+        ..Settings::default()
+    }
 }
 
 fn corp(bench: &Bench) -> Authority {
@@ -23,14 +28,23 @@ fn corp(bench: &Bench) -> Authority {
 /// Serves a directory, and `answer` for all certificates.
 fn serve(bench: &Bench, answer: impl Fn(&Get) -> Option<Outcome> + 'static) {
     bench.serve(move |get, _| match get.url.path.as_str() {
-        "/directory" => respond(200, &[], json!({ "renewalInfo": get.url.origin() + "/ari/" }).to_string()),
+        "/directory" => respond(
+            200,
+            &[],
+            json!({ "renewalInfo": get.url.origin() + "/ari/" }).to_string(),
+        ),
         _ => answer(get),
     });
 }
 
 /// In seconds since the start.
 fn window(start: i64, end: i64, retry_after: &str) -> Option<Outcome> {
-    let time = |at| OffsetDateTime::from_unix_timestamp(START + at).unwrap().format(&Rfc3339).unwrap();
+    let time = |at| {
+        OffsetDateTime::from_unix_timestamp(START + at)
+            .unwrap()
+            .format(&Rfc3339)
+            .unwrap()
+    };
     let body = json!({ "suggestedWindow": { "start": time(start), "end": time(end) } });
     respond(200, &[("retry-after", retry_after)], body.to_string())
 }
@@ -42,9 +56,13 @@ async fn a_renewal_is_overdue_when_the_window_ends_and_requests_end_with_the_cer
         serve(&bench, |_| window(59 * DAY, 61 * DAY, "86400"));
         let certificate = bench.add("a", leaf(&ca, 0x8765_4321));
         let requests = bench.after(DAY - 1).await;
-        let [(_, directory), (_, url)] = &requests[..] else { panic!("{requests:?}") };
+        let [(_, directory), (_, url)] = &requests[..] else {
+            panic!("{requests:?}")
+        };
         assert!(
-            directory == DIRECTORY && url.starts_with("https://ca.example/ari/") && url.ends_with(".AIdlQyE")
+            directory == DIRECTORY
+                && url.starts_with("https://ca.example/ari/")
+                && url.ends_with(".AIdlQyE")
         );
         bench.after(60 * DAY).await;
         assert_eq!(bench.verdict(&certificate), Verdict::Good);
@@ -66,10 +84,16 @@ async fn an_announcement_outlasts_an_outage_and_ends_when_the_ca_withdraws_it() 
         bench.serve(|_, _| None);
         bench.after(DAY).await;
         assert_eq!(bench.verdict(&certificate), Verdict::RevocationAnnounced);
-        assert_eq!(bench.error(&certificate), format!("{DIRECTORY}: the server did not respond in time"));
+        assert_eq!(
+            bench.error(&certificate),
+            format!("{DIRECTORY}: the server did not respond in time")
+        );
         serve(&bench, |_| window(59 * DAY, 61 * DAY, ""));
         bench.after(2 * HOUR).await;
-        assert_eq!((bench.verdict(&certificate), bench.error(&certificate)), (Verdict::Good, String::new()));
+        assert_eq!(
+            (bench.verdict(&certificate), bench.error(&certificate)),
+            (Verdict::Good, String::new())
+        );
     })
     .await;
 }
@@ -79,14 +103,30 @@ async fn a_rate_limit_stops_all_requests_but_an_error_for_one_certificate_does_n
     bench(async |bench| {
         let ca = corp(&bench);
         serve(&bench, |_| respond(429, &[("retry-after", "7200")], ""));
-        let all: Vec<_> = (1..=20).map(|serial| bench.add("a", leaf(&ca, serial))).collect();
+        let all: Vec<_> = (1..=20)
+            .map(|serial| bench.add("a", leaf(&ca, serial)))
+            .collect();
         assert_eq!(bench.after(HOUR).await.len(), 1 + REQUESTS);
-        bench.set(&settings(), OcspSettings { concurrency: 1, ..OcspSettings::default() });
-        assert_eq!(bench.after(HOUR - 1).await, [], "after a change of the settings");
+        bench.set(
+            &settings(),
+            OcspSettings {
+                concurrency: 1,
+                ..OcspSettings::default()
+            },
+        );
+        assert_eq!(
+            bench.after(HOUR - 1).await,
+            [],
+            "after a change of the settings"
+        );
         assert!(all.iter().all(|it| bench.error(it).contains("429")));
 
         serve(&bench, |get| {
-            if get.url.path.ends_with(".AQ") { respond(500, &[], "") } else { window(59 * DAY, 61 * DAY, "") }
+            if get.url.path.ends_with(".AQ") {
+                respond(500, &[], "")
+            } else {
+                window(59 * DAY, 61 * DAY, "")
+            }
         });
         bench.after(HOUR).await;
         assert_eq!(bench.verdict(&all[0]), Verdict::Unknown);
@@ -103,7 +143,13 @@ async fn namespaces_take_turns() {
         (2..30).for_each(|serial| drop(bench.add("many", leaf(&ca, serial))));
         bench.add("few", leaf(&ca, 1));
         let requests = bench.after(1).await;
-        assert!(requests.iter().position(|(_, url)| url.ends_with(".AQ")).unwrap() <= 2 + REQUESTS);
+        assert!(
+            requests
+                .iter()
+                .position(|(_, url)| url.ends_with(".AQ"))
+                .unwrap()
+                <= 2 + REQUESTS
+        );
     })
     .await;
 }
@@ -113,7 +159,11 @@ async fn certificates_that_the_ca_does_not_know_slow_down_only_their_namespace()
     bench(async |bench| {
         let ca = corp(&bench);
         serve(&bench, |get| {
-            if get.url.path.ends_with(".AQ") { window(59 * DAY, 61 * DAY, "") } else { respond(404, &[], "") }
+            if get.url.path.ends_with(".AQ") {
+                window(59 * DAY, 61 * DAY, "")
+            } else {
+                respond(404, &[], "")
+            }
         });
         (2..30).for_each(|serial| drop(bench.add("forged", leaf(&ca, serial))));
         assert_eq!(bench.after(20).await.len(), 1 + REQUESTS);
@@ -133,7 +183,11 @@ async fn only_the_origin_in_the_settings_is_exempt_from_the_address_rules() {
             false => Some(Err(FetchError::Connect(ConnectError::AddressRefused))),
         });
         let certificate = bench.add("a", leaf(&ca, 1));
-        assert!(bench.after(1).await[1].1.starts_with("https://other.example/"));
+        assert!(
+            bench.after(1).await[1]
+                .1
+                .starts_with("https://other.example/")
+        );
         assert!(bench.error(&certificate).contains("ocsp-allowed-cidrs"));
     })
     .await;
@@ -144,22 +198,39 @@ async fn a_public_ca_is_asked_only_about_its_own_certificates() {
     bench(async |bench| {
         let (root, on) = (Authority::new("root"), Settings::default());
         let ca = root.intermediate_of_organization("E7", "Let's Encrypt");
-        serve(&bench, |get| window(59 * DAY, 61 * DAY, "").filter(|_| !get.trusted));
-        let forged = bench.add("a", ca.leaf(&["forged.test"]).valid(START, START + 90 * DAY));
+        serve(&bench, |get| {
+            window(59 * DAY, 61 * DAY, "").filter(|_| !get.trusted)
+        });
+        let forged = bench.add(
+            "a",
+            ca.leaf(&["forged.test"]).valid(START, START + 90 * DAY),
+        );
         bench.add("a", leaf(&root, 1));
         // The ACME client requests the information for the gateway's own certificates.
         bench.add("", leaf(&ca, 1));
-        assert_eq!((bench.after(DAY).await, bench.verdict(&forged)), (vec![], Verdict::Unchecked));
+        assert_eq!(
+            (bench.after(DAY).await, bench.verdict(&forged)),
+            (vec![], Verdict::Unchecked)
+        );
 
         let real = bench.add("a", leaf(&ca, 1));
         assert_eq!(bench.after(1).await[0].1, on.acme_directory);
         assert_eq!(bench.verdict(&real), Verdict::Good);
         for (enabled, enable_ari_checks) in [(false, true), (true, false)] {
             bench.set(
-                &Settings { enable_ari_checks, ..on.clone() },
-                OcspSettings { enabled, ..OcspSettings::default() },
+                &Settings {
+                    enable_ari_checks,
+                    ..on.clone()
+                },
+                OcspSettings {
+                    enabled,
+                    ..OcspSettings::default()
+                },
             );
-            assert_eq!((bench.after(DAY).await, bench.verdict(&real)), (vec![], Verdict::Unchecked));
+            assert_eq!(
+                (bench.after(DAY).await, bench.verdict(&real)),
+                (vec![], Verdict::Unchecked)
+            );
         }
     })
     .await;

@@ -16,7 +16,9 @@ fn authority() -> Authority {
 
 /// Serves a list that is valid for a day, with one serial number and its reason.
 fn publish(bench: &Bench, ca: &Authority, age: i64, revoked: (u64, u8)) {
-    let list = UnsignedList::new(ca, START - age, START + DAY).revoke(revoked.0, revoked.1).sign();
+    let list = UnsignedList::new(ca, START - age, START + DAY)
+        .revoke(revoked.0, revoked.1)
+        .sign();
     let tag = format!("\"{age}\"");
     bench.serve(move |get, _| match &get.header {
         Some((name, value)) if name == "if-none-match" && *value == tag => respond(304, &[], ""),
@@ -27,7 +29,10 @@ fn publish(bench: &Bench, ca: &Authority, age: i64, revoked: (u64, u8)) {
 /// Adds a certificate for each of `count` lists.
 fn add_lists(bench: &Bench, ca: &Authority, namespace: &str, count: usize) {
     for number in 0..count {
-        bench.add(namespace, leaf(ca, 1).crl_urls(&[&format!("http://{namespace}.example/{number}")]));
+        bench.add(
+            namespace,
+            leaf(ca, 1).crl_urls(&[&format!("http://{namespace}.example/{number}")]),
+        );
     }
 }
 
@@ -40,7 +45,8 @@ async fn certificates_share_a_download_and_a_new_one_needs_the_whole_list() {
             .map(|(namespace, serial)| bench.add(namespace, leaf(&ca, serial).crl_urls(&[URL])));
         assert_eq!(bench.after(HOUR + 1).await.len(), 2);
         assert_eq!(
-            all.each_ref().map(|it| (bench.verdict(it), bench.error(it))),
+            all.each_ref()
+                .map(|it| (bench.verdict(it), bench.error(it))),
             [0; 2].map(|_| (Verdict::Good, String::new()))
         );
 
@@ -54,7 +60,9 @@ async fn certificates_share_a_download_and_a_new_one_needs_the_whole_list() {
             [Verdict::Good, Verdict::Revoked, Verdict::Revoked]
         );
 
-        all.iter().chain([&late]).for_each(|it| bench.send(Update::Remove(it.pair.fingerprint)));
+        all.iter()
+            .chain([&late])
+            .for_each(|it| bench.send(Update::Remove(it.pair.fingerprint)));
         assert_eq!(bench.after(DAY).await, []);
         assert!(bench.statuses.borrow().is_empty());
     })
@@ -66,12 +74,16 @@ async fn an_outage_ends_good_with_the_list_and_never_ends_revoked() {
     bench(async |bench| {
         let ca = authority();
         publish(&bench, &ca, 0, (2, 1));
-        let [good, revoked] = [1, 2].map(|serial| bench.add("a", leaf(&ca, serial).crl_urls(&[URL])));
+        let [good, revoked] =
+            [1, 2].map(|serial| bench.add("a", leaf(&ca, serial).crl_urls(&[URL])));
         bench.after(1).await;
         bench.serve(|_, _| respond(503, &[], ""));
         assert!(bench.after(DAY - 10).await.len() < 70);
         assert_eq!(bench.verdict(&good), Verdict::Good);
-        assert_eq!(bench.error(&good), format!("{URL}: HTTP status 503 Service Unavailable"));
+        assert_eq!(
+            bench.error(&good),
+            format!("{URL}: HTTP status 503 Service Unavailable")
+        );
         bench.after(20).await;
         assert_eq!(bench.verdict(&good), Verdict::Unknown);
 
@@ -90,9 +102,11 @@ async fn an_older_list_does_not_release_a_hold() {
     bench(async |bench| {
         let ca = authority();
         let held = bench.add("a", leaf(&ca, 1).crl_urls(&[URL]));
-        for (age, serial, verdict, error) in
-            [(5, 1, Verdict::Revoked, ""), (6, 9, Verdict::Revoked, "older"), (4, 9, Verdict::Good, "")]
-        {
+        for (age, serial, verdict, error) in [
+            (5, 1, Verdict::Revoked, ""),
+            (6, 9, Verdict::Revoked, "older"),
+            (4, 9, Verdict::Good, ""),
+        ] {
             publish(&bench, &ca, age, (serial, Revocation::HOLD));
             bench.after(HOUR + 5).await;
             assert_eq!(
@@ -112,7 +126,10 @@ async fn a_forged_issuer_does_not_affect_the_certificates_of_the_real_one() {
         let forged = bench.add("a", leaf(&namesake, 1).crl_urls(&[URL]));
         let real = bench.add("b", leaf(&ca, 1).crl_urls(&[URL]));
         bench.after(1).await;
-        assert_eq!([&forged, &real].map(|it| bench.verdict(it)), [Verdict::Unknown, Verdict::Revoked]);
+        assert_eq!(
+            [&forged, &real].map(|it| bench.verdict(it)),
+            [Verdict::Unknown, Verdict::Revoked]
+        );
     })
     .await;
 }
@@ -124,10 +141,16 @@ async fn a_list_is_not_requested_if_it_is_unusable_or_ocsp_answers() {
         publish(&bench, &ca, 0, (1, 1));
         let orphan = bench.add("a", leaf(&Authority::new("root"), 1).crl_urls(&[URL]));
         let low_port = bench.add("a", leaf(&ca, 1).crl_urls(&["http://crl.example:22/"]));
-        let stapled = bench.add("a", leaf(&ca, 1).crl_urls(&[URL]).ocsp_responder("http://ocsp.example/"));
+        let stapled = bench.add(
+            "a",
+            leaf(&ca, 1)
+                .crl_urls(&[URL])
+                .ocsp_responder("http://ocsp.example/"),
+        );
         assert_eq!(bench.after(HOUR).await, []);
         assert!(
-            bench.error(&orphan).contains("lacks the issuer") && bench.error(&low_port).contains("port 22")
+            bench.error(&orphan).contains("lacks the issuer")
+                && bench.error(&low_port).contains("port 22")
         );
         for fails in [true, false] {
             bench.send(Update::OcspFails(stapled.pair.fingerprint, fails));
@@ -149,15 +172,37 @@ async fn switches_and_overrides_apply_at_runtime() {
             bench.after(1).await;
             assert!(bench.error(&certificate).contains("403"));
             bench.set(
-                &Settings { enable_crl_checks, ..on.clone() },
-                OcspSettings { enabled, ..OcspSettings::default() },
+                &Settings {
+                    enable_crl_checks,
+                    ..on.clone()
+                },
+                OcspSettings {
+                    enabled,
+                    ..OcspSettings::default()
+                },
             );
-            assert_eq!((bench.after(DAY).await, bench.verdict(&certificate)), (vec![], Verdict::Unchecked));
+            assert_eq!(
+                (bench.after(DAY).await, bench.verdict(&certificate)),
+                (vec![], Verdict::Unchecked)
+            );
         }
-        let overrides = [(URL.into(), HttpUrl::parse("http://mirror.example/a").unwrap())].into();
-        bench.set(&on, OcspSettings { overrides, ..OcspSettings::default() });
+        let overrides = [(
+            URL.into(),
+            HttpUrl::parse("http://mirror.example/a").unwrap(),
+        )]
+        .into();
+        bench.set(
+            &on,
+            OcspSettings {
+                overrides,
+                ..OcspSettings::default()
+            },
+        );
         bench.after(1).await;
-        assert_eq!(bench.error(&certificate), "http://mirror.example/a: HTTP status 404 Not Found");
+        assert_eq!(
+            bench.error(&certificate),
+            "http://mirror.example/a: HTTP status 404 Not Found"
+        );
     })
     .await;
 }
@@ -177,7 +222,10 @@ async fn a_namespace_that_has_used_up_its_bytes_delays_no_other() {
         bench.add("greedy", leaf(&ca, 1).crl_urls(&[URL]));
         bench.after(1).await;
         bench.add("other", leaf(&ca, 2).crl_urls(&[URL]));
-        assert!(bench.after(1).await.iter().any(|(_, url)| url == URL), "although they share the list");
+        assert!(
+            bench.after(1).await.iter().any(|(_, url)| url == URL),
+            "although they share the list"
+        );
     })
     .await;
 }
@@ -208,7 +256,10 @@ async fn all_shards_of_two_large_issuers_fit_into_the_budget_of_a_namespace() {
             respond(200, &[], list.clone())
         });
         add_lists(&bench, &ca, "shop", 256);
-        assert_eq!([bench.after(10).await.len(), bench.after(HOUR).await.len()], [256; 2]);
+        assert_eq!(
+            [bench.after(10).await.len(), bench.after(HOUR).await.len()],
+            [256; 2]
+        );
     })
     .await;
 }

@@ -18,7 +18,10 @@ fn request(listener: &TcpListener, trusted: bool, timeout: Duration) -> Get {
         header: None,
         roots: Vec::new(),
         max_body: MAX_BODY,
-        settings: Arc::new(OcspSettings { timeout, ..OcspSettings::default() }),
+        settings: Arc::new(OcspSettings {
+            timeout,
+            ..OcspSettings::default()
+        }),
         received: Arc::<AtomicUsize>::default(),
     }
 }
@@ -31,7 +34,10 @@ async fn a_private_address_is_refused_and_a_silent_server_times_out() {
         get(request(&listener, false, Duration::from_secs(60))).await,
         Err(FetchError::Connect(ConnectError::AddressRefused))
     ));
-    assert!(matches!(get(request(&listener, true, timeout)).await, Err(FetchError::Timeout)));
+    assert!(matches!(
+        get(request(&listener, true, timeout)).await,
+        Err(FetchError::Timeout)
+    ));
 }
 
 #[tokio::test]
@@ -45,6 +51,9 @@ async fn an_endless_body_is_cut_off_and_counted() {
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
         while stream.write_all(&[0; 4096]).await.is_ok() {}
     });
-    assert!(matches!(get(request).await, Err(FetchError::Exchange(ExchangeError::TooLarge(MAX_BODY)))));
+    assert!(matches!(
+        get(request).await,
+        Err(FetchError::Exchange(ExchangeError::TooLarge(MAX_BODY)))
+    ));
     assert!((MAX_BODY..2 * MAX_BODY).contains(&received.load(Ordering::Relaxed)));
 }

@@ -4,17 +4,25 @@ use portcullis_base::names::object::ObjectName;
 
 use crate::annotations::row::Access;
 use crate::annotations::{
-    AnnotationOptions, NGINX_PREFIX, OWN_PREFIX, ReadAnnotations, WITHOUT_EFFECT, read, row_named, rows,
+    AnnotationOptions, NGINX_PREFIX, OWN_PREFIX, ReadAnnotations, WITHOUT_EFFECT, read, row_named,
+    rows,
 };
 
 fn read_all(annotations: &[(&str, &str)]) -> ReadAnnotations {
     let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));
-    let annotations = annotations.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+    let annotations = annotations
+        .iter()
+        .map(|&(key, value)| (key.into(), value.into()))
+        .collect();
     read(&object, &annotations, &AnnotationOptions::default(), &[])
 }
 
 fn reasons(annotations: &[(&str, &str)]) -> Vec<&'static str> {
-    read_all(annotations).diagnostics.iter().map(|it| it.reason.as_str()).collect()
+    read_all(annotations)
+        .diagnostics
+        .iter()
+        .map(|it| it.reason.as_str())
+        .collect()
 }
 
 fn closes(key: &str) -> bool {
@@ -24,7 +32,13 @@ fn closes(key: &str) -> bool {
 fn closes_with(key: &str, value: &str) -> bool {
     let read = read_all(&[(key, value)]);
     let is_closed = read.stated.route.refusal.is_some();
-    assert_eq!(read.diagnostics.iter().any(|it| it.severity == Severity::Error), is_closed, "{key}");
+    assert_eq!(
+        read.diagnostics
+            .iter()
+            .any(|it| it.severity == Severity::Error),
+        is_closed,
+        "{key}"
+    );
     is_closed
 }
 
@@ -50,7 +64,9 @@ fn keys(name: &str) -> [String; 2] {
 }
 
 fn is_own_rule(name: &str) -> bool {
-    ["jwt-", "oidc-", "api-key-", "fixed-response-"].iter().any(|start| name.starts_with(start))
+    ["jwt-", "oidc-", "api-key-", "fixed-response-"]
+        .iter()
+        .any(|start| name.starts_with(start))
 }
 
 #[test]
@@ -58,7 +74,9 @@ fn any_slip_in_an_annotation_for_tokens_keys_or_logins_closes_the_routes() {
     for row in rows().filter(|row| is_own_rule(row.name)) {
         for key in keys(row.name) {
             // A slip can be another annotation, which then does not accept the value.
-            let open: Vec<_> = slips(&key).filter(|slip| !closes_with(slip, row.example)).collect();
+            let open: Vec<_> = slips(&key)
+                .filter(|slip| !closes_with(slip, row.example))
+                .collect();
             assert_eq!(open, [""; 0], "{key}");
         }
     }
@@ -86,7 +104,10 @@ fn a_slip_in_another_guard_closes_the_routes_unless_ingress_nginx_serves_them() 
         let open: Vec<_> = slips(&own).filter(|slip| !closes(slip)).collect();
         assert_eq!(open, [""; 0], "{own}");
         for slip in slips(&of_nginx) {
-            assert!(!closes(&slip) && !reasons(&[(&slip, "x")]).is_empty(), "{slip}");
+            assert!(
+                !closes(&slip) && !reasons(&[(&slip, "x")]).is_empty(),
+                "{slip}"
+            );
         }
     }
 }
@@ -115,7 +136,9 @@ fn annotations_of_other_programs_close_nothing() {
     ] {
         assert!(!closes(key), "{key}");
     }
-    let known = rows().map(|row| row.name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
+    let known = rows()
+        .map(|row| row.name)
+        .chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
     for name in known.filter(|name| !is_own_rule(name)) {
         for prefix in ["", "ingress.kubernetes.io/", "nginx.ingress.k8s.io/"] {
             assert!(!closes(&format!("{prefix}{name}")), "{prefix}{name}");
@@ -126,18 +149,32 @@ fn annotations_of_other_programs_close_nothing() {
 #[test]
 fn a_wrong_prefix_closes_nothing_if_the_rule_is_empty_or_set_correctly() {
     let wrong = "portcullis.io/api-key-secret";
-    for annotations in [&[(wrong, "")][..], &[(wrong, "keys"), ("portcullis.dev/api-key-secret", "keys")]] {
+    for annotations in [
+        &[(wrong, "")][..],
+        &[(wrong, "keys"), ("portcullis.dev/api-key-secret", "keys")],
+    ] {
         let read = read_all(annotations);
-        assert_eq!((read.stated.route.refusal, read.diagnostics), (None, Vec::new()));
+        assert_eq!(
+            (read.stated.route.refusal, read.diagnostics),
+            (None, Vec::new())
+        );
     }
 }
 
 #[test]
 fn a_near_miss_names_the_annotation_and_the_consequence() {
     let miss = ("portcullis.dev/jwt_required_claims", "admin");
-    let [error] = &read_all(&[miss]).diagnostics[..] else { panic!() };
-    assert!(error.message.contains("did you mean portcullis.dev/jwt-required-claims? Requests get 503"));
-    let [warning] = &read_all(&[miss, ("portcullis.dev/canary", "true")]).diagnostics[..] else { panic!() };
+    let [error] = &read_all(&[miss]).diagnostics[..] else {
+        panic!()
+    };
+    assert!(
+        error
+            .message
+            .contains("did you mean portcullis.dev/jwt-required-claims? Requests get 503")
+    );
+    let [warning] = &read_all(&[miss, ("portcullis.dev/canary", "true")]).diagnostics[..] else {
+        panic!()
+    };
     assert!(warning.severity == Severity::Warning && warning.message.contains("main Ingress"));
 }
 
@@ -163,9 +200,15 @@ fn empty_guards_are_reported() {
         let both = reasons(&[(&nginx, ""), (&own, row_named(name).unwrap().example)]);
         assert!(!both.contains(&"EmptyAnnotation"), "{name}");
     }
-    assert_eq!(reasons(&[("portcullis.dev/auth-tls-secret", " ")]), ["EmptyAnnotation"]);
     assert_eq!(
-        reasons(&[("portcullis.dev/auth-realm", ""), ("portcullis.dev/proxy-body-size", "")]),
+        reasons(&[("portcullis.dev/auth-tls-secret", " ")]),
+        ["EmptyAnnotation"]
+    );
+    assert_eq!(
+        reasons(&[
+            ("portcullis.dev/auth-realm", ""),
+            ("portcullis.dev/proxy-body-size", "")
+        ]),
         [""; 0]
     );
 }
@@ -174,15 +217,28 @@ fn empty_guards_are_reported() {
 fn an_option_without_its_guard_is_reported() {
     let mut checked = Vec::new();
     for row in rows() {
-        let Some(Access::OptionOf(others)) = row.access else { continue };
+        let Some(Access::OptionOf(others)) = row.access else {
+            continue;
+        };
         let [key, _] = keys(row.name);
-        assert_eq!(reasons(&[(&key, row.example)]), ["IncompleteAnnotation"], "{key}");
+        assert_eq!(
+            reasons(&[(&key, row.example)]),
+            ["IncompleteAnnotation"],
+            "{key}"
+        );
         for other in others {
             let ([_, other], value) = (keys(other), row_named(other).unwrap().example);
             let found = read_all(&[(&key, row.example), (&other, value)]).diagnostics;
-            assert!(found.iter().all(|it| !it.field.contains(&key)), "{key}: {found:?}");
+            assert!(
+                found.iter().all(|it| !it.field.contains(&key)),
+                "{key}: {found:?}"
+            );
         }
         checked.push(row.name);
     }
-    assert!(["auth-realm", "auth-signin", "limit-key"].iter().all(|it| checked.contains(it)));
+    assert!(
+        ["auth-realm", "auth-signin", "limit-key"]
+            .iter()
+            .all(|it| checked.contains(it))
+    );
 }

@@ -36,8 +36,14 @@ impl StatedLogin {
     pub fn finish(self) -> Option<Box<Login>> {
         let parameter = self.sign_in_parameter.as_deref().unwrap_or("rd");
         let lifetime = Duration::from_secs(5 * 60);
-        let usual =
-            || [StatusCode::OK, StatusCode::ACCEPTED, StatusCode::UNAUTHORIZED].map(|it| (it, lifetime));
+        let usual = || {
+            [
+                StatusCode::OK,
+                StatusCode::ACCEPTED,
+                StatusCode::UNAUTHORIZED,
+            ]
+            .map(|it| (it, lifetime))
+        };
         let lifetimes = self.cache_lifetimes.unwrap_or_else(|| usual().into());
         Some(Box::new(Login {
             url: self.url?,
@@ -60,7 +66,10 @@ impl StatedLogin {
 /// Adds `parameter` with the URL of the request, unless `url` already contains it.
 fn with_return(url: &str, parameter: &str) -> String {
     let query = url.split_once('?').map_or("", |(_, query)| query);
-    if query.split('&').any(|pair| pair.split('=').next() == Some(parameter)) {
+    if query
+        .split('&')
+        .any(|pair| pair.split('=').next() == Some(parameter))
+    {
         return url.to_owned();
     }
     let separator = if url.contains('?') { '&' } else { '?' };
@@ -75,8 +84,16 @@ mod tests {
     fn adds_the_return_url_to_the_sign_in_page() {
         let there = "$scheme://$http_host$escaped_request_uri";
         for (url, parameter, expected) in [
-            ("https://a.test/start", "rd", format!("https://a.test/start?rd={there}")),
-            ("https://a.test/start?x=1", "to", format!("https://a.test/start?x=1&to={there}")),
+            (
+                "https://a.test/start",
+                "rd",
+                format!("https://a.test/start?rd={there}"),
+            ),
+            (
+                "https://a.test/start?x=1",
+                "to",
+                format!("https://a.test/start?x=1&to={there}"),
+            ),
             (
                 "https://a.test/start?rd=$escaped_request_uri",
                 "rd",

@@ -16,6 +16,11 @@ impl Mirroring {
     /// `None` without `mirror-target`.
     pub fn finish(self) -> Option<Box<StatedMirror>> {
         let (url, server) = self.target?;
-        Some(Box::new(StatedMirror { url, server, host: self.host, gets_body: !self.is_without_body }))
+        Some(Box::new(StatedMirror {
+            url,
+            server,
+            host: self.host,
+            gets_body: !self.is_without_body,
+        }))
     }
 }

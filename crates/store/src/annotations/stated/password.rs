@@ -16,8 +16,18 @@ pub struct Auth {
 impl Auth {
     /// `None` if no password is required.
     pub fn finish(self) -> Option<Password> {
-        let Self { is_digest, secret, is_map, realm } = self;
+        let Self {
+            is_digest,
+            secret,
+            is_map,
+            realm,
+        } = self;
         let is_required = is_digest.is_some() || secret.is_some();
-        is_required.then_some(Password { secret, is_map, is_digest: is_digest == Some(true), realm })
+        is_required.then_some(Password {
+            secret,
+            is_map,
+            is_digest: is_digest == Some(true),
+            realm,
+        })
     }
 }

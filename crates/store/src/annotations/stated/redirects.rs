@@ -21,18 +21,32 @@ impl Redirects {
     pub fn of_all(&self) -> Option<Arc<Redirect>> {
         let (location, status) = match (&self.temporary, &self.permanent) {
             (Some(location), _) => (location, self.temporary_status.unwrap_or(StatusCode::FOUND)),
-            (None, Some(location)) => {
-                (location, self.permanent_status.unwrap_or(StatusCode::MOVED_PERMANENTLY))
-            }
+            (None, Some(location)) => (
+                location,
+                self.permanent_status
+                    .unwrap_or(StatusCode::MOVED_PERMANENTLY),
+            ),
             (None, None) => return None,
         };
-        let location = if self.relative { location.clone() } else { location.clone().absolute() };
-        Some(Arc::new(Redirect { status, location, is_guard: true }))
+        let location = if self.relative {
+            location.clone()
+        } else {
+            location.clone().absolute()
+        };
+        Some(Arc::new(Redirect {
+            status,
+            location,
+            is_guard: true,
+        }))
     }
 
     /// Returns the redirect for `/`.
     pub fn of_root(&self) -> Option<Arc<Redirect>> {
         let location = self.app_root.clone()?.absolute();
-        Some(Arc::new(Redirect { status: StatusCode::FOUND, location, is_guard: false }))
+        Some(Arc::new(Redirect {
+            status: StatusCode::FOUND,
+            location,
+            is_guard: false,
+        }))
     }
 }

@@ -16,8 +16,13 @@ pub struct StatedReplacements {
 impl StatedReplacements {
     pub fn finish(self) -> Replacements {
         let part = ResponsePart::Redirect;
-        let redirect =
-            |from: Option<_>| from.zip(self.redirect_to).map(|(from, to)| Replacement { part, from, to });
-        self.cookies.into_iter().chain(self.redirect_from.map(|from| (part, redirect(from)))).collect()
+        let redirect = |from: Option<_>| {
+            from.zip(self.redirect_to)
+                .map(|(from, to)| Replacement { part, from, to })
+        };
+        self.cookies
+            .into_iter()
+            .chain(self.redirect_from.map(|from| (part, redirect(from))))
+            .collect()
     }
 }

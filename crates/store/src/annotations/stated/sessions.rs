@@ -18,12 +18,31 @@ pub struct Sessions {
 
 impl Sessions {
     pub fn hashing(&self) -> Option<Arc<Hashing>> {
-        let subset = if self.has_subsets { self.subset_size.unwrap_or(3) } else { 1 };
-        self.hash_by.clone().map(|key| Arc::new(Hashing { key, subset }))
+        let subset = if self.has_subsets {
+            self.subset_size.unwrap_or(3)
+        } else {
+            1
+        };
+        self.hash_by
+            .clone()
+            .map(|key| Arc::new(Hashing { key, subset }))
     }
 
     pub fn finish(self) -> Option<Arc<Affinity>> {
-        let Self { by_cookie, mode, change_on_failure, cookie, .. } = self;
-        by_cookie.then(|| Arc::new(Affinity { mode, change_on_failure, cookie, ..Affinity::default() }))
+        let Self {
+            by_cookie,
+            mode,
+            change_on_failure,
+            cookie,
+            ..
+        } = self;
+        by_cookie.then(|| {
+            Arc::new(Affinity {
+                mode,
+                change_on_failure,
+                cookie,
+                ..Affinity::default()
+            })
+        })
     }
 }

@@ -82,8 +82,8 @@ const SCALARS: &[&str] = &[
 ];
 
 const SYNTAX: &[&str] = &[
-    " ", "  ", "\n", "\n ", "\n  ", "\n    ", ":", ": ", ":\n", "- ", "-", "\n- ", ",", ", ", "[", "]", "{",
-    "}", "#", " #", "'", "\"", "&a ", "*a", "!", "|", "? ", "\t", "\n---\n", "",
+    " ", "  ", "\n", "\n ", "\n  ", "\n    ", ":", ": ", ":\n", "- ", "-", "\n- ", ",", ", ", "[",
+    "]", "{", "}", "#", " #", "'", "\"", "&a ", "*a", "!", "|", "? ", "\t", "\n---\n", "",
 ];
 
 #[test]
@@ -97,8 +97,16 @@ fn ordinary_manifests_are_accepted() {
 #[test]
 fn scalars_have_the_type_that_the_complete_parser_finds() {
     for scalar in SCALARS {
-        for form in ["a: @", "@: a", "a: [@]", "a: [@, b]", "a: {@: @}", "a:\n- @", "a:\n- @: @", "a: {b: @}"]
-        {
+        for form in [
+            "a: @",
+            "@: a",
+            "a: [@]",
+            "a: [@, b]",
+            "a: {@: @}",
+            "a:\n- @",
+            "a:\n- @: @",
+            "a: {b: @}",
+        ] {
             compare_parsers(&format!(
                 "padding: a-text-that-makes-room-for-values\n{}",
                 form.replace('@', scalar)
@@ -113,8 +121,12 @@ fn documents_near_a_limit_are_declined() {
     for text in [
         format!("a: [{}x]", "x,".repeat(100)),
         format!("{padding}a: {}{}", "[".repeat(30), "]".repeat(30)),
-        (0..30).map(|depth| format!("{}key:\n", " ".repeat(depth))).collect(),
-        (0..70).map(|number| format!("key{number}: value\n")).collect(),
+        (0..30)
+            .map(|depth| format!("{}key:\n", " ".repeat(depth)))
+            .collect(),
+        (0..70)
+            .map(|number| format!("key{number}: value\n"))
+            .collect(),
         format!("{}: a", "k".repeat(1025)),
         padding.repeat(2),
     ] {

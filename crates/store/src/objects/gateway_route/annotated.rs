@@ -22,12 +22,18 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
 
 pub(in crate::objects) fn read_all(owner: &Owner, metadata: &Metadata) -> RouteSet {
     let object = ObjectRef::new(owner.kind, &owner.name);
-    let mut ignored: Vec<_> = annotations::misplaced::among_labels(&object, &metadata.labels).collect();
+    let mut ignored: Vec<_> =
+        annotations::misplaced::among_labels(&object, &metadata.labels).collect();
     let mut supported = metadata.annotations.clone();
     supported.retain(|key, _| {
-        let hint = match key.split_once('/').map(|(prefix, name)| (prefix, alternative_to(name))) {
+        let hint = match key
+            .split_once('/')
+            .map(|(prefix, name)| (prefix, alternative_to(name)))
+        {
             Some((OWN_PREFIX | NGINX_PREFIX, Some(alternative))) => alternative,
-            Some((NGINX_PREFIX, None)) if !annotations::closes_route(key) => "use the prefix portcullis.dev",
+            Some((NGINX_PREFIX, None)) if !annotations::closes_route(key) => {
+                "use the prefix portcullis.dev"
+            }
             _ => return true,
         };
         let field = annotations::field_of_key(key);
@@ -41,7 +47,12 @@ pub(in crate::objects) fn read_all(owner: &Owner, metadata: &Metadata) -> RouteS
         ));
         false
     });
-    let mut read = annotations::read(&object, &supported, &AnnotationOptions::with_prefix(OWN_PREFIX), &[]);
+    let mut read = annotations::read(
+        &object,
+        &supported,
+        &AnnotationOptions::with_prefix(OWN_PREFIX),
+        &[],
+    );
     // Enables `proxy-protocol`.
     read.stated.is_passed_through = matches!(owner.kind, Kind::TlsRoute | Kind::TcpRoute);
     let (_, mut effects, host_effects) = read.stated.finish(&[]);

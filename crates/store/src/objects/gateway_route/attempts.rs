@@ -18,26 +18,37 @@ const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(super) fn decode(rule: &Field<'_>) -> Result<Option<Arc<AttemptRules>>, Unsupported> {
     let timeouts = rule.member("timeouts");
-    let limit = |timeout: Duration| if timeout.is_zero() { UNLIMITED } else { timeout };
+    let limit = |timeout: Duration| {
+        if timeout.is_zero() {
+            UNLIMITED
+        } else {
+            timeout
+        }
+    };
     let mut rules = AttemptRules {
         request_timeout: duration(&timeouts, "request")?.map(limit),
         backend_timeout: duration(&timeouts, "backendRequest")?.map(limit),
         ..AttemptRules::default()
     };
     if let Some(retry) = rule.get("retry") {
-        rules.retries = number(&retry.member("attempts"))?.unwrap_or(1).min(MAX_RETRIES);
+        rules.retries = number(&retry.member("attempts"))?
+            .unwrap_or(1)
+            .min(MAX_RETRIES);
         rules.backoff = duration(&retry, "backoff")?.unwrap_or(DEFAULT_BACKOFF);
         for code in list(&retry.member("codes")) {
             let status = number(&code)?.and_then(|code| StatusCode::from_u16(code).ok());
-            rules.statuses.push(status.ok_or("a status code in retry.codes is invalid")?);
+            rules
+                .statuses
+                .push(status.ok_or("a status code in retry.codes is invalid")?);
         }
     }
     Ok((rules != AttemptRules::default()).then(|| rules.into()))
 }
 
 pub(super) fn duration(field: &Field<'_>, key: &str) -> Result<Option<Duration>, Unsupported> {
-    let parse =
-        |text| parse_duration(text).ok_or_else(|| format!("{} is not a duration", quoted(text)).into());
+    let parse = |text| {
+        parse_duration(text).ok_or_else(|| format!("{} is not a duration", quoted(text)).into())
+    };
     text(field, key).map(parse).transpose()
 }
 
@@ -47,7 +58,9 @@ fn parse_duration(text: &str) -> Option<Duration> {
     while !rest.is_empty() {
         let digits = rest.find(|char: char| !char.is_ascii_digit())?;
         let (number, unit) = rest.split_at_checked(digits)?;
-        let end = unit.find(|char: char| char.is_ascii_digit()).unwrap_or(unit.len());
+        let end = unit
+            .find(|char: char| char.is_ascii_digit())
+            .unwrap_or(unit.len());
         let (unit, after) = unit.split_at_checked(end)?;
         let number = number.parse::<u64>().ok().filter(|_| digits <= 5)?;
         total += match unit {
@@ -68,10 +81,27 @@ mod tests {
 
     #[test]
     fn durations_have_several_units() {
-        for (text, milliseconds) in [("500ms", 500), ("1m30s", 90_000), ("0s", 0), ("1h2m3s4ms", 3_723_004)] {
-            assert_eq!(parse_duration(text), Some(Duration::from_millis(milliseconds)), "{text}");
+        for (text, milliseconds) in [
+            ("500ms", 500),
+            ("1m30s", 90_000),
+            ("0s", 0),
+            ("1h2m3s4ms", 3_723_004),
+        ] {
+            assert_eq!(
+                parse_duration(text),
+                Some(Duration::from_millis(milliseconds)),
+                "{text}"
+            );
         }
-        for text in ["", "5", "s", "1.5s", "1d", "100000h", "18446744073709551615s1s"] {
+        for text in [
+            "",
+            "5",
+            "s",
+            "1.5s",
+            "1d",
+            "100000h",
+            "18446744073709551615s1s",
+        ] {
             assert_eq!(parse_duration(text), None, "{text}");
         }
     }

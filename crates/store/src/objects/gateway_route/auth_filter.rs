@@ -17,7 +17,10 @@ const MAX_FILTERS: usize = 16;
 const MAX_NAMES: usize = 64;
 
 /// `filters.requests` of a listener in `namespace`.
-pub fn of_listener(listener: &Field<'_>, namespace: &str) -> Result<Vec<AuthFilterRef>, Unsupported> {
+pub fn of_listener(
+    listener: &Field<'_>,
+    namespace: &str,
+) -> Result<Vec<AuthFilterRef>, Unsupported> {
     let (phases, mut all) = (listener.member("filters"), Vec::new());
     let requests = phases.member("requests");
     for item in list(&requests) {
@@ -25,7 +28,10 @@ pub fn of_listener(listener: &Field<'_>, namespace: &str) -> Result<Vec<AuthFilt
             return Err(format!("{phases} requires the protocol HTTP or HTTPS").into());
         }
         if text(&item, "type") != Some("ExternalAuth") || item.get("extensionRef").is_some() {
-            return Err(format!("{item} is not supported: listeners only have ExternalAuth filters").into());
+            return Err(format!(
+                "{item} is not supported: listeners only have ExternalAuth filters"
+            )
+            .into());
         }
         add(&item, namespace, &[], &mut all)?;
     }
@@ -40,7 +46,9 @@ pub(super) fn add(
     all: &mut Vec<AuthFilterRef>,
 ) -> Result<(), Unsupported> {
     if all.len() >= MAX_FILTERS {
-        return Err(format!("{item} exceeds the limit of {MAX_FILTERS} ExternalAuth filters").into());
+        return Err(
+            format!("{item} exceeds the limit of {MAX_FILTERS} ExternalAuth filters").into(),
+        );
     }
     let auth = item.member("externalAuth");
     let (protocol, options, other) = match text(&auth, "protocol") {
@@ -49,7 +57,11 @@ pub(super) fn add(
         _ => return Err(format!("{auth} needs the protocol HTTP or GRPC").into()),
     };
     if let Some(field) = auth.get(other) {
-        return Err(format!("{field} requires the protocol {}", other.to_ascii_uppercase()).into());
+        return Err(format!(
+            "{field} requires the protocol {}",
+            other.to_ascii_uppercase()
+        )
+        .into());
     }
     let max_body: u64 = number(&auth.member("forwardBody").member("maxSize"))?.unwrap_or(0);
     let filter = AuthFilter {
@@ -71,7 +83,8 @@ pub fn check_size(item: &Field<'_>, diagnostics: &mut Diagnostics) {
     let body = auth.member("forwardBody");
     let size = body.member("maxSize");
     if number::<u64>(&size).is_ok_and(|size| size > Some(MAX_FORWARDED_BODY)) {
-        let message = format!("bodies above {MAX_FORWARDED_BODY} bytes get 413 regardless: lower maxSize");
+        let message =
+            format!("bodies above {MAX_FORWARDED_BODY} bytes get 413 regardless: lower maxSize");
         diagnostics.warning(&size, Reason::IneffectiveFilter, message);
     }
 }
@@ -84,9 +97,15 @@ fn http(options: &Field<'_>) -> Result<AuthProtocol, Unsupported> {
     let response_fields = names(&listed)?;
     if let Some(name) = response_fields.iter().find(|name| is_control_field(name)) {
         let name = quoted(name.as_str());
-        return Err(format!("{listed} must not contain {name}, which controls the request: remove it").into());
+        return Err(format!(
+            "{listed} must not contain {name}, which controls the request: remove it"
+        )
+        .into());
     }
-    Ok(AuthProtocol::Http { prefix: prefix.trim_end_matches('/').into(), response_fields })
+    Ok(AuthProtocol::Http {
+        prefix: prefix.trim_end_matches('/').into(),
+        response_fields,
+    })
 }
 
 fn names(listed: &Field<'_>) -> Result<Box<[HeaderName]>, Unsupported> {
@@ -101,7 +120,9 @@ fn backend(reference: &Field<'_>, namespace: &str) -> Result<BackendRef, Unsuppo
     let unused = &mut Diagnostics::new();
     let to = decode_referent(reference, "Service", namespace, unused);
     let port = reference.get("port").and_then(|port| port.port(unused));
-    let to = to.filter(|_| port.is_some()).ok_or_else(|| format!("{reference} needs a name and a port"))?;
+    let to = to
+        .filter(|_| port.is_some())
+        .ok_or_else(|| format!("{reference} needs a name and a port"))?;
     let (group, kind, name) = (to.group, to.kind, to.name);
     Ok(BackendRef {
         group,

@@ -21,8 +21,11 @@ pub(super) fn of_rule(kind: Kind, rule: &Element<'_>, patterns: &PatternText) ->
     let mut all = Vec::new();
     for item in items(meant(rule, "matches")) {
         let (conditions, written) = conditions(kind, item, patterns);
-        let paths =
-            if kind == Kind::GrpcRoute { grpc_paths(item, patterns) } else { http_paths(item, patterns) };
+        let paths = if kind == Kind::GrpcRoute {
+            grpc_paths(item, patterns)
+        } else {
+            http_paths(item, patterns)
+        };
         let written = (written != Specificity::of(&conditions)).then_some(written);
         all.extend(paths.into_iter().map(|path| RuleMatch {
             conditions: conditions.clone(),
@@ -35,10 +38,18 @@ pub(super) fn of_rule(kind: Kind, rule: &Element<'_>, patterns: &PatternText) ->
 
 /// The value of `key`, or of a misspelling of it.
 fn meant<'a>(map: &'a Element<'a>, key: &str) -> Option<&'a Element<'a>> {
-    let Element::Map(entries) = map else { return None };
-    let misspelled =
-        || entries.iter().find(|(name, _)| nearest(name, [key]).is_some()).map(|(_, value)| value);
-    map.get(key).or_else(misspelled).filter(|value| **value != Element::Null)
+    let Element::Map(entries) = map else {
+        return None;
+    };
+    let misspelled = || {
+        entries
+            .iter()
+            .find(|(name, _)| nearest(name, [key]).is_some())
+            .map(|(_, value)| value)
+    };
+    map.get(key)
+        .or_else(misspelled)
+        .filter(|value| **value != Element::Null)
 }
 
 fn text<'a>(map: &'a Element<'a>, key: &str) -> Option<&'a str> {
@@ -61,14 +72,20 @@ fn http_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     // With a wrong indentation, the fields of the path are those of the match.
     let path = meant(item, "path").unwrap_or(item);
     let kind = text(path, "type").or(text(item, "type"));
-    let value = path.text_at([]).or(text(path, "value")).or(text(item, "value"));
+    let value = path
+        .text_at([])
+        .or(text(path, "value"))
+        .or(text(item, "value"));
     let is_omitted = match path {
-        Element::Map(entries) => {
-            entries.iter().all(|(key, _)| ["type", "headers", "method", "queryParams"].contains(&&**key))
-        }
+        Element::Map(entries) => entries
+            .iter()
+            .all(|(key, _)| ["type", "headers", "method", "queryParams"].contains(&&**key)),
         _ => false,
     };
-    let Some(value) = value.or(is_omitted.then_some("/")).filter(|value| !value.is_empty()) else {
+    let Some(value) = value
+        .or(is_omitted.then_some("/"))
+        .filter(|value| !value.is_empty())
+    else {
         return vec![covering(ANY_PATH)];
     };
     let literal = |kind| RuleMatch::new(kind, &covering_path(value));
@@ -83,20 +100,32 @@ fn http_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
 }
 
 fn grpc_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
-    let Some(call) = meant(item, "method") else { return vec![RuleMatch::new(PathMatch::Prefix, "/")] };
-    let (kind, service, method) = (text(call, "type"), text(call, "service"), text(call, "method"));
+    let Some(call) = meant(item, "method") else {
+        return vec![RuleMatch::new(PathMatch::Prefix, "/")];
+    };
+    let (kind, service, method) = (
+        text(call, "type"),
+        text(call, "service"),
+        text(call, "method"),
+    );
     let is_unread = |key, text: Option<&str>| text.is_none() && meant(call, key).is_some();
-    if !matches!(call, Element::Map(_)) || is_unread("service", service) || is_unread("method", method) {
+    if !matches!(call, Element::Map(_))
+        || is_unread("service", service)
+        || is_unread("method", method)
+    {
         return vec![covering(ANY_PATH)];
     }
     matches::grpc_path(kind, service, method, patterns).map_or_else(
         |_| {
-            let start =
-                PathPattern::covering(&format!("/{}", service.unwrap_or_default().trim_start_matches('^')));
+            let start = PathPattern::covering(&format!(
+                "/{}",
+                service.unwrap_or_default().trim_start_matches('^')
+            ));
             let wide = with_pattern(&matches::grpc_expression(service, method), start);
             // Its type may be a misspelled `Exact`.
             let exact = matches::grpc_path(None, service, method, patterns).ok();
-            let exact = exact.filter(|it| it.kind == PathMatch::Exact && kind != Some("RegularExpression"));
+            let exact =
+                exact.filter(|it| it.kind == PathMatch::Exact && kind != Some("RegularExpression"));
             exact.into_iter().chain([wide]).collect()
         },
         |valid| vec![valid],
@@ -108,14 +137,25 @@ fn conditions(kind: Kind, item: &Element<'_>, patterns: &PatternText) -> (Condit
     let method = meant(item, "method").filter(|_| kind != Kind::GrpcRoute);
     let [headers, query] = ["headers", "queryParams"].map(|key| {
         let mut seen = HashSet::new();
-        let key_of = |name: &str| if key == "headers" { name.to_ascii_lowercase() } else { name.to_owned() };
-        let named =
-            items(meant(item, key)).iter().map(|it| (text(it, "name").filter(|it| !it.is_empty()), it));
-        named.filter(|(name, _)| name.is_none_or(|name| seen.insert(key_of(name)))).collect::<Vec<_>>()
+        let key_of = |name: &str| {
+            if key == "headers" {
+                name.to_ascii_lowercase()
+            } else {
+                name.to_owned()
+            }
+        };
+        let named = items(meant(item, key))
+            .iter()
+            .map(|it| (text(it, "name").filter(|it| !it.is_empty()), it));
+        named
+            .filter(|(name, _)| name.is_none_or(|name| seen.insert(key_of(name))))
+            .collect::<Vec<_>>()
     });
     let value = |condition: &Element<'_>| {
         let decode = |value| matches::value_match(text(condition, "type"), value, patterns).ok();
-        text(condition, "value").and_then(decode).unwrap_or(ValueMatch::Any)
+        text(condition, "value")
+            .and_then(decode)
+            .unwrap_or(ValueMatch::Any)
     };
     let conditions = Conditions {
         method: method.and_then(|it| matches::method(&it.text_at([])?.to_ascii_uppercase()).ok()),
@@ -123,7 +163,13 @@ fn conditions(kind: Kind, item: &Element<'_>, patterns: &PatternText) -> (Condit
             .iter()
             .filter_map(|(name, it)| Some((header_name((*name)?).ok()?, value(it))))
             .collect(),
-        query: query.iter().filter_map(|(name, it)| Some(((*name)?.into(), value(it)))).collect(),
+        query: query
+            .iter()
+            .filter_map(|(name, it)| Some(((*name)?.into(), value(it))))
+            .collect(),
     };
-    (conditions, Specificity::new(method.is_some(), headers.len(), query.len()))
+    (
+        conditions,
+        Specificity::new(method.is_some(), headers.len(), query.len()),
+    )
 }

@@ -51,12 +51,20 @@ pub(super) fn decode_backend(
         _ => 1,
     };
     let mut filters = Filters::default();
-    let unsupported = decode_filters(item, context, &mut filters).err().or_else(|| {
-        let is_misplaced = !filters.auth.is_empty();
-        is_misplaced.then(|| "ExternalAuth is not supported on a backendRef: move it to the rule".into())
-    });
+    let unsupported = decode_filters(item, context, &mut filters)
+        .err()
+        .or_else(|| {
+            let is_misplaced = !filters.auth.is_empty();
+            is_misplaced.then(|| {
+                "ExternalAuth is not supported on a backendRef: move it to the rule".into()
+            })
+        });
     if let Some(unsupported) = &unsupported {
-        diagnostics.error(item, Reason::UnsupportedValue, format!("{unsupported}; its requests get 500"));
+        diagnostics.error(
+            item,
+            Reason::UnsupportedValue,
+            format!("{unsupported}; its requests get 500"),
+        );
     }
     let port = item.get("port").and_then(|port| port.port(diagnostics));
     Some(BackendRef {
@@ -75,7 +83,9 @@ pub(super) fn decode_filters(
     context: FilterContext<'_>,
     filters: &mut Filters,
 ) -> Result<(), Unsupported> {
-    let Some(listed) = item.get("filters") else { return Ok(()) };
+    let Some(listed) = item.get("filters") else {
+        return Ok(());
+    };
     filters.size = listed.element().size();
     let (mut headers, mut edits) = (HeaderRules::default(), Vec::new());
     for item in list(&listed) {
@@ -83,41 +93,68 @@ pub(super) fn decode_filters(
         match kind {
             "RequestHeaderModifier" => {
                 let modifier = item.member("requestHeaderModifier");
-                let (set, added) = (named_values(&modifier, "set")?, named_values(&modifier, "add")?);
+                let (set, added) = (
+                    named_values(&modifier, "set")?,
+                    named_values(&modifier, "add")?,
+                );
                 let removed = header_names(&modifier.member("remove"))?;
-                headers.request.extend(set.iter().map(|(name, value)| (name.clone(), literal(value))));
+                headers.request.extend(
+                    set.iter()
+                        .map(|(name, value)| (name.clone(), literal(value))),
+                );
                 headers.added.extend(added.iter().cloned());
-                headers.request.extend(removed.iter().map(|name| (name.clone(), RequestText::literal(""))));
-                edits.extend(set.into_iter().map(|(name, value)| FieldEdit::Set(name, value)));
-                edits.extend(added.into_iter().map(|(name, value)| FieldEdit::Add(name, value)));
+                headers.request.extend(
+                    removed
+                        .iter()
+                        .map(|name| (name.clone(), RequestText::literal(""))),
+                );
+                edits.extend(
+                    set.into_iter()
+                        .map(|(name, value)| FieldEdit::Set(name, value)),
+                );
+                edits.extend(
+                    added
+                        .into_iter()
+                        .map(|(name, value)| FieldEdit::Add(name, value)),
+                );
                 edits.extend(removed.into_iter().map(FieldEdit::Remove));
             }
             "ResponseHeaderModifier" => {
                 let modifier = item.member("responseHeaderModifier");
                 let set = named_values(&modifier, "set")?.into_iter();
-                headers.response.extend(set.map(|(name, value)| ResponseRule::Set(name, literal(&value))));
+                headers
+                    .response
+                    .extend(set.map(|(name, value)| ResponseRule::Set(name, literal(&value))));
                 let added = named_values(&modifier, "add")?.into_iter();
                 headers
                     .response
                     .extend(added.map(|(name, value)| ResponseRule::Append(name, literal(&value))));
-                headers
-                    .response
-                    .extend(header_names(&modifier.member("remove"))?.into_iter().map(ResponseRule::Remove));
+                headers.response.extend(
+                    header_names(&modifier.member("remove"))?
+                        .into_iter()
+                        .map(ResponseRule::Remove),
+                );
             }
             "RequestRedirect" => {
-                filters.redirect = Some(decode_redirect(&item.member("requestRedirect"), context)?.into())
+                filters.redirect =
+                    Some(decode_redirect(&item.member("requestRedirect"), context)?.into())
             }
-            "RequestMirror" => filters.mirrors.push(decode_mirror(&item.member("requestMirror"), context)?),
+            "RequestMirror" => filters
+                .mirrors
+                .push(decode_mirror(&item.member("requestMirror"), context)?),
             "URLRewrite" => {
                 let rewrite = item.member("urlRewrite");
                 if let Some(host) = text(&rewrite, "hostname") {
-                    filters.host = Some(HeaderValue::from_str(host).map_err(|_| "the hostname is invalid")?);
+                    filters.host =
+                        Some(HeaderValue::from_str(host).map_err(|_| "the hostname is invalid")?);
                 }
                 filters.path = decode_path(&rewrite, context)?.or(filters.path.take());
             }
             "CORS" => filters.cors = Some(Arc::new(decode_cors(&item.member("cors"))?)),
             "ExtensionRef" => return Err(about_extension(&item.member("extensionRef"))),
-            "ExternalAuth" => auth_filter::add(&item, context.namespace, &edits, &mut filters.auth)?,
+            "ExternalAuth" => {
+                auth_filter::add(&item, context.namespace, &edits, &mut filters.auth)?
+            }
             other => return Err(format!("filters of type {other} are not supported").into()),
         }
         for (other, key) in FILTER_FIELDS {
@@ -126,7 +163,12 @@ pub(super) fn decode_filters(
             }
         }
     }
-    filters.late_edits = edits.split_off(filters.auth.last().map_or(0, |last| last.filter.edits.len()));
+    filters.late_edits = edits.split_off(
+        filters
+            .auth
+            .last()
+            .map_or(0, |last| last.filter.edits.len()),
+    );
     filters.headers = (!headers.is_empty()).then(|| Arc::new(headers));
     Ok(())
 }
@@ -134,15 +176,20 @@ pub(super) fn decode_filters(
 /// Stands for all filters of a rule and of its backends that may restrict access, also if they are invalid.
 pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
     let is_harmless = |filter: &&Element<'_>| {
-        let named = FILTER_FIELDS.iter().find(|(kind, _)| filter.get_str("type") == Some(kind));
+        let named = FILTER_FIELDS
+            .iter()
+            .find(|(kind, _)| filter.get_str("type") == Some(kind));
         named.is_some_and(|(_, key)| !["extensionRef", "externalAuth"].contains(key))
             && filter.get("externalAuth").is_none()
     };
     let mut services = Vec::new();
     for owner in [rule].into_iter().chain(rule.items_at(["backendRefs"])) {
-        let Element::Map(entries) = owner else { continue };
-        for (_, listed) in
-            entries.iter().filter(|(key, _)| key == "filters" || nearest(key, ["filters"]).is_some())
+        let Element::Map(entries) = owner else {
+            continue;
+        };
+        for (_, listed) in entries
+            .iter()
+            .filter(|(key, _)| key == "filters" || nearest(key, ["filters"]).is_some())
         {
             let filters = match listed {
                 Element::List(filters) => filters,
@@ -150,9 +197,10 @@ pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
                 single => std::slice::from_ref(single),
             };
             let guards = filters.iter().filter(|filter| !is_harmless(filter));
-            services.extend(
-                guards.map(|it| it.text_at(["externalAuth", "backendRef", "name"]).unwrap_or_default()),
-            );
+            services.extend(guards.map(|it| {
+                it.text_at(["externalAuth", "backendRef", "name"])
+                    .unwrap_or_default()
+            }));
         }
     }
     (!services.is_empty()).then(|| NamedGuard::external_auth(&services.join(",")))
@@ -160,8 +208,9 @@ pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
 
 fn about_extension(reference: &Field<'_>) -> Unsupported {
     let named = text(reference, "kind").zip(text(reference, "name"));
-    let named =
-        named.map(|(kind, name)| format!(" {}", quoted(&format!("{kind}/{name}")))).unwrap_or_default();
+    let named = named
+        .map(|(kind, name)| format!(" {}", quoted(&format!("{kind}/{name}"))))
+        .unwrap_or_default();
     format!(
         "the ExtensionRef filter{named} belongs to another implementation: replace it with a standard filter such as ExternalAuth, or \
          with annotations such as portcullis.dev/auth-url, allowlist-source-range or limit-rps"
@@ -173,16 +222,28 @@ fn literal(value: &HeaderValue) -> RequestText {
     RequestText::literal(&String::from_utf8_lossy(value.as_bytes()))
 }
 
-fn decode_mirror(mirror: &Field<'_>, context: FilterContext<'_>) -> Result<MirrorFilter, Unsupported> {
-    let backend = decode_backend(&mirror.member("backendRef"), context, &mut Diagnostics::new());
+fn decode_mirror(
+    mirror: &Field<'_>,
+    context: FilterContext<'_>,
+) -> Result<MirrorFilter, Unsupported> {
+    let backend = decode_backend(
+        &mirror.member("backendRef"),
+        context,
+        &mut Diagnostics::new(),
+    );
     let fraction = mirror.member("fraction");
     let denominator = number(&fraction.member("denominator"))?.unwrap_or(100);
     let numerator = number(&fraction.member("numerator"))?.unwrap_or(denominator);
-    let percent =
-        number(&mirror.member("percent"))?.map(|numerator| Fraction { numerator, denominator: 100 });
+    let percent = number(&mirror.member("percent"))?.map(|numerator| Fraction {
+        numerator,
+        denominator: 100,
+    });
     Ok(MirrorFilter {
         backend: backend.ok_or("the mirror has no valid backendRef")?,
-        fraction: percent.unwrap_or(Fraction { numerator, denominator }),
+        fraction: percent.unwrap_or(Fraction {
+            numerator,
+            denominator,
+        }),
     })
 }
 
@@ -190,13 +251,21 @@ fn decode_mirror(mirror: &Field<'_>, context: FilterContext<'_>) -> Result<Mirro
 fn decode_cors(cors: &Field<'_>) -> Result<Cors, Unsupported> {
     let texts = |key| -> Vec<String> {
         let field = cors.member(key);
-        let Element::List(items) = field.element() else { return Vec::new() };
-        let text =
-            |item: &Element<'_>| if let Element::String(text) = item { Some(text.to_string()) } else { None };
+        let Element::List(items) = field.element() else {
+            return Vec::new();
+        };
+        let text = |item: &Element<'_>| {
+            if let Element::String(text) = item {
+                Some(text.to_string())
+            } else {
+                None
+            }
+        };
         items.iter().filter_map(text).collect()
     };
     let joined = |key| {
-        HeaderValue::try_from(texts(key).join(", ")).map_err(|_| "a name in the CORS filter is invalid")
+        HeaderValue::try_from(texts(key).join(", "))
+            .map_err(|_| "a name in the CORS filter is invalid")
     };
     let origins = texts("allowOrigins");
     let origins = if origins.iter().any(|origin| origin == "*") {
@@ -227,8 +296,13 @@ fn decode_cors(cors: &Field<'_>) -> Result<Cors, Unsupported> {
     })
 }
 
-fn named_values(modifier: &Field<'_>, key: &str) -> Result<Vec<(HeaderName, HeaderValue)>, Unsupported> {
-    let Some(fields) = modifier.get(key) else { return Ok(Vec::new()) };
+fn named_values(
+    modifier: &Field<'_>,
+    key: &str,
+) -> Result<Vec<(HeaderName, HeaderValue)>, Unsupported> {
+    let Some(fields) = modifier.get(key) else {
+        return Ok(Vec::new());
+    };
     let read = |item: Field<'_>| {
         let value = HeaderValue::from_str(text(&item, "value").unwrap_or_default());
         let value = value.map_err(|_| "the value of a header field is invalid")?;
@@ -237,13 +311,18 @@ fn named_values(modifier: &Field<'_>, key: &str) -> Result<Vec<(HeaderName, Head
     list(&fields).map(read).collect()
 }
 
-fn decode_redirect(redirect: &Field<'_>, context: FilterContext<'_>) -> Result<RedirectFilter, Unsupported> {
+fn decode_redirect(
+    redirect: &Field<'_>,
+    context: FilterContext<'_>,
+) -> Result<RedirectFilter, Unsupported> {
     let status = match redirect.get("statusCode").map(|status| status.element()) {
         Some(Element::Integer(status)) => u16::try_from(*status).ok(),
         _ => Some(302),
     };
     let status = status.and_then(|status| StatusCode::from_u16(status).ok());
-    let status = status.filter(|status| status.is_redirection()).ok_or("the status code is invalid")?;
+    let status = status
+        .filter(|status| status.is_redirection())
+        .ok_or("the status code is invalid")?;
     let host = text(redirect, "hostname");
     if host.is_some_and(|host| !matches!(HostPattern::parse(host), Ok(HostPattern::Exact(_)))) {
         return Err("the hostname is invalid".into());
@@ -252,7 +331,9 @@ fn decode_redirect(redirect: &Field<'_>, context: FilterContext<'_>) -> Result<R
         None => None,
         Some(scheme) if scheme.eq_ignore_ascii_case("http") => Some(false),
         Some(scheme) if scheme.eq_ignore_ascii_case("https") => Some(true),
-        Some(other) => return Err(format!("the scheme {} is not http or https", quoted(other)).into()),
+        Some(other) => {
+            return Err(format!("the scheme {} is not http or https", quoted(other)).into());
+        }
     };
     let port = number::<u16>(&redirect.member("port"))?;
     if port == Some(0) {
@@ -267,14 +348,17 @@ fn decode_redirect(redirect: &Field<'_>, context: FilterContext<'_>) -> Result<R
     })
 }
 
-fn decode_path(field: &Field<'_>, context: FilterContext<'_>) -> Result<Option<PathFilter>, Unsupported> {
+fn decode_path(
+    field: &Field<'_>,
+    context: FilterContext<'_>,
+) -> Result<Option<PathFilter>, Unsupported> {
     let path = field.member("path");
     let checked = |value: Option<&str>| -> Result<Box<str>, Unsupported> {
         match value.unwrap_or_default() {
             "" => Ok("".into()),
-            value => {
-                Ok(configured_path(value).map_err(|error| format!("the path is invalid: {error}"))?.into())
-            }
+            value => Ok(configured_path(value)
+                .map_err(|error| format!("the path is invalid: {error}"))?
+                .into()),
         }
     };
     match (text(&path, "type"), text(&path, "replaceFullPath"), text(&path, "replacePrefixMatch")) {

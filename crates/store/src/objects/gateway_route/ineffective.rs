@@ -47,7 +47,11 @@ fn warn(diagnostics: &mut Diagnostics, field: &Field<'_>, message: impl Into<Str
 }
 
 fn redirects(owner: &Field<'_>) -> bool {
-    owner.element().items_at(["filters"]).iter().any(|it| it.get_str("type") == Some("RequestRedirect"))
+    owner
+        .element()
+        .items_at(["filters"])
+        .iter()
+        .any(|it| it.get_str("type") == Some("RequestRedirect"))
 }
 
 fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagnostics) {
@@ -63,7 +67,11 @@ fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagn
         }
         match kind {
             "RequestHeaderModifier" | "RequestMirror" | "URLRewrite" if is_redirected => {
-                warn(diagnostics, &filter, format!("{kind} has no effect with RequestRedirect: remove it"));
+                warn(
+                    diagnostics,
+                    &filter,
+                    format!("{kind} has no effect with RequestRedirect: remove it"),
+                );
             }
             "RequestHeaderModifier" => {
                 check_headers(&filter.member("requestHeaderModifier"), true, diagnostics)
@@ -100,32 +108,58 @@ fn check_headers(modifier: &Field<'_>, is_request: bool, diagnostics: &mut Diagn
                 "belongs to the framing or the connection, and cannot be set: remove the entry"
             } else if is_request && name == "host" && action != "set" {
                 "is required exactly once: use URLRewrite to change it"
-            } else if is_written && text(&entry, "value").unwrap_or_default().trim_ascii().is_empty() {
+            } else if is_written
+                && text(&entry, "value")
+                    .unwrap_or_default()
+                    .trim_ascii()
+                    .is_empty()
+            {
                 "has an empty value: set one, or use remove"
             } else if !seen.insert(name) {
                 "has several entries, which can override each other: keep one, with the values separated by commas"
             } else {
                 continue;
             };
-            warn(diagnostics, &entry, format!("the header {} {problem}", quoted(written)));
+            warn(
+                diagnostics,
+                &entry,
+                format!("the header {} {problem}", quoted(written)),
+            );
         }
     }
 }
 
 fn check_mirror(mirror: &Field<'_>, diagnostics: &mut Diagnostics) {
-    if let Some(fraction) = mirror.get("fraction").filter(|_| mirror.get("percent").is_some()) {
-        warn(diagnostics, &fraction, "fraction has no effect with percent: remove one of them");
+    if let Some(fraction) = mirror
+        .get("fraction")
+        .filter(|_| mirror.get("percent").is_some())
+    {
+        warn(
+            diagnostics,
+            &fraction,
+            "fraction has no effect with percent: remove one of them",
+        );
     }
     if let Some(weight) = mirror.member("backendRef").get("weight") {
-        warn(diagnostics, &weight, "the weight of a mirror has no effect: use percent");
+        warn(
+            diagnostics,
+            &weight,
+            "the weight of a mirror has no effect: use percent",
+        );
     }
 }
 
 fn check_cors(cors: &Field<'_>, diagnostics: &mut Diagnostics) {
     let exposed = cors.member("exposeHeaders");
-    let is_wildcard = |name: Field<'_>| matches!(name.element(), Element::String(name) if name == "*");
-    if cors.element().get("allowCredentials") == Some(&Element::Bool(true)) && list(&exposed).any(is_wildcard)
+    let is_wildcard =
+        |name: Field<'_>| matches!(name.element(), Element::String(name) if name == "*");
+    if cors.element().get("allowCredentials") == Some(&Element::Bool(true))
+        && list(&exposed).any(is_wildcard)
     {
-        warn(diagnostics, &exposed, "browsers ignore * for requests with credentials: list the headers");
+        warn(
+            diagnostics,
+            &exposed,
+            "browsers ignore * for requests with credentials: list the headers",
+        );
     }
 }

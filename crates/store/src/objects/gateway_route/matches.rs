@@ -56,7 +56,12 @@ pub(super) fn decode(
     let value = text(&path, "value").unwrap_or("/");
     let decoded = if kind == Kind::GrpcRoute {
         let call = item.member("method");
-        grpc_path(text(&call, "type"), text(&call, "service"), text(&call, "method"), patterns)
+        grpc_path(
+            text(&call, "type"),
+            text(&call, "service"),
+            text(&call, "method"),
+            patterns,
+        )
     } else {
         http_path(text(&path, "type"), value, patterns)
     };
@@ -87,7 +92,8 @@ pub(super) fn http_path(
         "RegularExpression" => return pattern(value, patterns),
         other => return Err(format!("path matches of type {other} are not supported").into()),
     };
-    let canonical = canonical_path(value).map_err(|error| format!("the path is invalid: {error}"))?;
+    let canonical =
+        canonical_path(value).map_err(|error| format!("the path is invalid: {error}"))?;
     Ok(RuleMatch::new(kind, &canonical))
 }
 
@@ -102,11 +108,16 @@ pub(super) fn grpc_path(
     let pattern = |source: &str| pattern(source, patterns);
     match (kind.unwrap_or("Exact"), service, method) {
         (_, None, None) => Ok(RuleMatch::new(PathMatch::Prefix, "/")),
-        ("Exact", Some(service), None) => Ok(RuleMatch::new(PathMatch::Prefix, &format!("/{service}"))),
-        ("Exact", Some(service), Some(method)) => {
-            Ok(RuleMatch::new(PathMatch::Exact, &format!("/{service}/{method}")))
+        ("Exact", Some(service), None) => {
+            Ok(RuleMatch::new(PathMatch::Prefix, &format!("/{service}")))
         }
-        ("Exact", None, Some(method)) => pattern(&format!("/{ANY}/{}", regex_syntax::escape(method))),
+        ("Exact", Some(service), Some(method)) => Ok(RuleMatch::new(
+            PathMatch::Exact,
+            &format!("/{service}/{method}"),
+        )),
+        ("Exact", None, Some(method)) => {
+            pattern(&format!("/{ANY}/{}", regex_syntax::escape(method)))
+        }
         ("RegularExpression", service, method) => {
             // Unbalanced parentheses would end the groups of the whole expression.
             pattern(unanchored(service)).and(pattern(unanchored(method)))?;
@@ -121,7 +132,9 @@ pub(super) fn grpc_expression(service: Option<&str>, method: Option<&str>) -> St
 }
 
 fn unanchored(part: Option<&str>) -> &str {
-    part.unwrap_or(ANY).trim_start_matches('^').trim_end_matches('$')
+    part.unwrap_or(ANY)
+        .trim_start_matches('^')
+        .trim_end_matches('$')
 }
 
 fn pattern(source: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupported> {
@@ -130,17 +143,25 @@ fn pattern(source: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupporte
     }
     match PathPattern::whole(source) {
         Ok(pattern) => Ok(with_pattern(source, pattern)),
-        Err(error) => Err(format!("{} is not a valid regular expression: {error}", quoted(source)).into()),
+        Err(error) => Err(format!(
+            "{} is not a valid regular expression: {error}",
+            quoted(source)
+        )
+        .into()),
     }
 }
 
 pub(super) fn with_pattern(source: &str, pattern: PathPattern) -> RuleMatch {
-    RuleMatch { pattern: Some(Arc::new(pattern)), ..RuleMatch::new(PathMatch::Pattern, source) }
+    RuleMatch {
+        pattern: Some(Arc::new(pattern)),
+        ..RuleMatch::new(PathMatch::Pattern, source)
+    }
 }
 
 pub(super) fn method(name: &str) -> Result<Method, Unsupported> {
     let method = METHODS.into_iter().find(|method| method.as_str() == name);
-    method.ok_or_else(|| format!("the method {} is not one of the Gateway API", quoted(name)).into())
+    method
+        .ok_or_else(|| format!("the method {} is not one of the Gateway API", quoted(name)).into())
 }
 
 fn decode_conditions(item: &Field<'_>, patterns: &PatternText) -> Result<Conditions, Unsupported> {
@@ -152,7 +173,11 @@ fn decode_conditions(item: &Field<'_>, patterns: &PatternText) -> Result<Conditi
             query.push((name, decode_value(&item, patterns)?));
         }
     }
-    Ok(Conditions { method, headers: decode_headers(item, patterns)?, query: query.into() })
+    Ok(Conditions {
+        method,
+        headers: decode_headers(item, patterns)?,
+        query: query.into(),
+    })
 }
 
 /// Of a repeated name, the first condition counts.
@@ -171,7 +196,11 @@ fn decode_headers(
 }
 
 fn decode_value(item: &Field<'_>, patterns: &PatternText) -> Result<ValueMatch, Unsupported> {
-    value_match(text(item, "type"), text(item, "value").unwrap_or_default(), patterns)
+    value_match(
+        text(item, "type"),
+        text(item, "value").unwrap_or_default(),
+        patterns,
+    )
 }
 
 pub(super) fn value_match(
@@ -182,13 +211,22 @@ pub(super) fn value_match(
     match kind.unwrap_or("Exact") {
         "Exact" => Ok(ValueMatch::Exact(value.into())),
         "RegularExpression" if !patterns.add(value.len()) => Ok(ValueMatch::Any),
-        "RegularExpression" => {
-            BoundedRegex::with(value, Options { extent: Extent::Whole, ..Options::default() }, Bounds::USUAL)
-                .map(ValueMatch::Pattern)
-                .map_err(|error| {
-                    format!("{} is not a valid regular expression: {error}", quoted(value)).into()
-                })
-        }
+        "RegularExpression" => BoundedRegex::with(
+            value,
+            Options {
+                extent: Extent::Whole,
+                ..Options::default()
+            },
+            Bounds::USUAL,
+        )
+        .map(ValueMatch::Pattern)
+        .map_err(|error| {
+            format!(
+                "{} is not a valid regular expression: {error}",
+                quoted(value)
+            )
+            .into()
+        }),
         other => Err(format!("matches of type {other} are not supported").into()),
     }
 }

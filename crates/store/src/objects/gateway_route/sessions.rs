@@ -27,29 +27,51 @@ pub(super) fn decode(
     let id = text(rule, "name").map_or_else(|| rule.to_string(), str::to_owned);
     let generated = format!("session-{:016x}", hash(&[&route.to_string(), &id]));
     let warn = |problem: &Unsupported| {
-        diagnostics.warning(&field, Reason::UnsupportedValue, format!("{problem}; the rule has no sessions"))
+        diagnostics.warning(
+            &field,
+            Reason::UnsupportedValue,
+            format!("{problem}; the rule has no sessions"),
+        )
     };
-    affinity(&field, &generated).inspect_err(warn).ok().map(Arc::new)
+    affinity(&field, &generated)
+        .inspect_err(warn)
+        .ok()
+        .map(Arc::new)
 }
 
 fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported> {
-    let seconds =
-        |time: std::time::Duration| u32::try_from(time.as_millis().div_ceil(1000)).unwrap_or(u32::MAX);
-    let lifetime = duration(field, "absoluteTimeout")?.map(seconds).filter(|seconds| *seconds > 0);
-    let name = |options: &Field<'_>| {
-        text(options, "name").or(text(field, "sessionName")).unwrap_or(generated).to_owned()
+    let seconds = |time: std::time::Duration| {
+        u32::try_from(time.as_millis().div_ceil(1000)).unwrap_or(u32::MAX)
     };
-    let mut affinity =
-        Affinity { mode: AffinityMode::Persistent, change_on_failure: true, lifetime, ..Affinity::default() };
+    let lifetime = duration(field, "absoluteTimeout")?
+        .map(seconds)
+        .filter(|seconds| *seconds > 0);
+    let name = |options: &Field<'_>| {
+        text(options, "name")
+            .or(text(field, "sessionName"))
+            .unwrap_or(generated)
+            .to_owned()
+    };
+    let mut affinity = Affinity {
+        mode: AffinityMode::Persistent,
+        change_on_failure: true,
+        lifetime,
+        ..Affinity::default()
+    };
     match text(field, "type").unwrap_or("Cookie") {
         "Cookie" => {
-            let options = field.get("cookie").unwrap_or_else(|| field.member("cookieConfig"));
+            let options = field
+                .get("cookie")
+                .unwrap_or_else(|| field.member("cookieConfig"));
             affinity.cookie = cookie(&options, &name(&options), lifetime)?;
         }
         "Header" => {
             let name = header_name(&name(&field.member("header")))?;
             if is_control_field(&name) {
-                return Err(format!("the header {name} cannot carry a session: choose another name").into());
+                return Err(format!(
+                    "the header {name} cannot carry a session: choose another name"
+                )
+                .into());
             }
             affinity.header = Some(name);
         }
@@ -58,11 +80,19 @@ fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported>
     Ok(affinity)
 }
 
-fn cookie(options: &Field<'_>, name: &str, lifetime: Option<u32>) -> Result<SessionCookie, Unsupported> {
+fn cookie(
+    options: &Field<'_>,
+    name: &str,
+    lifetime: Option<u32>,
+) -> Result<SessionCookie, Unsupported> {
     // The names of cookies and of header fields are both tokens.
     HeaderName::try_from(name).map_err(|_| "the name of the cookie is invalid")?;
     let path = text(options, "path").unwrap_or("/");
-    if !path.starts_with('/') || path.bytes().any(|byte| byte == b';' || !byte.is_ascii_graphic()) {
+    if !path.starts_with('/')
+        || path
+            .bytes()
+            .any(|byte| byte == b';' || !byte.is_ascii_graphic())
+    {
         return Err("the path of the cookie is invalid".into());
     }
     let max_age = match text(options, "lifetimeType").unwrap_or("Session") {
@@ -70,5 +100,10 @@ fn cookie(options: &Field<'_>, name: &str, lifetime: Option<u32>) -> Result<Sess
         "Permanent" => Some(lifetime.ok_or("a Permanent cookie requires absoluteTimeout")?),
         _ => return Err("lifetimeType is not Session or Permanent".into()),
     };
-    Ok(SessionCookie { name: name.into(), path: Some(path.into()), max_age, ..SessionCookie::default() })
+    Ok(SessionCookie {
+        name: name.into(),
+        path: Some(path.into()),
+        max_age,
+        ..SessionCookie::default()
+    })
 }

@@ -37,5 +37,7 @@ pub(super) fn number<T: TryFrom<i64>>(field: &Field<'_>) -> Result<Option<T>, Un
         Element::Integer(number) => T::try_from(*number).ok(),
         _ => None,
     };
-    number.map(Some).ok_or_else(|| format!("{field} is not a number in the allowed range").into())
+    number
+        .map(Some)
+        .ok_or_else(|| format!("{field} is not a number in the allowed range").into())
 }

@@ -9,8 +9,8 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use ipnet::IpNet;
 use portcullis_base::diagnostics::Reason;
 use portcullis_snapshot::policies::{
-    Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch, Values,
-    canonical_network,
+    Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch,
+    Values, canonical_network,
 };
 
 use crate::objects::field::quoted;
@@ -43,7 +43,10 @@ pub fn decode(document: &Element<'_>) -> Result<Authorization, DocumentError> {
     diagnostics.be_strict();
     let policy = policy(&Field::root(document), &mut diagnostics);
     match diagnostics.into_list().into_iter().next() {
-        Some(first) => Err(DocumentError { field: first.field, problem: first.message }),
+        Some(first) => Err(DocumentError {
+            field: first.field,
+            problem: first.message,
+        }),
         None => Ok(policy),
     }
 }
@@ -72,12 +75,20 @@ fn policy(root: &Field<'_>, diagnostics: &mut Diagnostics) -> Authorization {
     message.leave_out(&ABOUT_DOCUMENT);
     let name = message.text("name", diagnostics);
     if name.is_empty() {
-        diagnostics.error(&root.member("name"), Reason::InvalidAuthorization, "the policy has no name");
+        diagnostics.error(
+            &root.member("name"),
+            Reason::InvalidAuthorization,
+            "the policy has no name",
+        );
     }
     let policy = Authorization {
         name: ObjectName::new(message.text("namespace", diagnostics), name),
         scope: message.scope(diagnostics),
-        action: message.choice("action", &[("ALLOW", Action::Allow), ("DENY", Action::Deny)], diagnostics),
+        action: message.choice(
+            "action",
+            &[("ALLOW", Action::Allow), ("DENY", Action::Deny)],
+            diagnostics,
+        ),
         groups: message.list("groups", diagnostics, group),
         dry_run: message.flag("dryRun", diagnostics),
     };
@@ -123,30 +134,48 @@ fn match_(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Match {
             conditions.push(Condition { negated, values });
         }
     }
-    Match { conditions: conditions.into() }
+    Match {
+        conditions: conditions.into(),
+    }
 }
 
 /// A base64 address of 4 or 16 bytes, and a prefix length.
 fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> IpNet {
     let mut message = Message::open(field, diagnostics);
-    let text = message.text("address", diagnostics).replace('-', "+").replace('_', "/");
+    let text = message
+        .text("address", diagnostics)
+        .replace('-', "+")
+        .replace('_', "/");
     let bytes = BASE64.decode(text).unwrap_or_default();
     let address = match (<[u8; 4]>::try_from(&*bytes), <[u8; 16]>::try_from(&*bytes)) {
         (Ok(v4), _) => IpAddr::from(v4),
         (_, Ok(v6)) => IpAddr::from(v6),
         _ => {
             let problem = "expected an address of 4 or 16 bytes in base64";
-            diagnostics.error(&field.member("address"), Reason::InvalidAuthorization, problem);
+            diagnostics.error(
+                &field.member("address"),
+                Reason::InvalidAuthorization,
+                problem,
+            );
             return IpNet::default();
         }
     };
-    let length = message.take("length").map_or(0, |length| number(&length, diagnostics));
+    let length = message
+        .take("length")
+        .map_or(0, |length| number(&length, diagnostics));
     message.close(diagnostics);
-    match u8::try_from(length).ok().and_then(|length| IpNet::new(address, length).ok()) {
+    match u8::try_from(length)
+        .ok()
+        .and_then(|length| IpNet::new(address, length).ok())
+    {
         Some(network) => canonical_network(network),
         None => {
             let problem = format!("the prefix length {length} is longer than the address");
-            diagnostics.error(&field.member("length"), Reason::InvalidAuthorization, problem);
+            diagnostics.error(
+                &field.member("length"),
+                Reason::InvalidAuthorization,
+                problem,
+            );
             IpNet::default()
         }
     }
@@ -219,7 +248,11 @@ fn list<T>(
     diagnostics: &mut Diagnostics,
     entry: impl Fn(&Field<'_>, &mut Diagnostics) -> T,
 ) -> Box<[T]> {
-    field.list(diagnostics, |item, diagnostics| Some(entry(item, diagnostics))).into()
+    field
+        .list(diagnostics, |item, diagnostics| {
+            Some(entry(item, diagnostics))
+        })
+        .into()
 }
 
 /// Fields of a protobuf message by their lowerCamelCase names. Invalid values are reported and replaced by the
@@ -234,7 +267,10 @@ impl<'a> Message<'a> {
         if !field.is_mapping(diagnostics) {
             return Self { fields };
         }
-        for (name, field) in field.entries(diagnostics).filter(|(_, field)| !field.is_null()) {
+        for (name, field) in field
+            .entries(diagnostics)
+            .filter(|(_, field)| !field.is_null())
+        {
             if fields.insert(lower_camel_case(name), field).is_some() {
                 diagnostics.error(&field, Reason::InvalidAuthorization, "duplicate field");
             }
@@ -243,7 +279,8 @@ impl<'a> Message<'a> {
     }
 
     fn leave_out(&mut self, names: &[&str]) {
-        self.fields.retain(|name, _| !names.contains(&name.as_str()));
+        self.fields
+            .retain(|name, _| !names.contains(&name.as_str()));
     }
 
     /// Reports the remaining fields as unknown.
@@ -258,11 +295,15 @@ impl<'a> Message<'a> {
     }
 
     fn text(&mut self, name: &str, diagnostics: &mut Diagnostics) -> &'a str {
-        self.take(name).and_then(|field| field.text(diagnostics)).unwrap_or_default()
+        self.take(name)
+            .and_then(|field| field.text(diagnostics))
+            .unwrap_or_default()
     }
 
     fn flag(&mut self, name: &str, diagnostics: &mut Diagnostics) -> bool {
-        self.take(name).and_then(|field| field.bool(diagnostics)).unwrap_or_default()
+        self.take(name)
+            .and_then(|field| field.bool(diagnostics))
+            .unwrap_or_default()
     }
 
     fn list<T>(
@@ -271,7 +312,9 @@ impl<'a> Message<'a> {
         diagnostics: &mut Diagnostics,
         entry: impl Fn(&Field<'_>, &mut Diagnostics) -> T,
     ) -> Box<[T]> {
-        self.take(name).map(|field| list(&field, diagnostics, entry)).unwrap_or_default()
+        self.take(name)
+            .map(|field| list(&field, diagnostics, entry))
+            .unwrap_or_default()
     }
 
     fn scope(&mut self, diagnostics: &mut Diagnostics) -> Scope {
@@ -290,17 +333,26 @@ impl<'a> Message<'a> {
         known: &[(&str, T)],
         diagnostics: &mut Diagnostics,
     ) -> T {
-        let Some(field) = self.take(name) else { return T::default() };
+        let Some(field) = self.take(name) else {
+            return T::default();
+        };
         let (found, given) = match field.element() {
             Element::String(text) => (known.iter().find(|(name, _)| name == text), quoted(text)),
-            Element::Integer(number) => {
-                (usize::try_from(*number).ok().and_then(|number| known.get(number)), number.to_string())
-            }
+            Element::Integer(number) => (
+                usize::try_from(*number)
+                    .ok()
+                    .and_then(|number| known.get(number)),
+                number.to_string(),
+            ),
             other => (None, other.shape().to_owned()),
         };
         found.map_or_else(
             || {
-                diagnostics.error(&field, Reason::InvalidAuthorization, format!("unknown value {given}"));
+                diagnostics.error(
+                    &field,
+                    Reason::InvalidAuthorization,
+                    format!("unknown value {given}"),
+                );
                 T::default()
             },
             |(_, choice)| *choice,

@@ -4,7 +4,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ipnet::IpNet;
 use portcullis_snapshot::policies::{
-    Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch, Values,
+    Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch,
+    Values,
 };
 use serde_json::{Map, Value, json};
 
@@ -19,7 +20,10 @@ pub fn to_value(policy: &Authorization) -> Value {
     if policy.action == Action::Deny {
         set("action", "DENY".into());
     }
-    for (field, text) in [("name", &policy.name.name), ("namespace", &policy.name.namespace)] {
+    for (field, text) in [
+        ("name", &policy.name.name),
+        ("namespace", &policy.name.namespace),
+    ] {
         if !text.is_empty() {
             set(field, (**text).into());
         }
@@ -42,12 +46,19 @@ fn rule(rule: &Rule) -> Value {
 }
 
 fn list<T>(name: &str, entries: &[T], write: impl Fn(&T) -> Value) -> Value {
-    if entries.is_empty() { json!({}) } else { json!({ name: entries.iter().map(write).collect::<Value>() }) }
+    if entries.is_empty() {
+        json!({})
+    } else {
+        json!({ name: entries.iter().map(write).collect::<Value>() })
+    }
 }
 
 fn match_(one: &Match) -> Value {
     Value::Object(
-        one.conditions.iter().map(|condition| (field(condition).into(), values(condition))).collect(),
+        one.conditions
+            .iter()
+            .map(|condition| (field(condition).into(), values(condition)))
+            .collect(),
     )
 }
 
@@ -62,7 +73,11 @@ fn field(condition: &Condition) -> &'static str {
         Values::TrustDomains(_) => ("trustDomains", "notTrustDomains"),
         Values::Request(_) => ("request", "notRequest"),
     };
-    if condition.negated { negative } else { positive }
+    if condition.negated {
+        negative
+    } else {
+        positive
+    }
 }
 
 fn values(condition: &Condition) -> Value {
@@ -100,7 +115,13 @@ fn string_match(text: &StringMatch) -> Value {
 }
 
 fn service_account(account: &ServiceAccount) -> Value {
-    let fields = [("namespace", &account.namespace), ("serviceAccount", &account.name)];
+    let fields = [
+        ("namespace", &account.namespace),
+        ("serviceAccount", &account.name),
+    ];
     let set = fields.into_iter().filter(|(_, text)| !text.is_empty());
-    Value::Object(set.map(|(name, text)| (name.into(), (**text).into())).collect())
+    Value::Object(
+        set.map(|(name, text)| (name.into(), (**text).into()))
+            .collect(),
+    )
 }

@@ -14,7 +14,9 @@ const MIN_COOKIE_SECRET: usize = 32;
 pub enum CredentialsError {
     #[error("has no text in the key {0}: it needs client-id, client-secret and cookie-secret")]
     Missing(&'static str),
-    #[error("needs at least {MIN_COOKIE_SECRET} random bytes in the key {0}, as from `openssl rand -hex 32`")]
+    #[error(
+        "needs at least {MIN_COOKIE_SECRET} random bytes in the key {0}, as from `openssl rand -hex 32`"
+    )]
     Weak(&'static str),
 }
 
@@ -31,9 +33,10 @@ fn credentials(
     mut value: impl FnMut(&'static str) -> Option<Zeroizing<Vec<u8>>>,
 ) -> Result<Credentials, CredentialsError> {
     let mut text = |key| {
-        let text =
-            value(key).and_then(|it| Some(Zeroizing::new(str::from_utf8(&it).ok()?.trim().to_owned())));
-        text.filter(|text| !text.is_empty()).ok_or(CredentialsError::Missing(key))
+        let text = value(key)
+            .and_then(|it| Some(Zeroizing::new(str::from_utf8(&it).ok()?.trim().to_owned())));
+        text.filter(|text| !text.is_empty())
+            .ok_or(CredentialsError::Missing(key))
     };
     let (client_id, client_secret) = (text("client-id")?.as_str().into(), text("client-secret")?);
     let mut cookie_secrets = Vec::new();
@@ -46,5 +49,9 @@ fn credentials(
             _ => return Err(CredentialsError::Weak(key)),
         }
     }
-    Ok(Credentials { client_id, client_secret, cookie_secrets })
+    Ok(Credentials {
+        client_id,
+        client_secret,
+        cookie_secrets,
+    })
 }

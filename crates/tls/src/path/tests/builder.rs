@@ -25,7 +25,11 @@ pub fn flags(bits: u8) -> Der {
 }
 
 pub fn extension_of(oid: &[u8], is_critical: bool, value: &[u8]) -> Der {
-    let critical = if is_critical { encode(BOOLEAN, &[0xff]) } else { Vec::new() };
+    let critical = if is_critical {
+        encode(BOOLEAN, &[0xff])
+    } else {
+        Vec::new()
+    };
     sequence(&[encode(OID, oid), critical, encode(OCTET_STRING, value)])
 }
 
@@ -35,21 +39,37 @@ pub fn extension(last: u8, is_critical: bool, value: &[u8]) -> Der {
 }
 
 pub fn ca(path_length: Option<u8>) -> Der {
-    extension(19, true, &sequence(&[encode(BOOLEAN, &[0xff]), path_length.map(number).unwrap_or_default()]))
+    extension(
+        19,
+        true,
+        &sequence(&[
+            encode(BOOLEAN, &[0xff]),
+            path_length.map(number).unwrap_or_default(),
+        ]),
+    )
 }
 
 /// With an organization and a common name, in the string type `tag`.
 pub fn name(tag: u8, organization: &str, common: Option<&str>) -> Der {
     let part = |kind, text: &str| {
-        encode(SET, &sequence(&[encode(OID, &[0x55, 4, kind]), encode(tag, text.as_bytes())]))
+        encode(
+            SET,
+            &sequence(&[encode(OID, &[0x55, 4, kind]), encode(tag, text.as_bytes())]),
+        )
     };
-    sequence(&[part(10, organization), common.map(|it| part(3, it)).unwrap_or_default()])
+    sequence(&[
+        part(10, organization),
+        common.map(|it| part(3, it)).unwrap_or_default(),
+    ])
 }
 
 fn day(from_now: i64) -> Der {
     let at = OffsetDateTime::from_unix_timestamp(clock::now() + from_now * 86_400).unwrap();
     let (year, month, day) = (at.year() % 100, u8::from(at.month()), at.day());
-    encode(0x17, format!("{year:02}{month:02}{day:02}120000Z").as_bytes())
+    encode(
+        0x17,
+        format!("{year:02}{month:02}{day:02}120000Z").as_bytes(),
+    )
 }
 
 fn algorithm() -> Der {
@@ -85,13 +105,22 @@ pub struct List {
 
 impl Template {
     pub fn new(serial: u8, extensions: &[Der]) -> Self {
-        Self { serial, days: (-9, 9), extensions: extensions.to_vec() }
+        Self {
+            serial,
+            days: (-9, 9),
+            extensions: extensions.to_vec(),
+        }
     }
 }
 
 impl List {
     pub fn new(revoked: &[u8]) -> Self {
-        Self { days: (-2, Some(2)), revoked: revoked.to_vec(), reason: None, extensions: Vec::new() }
+        Self {
+            days: (-2, Some(2)),
+            revoked: revoked.to_vec(),
+            reason: None,
+            extensions: Vec::new(),
+        }
     }
 }
 
@@ -101,15 +130,28 @@ impl Party {
     }
 
     pub fn named(name: Der) -> Self {
-        Self { name, key: EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).unwrap().into() }
+        Self {
+            name,
+            key: EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING)
+                .unwrap()
+                .into(),
+        }
     }
 
     pub fn key_id(&self) -> Der {
-        extension(14, false, &encode(OCTET_STRING, &self.key.public_key().as_ref()[1..9]))
+        extension(
+            14,
+            false,
+            &encode(OCTET_STRING, &self.key.public_key().as_ref()[1..9]),
+        )
     }
 
     pub fn as_authority(&self) -> Der {
-        extension(35, false, &sequence(&[encode(0x80, &self.key.public_key().as_ref()[1..9])]))
+        extension(
+            35,
+            false,
+            &sequence(&[encode(0x80, &self.key.public_key().as_ref()[1..9])]),
+        )
     }
 
     pub fn certify(&self, subject: &Self, template: &Template) -> Der {
@@ -117,8 +159,17 @@ impl Party {
             encode(OID, &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1]),
             encode(OID, &[0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7]),
         ];
-        let key = encode(BIT_STRING, &[&[0], subject.key.public_key().as_ref()].concat());
-        let if_extended = |part| if template.extensions.is_empty() { Vec::new() } else { part };
+        let key = encode(
+            BIT_STRING,
+            &[&[0], subject.key.public_key().as_ref()].concat(),
+        );
+        let if_extended = |part| {
+            if template.extensions.is_empty() {
+                Vec::new()
+            } else {
+                part
+            }
+        };
         self.sign(&[
             if_extended(encode(0xa0, &number(2))),
             number(template.serial),
@@ -132,20 +183,32 @@ impl Party {
     }
 
     pub fn list(&self, list: &List) -> Der {
-        let reason = list.reason.map(|code| sequence(&[extension(21, false, &encode(0x0a, &[code]))]));
+        let reason = list
+            .reason
+            .map(|code| sequence(&[extension(21, false, &encode(0x0a, &[code]))]));
         let entries: Vec<_> = list
             .revoked
             .iter()
             .map(|serial| sequence(&[number(*serial), day(-8), reason.clone().unwrap_or_default()]))
             .collect();
-        let if_extended = |part| if list.extensions.is_empty() { Vec::new() } else { part };
+        let if_extended = |part| {
+            if list.extensions.is_empty() {
+                Vec::new()
+            } else {
+                part
+            }
+        };
         self.sign(&[
             if_extended(number(1)),
             algorithm(),
             self.name.clone(),
             day(list.days.0),
             list.days.1.map(day).unwrap_or_default(),
-            if entries.is_empty() { Vec::new() } else { sequence(&entries) },
+            if entries.is_empty() {
+                Vec::new()
+            } else {
+                sequence(&entries)
+            },
             if_extended(encode(0xa0, &sequence(&list.extensions))),
         ])
     }
@@ -153,6 +216,10 @@ impl Party {
     fn sign(&self, fields: &[Der]) -> Der {
         let body = sequence(fields);
         let signature = self.key.sign(&SystemRandom::new(), &body).unwrap();
-        sequence(&[body, algorithm(), encode(BIT_STRING, &[&[0], signature.as_ref()].concat())])
+        sequence(&[
+            body,
+            algorithm(),
+            encode(BIT_STRING, &[&[0], signature.as_ref()].concat()),
+        ])
     }
 }

@@ -35,9 +35,15 @@ fn judge(constraint: &[u8], leaf: impl Fn(&Authority) -> Vec<Der>) -> bool {
     // Constraints also apply below a further intermediate.
     let further = validate(&root, &leaf(&constrained.intermediate("further")));
     let permitted = as_intermediate.is_ok();
-    assert!(matches!(as_intermediate, Ok(_) | Err(ChainError::Names | ChainError::ExcludedName)));
+    assert!(matches!(
+        as_intermediate,
+        Ok(_) | Err(ChainError::Names | ChainError::ExcludedName)
+    ));
     let expected = |intermediates| as_intermediate.map(|_| intermediates);
-    assert_eq!((as_intermediate, as_anchor, further), (expected(1), expected(0), expected(2)));
+    assert_eq!(
+        (as_intermediate, as_anchor, further),
+        (expected(1), expected(0), expected(2))
+    );
     permitted
 }
 
@@ -54,14 +60,28 @@ fn constraints_on_email_addresses() {
         ("bob@corp.example", "eve@corp.example", false),
     ] {
         let leaf = |authority: &Authority| chain(authority.leaf(&[]).email(address));
-        assert_eq!(judge(&constraint(PERMITTED, 0x81, base.as_bytes()), leaf), within, "{base} {address}");
-        assert_eq!(judge(&constraint(EXCLUDED, 0x81, base.as_bytes()), leaf), !within, "{base} {address}");
+        assert_eq!(
+            judge(&constraint(PERMITTED, 0x81, base.as_bytes()), leaf),
+            within,
+            "{base} {address}"
+        );
+        assert_eq!(
+            judge(&constraint(EXCLUDED, 0x81, base.as_bytes()), leaf),
+            !within,
+            "{base} {address}"
+        );
     }
     let other = |authority: &Authority| chain(authority.leaf(&["web.example"]));
-    assert!(judge(&constraint(PERMITTED, 0x81, b"corp.example"), other), "it has no address");
+    assert!(
+        judge(&constraint(PERMITTED, 0x81, b"corp.example"), other),
+        "it has no address"
+    );
     let broken = |authority: &Authority| chain(authority.leaf(&[]).email("corp.example"));
     for effect in [PERMITTED, EXCLUDED] {
-        assert!(!judge(&constraint(effect, 0x81, b"corp.example"), broken), "no mailbox");
+        assert!(
+            !judge(&constraint(effect, 0x81, b"corp.example"), broken),
+            "no mailbox"
+        );
     }
 }
 
@@ -70,18 +90,38 @@ fn constraints_on_uris() {
     for (base, uri, within) in [
         ("cluster.local", "spiffe://cluster.local/ns/a/sa/b", true),
         ("cluster.local", "https://user@cluster.local:8443/x", true),
-        ("cluster.local", "spiffe://old.cluster.local/ns/a/sa/b", false),
+        (
+            "cluster.local",
+            "spiffe://old.cluster.local/ns/a/sa/b",
+            false,
+        ),
         ("cluster.local", "https://evil.example/cluster.local", false),
         (".example", "https://a.example?x=1", true),
     ] {
         let leaf = |authority: &Authority| chain(authority.leaf(&[]).uri(uri));
-        assert_eq!(judge(&constraint(PERMITTED, 0x86, base.as_bytes()), leaf), within, "{base} {uri}");
-        assert_eq!(judge(&constraint(EXCLUDED, 0x86, base.as_bytes()), leaf), !within, "{base} {uri}");
+        assert_eq!(
+            judge(&constraint(PERMITTED, 0x86, base.as_bytes()), leaf),
+            within,
+            "{base} {uri}"
+        );
+        assert_eq!(
+            judge(&constraint(EXCLUDED, 0x86, base.as_bytes()), leaf),
+            !within,
+            "{base} {uri}"
+        );
     }
-    for uri in ["urn:isbn:1", "https://10.0.0.1/", "https://[::1]/", "https://"] {
+    for uri in [
+        "urn:isbn:1",
+        "https://10.0.0.1/",
+        "https://[::1]/",
+        "https://",
+    ] {
         let leaf = |authority: &Authority| chain(authority.leaf(&[]).uri(uri));
         for effect in [PERMITTED, EXCLUDED] {
-            assert!(!judge(&constraint(effect, 0x86, b"cluster.local"), leaf), "{uri} has no host name");
+            assert!(
+                !judge(&constraint(effect, 0x86, b"cluster.local"), leaf),
+                "{uri} has no host name"
+            );
         }
     }
 }
@@ -107,7 +147,11 @@ fn constraints_on_directory_names() {
             let constrained = root.constrained("constrained", constraint(effect, 0xa4, &base));
             validate(&root, &leaf(&constrained)).is_ok()
         };
-        assert_eq!((judge(PERMITTED), judge(EXCLUDED)), (within, !within), "{base:?}");
+        assert_eq!(
+            (judge(PERMITTED), judge(EXCLUDED)),
+            (within, !within),
+            "{base:?}"
+        );
     }
 }
 
@@ -129,12 +173,21 @@ fn constraints_of_several_kinds_all_apply() {
 #[test]
 fn a_wildcard_must_not_stand_for_an_excluded_name() {
     let leaf = |authority: &Authority| chain(authority.leaf(&["*.corp.example"]));
-    assert!(!judge(&constraint(EXCLUDED, DNS, b"secret.corp.example"), leaf));
-    assert!(judge(&constraint(EXCLUDED, DNS, b"secret.lab.corp.example"), leaf));
-    assert!(!judge(&constraint(PERMITTED, DNS, b"web.corp.example"), leaf));
-    assert!(!judge(&constraint(PERMITTED, DNS, b"corp.example"), |it| chain(
-        it.leaf(&[]).common_name("*.other.example")
-    )));
+    assert!(!judge(
+        &constraint(EXCLUDED, DNS, b"secret.corp.example"),
+        leaf
+    ));
+    assert!(judge(
+        &constraint(EXCLUDED, DNS, b"secret.lab.corp.example"),
+        leaf
+    ));
+    assert!(!judge(
+        &constraint(PERMITTED, DNS, b"web.corp.example"),
+        leaf
+    ));
+    assert!(!judge(&constraint(PERMITTED, DNS, b"corp.example"), |it| {
+        chain(it.leaf(&[]).common_name("*.other.example"))
+    }));
 }
 
 #[test]
@@ -151,7 +204,12 @@ fn a_server_is_known_by_its_common_name_only_without_dns_names() {
         (&["10.0.0.1"], "common.example", true),
         (&["web.example"], "common.example", false),
     ] {
-        let leaf = Certificate::parse(&chain(root.leaf(names).common_name("common.example"))[0]).unwrap();
-        assert_eq!(leaf.is_for(&server.try_into().unwrap()), expected, "{names:?} {server}");
+        let leaf =
+            Certificate::parse(&chain(root.leaf(names).common_name("common.example"))[0]).unwrap();
+        assert_eq!(
+            leaf.is_for(&server.try_into().unwrap()),
+            expected,
+            "{names:?} {server}"
+        );
     }
 }

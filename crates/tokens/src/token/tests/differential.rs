@@ -47,27 +47,45 @@ fn rsa_pair() -> Pair {
     }
 }
 
-fn ec_pair(scheme: &'static aws::EcdsaSigningAlgorithm, curve: &str, algorithms: &'static [Named]) -> Pair {
+fn ec_pair(
+    scheme: &'static aws::EcdsaSigningAlgorithm,
+    curve: &str,
+    algorithms: &'static [Named],
+) -> Pair {
     let key = EcdsaKeyPair::generate(scheme).unwrap();
     let point = &key.public_key().as_ref()[1..];
     let (x, y) = point.split_at(point.len() / 2);
     let public = json!({"kty": "EC", "crv": curve, "x": text(x), "y": text(y)});
-    Pair { private: EncodingKey::from_ec_der(key.to_pkcs8v1().unwrap().as_ref()), public, algorithms }
+    Pair {
+        private: EncodingKey::from_ec_der(key.to_pkcs8v1().unwrap().as_ref()),
+        public,
+        algorithms,
+    }
 }
 
 fn ed25519_pair() -> Pair {
     let document = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).unwrap();
     let key = Ed25519KeyPair::from_pkcs8(document.as_ref()).unwrap();
     let public = json!({"kty": "OKP", "crv": "Ed25519", "x": text(key.public_key().as_ref())});
-    Pair { private: EncodingKey::from_ed_der(document.as_ref()), public, algorithms: &[EdDSA] }
+    Pair {
+        private: EncodingKey::from_ed_der(document.as_ref()),
+        public,
+        algorithms: &[EdDSA],
+    }
 }
 
 /// The other crate reads the clock itself, so times are far from now. Most values are valid, so that a token has few
 /// faults.
 fn claims(now: i64) -> impl Strategy<Value = Value> {
     let claim = |valid: Vec<Option<Value>>, invalid: Vec<Option<Value>>| prop_oneof![6 => select(valid), 1 => select(invalid)];
-    let all =
-        |values: Value| values.as_array().unwrap().iter().map(|it| (it != "-").then(|| it.clone())).collect();
+    let all = |values: Value| {
+        values
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| (it != "-").then(|| it.clone()))
+            .collect()
+    };
     (
         claim(all(json!(["i"])), all(json!(["-", "I", "i/", "", 1, null]))),
         claim(
@@ -76,14 +94,34 @@ fn claims(now: i64) -> impl Strategy<Value = Value> {
         ),
         claim(
             all(json!([now + HOUR, (now + HOUR) as f64 + 0.25])),
-            all(json!(["-", now - HOUR, 0, -1, (now + HOUR).to_string(), null, [now + HOUR]])),
+            all(json!([
+                "-",
+                now - HOUR,
+                0,
+                -1,
+                (now + HOUR).to_string(),
+                null,
+                [now + HOUR]
+            ])),
         ),
-        claim(all(json!(["-", 0, now - HOUR])), all(json!([now + HOUR, "0", true]))),
+        claim(
+            all(json!(["-", 0, now - HOUR])),
+            all(json!([now + HOUR, "0", true])),
+        ),
         "\\PC{0,8}",
     )
         .prop_map(|(iss, aud, exp, nbf, sub)| {
-            let members = [("iss", iss), ("aud", aud), ("exp", exp), ("nbf", nbf), ("sub", Some(sub.into()))];
-            members.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+            let members = [
+                ("iss", iss),
+                ("aud", aud),
+                ("exp", exp),
+                ("nbf", nbf),
+                ("sub", Some(sub.into())),
+            ];
+            members
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value?)))
+                .collect()
         })
 }
 
@@ -93,8 +131,11 @@ fn theirs(token: &str, trusted: &Pair) -> Option<Value> {
     validation.set_required_spec_claims(&["iss", "aud", "exp"]);
     validation.set_issuer(&["i"]);
     validation.set_audience(&["a", "b"]);
-    let key = DecodingKey::from_jwk(&serde_json::from_value(trusted.public.clone()).unwrap()).unwrap();
-    jsonwebtoken::decode(token, &key, &validation).ok().map(|data| data.claims)
+    let key =
+        DecodingKey::from_jwk(&serde_json::from_value(trusted.public.clone()).unwrap()).unwrap();
+    jsonwebtoken::decode(token, &key, &validation)
+        .ok()
+        .map(|data| data.claims)
 }
 
 fn ours(token: &str, trusted: &Pair, now: i64) -> Option<Value> {
@@ -121,9 +162,18 @@ fn both_accept_a_valid_token_of_each_algorithm() {
     let claims = json!({"iss": "i", "aud": "a", "exp": now() + HOUR});
     for pair in &*PAIRS {
         for algorithm in pair.algorithms {
-            let token = jsonwebtoken::encode(&Header::new(*algorithm), &claims, &pair.private).unwrap();
-            assert_eq!(ours(&token, pair, now()).as_ref(), Some(&claims), "{algorithm:?}");
-            assert_eq!(theirs(&token, pair).as_ref(), Some(&claims), "{algorithm:?}");
+            let token =
+                jsonwebtoken::encode(&Header::new(*algorithm), &claims, &pair.private).unwrap();
+            assert_eq!(
+                ours(&token, pair, now()).as_ref(),
+                Some(&claims),
+                "{algorithm:?}"
+            );
+            assert_eq!(
+                theirs(&token, pair).as_ref(),
+                Some(&claims),
+                "{algorithm:?}"
+            );
         }
     }
 }

@@ -51,7 +51,8 @@ enum NoResponse {
 impl Gateway {
     /// Parses `http://HOST[:PORT]` or `https://HOST[:PORT]`.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let expected = || "expected http://HOST[:PORT] or https://HOST[:PORT], without a path".to_owned();
+        let expected =
+            || "expected http://HOST[:PORT] or https://HOST[:PORT], without a path".to_owned();
         let uri: Uri = text.parse().map_err(|_| expected())?;
         let has_tls = match uri.scheme_str() {
             Some("http") => false,
@@ -60,16 +61,26 @@ impl Gateway {
         };
         match uri.authority() {
             Some(authority)
-                if uri.path() == "/" && uri.query().is_none() && !authority.as_str().contains('@') =>
+                if uri.path() == "/"
+                    && uri.query().is_none()
+                    && !authority.as_str().contains('@') =>
             {
-                Ok(Self { has_tls, authority: authority.clone() })
+                Ok(Self {
+                    has_tls,
+                    authority: authority.clone(),
+                })
             }
             _ => Err(expected()),
         }
     }
 
     /// Returns the compared parts. If there is no response, the only part is the reason.
-    pub async fn respond(&self, request: &SafeRequest, fields: &[HeaderName], tls: &ClientTls) -> Parts {
+    pub async fn respond(
+        &self,
+        request: &SafeRequest,
+        fields: &[HeaderName],
+        tls: &ClientTls,
+    ) -> Parts {
         let response = timeout(TIMEOUT, self.attempt(request, fields, tls)).await;
         response
             .unwrap_or(Err(NoResponse::Timeout))
@@ -83,7 +94,10 @@ impl Gateway {
         tls: &ClientTls,
     ) -> Result<Parts, NoResponse> {
         let connect = |error: std::io::Error| NoResponse::Connect(error.kind());
-        let port = self.authority.port_u16().unwrap_or(if self.has_tls { 443 } else { 80 });
+        let port = self
+            .authority
+            .port_u16()
+            .unwrap_or(if self.has_tls { 443 } else { 80 });
         let address = (self.authority.host().trim_matches(['[', ']']), port);
         let tcp = connect_directly(address).await.map_err(connect)?;
         let host: Authority = match &request.host {
@@ -96,7 +110,13 @@ impl Gateway {
         let peer = tcp.peer_addr().map_err(connect)?.ip();
         let name = host.host().trim_matches(['[', ']']);
         let stream = tls.connect(tcp, name, peer, Alpn::Http1).await;
-        exchange(stream.map_err(|error| NoResponse::Tls(error.to_string()))?, request, &host, fields).await
+        exchange(
+            stream.map_err(|error| NoResponse::Tls(error.to_string()))?,
+            request,
+            &host,
+            fields,
+        )
+        .await
     }
 }
 
@@ -112,7 +132,11 @@ async fn exchange<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let method = if request.has_body { Method::GET } else { Method::HEAD };
+    let method = if request.has_body {
+        Method::GET
+    } else {
+        Method::HEAD
+    };
     let request = Request::builder()
         .method(method)
         .uri(&request.target)
@@ -122,10 +146,14 @@ where
         .header(CONNECTION, "close")
         .body(Empty::<Bytes>::new())
         .map_err(|_| NoResponse::Host)?;
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|_| NoResponse::Http)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
+        .await
+        .map_err(|_| NoResponse::Http)?;
     let response = async {
-        let response = sender.send_request(request).await.map_err(|_| NoResponse::Http)?;
+        let response = sender
+            .send_request(request)
+            .await
+            .map_err(|_| NoResponse::Http)?;
         let (head, body) = response.into_parts();
         let mut parts = compared_fields(&head.headers, fields);
         parts.insert("status".into(), head.status.as_u16().to_string());
@@ -143,9 +171,15 @@ where
 
 fn compared_fields(headers: &HeaderMap, fields: &[HeaderName]) -> Parts {
     let values = |name: &HeaderName| {
-        let mut values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let mut values = headers
+            .get_all(name)
+            .iter()
+            .map(|value| String::from_utf8_lossy(value.as_bytes()));
         let first = values.next()?.into_owned();
-        Some((name.to_string(), values.fold(first, |all, value| all + ", " + &value)))
+        Some((
+            name.to_string(),
+            values.fold(first, |all, value| all + ", " + &value),
+        ))
     };
     fields.iter().filter_map(values).collect()
 }
@@ -155,7 +189,9 @@ async fn digest(mut body: Incoming) -> Result<String, NoResponse> {
     let mut context = Context::new(&SHA256);
     let mut length = 0;
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|_| NoResponse::Http)?.into_data() else { continue };
+        let Ok(data) = frame.map_err(|_| NoResponse::Http)?.into_data() else {
+            continue;
+        };
         let data = data.get(..MAX_BODY - length).unwrap_or(&data);
         context.update(data);
         length += data.len();

@@ -34,10 +34,15 @@ impl Line {
             return Self::Empty;
         }
         let parsed = if line.starts_with('{') {
-            serde_json::from_str(line).ok().and_then(|entry| from_json(&entry))
+            serde_json::from_str(line)
+                .ok()
+                .and_then(|entry| from_json(&entry))
         } else if line.contains('"') {
             // Every second part is in quotes.
-            line.split('"').skip(1).step_by(2).find_map(|quoted| request_line(quoted, true))
+            line.split('"')
+                .skip(1)
+                .step_by(2)
+                .find_map(|quoted| request_line(quoted, true))
         } else {
             request_line(line, false)
         };
@@ -57,7 +62,11 @@ fn from_json(entry: &Value) -> Option<Line> {
     {
         target = format!("{target}?{query}");
     }
-    request(text(&["method", "request_method"])?, &target, text(&["host", "vhost", "http_host"]))
+    request(
+        text(&["method", "request_method"])?,
+        &target,
+        text(&["host", "vhost", "http_host"]),
+    )
 }
 
 /// Parses `GET /path HTTP/1.1`. In lists, the method and version are optional.
@@ -78,7 +87,9 @@ fn request(method: &str, target: &str, host: Option<&str>) -> Option<Line> {
     }
     let uri: Uri = target.parse().ok()?;
     // `example.com` is parsed as an authority, but only paths and URLs are valid.
-    let path = uri.path_and_query().filter(|path| path.as_str().starts_with('/'))?;
+    let path = uri
+        .path_and_query()
+        .filter(|path| path.as_str().starts_with('/'))?;
     let host = uri.authority().map(|authority| authority.as_str()).or(host);
     Some(Line::Request(SafeRequest {
         has_body: method == "GET",
@@ -90,7 +101,12 @@ fn request(method: &str, target: &str, host: Option<&str>) -> Option<Line> {
 impl fmt::Display for SafeRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let method = if self.has_body { "GET" } else { "HEAD" };
-        write!(f, "{method} {}{}", self.host.as_deref().unwrap_or_default(), self.target)
+        write!(
+            f,
+            "{method} {}{}",
+            self.host.as_deref().unwrap_or_default(),
+            self.target
+        )
     }
 }
 
@@ -104,12 +120,19 @@ mod tests {
     fn parses_lists_and_access_logs() {
         let request = |has_body, host: &str, target: &str| {
             let host = (!host.is_empty()).then(|| host.to_owned());
-            Line::Request(SafeRequest { has_body, host, target: target.into() })
+            Line::Request(SafeRequest {
+                has_body,
+                host,
+                target: target.into(),
+            })
         };
         for (line, expected) in [
             ("/a?b=c", request(true, "", "/a?b=c")),
             ("HEAD /a", request(false, "", "/a")),
-            ("https://shop.example.com:8443/a", request(true, "shop.example.com:8443", "/a")),
+            (
+                "https://shop.example.com:8443/a",
+                request(true, "shop.example.com:8443", "/a"),
+            ),
             (
                 r#"10.0.0.9 - - [01/Dec/2026:10:00:00 +0000] "GET /a?b HTTP/1.1" 200 5 "https://x.test/" "curl/8""#,
                 request(true, "", "/a?b"),

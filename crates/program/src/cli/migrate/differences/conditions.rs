@@ -34,13 +34,24 @@ pub struct Case<'a> {
 
 impl Case<'_> {
     fn find(&self, is_affected: impl Fn(&Served<'_>) -> bool) -> Option<String> {
-        self.routes.iter().find(|it| is_affected(it)).map(Served::own_url)
+        self.routes
+            .iter()
+            .find(|it| is_affected(it))
+            .map(Served::own_url)
     }
 
     /// Any request for the Ingress. A canary has no routes of its own.
     fn when(&self, is_affected: bool) -> Option<String> {
-        let of_rules = || Some(url(&self.set.hosts.first()?.host, !self.set.tls.is_empty(), "/"));
-        self.find(|_| true).or_else(of_rules).filter(|_| is_affected)
+        let of_rules = || {
+            Some(url(
+                &self.set.hosts.first()?.host,
+                !self.set.tls.is_empty(),
+                "/",
+            ))
+        };
+        self.find(|_| true)
+            .or_else(of_rules)
+            .filter(|_| is_affected)
     }
 
     fn annotation(&self, name: &str) -> Option<&str> {
@@ -49,7 +60,12 @@ impl Case<'_> {
 
     /// Whether the value of an annotation contains one of `texts`, in any case.
     fn mentions(&self, texts: &[&str]) -> bool {
-        let mut values = self.ingress.metadata.annotations.values().map(|it| it.to_ascii_lowercase());
+        let mut values = self
+            .ingress
+            .metadata
+            .annotations
+            .values()
+            .map(|it| it.to_ascii_lowercase());
         values.any(|value| texts.iter().any(|text| value.contains(text)))
     }
 
@@ -60,8 +76,10 @@ impl Case<'_> {
 
     /// Like [`find`](Self::find), among the first routes of the hosts.
     fn find_host(&self, is_affected: impl Fn(&Served<'_>) -> bool) -> Option<String> {
-        let mut hosts =
-            self.routes.chunk_by(|a, b| a.host.pattern == b.host.pattern).filter_map(<[_]>::first);
+        let mut hosts = self
+            .routes
+            .chunk_by(|a, b| a.host.pattern == b.host.pattern)
+            .filter_map(<[_]>::first);
         hosts.find(|it| is_affected(it)).map(Served::own_url)
     }
 
@@ -73,13 +91,15 @@ impl Case<'_> {
 }
 
 pub fn alternatives_from_start(case: &Case<'_>) -> Option<String> {
-    let has_alternatives = |pattern: &str| matches!(Parser::new().parse(pattern), Ok(Ast::Alternation(_)));
+    let has_alternatives =
+        |pattern: &str| matches!(Parser::new().parse(pattern), Ok(Ast::Alternation(_)));
     case.find(|it| it.kind == PathMatch::Pattern && has_alternatives(it.path()))
 }
 
 pub fn pattern_of_escapes(case: &Case<'_>) -> Option<String> {
-    let has_escape =
-        |pattern: &str| pattern.contains([' ', '%']) || pattern.contains("\\s") || !pattern.is_ascii();
+    let has_escape = |pattern: &str| {
+        pattern.contains([' ', '%']) || pattern.contains("\\s") || !pattern.is_ascii()
+    };
     case.find(|it| it.kind == PathMatch::Pattern && has_escape(it.path()))
 }
 
@@ -94,28 +114,43 @@ pub fn password_without_type(case: &Case<'_>) -> Option<String> {
 pub fn certificate_over_http(case: &Case<'_>) -> Option<String> {
     let is_plain = |it: &Served<'_>| {
         let redirect = it.route.policy.redirect;
-        it.host.client_auth.as_ref().is_some_and(|auth| auth.requires_tls())
-            && (redirect == HttpsRedirect::Never || redirect == HttpsRedirect::IfTls && !it.host.has_tls)
+        it.host
+            .client_auth
+            .as_ref()
+            .is_some_and(|auth| auth.requires_tls())
+            && (redirect == HttpsRedirect::Never
+                || redirect == HttpsRedirect::IfTls && !it.host.has_tls)
     };
-    case.find(is_plain).map(|url| url.replace("https://", "http://"))
+    case.find(is_plain)
+        .map(|url| url.replace("https://", "http://"))
 }
 
 pub fn secret_without_namespace(case: &Case<'_>) -> Option<String> {
-    let mut names = ["auth-tls-secret", "proxy-ssl-secret"].into_iter().filter_map(|it| case.annotation(it));
+    let mut names = ["auth-tls-secret", "proxy-ssl-secret"]
+        .into_iter()
+        .filter_map(|it| case.annotation(it));
     case.when(names.any(|name| !name.contains('/')))
 }
 
 pub fn cors_by_gateway(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.policy.cors.is_some()).map(|url| format!("OPTIONS {url} without Origin"))
+    case.find(|it| it.route.policy.cors.is_some())
+        .map(|url| format!("OPTIONS {url} without Origin"))
 }
 
 pub fn prefix_without_rewrite(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.rewrite.as_ref().is_some_and(|it| it.prefix.is_some() && it.target.is_none()))
+    case.find(|it| {
+        it.route
+            .rewrite
+            .as_ref()
+            .is_some_and(|it| it.prefix.is_some() && it.target.is_none())
+    })
 }
 
 pub fn canary_of_own_paths(case: &Case<'_>) -> Option<String> {
     let with_canary = case.routes.iter().filter(|it| it.route.canary.is_some());
-    let backends: BTreeSet<_> = with_canary.filter_map(|it| it.route.backends().first().copied()).collect();
+    let backends: BTreeSet<_> = with_canary
+        .filter_map(|it| it.route.backends().first().copied())
+        .collect();
     case.find(|it| {
         it.route.canary.is_none()
             && matches!(&it.route.action, RouteAction::Forward(key) if backends.contains(&**key))
@@ -123,7 +158,10 @@ pub fn canary_of_own_paths(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn canary_balanced_like_main(case: &Case<'_>) -> Option<String> {
-    let balances = case.annotation("load-balance").or(case.annotation("upstream-hash-by")).is_some();
+    let balances = case
+        .annotation("load-balance")
+        .or(case.annotation("upstream-hash-by"))
+        .is_some();
     case.when(case.set.is_canary() && balances)
 }
 
@@ -139,18 +177,29 @@ pub fn session_starts_again(case: &Case<'_>) -> Option<String> {
     case.when(own.affinity.is_some() || own.hash_by.is_some())?;
     case.find(|it| {
         is_unlike
-            || it.route.backends().iter().any(|key| case.store.routes_to(&key.reached(false)).any(conflicts))
+            || it
+                .route
+                .backends()
+                .iter()
+                .any(|key| case.store.routes_to(&key.reached(false)).any(conflicts))
     })
 }
 
 pub fn cookie_of_root(case: &Case<'_>) -> Option<String> {
-    case.set.effects.affinity.as_ref().filter(|affinity| affinity.cookie.path.is_none())?;
+    case.set
+        .effects
+        .affinity
+        .as_ref()
+        .filter(|affinity| affinity.cookie.path.is_none())?;
     case.find(|it| it.kind == PathMatch::Pattern)
 }
 
 pub fn scheme_of_balancer(case: &Case<'_>) -> Option<String> {
     let effects = &case.set.effects;
-    let has_cookie = effects.affinity.as_ref().is_some_and(|affinity| affinity.cookie.secure.is_none());
+    let has_cookie = effects
+        .affinity
+        .as_ref()
+        .is_some_and(|affinity| affinity.cookie.secure.is_none());
     let has_url = case.set.host_effects.app_root.is_some() || effects.login.is_some();
     let url = case.when(case.settings.use_forwarded_headers && (has_cookie || has_url))?;
     Some(format!("{url} with X-Forwarded-Proto: https"))
@@ -158,7 +207,8 @@ pub fn scheme_of_balancer(case: &Case<'_>) -> Option<String> {
 
 pub fn https_before_app_root(case: &Case<'_>) -> Option<String> {
     case.set.host_effects.app_root.as_ref()?;
-    case.find(|it| it.path() == "/" && is_redirected(it)).map(|url| url.replace("https://", "http://"))
+    case.find(|it| it.path() == "/" && is_redirected(it))
+        .map(|url| url.replace("https://", "http://"))
 }
 
 fn is_redirected(served: &Served<'_>) -> bool {
@@ -169,12 +219,21 @@ fn is_redirected(served: &Served<'_>) -> bool {
 pub fn service_upstream_of_own_paths(case: &Case<'_>) -> Option<String> {
     case.store.has_service_upstream().then_some(())?;
     case.find(|it| {
-        let RouteAction::Forward(key) = &it.route.action else { return false };
+        let RouteAction::Forward(key) = &it.route.action else {
+            return false;
+        };
         let filed = key.reached(false);
-        let users = case.store.routes_to(&filed).filter(|set| is_served(case.store, case.settings, set));
+        let users = case
+            .store
+            .routes_to(&filed)
+            .filter(|set| is_served(case.store, case.settings, set));
         let oldest = users.min_by_key(|set| set.owner.age_order());
         oldest.is_some_and(|set| {
-            set.effects.backend.by_service.unwrap_or(case.settings.service_upstream) != key.by_service
+            set.effects
+                .backend
+                .by_service
+                .unwrap_or(case.settings.service_upstream)
+                != key.by_service
         })
     })
 }
@@ -194,56 +253,93 @@ pub fn canary_of_other_path_type(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn alias_of_one_label(case: &Case<'_>) -> Option<String> {
-    let alias = case.set.host_effects.aliases.iter().find(|it| matches!(it, HostPattern::Wildcard(_)))?;
+    let alias = case
+        .set
+        .host_effects
+        .aliases
+        .iter()
+        .find(|it| matches!(it, HostPattern::Wildcard(_)))?;
     Some(format!("http://{}/", alias.to_string().replace('*', "a.b")))
 }
 
 pub fn served_where_nginx_fails(case: &Case<'_>) -> Option<String> {
     let is_size = |text: &str| {
-        let number = text.strip_suffix(['b', 'k', 'm', 'g', 'B', 'K', 'M', 'G']).unwrap_or(text);
+        let number = text
+            .strip_suffix(['b', 'k', 'm', 'g', 'B', 'K', 'M', 'G'])
+            .unwrap_or(text);
         number.is_empty() || number.parse::<u64>().is_ok()
     };
-    let sizes = ["client-body-buffer-size", "proxy-buffer-size", "proxy-busy-buffers-size"];
-    let has_invalid_size =
-        sizes.into_iter().filter_map(|name| case.annotation(name)).any(|it| !is_size(it.trim()));
+    let sizes = [
+        "client-body-buffer-size",
+        "proxy-buffer-size",
+        "proxy-busy-buffers-size",
+    ];
+    let has_invalid_size = sizes
+        .into_iter()
+        .filter_map(|name| case.annotation(name))
+        .any(|it| !is_size(it.trim()));
     let has_unlisted_fields = case.set.effects.policy.response_fields.is_some()
         && case.settings.global_allowed_response_headers.is_empty();
-    let mut services = case.set.backends().filter_map(|backend| case.store.service(&backend.service));
-    let has_address = services
-        .any(|it| matches!(&it.kind, ServiceKind::ExternalName(name) if name.parse::<IpAddr>().is_ok()));
+    let mut services = case
+        .set
+        .backends()
+        .filter_map(|backend| case.store.service(&backend.service));
+    let has_address = services.any(
+        |it| matches!(&it.kind, ServiceKind::ExternalName(name) if name.parse::<IpAddr>().is_ok()),
+    );
     case.when(has_invalid_size || has_unlisted_fields || has_address)
 }
 
 pub fn stricter_login_cache(case: &Case<'_>) -> Option<String> {
-    case.when(case.annotation("auth-cache-key").is_some()).map(|url| format!("{url} without credentials"))
+    case.when(case.annotation("auth-cache-key").is_some())
+        .map(|url| format!("{url} without credentials"))
 }
 
 pub fn sign_in_only_for_auth_url(case: &Case<'_>) -> Option<String> {
-    let other_401 = case.annotation("auth-type").or(case.annotation("custom-http-errors"));
+    let other_401 = case
+        .annotation("auth-type")
+        .or(case.annotation("custom-http-errors"));
     case.when(case.annotation("auth-signin").and(other_401).is_some())
 }
 
 pub fn variables_of_client(case: &Case<'_>) -> Option<String> {
-    let names = ["auth-url", "auth-cache-key", "auth-request-redirect", "auth-snippet"];
+    let names = [
+        "auth-url",
+        "auth-cache-key",
+        "auth-request-redirect",
+        "auth-snippet",
+    ];
     let texts = names.into_iter().filter_map(|name| case.annotation(name));
-    let mut variables = texts.flat_map(|text| text.split('$').skip(1)).map(|it| it.trim_start_matches('{'));
+    let mut variables = texts
+        .flat_map(|text| text.split('$').skip(1))
+        .map(|it| it.trim_start_matches('{'));
     let starts = ["uri", "document_uri", "arg", "is_args", "query_string"];
     case.when(variables.any(|it| starts.iter().any(|start| it.starts_with(start))))
 }
 
 pub fn custom_header_variables(case: &Case<'_>) -> Option<String> {
-    let fields = case.store.config_map(case.set.effects.policy.response_fields.as_ref()?)?;
-    case.when(fields.data.len() <= MAX_HEADER_FIELDS && fields.data.values().any(|value| value.contains('$')))
+    let fields = case
+        .store
+        .config_map(case.set.effects.policy.response_fields.as_ref()?)?;
+    case.when(
+        fields.data.len() <= MAX_HEADER_FIELDS
+            && fields.data.values().any(|value| value.contains('$')),
+    )
 }
 
 pub fn cipher_groups(case: &Case<'_>) -> Option<String> {
-    let of_backend = case.annotation("proxy-ssl-ciphers").filter(|_| has_backend_tls(case.set));
+    let of_backend = case
+        .annotation("proxy-ssl-ciphers")
+        .filter(|_| has_backend_tls(case.set));
     let mut lists = case.annotation("ssl-ciphers").into_iter().chain(of_backend);
     case.when(lists.any(|list| !portcullis_settings::openssl::lacking_in_groups(list).is_empty()))
 }
 
 pub fn rate_rules_add_up(case: &Case<'_>) -> Option<String> {
-    let of_settings = [case.settings.server_snippet.snippet(), case.settings.location_snippet.snippet()];
+    let of_settings = [
+        case.settings.server_snippet.snippet(),
+        case.settings.location_snippet.snippet(),
+    ];
     let [server, location] = of_settings.map(|it| it.is_some_and(|it| !it.rates.rules.is_empty()));
     case.when(
         server && case.mentions(&["limit_req "])
@@ -258,7 +354,13 @@ pub fn verified_without_secret(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn backend_tls_of_own_paths(case: &Case<'_>) -> Option<String> {
-    let has_secret = |set: &RouteSet| set.effects.backend.tls.as_ref().is_some_and(|it| it.secret.is_some());
+    let has_secret = |set: &RouteSet| {
+        set.effects
+            .backend
+            .tls
+            .as_ref()
+            .is_some_and(|it| it.secret.is_some())
+    };
     if !has_backend_tls(case.set) || has_secret(case.set) {
         return None;
     }
@@ -266,15 +368,30 @@ pub fn backend_tls_of_own_paths(case: &Case<'_>) -> Option<String> {
 }
 
 fn has_backend_tls(set: &RouteSet) -> bool {
-    !matches!(set.effects.backend.protocol(), BackendProtocol::Http1 | BackendProtocol::H2c)
+    !matches!(
+        set.effects.backend.protocol(),
+        BackendProtocol::Http1 | BackendProtocol::H2c
+    )
 }
 
 pub fn error_without_page(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.policy.error_pages.as_ref().is_some_and(|it| it.default_backend.is_none()))
+    case.find(|it| {
+        it.route
+            .policy
+            .error_pages
+            .as_ref()
+            .is_some_and(|it| it.default_backend.is_none())
+    })
 }
 
 pub fn global_rate_limit(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.policy.limits.as_ref().is_some_and(|limits| limits.global.is_some()))
+    case.find(|it| {
+        it.route
+            .policy
+            .limits
+            .as_ref()
+            .is_some_and(|limits| limits.global.is_some())
+    })
 }
 
 pub fn rules_for_passthrough(case: &Case<'_>) -> Option<String> {
@@ -286,16 +403,23 @@ pub fn rules_for_passthrough(case: &Case<'_>) -> Option<String> {
                 || matches!(it.host.pattern, HostPattern::Wildcard(_))
         })
     };
-    case.find(is_affected).map(|url| url.replace("http://", "https://"))
+    case.find(is_affected)
+        .map(|url| url.replace("http://", "https://"))
 }
 
 pub fn passthrough_backend_tls(case: &Case<'_>) -> Option<String> {
     case.annotation("ssl-passthrough")?;
-    let stated = case.annotation("backend-protocol").unwrap_or_default().trim().to_ascii_uppercase();
+    let stated = case
+        .annotation("backend-protocol")
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_uppercase();
     let is_affected = |it: &Served<'_>| {
         let (policy, host) = (&it.route.policy, it.host);
-        matches!(policy.protocol, BackendProtocol::Https | BackendProtocol::Grpcs)
-            && !matches!(&*stated, "HTTPS" | "GRPCS")
+        matches!(
+            policy.protocol,
+            BackendProtocol::Https | BackendProtocol::Grpcs
+        ) && !matches!(&*stated, "HTTPS" | "GRPCS")
             && !policy.backend_mtls
             && (host.passthrough.is_none() || !is_redirected(it))
     };
@@ -305,15 +429,20 @@ pub fn passthrough_backend_tls(case: &Case<'_>) -> Option<String> {
 pub fn all_server_snippets(case: &Case<'_>) -> Option<String> {
     case.find(|it| it.host.snippet.is_some())?;
     case.on_host(|sets| {
-        let mut snippets = sets.iter().filter_map(|set| set.host_effects.snippet.as_ref());
-        snippets.next().is_some_and(|first| snippets.any(|other| other != first))
+        let mut snippets = sets
+            .iter()
+            .filter_map(|set| set.host_effects.snippet.as_ref());
+        snippets
+            .next()
+            .is_some_and(|first| snippets.any(|other| other != first))
     })
 }
 
 pub fn server_header_rules(case: &Case<'_>) -> Option<String> {
     let adds = |rules: &HeaderRules| rules.response.iter().any(ResponseRule::is_added);
     let effects = &case.set.effects;
-    let hides = effects.login.is_some() || effects.snippet.as_ref().is_some_and(|it| adds(&it.headers));
+    let hides =
+        effects.login.is_some() || effects.snippet.as_ref().is_some_and(|it| adds(&it.headers));
     case.find(|it| {
         it.host
             .snippet
@@ -323,21 +452,36 @@ pub fn server_header_rules(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn field_lists_add_up(case: &Case<'_>) -> Option<String> {
-    let of_settings: Vec<HeaderName> =
-        case.settings.hide_headers.iter().filter_map(|it| it.parse().ok()).collect();
+    let of_settings: Vec<HeaderName> = case
+        .settings
+        .hide_headers
+        .iter()
+        .filter_map(|it| it.parse().ok())
+        .collect();
     let drops = |outer: &[HeaderName], inner: &[HeaderName]| {
         let inner: HashSet<_> = inner.iter().collect();
         !inner.is_empty() && outer.iter().any(|name| !inner.contains(name))
     };
-    let ignores =
-        case.annotation("configuration-snippet").is_some_and(|it| it.contains("proxy_ignore_headers"));
+    let ignores = case
+        .annotation("configuration-snippet")
+        .is_some_and(|it| it.contains("proxy_ignore_headers"));
     let none = HeaderRules::default();
     // The routes of an Ingress on one host have the same rules.
     case.find_host(|it| {
-        let host = it.host.snippet.as_ref().map_or(&none, |snippet| &snippet.headers);
+        let host = it
+            .host
+            .snippet
+            .as_ref()
+            .map_or(&none, |snippet| &snippet.headers);
         let route = it.route.policy.headers.as_deref().unwrap_or(&none);
-        drops(&of_settings, if route.hidden.is_empty() { &host.hidden } else { &route.hidden })
-            || drops(&host.hidden, &route.hidden)
+        drops(
+            &of_settings,
+            if route.hidden.is_empty() {
+                &host.hidden
+            } else {
+                &route.hidden
+            },
+        ) || drops(&host.hidden, &route.hidden)
             || drops(&host.passed_accel, &route.passed_accel)
             || ignores && host.ignores_accel_redirect && !route.ignores_accel_redirect
     })
@@ -352,7 +496,11 @@ pub fn fields_before_replacement(case: &Case<'_>) -> Option<String> {
     let replaces = |rules: &HeaderRules| !rules.replacements.is_empty();
     case.find(|it| {
         it.route.policy.headers.as_deref().is_some_and(replaces)
-            || it.host.snippet.as_ref().is_some_and(|snippet| replaces(&snippet.headers))
+            || it
+                .host
+                .snippet
+                .as_ref()
+                .is_some_and(|snippet| replaces(&snippet.headers))
     })
 }
 
@@ -362,58 +510,111 @@ pub fn variables_of_owner(case: &Case<'_>) -> Option<String> {
         snippet.visit_patterns(&mut |_| has_any = true);
         has_any
     };
-    let snippets =
-        ["server-snippet", "configuration-snippet", "auth-snippet"].map(|name| case.annotation(name));
+    let snippets = ["server-snippet", "configuration-snippet", "auth-snippet"]
+        .map(|name| case.annotation(name));
     let texts = snippets.into_iter().flatten();
     let lower = |name: &str| name.to_ascii_lowercase();
-    let mut assigned: HashSet<_> =
-        texts.clone().flat_map(Snippet::variables_in).map(|it| lower(&it)).collect();
-    case.settings.snippet_variables().iter().for_each(|name| _ = assigned.remove(&lower(name)));
+    let mut assigned: HashSet<_> = texts
+        .clone()
+        .flat_map(Snippet::variables_in)
+        .map(|it| lower(&it))
+        .collect();
+    case.settings
+        .snippet_variables()
+        .iter()
+        .for_each(|name| _ = assigned.remove(&lower(name)));
     let mut variables = texts.flat_map(|text| text.split('$').skip(1));
     let lacks_groups = variables.any(|it| it.starts_with(|first: char| first.is_ascii_digit()))
-        && !case.set.effects.snippet.as_deref().is_some_and(has_patterns);
+        && !case
+            .set
+            .effects
+            .snippet
+            .as_deref()
+            .is_some_and(has_patterns);
     case.when(lacks_groups || !assigned.is_empty())?;
     case.find(|it| {
-        let Some(host) = it.host.snippet.as_ref().filter(|_| it.host.is_guest(it.route)) else {
+        let Some(host) = it
+            .host
+            .snippet
+            .as_ref()
+            .filter(|_| it.host.is_guest(it.route))
+        else {
             return false;
         };
-        let common =
-            it.host.owner.as_ref().and_then(|owner| owner.common_snippets.get(&it.route.owner.namespace));
-        let is_shared = |name| common.into_iter().flatten().any(|snippet| snippet.variables.contains(name));
+        let common = it
+            .host
+            .owner
+            .as_ref()
+            .and_then(|owner| owner.common_snippets.get(&it.route.owner.namespace));
+        let is_shared = |name| {
+            common
+                .into_iter()
+                .flatten()
+                .any(|snippet| snippet.variables.contains(name))
+        };
         lacks_groups && has_patterns(host)
-            || host.variables.iter().any(|name| assigned.contains(&lower(name)) && !is_shared(name))
+            || host
+                .variables
+                .iter()
+                .any(|name| assigned.contains(&lower(name)) && !is_shared(name))
     })
 }
 
 pub fn owner_refuses_first(case: &Case<'_>) -> Option<String> {
     let effects = &case.set.effects;
     let sets_fields = effects.policy.response_fields.is_some()
-        || effects.snippet.as_ref().is_some_and(|it| !it.headers.response.is_empty());
+        || effects
+            .snippet
+            .as_ref()
+            .is_some_and(|it| !it.headers.response.is_empty());
     case.find(|&Served { host, route, .. }| {
         let redirects = matches!(route.action, RouteAction::Redirect(_))
-            || route.rewrite.as_ref().is_some_and(|it| it.redirect.is_some());
-        let denies = host.binds(route) && host.snippet.as_ref().is_some_and(|it| !it.access.is_empty());
-        let requires_tls =
-            host.is_guest(route) && host.client_auth.as_ref().is_some_and(|it| it.requires_tls());
+            || route
+                .rewrite
+                .as_ref()
+                .is_some_and(|it| it.redirect.is_some());
+        let denies = host.binds(route)
+            && host
+                .snippet
+                .as_ref()
+                .is_some_and(|it| !it.access.is_empty());
+        let requires_tls = host.is_guest(route)
+            && host
+                .client_auth
+                .as_ref()
+                .is_some_and(|it| it.requires_tls());
         denies && (redirects || sets_fields)
-            || (denies || requires_tls) && (route.policy.cors.is_some() || route.policy.snippet.is_some())
+            || (denies || requires_tls)
+                && (route.policy.cors.is_some() || route.policy.snippet.is_some())
     })
 }
 
 pub fn locations_of_snippets(case: &Case<'_>) -> Option<String> {
-    let mut snippets = case.set.host_effects.snippet.iter().chain(&case.set.effects.snippet);
+    let mut snippets = case
+        .set
+        .host_effects
+        .snippet
+        .iter()
+        .chain(&case.set.effects.snippet);
     case.when(snippets.any(|it| !it.services.is_empty() && !it.locations.is_empty()))
 }
 
 pub fn forbidden_instead_of_close(case: &Case<'_>) -> Option<String> {
-    let mut snippets =
-        ["server-snippet", "configuration-snippet"].into_iter().filter_map(|it| case.annotation(it));
-    case.when(snippets.any(|text| text.split("return").skip(1).any(|it| it.trim_start().starts_with("444"))))
+    let mut snippets = ["server-snippet", "configuration-snippet"]
+        .into_iter()
+        .filter_map(|it| case.annotation(it));
+    case.when(snippets.any(|text| {
+        text.split("return")
+            .skip(1)
+            .any(|it| it.trim_start().starts_with("444"))
+    }))
 }
 
 pub fn temporal_redirect_code(case: &Case<'_>) -> Option<String> {
     let status = case.set.effects.redirect.as_ref()?.status;
-    case.when(case.annotation("temporal-redirect").is_some() && status == StatusCode::PERMANENT_REDIRECT)
+    case.when(
+        case.annotation("temporal-redirect").is_some() && status == StatusCode::PERMANENT_REDIRECT,
+    )
 }
 
 pub fn www_beside_rules(case: &Case<'_>) -> Option<String> {
@@ -431,18 +632,28 @@ pub fn rate_without_buffering(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn snippet_was_forbidden(case: &Case<'_>) -> Option<String> {
-    let runs = case.set.effects.snippet_annotation.is_some() && case.settings.allow_snippet_annotations;
+    let runs =
+        case.set.effects.snippet_annotation.is_some() && case.settings.allow_snippet_annotations;
     case.when(runs && case.controller.forbids_snippets())
 }
 
 pub fn no_redirect_by_wildcard(case: &Case<'_>) -> Option<String> {
     case.find(|it| it.route.policy.redirect == HttpsRedirect::IfTls && !it.host.has_tls)?;
-    let has_certificate = |host: &HostPattern| case.sets_of(host).iter().any(|set| !set.tls.is_empty());
-    case.find_host(|it| !it.host.has_tls && it.host.pattern.wildcard().is_some_and(|it| has_certificate(&it)))
+    let has_certificate =
+        |host: &HostPattern| case.sets_of(host).iter().any(|set| !set.tls.is_empty());
+    case.find_host(|it| {
+        !it.host.has_tls
+            && it
+                .host
+                .pattern
+                .wildcard()
+                .is_some_and(|it| has_certificate(&it))
+    })
 }
 
 pub fn own_annotations(case: &Case<'_>) -> Option<String> {
-    let only_here =
-        ["backend-mtls", "proxy-protocol"].into_iter().any(|name| case.annotation(name).is_some());
+    let only_here = ["backend-mtls", "proxy-protocol"]
+        .into_iter()
+        .any(|name| case.annotation(name).is_some());
     case.when(only_here || !case.set.own_annotations.is_empty())
 }

@@ -42,17 +42,30 @@ impl Documents {
     }
 
     pub fn add(&mut self, host: &HostPattern, converted: ConvertedHost) -> anyhow::Result<()> {
-        let ConvertedHost { listener, routes, tls_policies, .. } = converted;
+        let ConvertedHost {
+            listener,
+            routes,
+            tls_policies,
+            ..
+        } = converted;
         let secure = listener.map(|listener| {
-            let is_shared = routes.iter().any(|route| route.ingress.namespace != listener.set.namespace);
-            let kind = if listener.is_passthrough { Kind::TlsRoute } else { Kind::HttpRoute };
+            let is_shared = routes
+                .iter()
+                .any(|route| route.ingress.namespace != listener.set.namespace);
+            let kind = if listener.is_passthrough {
+                Kind::TlsRoute
+            } else {
+                Kind::HttpRoute
+            };
             (kind, self.add_listener(host, &listener, is_shared))
         });
         let plain = (Kind::HttpRoute, json!(self.gateway));
         for route in routes {
-            let parents = [&plain].into_iter().chain(&secure).filter(|(kind, _)| *kind == route.kind);
-            let mut spec =
-                json!({ "parentRefs": parents.map(|(_, it)| it).collect::<Vec<_>>(), "rules": route.rules });
+            let parents = [&plain]
+                .into_iter()
+                .chain(&secure)
+                .filter(|(kind, _)| *kind == route.kind);
+            let mut spec = json!({ "parentRefs": parents.map(|(_, it)| it).collect::<Vec<_>>(), "rules": route.rules });
             if *host != HostPattern::Any {
                 spec["hostnames"] = json!([host.to_string()]);
             }
@@ -61,17 +74,31 @@ impl Documents {
             object["spec"] = spec;
             self.routes.insert((route.kind, name), document(&object)?);
         }
-        tls_policies.iter().for_each(|(service, validation)| self.add_tls_policy(service, validation));
+        tls_policies
+            .iter()
+            .for_each(|(service, validation)| self.add_tls_policy(service, validation));
         Ok(())
     }
 
     /// Returns the reference for routes.
-    fn add_listener(&mut self, host: &HostPattern, listener: &TlsListener, is_shared: bool) -> Value {
+    fn add_listener(
+        &mut self,
+        host: &HostPattern,
+        listener: &TlsListener,
+        is_shared: bool,
+    ) -> Value {
         let section = host.to_string().replace('*', "wildcard");
-        let secrets: Vec<_> = listener.secrets.iter().map(|secret| json!({ "name": secret.name })).collect();
+        let secrets: Vec<_> = listener
+            .secrets
+            .iter()
+            .map(|secret| json!({ "name": secret.name }))
+            .collect();
         let (protocol, tls) = match secrets[..] {
             _ if listener.is_passthrough => ("TLS", json!({ "mode": "Passthrough" })),
-            [] => ("HTTPS", json!({ "options": { DEFAULT_CERTIFICATE: "true" } })),
+            [] => (
+                "HTTPS",
+                json!({ "options": { DEFAULT_CERTIFICATE: "true" } }),
+            ),
             _ => ("HTTPS", json!({ "certificateRefs": secrets })),
         };
         let mut entry = json!({ "name": section, "hostname": host.to_string(), "port": 443, "protocol": protocol, "tls": tls });
@@ -89,13 +116,23 @@ impl Documents {
         json!({ "kind": "ListenerSet", "namespace": name.namespace, "name": name.name, "sectionName": section })
     }
 
-    fn add_tls_policy(&mut self, service: &ObjectName, Validation { hostname, authorities }: &Validation) {
-        let reference =
-            |kind: Kind, name: &ObjectName| json!([{ "group": "", "kind": kind, "name": name.name }]);
+    fn add_tls_policy(
+        &mut self,
+        service: &ObjectName,
+        Validation {
+            hostname,
+            authorities,
+        }: &Validation,
+    ) {
+        let reference = |kind: Kind, name: &ObjectName| json!([{ "group": "", "kind": kind, "name": name.name }]);
         let mut validation = json!({ "hostname": hostname });
         if let Some(pem) = authorities {
-            let name = ObjectName::new(service.namespace.clone(), format!("{}-backend-ca", service.name));
-            self.object(Kind::ConfigMap, &name, &Annotations::new())["data"] = json!({ "ca.crt": pem });
+            let name = ObjectName::new(
+                service.namespace.clone(),
+                format!("{}-backend-ca", service.name),
+            );
+            self.object(Kind::ConfigMap, &name, &Annotations::new())["data"] =
+                json!({ "ca.crt": pem });
             validation["caCertificateRefs"] = reference(Kind::ConfigMap, &name);
         } else {
             validation["wellKnownCACertificates"] = "System".into();
@@ -115,9 +152,16 @@ impl Documents {
         loop {
             let mut name = wanted.clone();
             if *number > 1 {
-                name = ObjectName::new(wanted.namespace.clone(), format!("{:.240}-{number}", wanted.name));
+                name = ObjectName::new(
+                    wanted.namespace.clone(),
+                    format!("{:.240}-{number}", wanted.name),
+                );
             }
-            if self.objects.get(&(kind, name.clone())).is_none_or(&has_room) {
+            if self
+                .objects
+                .get(&(kind, name.clone()))
+                .is_none_or(&has_room)
+            {
                 return name;
             }
             *number += 1;
@@ -125,7 +169,8 @@ impl Documents {
     }
 
     fn object(&mut self, kind: Kind, name: &ObjectName, annotations: &Annotations) -> &mut Value {
-        let new = || json!({ "apiVersion": kind.api_versions().first(), "kind": kind, "metadata": name });
+        let new =
+            || json!({ "apiVersion": kind.api_versions().first(), "kind": kind, "metadata": name });
         let object = self.objects.entry((kind, name.clone())).or_insert_with(new);
         for (key, value) in annotations {
             object["metadata"]["annotations"][key] = value.as_str().into();
@@ -135,13 +180,20 @@ impl Documents {
 
     /// Routes come last, so that kubectl creates their listeners and policies first.
     pub fn into_yaml(self) -> anyhow::Result<String> {
-        let others = self.objects.values().filter(|object| !object.is_null()).map(document);
+        let others = self
+            .objects
+            .values()
+            .filter(|object| !object.is_null())
+            .map(document);
         others.chain(self.routes.into_values().map(Ok)).collect()
     }
 }
 
 fn document(object: &Value) -> anyhow::Result<String> {
-    Ok(format!("---\n{}", crate::cli::output::printable_yaml(serde_saphyr::to_string(object)?, object)?))
+    Ok(format!(
+        "---\n{}",
+        crate::cli::output::printable_yaml(serde_saphyr::to_string(object)?, object)?
+    ))
 }
 
 fn all_namespaces() -> Value {

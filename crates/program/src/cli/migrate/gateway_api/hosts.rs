@@ -61,7 +61,12 @@ pub(super) struct TlsListener {
 
 impl TlsListener {
     fn without_secrets(set: ObjectName) -> Self {
-        Self { set, is_passthrough: false, secrets: Vec::new(), annotations: Annotations::new() }
+        Self {
+            set,
+            is_passthrough: false,
+            secrets: Vec::new(),
+            annotations: Annotations::new(),
+        }
     }
 }
 
@@ -88,17 +93,30 @@ pub(super) struct Converter<'a> {
 impl<'a> Converter<'a> {
     pub fn new(examined: &'a Examined) -> Self {
         let (store, snapshot) = (&examined.store, &examined.compiled.snapshot);
-        let annotations: HashMap<_, _> =
-            examined.ingresses.iter().map(|it| (&it.metadata.name, &it.metadata.annotations)).collect();
+        let annotations: HashMap<_, _> = examined
+            .ingresses
+            .iter()
+            .map(|it| (&it.metadata.name, &it.metadata.annotations))
+            .collect();
         let prefix = &snapshot.settings.annotations_prefix;
-        let supported = annotations.iter().map(|(name, all)| (*name, supported(all, prefix))).collect();
+        let supported = annotations
+            .iter()
+            .map(|(name, all)| (*name, supported(all, prefix)))
+            .collect();
         let is_oversized = |(name, routes): &(&ObjectName, Vec<Served<'_>>)| {
             let all = annotations.get(name).copied().into_iter().flatten();
             let copied = all.filter(|(key, _)| !key.ends_with("/server-alias"));
-            routes.len() * copied.map(|(key, value)| key.len() + value.len()).sum::<usize>() > MAX_REPEATED
+            routes.len()
+                * copied
+                    .map(|(key, value)| key.len() + value.len())
+                    .sum::<usize>()
+                > MAX_REPEATED
         };
-        let oversized =
-            Served::by_ingress(snapshot).into_iter().filter(is_oversized).map(|(name, _)| name).collect();
+        let oversized = Served::by_ingress(snapshot)
+            .into_iter()
+            .filter(is_oversized)
+            .map(|(name, _)| name)
+            .collect();
         Self {
             store,
             snapshot,
@@ -113,7 +131,10 @@ impl<'a> Converter<'a> {
 
     pub fn convert(&self, host: &Host) -> Result<ConvertedHost, String> {
         self.check_host_annotations(host)?;
-        let mut converted = ConvertedHost { listener: self.listener(host)?, ..ConvertedHost::default() };
+        let mut converted = ConvertedHost {
+            listener: self.listener(host)?,
+            ..ConvertedHost::default()
+        };
         let siblings = rules::Siblings::of(host);
         for (kind, _, route) in host.routes.entries() {
             if self.oversized.contains(&route.owner) {
@@ -128,22 +149,30 @@ impl<'a> Converter<'a> {
             }
             let rules = rules::convert(self.store, &siblings, kind, route)?;
             let mut annotations = self.route_annotations(host, route);
-            if self.value(&route.owner, "issue-certificate").is_some_and(|it| it != "false") {
+            if self
+                .value(&route.owner, "issue-certificate")
+                .is_some_and(|it| it != "false")
+            {
                 converted
                     .warnings
                     .insert("issue-certificate renews the Secret only while the Ingress exists");
             }
             if self.snapshot.traces.contains_key(&route.owner) {
-                converted.warnings.insert("tracing annotations have no effect on routes: use the settings");
+                converted
+                    .warnings
+                    .insert("tracing annotations have no effect on routes: use the settings");
             }
             if let RouteAction::Forward(key) = &route.action
                 && let Some(policy) = self.tls_policies.get(&key.service)
             {
                 annotations.retain(|key, _| !key.contains("/proxy-ssl-"));
-                converted.tls_policies.insert(key.service.clone(), policy.clone());
-                let warning =
-                    "the CA of proxy-ssl-secret is copied to a ConfigMap, which must be renewed separately";
-                converted.warnings.extend(policy.authorities.is_some().then_some(warning));
+                converted
+                    .tls_policies
+                    .insert(key.service.clone(), policy.clone());
+                let warning = "the CA of proxy-ssl-secret is copied to a ConfigMap, which must be renewed separately";
+                converted
+                    .warnings
+                    .extend(policy.authorities.is_some().then_some(warning));
             }
             converted.add(ConvertedRoute {
                 kind: Kind::HttpRoute,
@@ -181,24 +210,38 @@ impl<'a> Converter<'a> {
         let object = Some(ObjectRef::new(Kind::Ingress, &route.owner));
         let name = cause.name();
         let mut own = self.diagnostics.iter().filter(|it| it.object == object);
-        let why = own.find(|it| Closure::Field(cause).is_explained_by(it)).map(|it| it.message.as_str());
+        let why = own
+            .find(|it| Closure::Field(cause).is_explained_by(it))
+            .map(|it| it.message.as_str());
         let why = why.unwrap_or("run without --to for details");
-        format!("{name} of Ingress {} closes the path {}: {why}", route.owner, route.path)
+        format!(
+            "{name} of Ingress {} closes the path {}: {why}",
+            route.owner, route.path
+        )
     }
 
     /// Annotations for a whole host need a route that carries them, and must not depend on the age of Ingresses.
     fn check_host_annotations(&self, host: &Host) -> Result<(), String> {
         let aliasing = self.store.routes_with_alias(&host.pattern);
-        let names = aliasing.iter().flat_map(|set| set.named_hosts()).chain([&host.pattern]);
+        let names = aliasing
+            .iter()
+            .flat_map(|set| set.named_hosts())
+            .chain([&host.pattern]);
         let sets = names.flat_map(|name| self.store.routes_for(name));
         let mut first = None;
-        for set in sets.filter(|set| !set.is_canary() && is_served(self.store, &self.snapshot.settings, set))
+        for set in sets
+            .filter(|set| !set.is_canary() && is_served(self.store, &self.snapshot.settings, set))
         {
             let (name, certificates) = (set.name(), &set.host_effects.client_certificates);
             let is_host_wide = set.host_effects.snippet.is_some()
                 || set.host_effects.ciphers.is_some()
                 || !set.tls.is_empty() && !host.has_tls && host.pattern != HostPattern::Any;
-            if is_host_wide && host.routes.iter().any(|it| it.owner.namespace != name.namespace) {
+            if is_host_wide
+                && host
+                    .routes
+                    .iter()
+                    .any(|it| it.owner.namespace != name.namespace)
+            {
                 return Err(format!(
                     "server-snippet, ssl-ciphers or spec.tls of Ingress {name} depends on the namespace that owns the \
                      host: write the routes by hand, and create those of the owner first"
@@ -224,7 +267,10 @@ impl<'a> Converter<'a> {
     fn listener(&self, host: &Host) -> Result<Option<TlsListener>, String> {
         if let Some(passthrough) = &host.passthrough {
             let set = passthrough.route.owner.clone();
-            return Ok(Some(TlsListener { is_passthrough: true, ..TlsListener::without_secrets(set) }));
+            return Ok(Some(TlsListener {
+                is_passthrough: true,
+                ..TlsListener::without_secrets(set)
+            }));
         }
         if !host.has_tls && host.client_auth.is_none() {
             return Ok(None);
@@ -235,12 +281,15 @@ impl<'a> Converter<'a> {
                 return Err("rules without a host require client certificates: add a host".into());
             }
             let owner = host.routes.iter().min_by_key(|route| route.age_order());
-            let set =
-                owner.map(|route| ObjectName::new(route.owner.namespace.clone(), "default-certificate"));
+            let set = owner
+                .map(|route| ObjectName::new(route.owner.namespace.clone(), "default-certificate"));
             return Ok(set.map(TlsListener::without_secrets));
         };
-        let secrets =
-            secrets.iter().map(|(_, it)| (*it).clone()).filter(|it| it.namespace == set.namespace).collect();
+        let secrets = secrets
+            .iter()
+            .map(|(_, it)| (*it).clone())
+            .filter(|it| it.namespace == set.namespace)
+            .collect();
         Ok(Some(TlsListener {
             set: set.clone(),
             is_passthrough: false,
@@ -262,15 +311,20 @@ impl<'a> Converter<'a> {
             self.store.routes_with_alias(host),
             self.store.routes_redirecting(host),
         ];
-        let sets =
-            sets.into_iter().flatten().filter(|set| is_served(self.store, &self.snapshot.settings, set));
+        let sets = sets
+            .into_iter()
+            .flatten()
+            .filter(|set| is_served(self.store, &self.snapshot.settings, set));
         let names = [Some(host.clone()), host.wildcard(), Some(HostPattern::Any)];
         let first = |set: &'a Arc<RouteSet>| {
             let entries = names
                 .iter()
                 .flatten()
                 .filter_map(|name| set.tls.naming(name).find(|it| it.secret.name().is_some()));
-            Some((set.name(), entries.min_by_key(|entry| entry.index)?.secret.name()?))
+            Some((
+                set.name(),
+                entries.min_by_key(|entry| entry.index)?.secret.name()?,
+            ))
         };
         sets.filter_map(first).take(1).collect()
     }
@@ -288,9 +342,10 @@ impl<'a> Converter<'a> {
         let generated = self.generated_redirect(host, route);
         let applies = |name: &&str| match *name {
             "app-root" | "ssl-redirect" => false,
-            "rewrite-target" => {
-                route.rewrite.as_ref().is_some_and(|it| it.target.is_some() || it.redirect.is_some())
-            }
+            "rewrite-target" => route
+                .rewrite
+                .as_ref()
+                .is_some_and(|it| it.target.is_some() || it.redirect.is_some()),
             "server-snippet" => host.snippet.is_some(),
             "temporal-redirect" | "relative-redirects" => generated.is_none(),
             name if name.starts_with("auth-tls-") => host.client_auth.is_some(),
@@ -300,13 +355,18 @@ impl<'a> Converter<'a> {
         result.extend(self.defaults.clone());
         let supported = self.supported.get(&route.owner).into_iter().flatten();
         result.extend(
-            supported.filter(|(name, _)| applies(name)).map(|(name, value)| (own(name), (*value).clone())),
+            supported
+                .filter(|(name, _)| applies(name))
+                .map(|(name, value)| (own(name), (*value).clone())),
         );
         if route.policy.redirect == HttpsRedirect::IfTls && host.has_tls {
             result.insert(own("ssl-redirect"), "true".into());
         }
         if let Some((location, status)) = generated {
-            result.extend([(own("permanent-redirect"), location), (own("permanent-redirect-code"), status)]);
+            result.extend([
+                (own("permanent-redirect"), location),
+                (own("permanent-redirect-code"), status),
+            ]);
         }
         result
     }
@@ -317,16 +377,29 @@ impl<'a> Converter<'a> {
 
     /// Location and status of a redirect without a path in the Ingress: `app-root`, `www.` or a trailing slash.
     fn generated_redirect(&self, host: &Host, route: &Route) -> Option<(String, String)> {
-        let RouteAction::Redirect(redirect) = &route.action else { return None };
+        let RouteAction::Redirect(redirect) = &route.action else {
+            return None;
+        };
         let set = self.store.routes_of(&route.owner)?;
-        let is = |other: &Option<Arc<_>>| other.as_ref().is_some_and(|other| Arc::ptr_eq(other, redirect));
+        let is = |other: &Option<Arc<_>>| {
+            other
+                .as_ref()
+                .is_some_and(|other| Arc::ptr_eq(other, redirect))
+        };
         let location = match &host.pattern {
             _ if is(&set.effects.redirect) => return None,
             _ if is(&set.host_effects.app_root) => self.value(&route.owner, "app-root")?.clone(),
             HostPattern::Exact(name)
-                if self.store.routes_redirecting(&host.pattern).iter().any(|it| Arc::ptr_eq(it, set)) =>
+                if self
+                    .store
+                    .routes_redirecting(&host.pattern)
+                    .iter()
+                    .any(|it| Arc::ptr_eq(it, set)) =>
             {
-                format!("$scheme://{}$request_uri", name.with_or_without_www()?.as_str())
+                format!(
+                    "$scheme://{}$request_uri",
+                    name.with_or_without_www()?.as_str()
+                )
             }
             _ => format!("{}/$is_args$args", route.path),
         };
@@ -354,7 +427,8 @@ fn supported<'a>(all: &'a Annotations, prefix: &str) -> BTreeMap<&'a str, &'a St
     let under = |prefix| {
         all.iter().filter_map(move |(key, value)| {
             let name = key.strip_prefix(prefix)?.strip_prefix('/')?;
-            (!value.is_empty() && annotations::rows().any(|row| row.name == name)).then_some((name, value))
+            (!value.is_empty() && annotations::rows().any(|row| row.name == name))
+                .then_some((name, value))
         })
     };
     under(prefix).chain(under(OWN_PREFIX)).collect()
@@ -367,12 +441,17 @@ fn defaults(settings: &Settings) -> Annotations {
             ("force-ssl-redirect", it.force_ssl_redirect.to_string()),
             ("limit-rate", it.limit_rate.to_string()),
             ("limit-rate-after", it.limit_rate_after.to_string()),
-            ("proxy-body-size", it.proxy_body_size.unwrap_or(0).to_string()),
+            (
+                "proxy-body-size",
+                it.proxy_body_size.unwrap_or(0).to_string(),
+            ),
             ("service-upstream", it.service_upstream.to_string()),
         ]
     };
     let unchanged = values(&Settings::default());
-    let changed = values(settings).into_iter().filter(|value| !unchanged.contains(value));
+    let changed = values(settings)
+        .into_iter()
+        .filter(|value| !unchanged.contains(value));
     changed.map(|(name, value)| (own(name), value)).collect()
 }
 

@@ -18,9 +18,15 @@ pub(super) struct Siblings<'a> {
 
 impl<'a> Siblings<'a> {
     pub fn of(host: &'a Host) -> Self {
-        let of_kind = |wanted| host.routes.entries().filter(move |(kind, ..)| *kind == wanted);
+        let of_kind = |wanted| {
+            host.routes
+                .entries()
+                .filter(move |(kind, ..)| *kind == wanted)
+        };
         Self {
-            texts: PathMap::new(of_kind(PathMatch::Text).map(|(kind, path, _)| (kind, path.into(), ()))),
+            texts: PathMap::new(
+                of_kind(PathMatch::Text).map(|(kind, path, _)| (kind, path.into(), ())),
+            ),
             exact: of_kind(PathMatch::Exact).map(|(_, path, _)| path).collect(),
         }
     }
@@ -43,11 +49,21 @@ pub(super) fn convert(
     };
     let mut other = backend(store, &canary.route)?;
     let by_header = |(header, is_canary): (Value, bool)| {
-        let matches: Value = paths.iter().map(|path| json!({ "path": path, "headers": [header] })).collect();
+        let matches: Value = paths
+            .iter()
+            .map(|path| json!({ "path": path, "headers": [header] }))
+            .collect();
         json!({ "matches": matches, "backendRefs": [if is_canary { &other } else { &main }] })
     };
-    let mut rules: Vec<_> = canary_headers(&canary.rules).into_iter().map(by_header).collect();
-    main["weight"] = canary.rules.total.saturating_sub(canary.rules.weight).into();
+    let mut rules: Vec<_> = canary_headers(&canary.rules)
+        .into_iter()
+        .map(by_header)
+        .collect();
+    main["weight"] = canary
+        .rules
+        .total
+        .saturating_sub(canary.rules.weight)
+        .into();
     other["weight"] = canary.rules.weight.into();
     rules.push(json!({ "matches": matches, "backendRefs": [main, other] }));
     Ok(rules)
@@ -66,7 +82,10 @@ fn paths(siblings: &Siblings<'_>, kind: PathMatch, path: &str) -> Vec<Value> {
         PathMatch::Prefix if siblings.texts.find(path).is_some() => {
             let bare = path.trim_end_matches('/');
             let exact = (!siblings.exact.contains(bare)).then(|| of("Exact", bare));
-            exact.into_iter().chain([starting_with(&format!("{bare}/"))]).collect()
+            exact
+                .into_iter()
+                .chain([starting_with(&format!("{bare}/"))])
+                .collect()
         }
         PathMatch::Prefix => vec![of("PathPrefix", path)],
     }
@@ -76,9 +95,12 @@ fn paths(siblings: &Siblings<'_>, kind: PathMatch, path: &str) -> Vec<Value> {
 fn canary_headers(rules: &CanaryRules) -> Vec<(Value, bool)> {
     const WORDS: [(&str, bool); 2] = [("always", true), ("never", false)];
     let exact = |name: &str, value: &str| json!({ "name": name, "value": value });
-    let pattern =
-        |name: &str, value: String| json!({ "type": "RegularExpression", "name": name, "value": value });
-    let mut headers = match rules.header.as_ref().map(|rule| (rule.name.as_str(), &rule.values)) {
+    let pattern = |name: &str, value: String| json!({ "type": "RegularExpression", "name": name, "value": value });
+    let mut headers = match rules
+        .header
+        .as_ref()
+        .map(|rule| (rule.name.as_str(), &rule.values))
+    {
         None => Vec::new(),
         Some((name, HeaderValues::Words)) => WORDS.map(|(word, to)| (exact(name, word), to)).into(),
         Some((name, HeaderValues::Exactly(value))) => vec![(exact(name, value), true)],
@@ -87,8 +109,12 @@ fn canary_headers(rules: &CanaryRules) -> Vec<(Value, bool)> {
         }
     };
     if let Some(name) = rules.cookie.as_deref().map(escape) {
-        headers
-            .extend(WORDS.map(|(word, to)| (pattern("cookie", format!("(.*; *)?{name}={word}(;.*)?")), to)));
+        headers.extend(WORDS.map(|(word, to)| {
+            (
+                pattern("cookie", format!("(.*; *)?{name}={word}(;.*)?")),
+                to,
+            )
+        }));
     }
     headers
 }
@@ -97,25 +123,34 @@ pub(super) fn backend(store: &Store, route: &Route) -> Result<Value, String> {
     let (ingress, path) = (&route.owner, &route.path);
     let key = match &route.action {
         RouteAction::Forward(key) if key.service.namespace == ingress.namespace => key,
-        _ => return Err(format!("path {path} of Ingress {ingress} needs a Service in the same namespace")),
+        _ => {
+            return Err(format!(
+                "path {path} of Ingress {ingress} needs a Service in the same namespace"
+            ));
+        }
     };
     // An Ingress can also refer to the name of a port, or to its target port.
-    let ports = store.service(&key.service).into_iter().flat_map(|service| &service.ports);
+    let ports = store
+        .service(&key.service)
+        .into_iter()
+        .flat_map(|service| &service.ports);
     let mut ports = ports.filter(|port| port.protocol == PortProtocol::Tcp);
     let (name, number) = match &key.port {
         ServicePortRef::Name(name) => (Some(name), None),
         ServicePortRef::Number(number) => (None, Some(*number)),
         ServicePortRef::First => (None, None),
     };
-    let direct = ports
-        .clone()
-        .find(|it| Some(it.port) == number || name.is_some_and(|name| it.name.as_deref() == Some(name)));
+    let direct = ports.clone().find(|it| {
+        Some(it.port) == number || name.is_some_and(|name| it.name.as_deref() == Some(name))
+    });
     match direct
         .or_else(|| ports.find(|it| it.target.as_ref() == Some(&key.port)))
         .map(|it| it.port)
         .or(number)
     {
         Some(port) => Ok(json!({ "name": key.service.name, "port": port })),
-        None => Err(format!("the number of port {key} is unknown: add the Service to the input")),
+        None => Err(format!(
+            "the number of port {key} is unknown: add the Service to the input"
+        )),
     }
 }

@@ -13,12 +13,21 @@ const MARGIN: usize = 11;
 
 impl Report {
     pub fn to_text(&self, colors: bool) -> Text {
-        let mut page = Page { text: Text::default(), colors };
+        let mut page = Page {
+            text: Text::default(),
+            colors,
+        };
         page.section("VERDICT", "INGRESSES  CAUSE", &self.causes, |page, it| {
-            page.row(it.verdict.label(), &format!("{:<MARGIN$}", it.ingresses), &it.cause.title());
+            page.row(
+                it.verdict.label(),
+                &format!("{:<MARGIN$}", it.ingresses),
+                &it.cause.title(),
+            );
         });
         for ([title, _], diagnostics) in self.notes() {
-            page.section(title, "", diagnostics, |page, it| page.item(&it.to_string()));
+            page.section(title, "", diagnostics, |page, it| {
+                page.item(&it.to_string())
+            });
         }
         page.section("VERDICT", "SETTING", &self.settings, |page, it| {
             page.row(verdict_of(it).label(), "", &it.field);
@@ -31,7 +40,9 @@ impl Report {
                 .iter()
                 .for_each(|it| page.detail(&format!("{}: {}", it.request(), it.text())));
         });
-        page.section("SKIPPED", "", &self.skipped_classes(), |page, it| page.item(it));
+        page.section("SKIPPED", "", &self.skipped_classes(), |page, it| {
+            page.item(it)
+        });
         page.section("FOR EVERY INGRESS", "", self.general, |page, it| {
             page.item(&format!("{}: {}", it.request, it.message));
         });
@@ -61,10 +72,17 @@ struct Page {
 
 impl Page {
     /// Omitted without items.
-    fn section<T>(&mut self, first: &str, second: &str, items: &[T], write: impl Fn(&mut Self, &T)) {
+    fn section<T>(
+        &mut self,
+        first: &str,
+        second: &str,
+        items: &[T],
+        write: impl Fn(&mut Self, &T),
+    ) {
         if !items.is_empty() {
             let head = format!("{first:<MARGIN$}{second}");
-            self.text.push_colored(head.trim_end(), Tone::Faint, self.colors);
+            self.text
+                .push_colored(head.trim_end(), Tone::Faint, self.colors);
             self.text.line("");
             items.iter().for_each(|item| write(self, item));
             self.text.line("");
@@ -72,7 +90,8 @@ impl Page {
     }
 
     fn row(&mut self, (label, tone): (&str, Tone), count: &str, text: &str) {
-        self.text.push_colored(format!("{label:<MARGIN$}"), tone, self.colors);
+        self.text
+            .push_colored(format!("{label:<MARGIN$}"), tone, self.colors);
         self.text.push(count);
         self.paragraph(MARGIN + count.len(), text);
     }
@@ -101,7 +120,10 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
     for word in text.split(' ') {
         let word: Vec<_> = printable(word).chars().collect();
         for piece in word.chunks(width.max(1)) {
-            match lines.last_mut().filter(|line| line.len() + 1 + piece.len() <= width) {
+            match lines
+                .last_mut()
+                .filter(|line| line.len() + 1 + piece.len() <= width)
+            {
                 Some(line) => line.extend([' '].iter().chain(piece)),
                 None => lines.push(piece.to_vec()),
             }

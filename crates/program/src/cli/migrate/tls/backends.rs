@@ -35,16 +35,24 @@ pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
     let mut ingresses: Vec<_> = Served::by_ingress(snapshot).into_iter().collect();
     ingresses.sort_by_key(|(name, _)| *name);
     let (mut seen, unverified) = (HashSet::new(), ClientTls::unverified());
-    let routes =
-        ingresses.iter().flat_map(|(ingress, routes)| routes.iter().map(move |served| (*ingress, served)));
+    let routes = ingresses
+        .iter()
+        .flat_map(|(ingress, routes)| routes.iter().map(move |served| (*ingress, served)));
     let backends = routes.filter_map(|(ingress, served)| {
         let backend = Backend::of(snapshot, served, &unverified)?;
-        seen.insert((ingress, &backend.cluster.key, backend.name.clone())).then_some((ingress, backend))
+        seen.insert((ingress, &backend.cluster.key, backend.name.clone()))
+            .then_some((ingress, backend))
     });
     let attempts = backends.map(async |(ingress, backend)| {
         let (severity, reason, result) = backend.attempt().await;
         let message = format!("{}: {result}", backend.cluster.key);
-        Diagnostic::new(severity, ObjectRef::new(Kind::Ingress, ingress), "", reason, message)
+        Diagnostic::new(
+            severity,
+            ObjectRef::new(Kind::Ingress, ingress),
+            "",
+            reason,
+            message,
+        )
     });
     let mut found: Vec<_> = stream::iter(attempts).buffered(CONCURRENT).collect().await;
     if found.is_empty() {
@@ -60,7 +68,8 @@ pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
 
 impl<'a> Backend<'a> {
     fn of(snapshot: &'a Snapshot, served: &Served<'_>, unverified: &ClientTls) -> Option<Self> {
-        let (RouteAction::Forward(key), policy) = (&served.route.action, &served.route.policy) else {
+        let (RouteAction::Forward(key), policy) = (&served.route.action, &served.route.policy)
+        else {
             return None;
         };
         let alpn = match policy.protocol {
@@ -70,7 +79,10 @@ impl<'a> Backend<'a> {
             BackendProtocol::Grpcs => Alpn::Http2,
         };
         let options = policy.backend_tls.as_deref();
-        let name = match (options.and_then(|it| it.name.as_deref()), &served.host.pattern) {
+        let name = match (
+            options.and_then(|it| it.name.as_deref()),
+            &served.host.pattern,
+        ) {
             (Some(name), _) => name.to_owned(),
             (None, HostPattern::Any) => String::new(),
             (None, host) => host.to_string().replace('*', "any"),
@@ -88,13 +100,16 @@ impl<'a> Backend<'a> {
             if matches!(**endpoint, Endpoint::Unix(_)) {
                 continue;
             }
-            let Ok(Ok(tcp)) = timeout(TIMEOUT, TcpStream::connect(endpoint.to_string())).await else {
+            let Ok(Ok(tcp)) = timeout(TIMEOUT, TcpStream::connect(endpoint.to_string())).await
+            else {
                 continue;
             };
             return match timeout(TIMEOUT, self.handshake(tcp)).await {
-                Ok(Ok(())) => {
-                    (Severity::Info, Reason::BackendTlsWorks, format!("the handshake with {endpoint} works"))
-                }
+                Ok(Ok(())) => (
+                    Severity::Info,
+                    Reason::BackendTlsWorks,
+                    format!("the handshake with {endpoint} works"),
+                ),
                 Ok(Err(why)) => (
                     Severity::Error,
                     Reason::BackendTlsFailed,
@@ -107,8 +122,7 @@ impl<'a> Backend<'a> {
                 ),
             };
         }
-        let result =
-            "not tried, because no endpoint accepts a connection from here: run this command in the cluster";
+        let result = "not tried, because no endpoint accepts a connection from here: run this command in the cluster";
         (Severity::Warning, Reason::BackendNotTried, result.into())
     }
 

@@ -34,11 +34,27 @@ struct Row {
 
 pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
     let failed = || format!("cannot read {}", path.display());
-    let (mut file, mut line, mut counts) =
-        (BufReader::new(File::open(path).with_context(failed)?), Vec::new(), Counts::default());
-    let is_gzip = file.fill_buf().with_context(failed)?.starts_with(&[0x1f, 0x8b]);
-    ensure!(!is_gzip, "{0} is compressed: pass --access-log <(zcat {0})", path.display());
-    while file.by_ref().take(MAX_LINE).read_until(b'\n', &mut line).with_context(failed)? > 0 {
+    let (mut file, mut line, mut counts) = (
+        BufReader::new(File::open(path).with_context(failed)?),
+        Vec::new(),
+        Counts::default(),
+    );
+    let is_gzip = file
+        .fill_buf()
+        .with_context(failed)?
+        .starts_with(&[0x1f, 0x8b]);
+    ensure!(
+        !is_gzip,
+        "{0} is compressed: pass --access-log <(zcat {0})",
+        path.display()
+    );
+    while file
+        .by_ref()
+        .take(MAX_LINE)
+        .read_until(b'\n', &mut line)
+        .with_context(failed)?
+        > 0
+    {
         counts.add(&String::from_utf8_lossy(&line));
         line.clear();
     }
@@ -52,40 +68,67 @@ pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
 
 impl Counts {
     fn add(&mut self, line: &str) {
-        let words = || line.split(|char: char| !char.is_ascii_alphanumeric() && !"._:-".contains(char));
+        let words =
+            || line.split(|char: char| !char.is_ascii_alphanumeric() && !"._:-".contains(char));
         // Some formats join both with a colon, which is also part of IPv6 addresses.
         let names = || words().flat_map(|word| word.rsplit(':')).rev();
-        let version =
-            names().find(|word| OLD_VERSIONS.contains(word) || matches!(*word, "TLSv1.2" | "TLSv1.3"));
-        let Some((version, suite)) = version.zip(names().find(|word| is_suite(word))) else { return };
+        let version = names()
+            .find(|word| OLD_VERSIONS.contains(word) || matches!(*word, "TLSv1.2" | "TLSv1.3"));
+        let Some((version, suite)) = version.zip(names().find(|word| is_suite(word))) else {
+            return;
+        };
         self.with_tls += 1;
-        let is_supported = SUITES.contains(&suite) || suite.starts_with("TLS_") && !suite.contains("CCM");
+        let is_supported =
+            SUITES.contains(&suite) || suite.starts_with("TLS_") && !suite.contains("CCM");
         if is_supported && !OLD_VERSIONS.contains(&version) {
             return;
         }
         let name = format!("{version} {suite}");
         let has_room = self.unsupported.len() < MAX_ROWS || self.unsupported.contains_key(&name);
-        let row = self.unsupported.entry(if has_room { name } else { "others".into() }).or_default();
+        let row = self
+            .unsupported
+            .entry(if has_room { name } else { "others".into() })
+            .or_default();
         row.requests += 1;
-        let client = words().find_map(|word| word.parse().ok()).filter(|_| self.clients < MAX_CLIENTS);
+        let client = words()
+            .find_map(|word| word.parse().ok())
+            .filter(|_| self.clients < MAX_CLIENTS);
         self.clients += usize::from(client.is_some_and(|client| row.clients.insert(client)));
     }
 
     fn report(&self) -> Vec<Diagnostic> {
         let all = self.with_tls;
         let of_row = |(name, Row { requests, clients }): (&String, &Row)| {
-            let example =
-                clients.iter().min().map(|client| format!(", such as {client},")).unwrap_or_default();
+            let example = clients
+                .iter()
+                .min()
+                .map(|client| format!(", such as {client},"))
+                .unwrap_or_default();
             let message = format!(
                 "{requests} of {all} requests, from {} addresses{example} used {name}. These clients are lost unless they \
                  also support TLS 1.2 with ECDHE and AES-GCM",
                 clients.len()
             );
-            Diagnostic::general(Severity::Warning, "--access-log", Reason::ClientsUnsupported, message)
+            Diagnostic::general(
+                Severity::Warning,
+                "--access-log",
+                Reason::ClientsUnsupported,
+                message,
+            )
         };
-        let message = format!("all {all} requests with TLS used a supported version and cipher suite");
-        let none = Diagnostic::general(Severity::Info, "--access-log", Reason::ClientsSupported, message);
-        self.unsupported.iter().map(of_row).chain(self.unsupported.is_empty().then_some(none)).collect()
+        let message =
+            format!("all {all} requests with TLS used a supported version and cipher suite");
+        let none = Diagnostic::general(
+            Severity::Info,
+            "--access-log",
+            Reason::ClientsSupported,
+            message,
+        );
+        self.unsupported
+            .iter()
+            .map(of_row)
+            .chain(self.unsupported.is_empty().then_some(none))
+            .collect()
     }
 }
 
@@ -93,7 +136,9 @@ fn is_suite(word: &str) -> bool {
     const CIPHERS: [&str; 7] = ["AES", "ARIA", "CAMELLIA", "CHACHA20", "DES", "RC4", "SEED"];
     const ENDS: [&str; 7] = ["SHA", "SHA256", "SHA384", "MD5", "POLY1305", "CCM", "CCM8"];
     word.len() <= MAX_NAME
-        && word.rsplit_once(['-', '_']).is_some_and(|(_, end)| ENDS.contains(&end))
+        && word
+            .rsplit_once(['-', '_'])
+            .is_some_and(|(_, end)| ENDS.contains(&end))
         && CIPHERS.iter().any(|cipher| word.contains(cipher))
 }
 
@@ -117,9 +162,18 @@ mod tests {
         ] {
             counts.add(line);
         }
-        let rows: Vec<_> =
-            counts.unsupported.iter().map(|(name, it)| (&**name, it.requests, it.clients.len())).collect();
-        assert_eq!(rows, [("TLSv1 DES-CBC3-SHA", 1, 1), ("TLSv1.2 ECDHE-RSA-AES128-SHA256", 3, 2)]);
+        let rows: Vec<_> = counts
+            .unsupported
+            .iter()
+            .map(|(name, it)| (&**name, it.requests, it.clients.len()))
+            .collect();
+        assert_eq!(
+            rows,
+            [
+                ("TLSv1 DES-CBC3-SHA", 1, 1),
+                ("TLSv1.2 ECDHE-RSA-AES128-SHA256", 3, 2)
+            ]
+        );
         assert_eq!(counts.with_tls, 6);
     }
 

@@ -3,22 +3,31 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing::fields::name;
 
-const LIMITS: HeadLimits =
-    HeadLimits { bytes: 64 * 1024, fields: 100, keeps_case: false, is_tolerant: false };
+const LIMITS: HeadLimits = HeadLimits {
+    bytes: 64 * 1024,
+    fields: 100,
+    keeps_case: false,
+    is_tolerant: false,
+};
 
 fn read(input: impl AsRef<[u8]>) -> Result<Option<Head>, HeadError> {
     take_head(&mut BytesMut::from(input.as_ref()), &mut 0, LIMITS)
 }
 
 fn head(fields: &str) -> Result<Head, HeadError> {
-    read(format!("POST / HTTP/1.1\r\nHost: a\r\n{fields}\r\n")).map(|head| head.expect("a whole head"))
+    read(format!("POST / HTTP/1.1\r\nHost: a\r\n{fields}\r\n"))
+        .map(|head| head.expect("a whole head"))
 }
 
 #[test]
 fn parses_a_request() {
-    let mut input = BytesMut::from("\r\nGET /a?b=c HTTP/1.1\r\nHost: example.com\r\nX-A:  b \r\n\r\nrest");
+    let mut input =
+        BytesMut::from("\r\nGET /a?b=c HTTP/1.1\r\nHost: example.com\r\nX-A:  b \r\n\r\nrest");
     let head = take_head(&mut input, &mut 0, LIMITS).unwrap().unwrap();
-    assert_eq!((head.method, head.target.to_string()), (Method::GET, "/a?b=c".into()));
+    assert_eq!(
+        (head.method, head.target.to_string()),
+        (Method::GET, "/a?b=c".into())
+    );
     assert_eq!(head.headers.get(name("x-a")).unwrap(), "b");
     assert_eq!(head.framing, Framing::Length(0));
     assert!(head.keep_alive && !head.upgrade && !head.expect_continue);
@@ -32,23 +41,55 @@ fn keeps_original_targets_that_uri_rejects() {
         ("/<a>/`b`?c=<d>", "/%3Ca%3E/%60b%60?c=%3Cd%3E"),
         ("/%22?\"", "/%22?%22"),
     ] {
-        let head = read(format!("GET {sent} HTTP/1.1\r\nHost: a\r\n\r\n")).unwrap().unwrap();
+        let head = read(format!("GET {sent} HTTP/1.1\r\nHost: a\r\n\r\n"))
+            .unwrap()
+            .unwrap();
         assert_eq!(head.target.to_string(), uri);
-        assert_eq!(head.original_target, Some(OriginalTarget(Bytes::copy_from_slice(sent.as_bytes()))));
+        assert_eq!(
+            head.original_target,
+            Some(OriginalTarget(Bytes::copy_from_slice(sent.as_bytes())))
+        );
     }
-    for sent in ["/a|b^c[d]{e}~!$&'()*+,;=:@%41?a|b^c[d]{e}`\\", "/caf\u{e9}?q=\u{fc}", "/", "*"] {
-        let head = read(format!("GET {sent} HTTP/1.1\r\nHost: a\r\n\r\n")).unwrap().unwrap();
-        assert_eq!((head.target.to_string().as_str(), head.original_target), (sent, None));
+    for sent in [
+        "/a|b^c[d]{e}~!$&'()*+,;=:@%41?a|b^c[d]{e}`\\",
+        "/caf\u{e9}?q=\u{fc}",
+        "/",
+        "*",
+    ] {
+        let head = read(format!("GET {sent} HTTP/1.1\r\nHost: a\r\n\r\n"))
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            (head.target.to_string().as_str(), head.original_target),
+            (sent, None)
+        );
     }
-    let absolute = read("GET http://a/?\"b\" HTTP/1.1\r\nHost: a\r\n\r\n").unwrap().unwrap();
-    assert_eq!((absolute.target.to_string().as_str(), absolute.original_target), ("http://a/?%22b%22", None));
+    let absolute = read("GET http://a/?\"b\" HTTP/1.1\r\nHost: a\r\n\r\n")
+        .unwrap()
+        .unwrap();
+    assert_eq!(
+        (
+            absolute.target.to_string().as_str(),
+            absolute.original_target
+        ),
+        ("http://a/?%22b%22", None)
+    );
 }
 
 #[test]
 fn rejects_ambiguous_framing() {
-    assert_eq!(head("Content-Length: 10\r\n").unwrap().framing, Framing::Length(10));
-    assert_eq!(head("Content-Length: 0\r\n").unwrap().framing, Framing::Length(0));
-    assert_eq!(head("Transfer-Encoding: Chunked\r\n").unwrap().framing, Framing::Chunked);
+    assert_eq!(
+        head("Content-Length: 10\r\n").unwrap().framing,
+        Framing::Length(10)
+    );
+    assert_eq!(
+        head("Content-Length: 0\r\n").unwrap().framing,
+        Framing::Length(0)
+    );
+    assert_eq!(
+        head("Transfer-Encoding: Chunked\r\n").unwrap().framing,
+        Framing::Chunked
+    );
 
     for fields in [
         "Content-Length: 6\r\nTransfer-Encoding: chunked\r\n",
@@ -56,17 +97,46 @@ fn rejects_ambiguous_framing() {
         "Content-Length: 5\r\nContent-Length: 10\r\n",
         "Content-Length: 5\r\nContent-Length: 5\r\n",
     ] {
-        assert_eq!(head(fields).unwrap_err(), HeadError::ContentLength, "{fields:?}");
+        assert_eq!(
+            head(fields).unwrap_err(),
+            HeadError::ContentLength,
+            "{fields:?}"
+        );
     }
-    for length in ["5, 5", "5, 6", "+5", "-0", "0x5", "05", "5 5", "1e1", "18446744073709551616", ""] {
+    for length in [
+        "5, 5",
+        "5, 6",
+        "+5",
+        "-0",
+        "0x5",
+        "05",
+        "5 5",
+        "1e1",
+        "18446744073709551616",
+        "",
+    ] {
         let fields = format!("Content-Length: {length}\r\n");
-        assert_eq!(head(&fields).unwrap_err(), HeadError::ContentLength, "{length:?}");
+        assert_eq!(
+            head(&fields).unwrap_err(),
+            HeadError::ContentLength,
+            "{length:?}"
+        );
     }
-    for encoding in
-        ["xchunked", "chunked, identity", "identity", "chunked, chunked", "chunked;q=1", "gzip", ""]
-    {
+    for encoding in [
+        "xchunked",
+        "chunked, identity",
+        "identity",
+        "chunked, chunked",
+        "chunked;q=1",
+        "gzip",
+        "",
+    ] {
         let fields = format!("Transfer-Encoding: {encoding}\r\n");
-        assert_eq!(head(&fields).unwrap_err(), HeadError::TransferEncoding, "{encoding:?}");
+        assert_eq!(
+            head(&fields).unwrap_err(),
+            HeadError::TransferEncoding,
+            "{encoding:?}"
+        );
     }
     let twice = "Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n";
     assert_eq!(head(twice).unwrap_err(), HeadError::TransferEncoding);
@@ -103,24 +173,45 @@ fn rejects_malformed_heads() {
 
 #[test]
 fn limits_sizes() {
-    let long = format!("GET / HTTP/1.1\r\nHost: a\r\nX: {}\r\n\r\n", "a".repeat(LIMITS.bytes));
+    let long = format!(
+        "GET / HTTP/1.1\r\nHost: a\r\nX: {}\r\n\r\n",
+        "a".repeat(LIMITS.bytes)
+    );
     assert_eq!(read(&long).unwrap_err(), HeadError::TooLarge);
     let endless = format!("GET / HTTP/1.1\r\nX: {}", "a".repeat(LIMITS.bytes));
     assert_eq!(read(&endless).unwrap_err(), HeadError::TooLarge);
-    let many = format!("GET / HTTP/1.1\r\nHost: a\r\n{}\r\n", "X: y\r\n".repeat(100));
+    let many = format!(
+        "GET / HTTP/1.1\r\nHost: a\r\n{}\r\n",
+        "X: y\r\n".repeat(100)
+    );
     assert_eq!(read(&many).unwrap_err(), HeadError::TooManyFields);
-    let target = format!("GET /{} HTTP/1.1\r\nHost: a\r\n\r\n", "a".repeat(MAX_TARGET));
+    let target = format!(
+        "GET /{} HTTP/1.1\r\nHost: a\r\n\r\n",
+        "a".repeat(MAX_TARGET)
+    );
     assert_eq!(read(&target).unwrap_err(), HeadError::TargetTooLong);
-    let quotes = format!("GET /?{} HTTP/1.1\r\nHost: a\r\n\r\n", "\"".repeat(MAX_TARGET - 2));
+    let quotes = format!(
+        "GET /?{} HTTP/1.1\r\nHost: a\r\n\r\n",
+        "\"".repeat(MAX_TARGET - 2)
+    );
     assert_eq!(read(&quotes).unwrap_err(), HeadError::TargetTooLong);
 }
 
 #[test]
 fn connection_header_controls_keep_alive() {
     assert!(!head("Connection: x, Close\r\n").unwrap().keep_alive);
-    assert!(!head("Connection: close\r\nConnection: keep-alive\r\n").unwrap().keep_alive);
+    assert!(
+        !head("Connection: close\r\nConnection: keep-alive\r\n")
+            .unwrap()
+            .keep_alive
+    );
     assert!(!read("GET / HTTP/1.0\r\n\r\n").unwrap().unwrap().keep_alive);
-    assert!(read("GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n").unwrap().unwrap().keep_alive);
+    assert!(
+        read("GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+            .unwrap()
+            .unwrap()
+            .keep_alive
+    );
 }
 
 proptest! {

@@ -47,7 +47,15 @@ impl From<Reset> for io::Error {
 impl<'a, B: RequestStream, R: ResponseStream> ByteStream<'a, B, R> {
     pub fn new(receive: Option<B>, send: &'a mut R) -> Self {
         let (unread, unsent) = Default::default();
-        Self { receive, send, unread, unsent, sending: Sending::Open, has_failed: false, progress: 0 }
+        Self {
+            receive,
+            send,
+            unread,
+            unsent,
+            sending: Sending::Open,
+            has_failed: false,
+            progress: 0,
+        }
     }
 
     /// Leaves `unread` empty at the end of the stream.
@@ -95,7 +103,11 @@ impl<B: RequestStream, R: ResponseStream> RelayStream for &mut ByteStream<'_, B,
 impl<B: RequestStream, R: ResponseStream> UpgradedClient for &mut ByteStream<'_, B, R> {
     /// Also passes buffered data to QUIC.
     fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<ClientReset> {
-        let reset = if self.receive.is_some() { ClientReset::WhileSending } else { ClientReset::AfterEnd };
+        let reset = if self.receive.is_some() {
+            ClientReset::WhileSending
+        } else {
+            ClientReset::AfterEnd
+        };
         match self.sending {
             _ if self.has_failed => Poll::Ready(reset),
             // QUIC forgets a direction that was delivered, which must not count as a reset.
@@ -124,7 +136,11 @@ impl<B: RequestStream, R: ResponseStream> AsyncRead for ByteStream<'_, B, R> {
 }
 
 impl<B: RequestStream, R: ResponseStream> AsyncWrite for ByteStream<'_, B, R> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
         ready!(self.poll_unsent(cx))?;
         self.unsent = Bytes::copy_from_slice(data.get(..CHUNK).unwrap_or(data));
         let length = self.unsent.len();

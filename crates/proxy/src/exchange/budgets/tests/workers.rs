@@ -10,7 +10,11 @@ const WORKERS: [usize; 3] = [1, 64, 256];
 const FILES: usize = 16_384;
 
 fn reading(workers: usize) -> Reading {
-    Reading { limit: 128 << 20, workers: workers as u64, ..Reading::unlimited() }
+    Reading {
+        limit: 128 << 20,
+        workers: workers as u64,
+        ..Reading::unlimited()
+    }
 }
 
 fn process(workers: usize) -> Vec<Budgets> {
@@ -29,9 +33,16 @@ fn assert_pool<T>(expected: usize, take: impl Fn(&Budgets, &Arc<str>) -> Option<
     for count in WORKERS {
         let workers = process(count);
 
-        let on_all: Vec<_> = workers.iter().cycle().map_while(|worker| take(worker, &namespace)).collect();
+        let on_all: Vec<_> = workers
+            .iter()
+            .cycle()
+            .map_while(|worker| take(worker, &namespace))
+            .collect();
         assert_eq!(on_all.len(), expected, "{count} workers");
-        assert!(take(&workers[0], &"other".into()).is_some(), "{count} workers");
+        assert!(
+            take(&workers[0], &"other".into()).is_some(),
+            "{count} workers"
+        );
 
         // Refusals must leave nothing behind in the account of the worker.
         for _ in 0..200 {
@@ -50,23 +61,31 @@ fn with_one_mib(mut share: Share) -> Option<Share> {
 
 #[test]
 fn encoders_have_one_pool() {
-    assert_pool(26, |worker, namespace| worker.take_encoder(namespace, MIB, Uncompressed));
+    assert_pool(26, |worker, namespace| {
+        worker.take_encoder(namespace, MIB, Uncompressed)
+    });
 }
 
 #[test]
 fn large_encoders_leave_room_for_gzip() {
-    assert_pool(20, |worker, namespace| worker.take_encoder(namespace, MIB, EncoderFallback::Gzip));
+    assert_pool(20, |worker, namespace| {
+        worker.take_encoder(namespace, MIB, EncoderFallback::Gzip)
+    });
 }
 
 #[test]
 fn mirrors_and_their_bodies_have_one_pool_each() {
     assert_pool(52, Budgets::take_mirror);
-    assert_pool(7, |worker, namespace| with_one_mib(worker.take_mirror(namespace)?.body));
+    assert_pool(7, |worker, namespace| {
+        with_one_mib(worker.take_mirror(namespace)?.body)
+    });
 }
 
 #[test]
 fn buffered_bodies_have_one_pool() {
-    assert_pool(7, |worker, namespace| with_one_mib(worker.take_buffer(namespace)));
+    assert_pool(7, |worker, namespace| {
+        with_one_mib(worker.take_buffer(namespace))
+    });
 }
 
 #[tokio::test(start_paused = true)]
@@ -94,7 +113,11 @@ fn a_worker_borrows_files_and_returns_them() {
         while !workers[0].is_empty() {
             workers[0].sweep();
         }
-        assert_eq!(streams(&workers[count - 1], &web).len(), admitted, "{count} workers");
+        assert_eq!(
+            streams(&workers[count - 1], &web).len(),
+            admitted,
+            "{count} workers"
+        );
     }
 }
 
@@ -104,10 +127,21 @@ fn connections_without_requests_borrow_files_too() {
         let worker = &process(count)[0];
         let mut open = Vec::new();
         while !worker.is_full(usize::MAX) {
-            open.push(worker.connections.add([192, 0, 2, 1].into(), None, &worker.deadlines));
+            open.push(
+                worker
+                    .connections
+                    .add([192, 0, 2, 1].into(), None, &worker.deadlines),
+            );
         }
-        assert!((FILES / 10..FILES).contains(&open.len()), "{} with {count} workers", open.len());
-        assert!(!worker.is_empty(), "the worker must sweep to return the files");
+        assert!(
+            (FILES / 10..FILES).contains(&open.len()),
+            "{} with {count} workers",
+            open.len()
+        );
+        assert!(
+            !worker.is_empty(),
+            "the worker must sweep to return the files"
+        );
     }
 }
 
@@ -116,12 +150,18 @@ fn a_backend_that_hangs_on_all_workers_leaves_files_on_each() {
     let hung = backend("a", "hung");
     for count in WORKERS {
         let workers = process(count);
-        let _held: Vec<_> = workers.iter().map(|worker| streams(worker, &hung)).collect();
+        let _held: Vec<_> = workers
+            .iter()
+            .map(|worker| streams(worker, &hung))
+            .collect();
 
         let granted: usize = workers.iter().map(|worker| worker.files.limit()).sum();
         assert_eq!(granted, count * FileLimit(FILES).of_worker(count).active);
         for worker in &workers {
-            assert!(request(worker, &backend("b", "healthy")).is_some(), "{count} workers");
+            assert!(
+                request(worker, &backend("b", "healthy")).is_some(),
+                "{count} workers"
+            );
         }
     }
 }

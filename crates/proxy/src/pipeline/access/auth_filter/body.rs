@@ -34,7 +34,10 @@ impl ForwardedBody {
         record: &mut Record,
     ) -> Result<Self, Box<Refusal>> {
         let budgets = &request.visitor().connection.pipeline.worker.budgets;
-        let mut forwarded = Self { bytes: Bytes::new(), memory: budgets.take_buffer(namespace) };
+        let mut forwarded = Self {
+            bytes: Bytes::new(),
+            memory: budgets.take_buffer(namespace),
+        };
         if limit == 0 || request.head().body().is_end_stream() {
             return Ok(forwarded);
         }
@@ -45,7 +48,9 @@ impl ForwardedBody {
         let (mut body, counted) = request.take_body().limited(Some(limit));
         record.counted = Some(counted);
         while let Some(frame) = body.frame().await {
-            let Ok(data) = frame.map_err(|error| refusal(&error))?.into_data() else { continue };
+            let Ok(data) = frame.map_err(|error| refusal(&error))?.into_data() else {
+                continue;
+            };
             if !data.is_empty() && !memory.grow(data.len()) {
                 return Err(buffer_full(request));
             }
@@ -61,7 +66,10 @@ impl ForwardedBody {
     }
 
     /// A body with the message that `encode` makes of the bytes.
-    pub fn encoded(mut self, encode: impl FnOnce(Bytes) -> Vec<u8>) -> Result<RequestBody, Failure> {
+    pub fn encoded(
+        mut self,
+        encode: impl FnOnce(Bytes) -> Vec<u8>,
+    ) -> Result<RequestBody, Failure> {
         if !self.bytes.is_empty() && !self.memory.grow(self.bytes.len()) {
             return Err(Failure::BufferFull);
         }
@@ -84,6 +92,15 @@ fn refusal(error: &RequestBodyError) -> Box<Refusal> {
 }
 
 pub fn buffer_full(request: &ClientRequest<'_>) -> Box<Refusal> {
-    request.visitor().connection.pipeline.worker.budgets.count(Shedding::RequestBuffer);
-    Refusal::new(Reason::AuthFilterBufferFull, "too many request bodies wait for authentication")
+    request
+        .visitor()
+        .connection
+        .pipeline
+        .worker
+        .budgets
+        .count(Shedding::RequestBuffer);
+    Refusal::new(
+        Reason::AuthFilterBufferFull,
+        "too many request bodies wait for authentication",
+    )
 }

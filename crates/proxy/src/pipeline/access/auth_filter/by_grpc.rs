@@ -17,8 +17,8 @@ use prost::Message;
 
 use super::body::ForwardedBody;
 use super::messages::{
-    Address, Attributes, CheckRequest, CheckResponse, DeniedResponse, HeaderOption, HttpRequest, OkResponse,
-    Peer, SocketAddress, TimedRequest, Timestamp, TlsSession,
+    Address, Attributes, CheckRequest, CheckResponse, DeniedResponse, HeaderOption, HttpRequest,
+    OkResponse, Peer, SocketAddress, TimedRequest, Timestamp, TlsSession,
 };
 use super::verdict::{Consent, Denial, Failure, MAX_PAGE, Verdict};
 use crate::client::body::RequestBody;
@@ -41,7 +41,10 @@ pub(super) fn request(
     request: &ClientRequest<'_>,
     target: &str,
     service: &AuthService<RoutePolicy>,
-    OutgoingFields { mut headers, about_client }: OutgoingFields,
+    OutgoingFields {
+        mut headers,
+        about_client,
+    }: OutgoingFields,
     body: ForwardedBody,
 ) -> Result<(Outgoing, Fields), Failure> {
     about_client.insert_into(&mut headers);
@@ -50,19 +53,37 @@ pub(super) fn request(
     let mut check = describe(request, target, &headers, &service.filter.request_fields);
     let body = body.encoded(|bytes| {
         let http = &mut check.attributes.request.http;
-        let field = if str::from_utf8(&bytes).is_ok() { &mut http.body } else { &mut http.raw_body };
+        let field = if str::from_utf8(&bytes).is_ok() {
+            &mut http.body
+        } else {
+            &mut http.raw_body
+        };
         *field = bytes;
         frame(&check)
     })?;
     let name = &service.cluster.service;
     let authority = HeaderValue::try_from(format!("{}.{}.svc", name.name, name.namespace));
     let of_call = Fields::from_iter([
-        (HOST, authority.map_err(|_| Failure::Invalid("the name of the Service is invalid"))?),
+        (
+            HOST,
+            authority.map_err(|_| Failure::Invalid("the name of the Service is invalid"))?,
+        ),
         (CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
         (TE, HeaderValue::from_static("trailers")),
     ]);
-    let fields = OutgoingFields { headers: of_call, about_client };
-    Ok((Outgoing { method: Method::POST, target: Uri::from_static(CHECK), fields, body }, headers))
+    let fields = OutgoingFields {
+        headers: of_call,
+        about_client,
+    };
+    Ok((
+        Outgoing {
+            method: Method::POST,
+            target: Uri::from_static(CHECK),
+            fields,
+            body,
+        },
+        headers,
+    ))
 }
 
 /// Without `allowed`, the Service gets all fields.
@@ -76,7 +97,9 @@ fn describe(
     let (connection, client) = (visitor.connection, visitor.address.client);
     let text = |name: &HeaderName| {
         let value = joined(headers, name, b",");
-        value.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()
+        value
+            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
+            .unwrap_or_default()
     };
     let mut http = HttpRequest {
         id: text(&X_REQUEST_ID),
@@ -86,15 +109,26 @@ fn describe(
         // Canonical, so that no spelling of the name and no port evades a policy for it.
         host: request.host().unwrap_or_default().into(),
         scheme: if visitor.is_https() { "https" } else { "http" }.into(),
-        size: request.head().body().size_hint().exact().and_then(|size| size.try_into().ok()).unwrap_or(-1),
+        size: request
+            .head()
+            .body()
+            .size_hint()
+            .exact()
+            .and_then(|size| size.try_into().ok())
+            .unwrap_or(-1),
         protocol: protocol_name(request.head().version()).into(),
         body: Bytes::new(),
         raw_body: Bytes::new(),
     };
-    let names = headers
-        .names()
-        .filter(|name| if allowed.is_empty() { *name != HOST } else { allowed.contains(name) });
-    http.headers.extend(names.map(|name| (name.as_str().into(), text(name))));
+    let names = headers.names().filter(|name| {
+        if allowed.is_empty() {
+            *name != HOST
+        } else {
+            allowed.contains(name)
+        }
+    });
+    http.headers
+        .extend(names.map(|name| (name.as_str().into(), text(name))));
     if allowed.is_empty() {
         let pseudo = [
             (":authority", &http.host),
@@ -102,16 +136,38 @@ fn describe(
             (":path", &http.path),
             (":scheme", &http.scheme),
         ];
-        http.headers.extend(pseudo.map(|(name, value)| (name.into(), value.clone())));
+        http.headers
+            .extend(pseudo.map(|(name, value)| (name.into(), value.clone())));
     }
-    let port = if client == connection.peer.ip() { connection.peer.port().into() } else { 0 };
-    let source = Peer {
-        address: Address { socket: SocketAddress { address: client.to_string(), port } },
-        principal: connection.mesh_client().map(|client| client.id.to_string()).unwrap_or_default(),
+    let port = if client == connection.peer.ip() {
+        connection.peer.port().into()
+    } else {
+        0
     };
-    let time = Timestamp { seconds: now.as_secs(), nanos: now.subsec_nanos() };
+    let source = Peer {
+        address: Address {
+            socket: SocketAddress {
+                address: client.to_string(),
+                port,
+            },
+        },
+        principal: connection
+            .mesh_client()
+            .map(|client| client.id.to_string())
+            .unwrap_or_default(),
+    };
+    let time = Timestamp {
+        seconds: now.as_secs(),
+        nanos: now.subsec_nanos(),
+    };
     let tls_session = connection.sni().map(|sni| TlsSession { sni: sni.into() });
-    CheckRequest { attributes: Attributes { source, request: TimedRequest { time, http }, tls_session } }
+    CheckRequest {
+        attributes: Attributes {
+            source,
+            request: TimedRequest { time, http },
+            tls_session,
+        },
+    }
 }
 
 fn protocol_name(version: Version) -> &'static str {
@@ -134,7 +190,9 @@ fn frame(message: &impl Message) -> Vec<u8> {
 }
 
 /// The body of a call that succeeded.
-pub(super) async fn message(response: Response<ResponseBody<RequestBody>>) -> Result<Bytes, Failure> {
+pub(super) async fn message(
+    response: Response<ResponseBody<RequestBody>>,
+) -> Result<Bytes, Failure> {
     let (head, body) = response.into_parts();
     if head.status != StatusCode::OK {
         return Err(Failure::Status(head.status));
@@ -154,11 +212,19 @@ pub(super) async fn message(response: Response<ResponseBody<RequestBody>>) -> Re
 
 /// `body` must be exactly one message. `headers` are those of the request, to which a Service can append.
 pub(super) fn verdict(mut body: &[u8], headers: &Fields) -> Result<Verdict, Failure> {
-    let is_framed = body.try_get_u8().is_ok_and(|is_compressed| is_compressed == 0)
-        && body.try_get_u32().is_ok_and(|length| usize::try_from(length) == Ok(body.len()));
+    let is_framed = body
+        .try_get_u8()
+        .is_ok_and(|is_compressed| is_compressed == 0)
+        && body
+            .try_get_u32()
+            .is_ok_and(|length| usize::try_from(length) == Ok(body.len()));
     let response = CheckResponse::decode(body).ok().filter(|_| is_framed);
-    let CheckResponse { status, denied, ok, error } =
-        response.ok_or(Failure::Invalid("its response is not a CheckResponse"))?;
+    let CheckResponse {
+        status,
+        denied,
+        ok,
+        error,
+    } = response.ok_or(Failure::Invalid("its response is not a CheckResponse"))?;
     match (status.map(|status| status.code), denied, ok) {
         _ if error.is_some() => Err(Failure::Invalid("it sent an error_response")),
         (None, None, None) => Err(Failure::Invalid("its response has no decision")),
@@ -170,18 +236,24 @@ pub(super) fn verdict(mut body: &[u8], headers: &Fields) -> Result<Verdict, Fail
 /// Fails if the backend would not get the request that the Service has allowed.
 fn consent(ok: OkResponse, headers: &Fields) -> Result<Consent, Failure> {
     if !ok.parameters_to_set.is_empty() || !ok.parameters_to_remove.is_empty() {
-        return Err(Failure::Invalid("it changes query parameters, which is not supported"));
+        return Err(Failure::Invalid(
+            "it changes query parameters, which is not supported",
+        ));
     }
     let mut consent = Consent::default();
     for (name, value, appends) in fields(&ok.headers)? {
         if !appends {
             consent.fields.remove(&name);
         } else if !consent.fields.contains(&name) {
-            headers.get_all(&name).for_each(|line| consent.fields.append(&name, line));
+            headers
+                .get_all(&name)
+                .for_each(|line| consent.fields.append(&name, line));
         }
         consent.fields.append(name, value);
     }
-    let removed = bounded(&ok.headers_to_remove)?.iter().filter_map(|name| HeaderName::try_from(name).ok());
+    let removed = bounded(&ok.headers_to_remove)?
+        .iter()
+        .filter_map(|name| HeaderName::try_from(name).ok());
     for name in removed.filter(|name| !is_control_field(name)) {
         consent.fields.remove(&name);
         consent.replaced.push(name);
@@ -196,44 +268,78 @@ fn consent(ok: OkResponse, headers: &Fields) -> Result<Consent, Failure> {
 }
 
 fn denial(denied: DeniedResponse) -> Result<Denial, Failure> {
-    let status = denied.status.and_then(|status| u16::try_from(status.code).ok()).filter(|code| *code < 600);
+    let status = denied
+        .status
+        .and_then(|status| u16::try_from(status.code).ok())
+        .filter(|code| *code < 600);
     Ok(Denial {
         reason: Reason::AuthFilterDenied,
-        status: status.and_then(|code| code.try_into().ok()).unwrap_or(StatusCode::FORBIDDEN),
-        fields: fields(&denied.headers)?.into_iter().map(|(name, value, _)| (name, value)).collect(),
-        page: if denied.body.len() <= MAX_PAGE { denied.body } else { Bytes::new() },
+        status: status
+            .and_then(|code| code.try_into().ok())
+            .unwrap_or(StatusCode::FORBIDDEN),
+        fields: fields(&denied.headers)?
+            .into_iter()
+            .map(|(name, value, _)| (name, value))
+            .collect(),
+        page: if denied.body.len() <= MAX_PAGE {
+            denied.body
+        } else {
+            Bytes::new()
+        },
     })
 }
 
 /// Each with whether it is appended. Those that no Service may set are omitted.
 fn fields(options: &[HeaderOption]) -> Result<Vec<(HeaderName, HeaderValue, bool)>, Failure> {
     let mut fields = Vec::new();
-    for HeaderOption { header, append } in bounded(options)?.iter().filter(|it| it.header.key != ":authority")
+    for HeaderOption { header, append } in bounded(options)?
+        .iter()
+        .filter(|it| it.header.key != ":authority")
     {
-        let value = if header.raw_value.is_empty() { &header.value } else { &header.raw_value };
-        let field =
-            HeaderName::try_from(&header.key).ok().zip(HeaderValue::from_bytes(value.trim_ascii()).ok());
-        let (name, value) =
-            field.ok_or(Failure::Invalid("it sets a pseudo-header or an invalid header field"))?;
+        let value = if header.raw_value.is_empty() {
+            &header.value
+        } else {
+            &header.raw_value
+        };
+        let field = HeaderName::try_from(&header.key)
+            .ok()
+            .zip(HeaderValue::from_bytes(value.trim_ascii()).ok());
+        let (name, value) = field.ok_or(Failure::Invalid(
+            "it sets a pseudo-header or an invalid header field",
+        ))?;
         if !is_control_field(&name) {
-            fields.push((name, value, append.as_ref().is_some_and(|append| append.value)));
+            fields.push((
+                name,
+                value,
+                append.as_ref().is_some_and(|append| append.value),
+            ));
         }
     }
     Ok(fields)
 }
 
 fn bounded<T>(list: &[T]) -> Result<&[T], Failure> {
-    if list.len() <= MAX_FIELDS { Ok(list) } else { Err(Failure::Invalid("it sends too many header fields")) }
+    if list.len() <= MAX_FIELDS {
+        Ok(list)
+    } else {
+        Err(Failure::Invalid("it sends too many header fields"))
+    }
 }
 
 /// For any `message`, a denial is no success, and consent replaces what it sets and leaves the framing alone.
 #[cfg(any(test, feature = "testing"))]
 pub fn check_invariants(message: &[u8]) {
-    let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
+    let length = u32::try_from(message.len())
+        .unwrap_or(u32::MAX)
+        .to_be_bytes();
     for body in [&[&[0], &length[..], message].concat(), message] {
         match verdict(body, &Fields::new()) {
-            Ok(Verdict::Deny(denial)) => assert!(denial.into_refusal(None).status().as_u16() >= 300),
-            Ok(Verdict::Allow(Consent { replaced, fields, .. })) => {
+            Ok(Verdict::Deny(denial)) => {
+                assert!(denial.into_refusal(None).status().as_u16() >= 300)
+            }
+            Ok(Verdict::Allow(Consent {
+                replaced, fields, ..
+            })) => {
                 assert!(fields.names().all(|name| replaced.contains(name)));
                 assert!(!replaced.iter().any(is_control_field));
             }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use http::header::{
     AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_LENGTH,
-    CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, LOCATION, RETRY_AFTER, SET_COOKIE, VARY, WWW_AUTHENTICATE,
-    X_FRAME_OPTIONS,
+    CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, LOCATION, RETRY_AFTER, SET_COOKIE, VARY,
+    WWW_AUTHENTICATE, X_FRAME_OPTIONS,
 };
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use http_body_util::{BodyExt, Limited};
@@ -53,17 +53,31 @@ pub fn request(
     mut fields: OutgoingFields,
     body: ForwardedBody,
 ) -> Result<Outgoing, Failure> {
-    fields
-        .headers
-        .remove_if(|name| name == CONTENT_LENGTH || !(ALWAYS_SENT.contains(name) || allowed.contains(name)));
+    fields.headers.remove_if(|name| {
+        name == CONTENT_LENGTH || !(ALWAYS_SENT.contains(name) || allowed.contains(name))
+    });
     // A login service returns the browser to this URL.
     let mut writer = fields.writer();
-    for (name, value) in [("x-forwarded-method", request.method().as_str()), ("x-forwarded-uri", target)] {
-        writer.set(&HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).ok());
+    for (name, value) in [
+        ("x-forwarded-method", request.method().as_str()),
+        ("x-forwarded-uri", target),
+    ] {
+        writer.set(
+            &HeaderName::from_static(name),
+            HeaderValue::from_bytes(value.as_bytes()).ok(),
+        );
     }
-    let target = Uri::builder().path_and_query(format!("{prefix}{target}")).build();
-    let target = target.map_err(|_| Failure::Invalid("the path is too long with http.path before it"))?;
-    Ok(Outgoing { method: request.method().clone(), target, fields, body: body.into_body() })
+    let target = Uri::builder()
+        .path_and_query(format!("{prefix}{target}"))
+        .build();
+    let target =
+        target.map_err(|_| Failure::Invalid("the path is too long with http.path before it"))?;
+    Ok(Outgoing {
+        method: request.method().clone(),
+        target,
+        fields,
+        body: body.into_body(),
+    })
 }
 
 /// `copied` are the fields of a 200 for the backend.
@@ -74,15 +88,31 @@ pub async fn verdict(
 ) -> Result<Verdict, Failure> {
     let (head, body) = response.into_parts();
     let only = |names: &[HeaderName]| -> Vec<_> {
-        let lines = head.headers.iter().filter(|(name, value)| names.contains(name) && !value.is_empty());
-        lines.map(|(name, value)| (name.clone(), value.owned())).collect()
+        let lines = head
+            .headers
+            .iter()
+            .filter(|(name, value)| names.contains(name) && !value.is_empty());
+        lines
+            .map(|(name, value)| (name.clone(), value.owned()))
+            .collect()
     };
     let status = head.status;
     if !resembles_success(status) && !status.is_server_error() {
-        let page = deadlines.timeout(PAGE_TIME, Limited::new(body, MAX_PAGE).collect()).await;
-        let page = page.ok().and_then(Result::ok).map(|page| page.to_bytes()).unwrap_or_default();
+        let page = deadlines
+            .timeout(PAGE_TIME, Limited::new(body, MAX_PAGE).collect())
+            .await;
+        let page = page
+            .ok()
+            .and_then(Result::ok)
+            .map(|page| page.to_bytes())
+            .unwrap_or_default();
         let fields = only(&FOR_CLIENT).into_iter().collect();
-        return Ok(Verdict::Deny(Denial { reason: Reason::AuthFilterDenied, status, fields, page }));
+        return Ok(Verdict::Deny(Denial {
+            reason: Reason::AuthFilterDenied,
+            status,
+            fields,
+            page,
+        }));
     }
     subrequest::drain(subrequest::discard(body), deadlines).await;
     match status {
@@ -90,12 +120,20 @@ pub async fn verdict(
             replaced: copied.into(),
             fields: only(copied).into_iter().collect(),
             // For example a session that was refreshed.
-            for_client: only(&[SET_COOKIE]).into_iter().map(|(name, line)| (name, line, true)).collect(),
+            for_client: only(&[SET_COOKIE])
+                .into_iter()
+                .map(|(name, line)| (name, line, true))
+                .collect(),
         })),
         _ if status.is_server_error() => Err(Failure::Status(status)),
         _ => {
             let (fields, page) = (Fields::new(), Default::default());
-            Ok(Verdict::Deny(Denial { reason: Reason::AuthFilterNot200, status, fields, page }))
+            Ok(Verdict::Deny(Denial {
+                reason: Reason::AuthFilterNot200,
+                status,
+                fields,
+                page,
+            }))
         }
     }
 }

@@ -60,7 +60,12 @@ impl Denial {
     /// `grpc` is the same as in [`responses::failure`].
     pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         const MESSAGE: &str = "access denied by the authentication service";
-        let Self { reason, status, mut fields, page } = self;
+        let Self {
+            reason,
+            status,
+            mut fields,
+            page,
+        } = self;
         let status = match status {
             _ if resembles_success(status) => StatusCode::FORBIDDEN,
             // gRPC clients cannot follow a redirect to a login page, and read most other statuses as an outage.

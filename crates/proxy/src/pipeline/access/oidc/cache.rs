@@ -44,9 +44,16 @@ impl OpenSession {
 
     /// The fields of a connection, and those about the user. Further requests of that connection reuse the result.
     pub fn added_to(&self, about_client: &Rc<ClientFields>) -> Rc<ClientFields> {
-        let last = self.fields.take().filter(|[given, _]| Rc::ptr_eq(given, about_client));
-        let [given, all] =
-            last.unwrap_or_else(|| [about_client.clone(), Rc::new(about_client.and(&self.session.fields()))]);
+        let last = self
+            .fields
+            .take()
+            .filter(|[given, _]| Rc::ptr_eq(given, about_client));
+        let [given, all] = last.unwrap_or_else(|| {
+            [
+                about_client.clone(),
+                Rc::new(about_client.and(&self.session.fields())),
+            ]
+        });
         self.fields.set(Some([given, all.clone()]));
         all
     }
@@ -54,7 +61,12 @@ impl OpenSession {
 
 impl SessionCache {
     /// The session of `client` in a `Cookie` field. It may have expired.
-    pub fn open(&self, cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<Rc<OpenSession>> {
+    pub fn open(
+        &self,
+        cookies: &HeaderValue,
+        client: &OidcClient,
+        host: &str,
+    ) -> Option<Rc<OpenSession>> {
         self.open_sealed(&session::sealed(cookies, client)?, client, host)
     }
 
@@ -66,15 +78,26 @@ impl SessionCache {
         host: &str,
     ) -> Option<Rc<OpenSession>> {
         let mut entries = self.entries.borrow_mut();
-        if let Some(known) = entries.get(sealed).filter(|it| it.seal == client.sessions && *it.host == *host)
+        if let Some(known) = entries
+            .get(sealed)
+            .filter(|it| it.seal == client.sessions && *it.host == *host)
         {
             return Some(known.clone());
         }
         let session = Session::open(sealed, client, host)?;
-        let values = session.claims.values().map(|values| 1 + values.len()).sum::<usize>();
+        let values = session
+            .claims
+            .values()
+            .map(|values| 1 + values.len())
+            .sum::<usize>();
         let size = OVERHEAD + 4 * sealed.len() + 64 * values;
         let (fields, seal) = (Cell::default(), client.sessions.clone());
-        let opened = Rc::new(OpenSession { session, fields, seal, host: host.into() });
+        let opened = Rc::new(OpenSession {
+            session,
+            fields,
+            seal,
+            host: host.into(),
+        });
         entries.insert(sealed.into(), opened.clone(), size, |_| false);
         Some(opened)
     }
@@ -86,8 +109,15 @@ mod tests {
     use super::*;
 
     fn cookie(client: &OidcClient, size: usize) -> HeaderValue {
-        let session = Session { user: [size, 0, 0, 0].map(|it| "a".repeat(it)), ..Session::default() };
-        returned(&session::cookies(&session.seal(client, HOST).unwrap(), client, 1))
+        let session = Session {
+            user: [size, 0, 0, 0].map(|it| "a".repeat(it)),
+            ..Session::default()
+        };
+        returned(&session::cookies(
+            &session.seal(client, HOST).unwrap(),
+            client,
+            1,
+        ))
     }
 
     #[test]
@@ -95,9 +125,15 @@ mod tests {
         let (cache, client) = (SessionCache::default(), login("shop", "sub").client);
         let cookie = cookie(&client, 10);
         let first = cache.open(&cookie, &client, HOST).unwrap();
-        assert!(Rc::ptr_eq(&first, &cache.open(&cookie, &client, HOST).unwrap()));
+        assert!(Rc::ptr_eq(
+            &first,
+            &cache.open(&cookie, &client, HOST).unwrap()
+        ));
         assert!(cache.open(&cookie, &client, "other.test").is_none());
-        let rekeyed = OidcClient { sessions: login("blog", "sub").client.sessions, ..client };
+        let rekeyed = OidcClient {
+            sessions: login("blog", "sub").client.sessions,
+            ..client
+        };
         assert!(cache.open(&cookie, &rekeyed, HOST).is_none());
     }
 

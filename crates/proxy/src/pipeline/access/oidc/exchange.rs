@@ -93,13 +93,21 @@ impl Exchange<'_> {
     }
 
     pub async fn refresh(&self, token: &str) -> Result<TokenResponse, TokenFailure> {
-        self.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", token)]).await
+        self.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", token)])
+            .await
     }
 
     /// RFC 7009. The logout succeeds without it.
     pub async fn revoke(&self, token: &str) {
-        let Some(endpoint) = &self.metadata.revocation_endpoint else { return };
-        let response = self.post(endpoint, &[("token", token), ("token_type_hint", "refresh_token")]).await;
+        let Some(endpoint) = &self.metadata.revocation_endpoint else {
+            return;
+        };
+        let response = self
+            .post(
+                endpoint,
+                &[("token", token), ("token_type_hint", "refresh_token")],
+            )
+            .await;
         let outcome = response.map(|it| it.status());
         if !outcome.as_ref().is_ok_and(StatusCode::is_success) {
             tracing::debug!(
@@ -113,17 +121,27 @@ impl Exchange<'_> {
     /// What a session keeps of `response`, in place of `before`. `None` if the client needs no tokens.
     pub fn kept(&self, response: &TokenResponse, before: Tokens) -> Option<Tokens> {
         let options = &self.client.options;
-        let access = response.access_token.clone().filter(|_| options.token_field.is_some());
-        let seconds =
-            response.expires_in.as_ref().and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()));
+        let access = response
+            .access_token
+            .clone()
+            .filter(|_| options.token_field.is_some());
+        let seconds = response
+            .expires_in
+            .as_ref()
+            .and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()));
         (options.renewal.is_some() || options.token_field.is_some()).then(|| Tokens {
             issued: clock::seconds(),
             owner: self.pipeline.providers.renewals.replica,
             code: before.code,
             needs_user_info: before.needs_user_info,
-            access_lifetime: seconds.filter(|seconds| access.is_some() && *seconds >= MIN_ACCESS_LIFETIME),
+            access_lifetime: seconds
+                .filter(|seconds| access.is_some() && *seconds >= MIN_ACCESS_LIFETIME),
             access,
-            refresh: response.refresh_token.clone().or(before.refresh).filter(|_| options.renewal.is_some()),
+            refresh: response
+                .refresh_token
+                .clone()
+                .or(before.refresh)
+                .filter(|_| options.renewal.is_some()),
         })
     }
 
@@ -135,11 +153,20 @@ impl Exchange<'_> {
         nonce: Option<&str>,
         logins: &[Arc<OidcLogin>],
     ) -> Result<(Claims, bool), Box<Refusal>> {
-        let token = tokens.id_token.as_ref().ok_or_else(|| self.failed("the provider sent no ID token"))?;
+        let token = tokens
+            .id_token
+            .as_ref()
+            .ok_or_else(|| self.failed("the provider sent no ID token"))?;
         let claims = self.verify(token, nonce).await?;
-        let source = self.metadata.userinfo_endpoint.as_ref().zip(tokens.access_token.as_ref());
+        let source = self
+            .metadata
+            .userinfo_endpoint
+            .as_ref()
+            .zip(tokens.access_token.as_ref());
         let is_required = user::lacks_required(&claims, self.client, logins);
-        let Some((endpoint, token)) = source.filter(|_| is_required || user::lacks_address(&claims)) else {
+        let Some((endpoint, token)) =
+            source.filter(|_| is_required || user::lacks_address(&claims))
+        else {
             return Ok((claims, is_required));
         };
         let completed = self.complete(&claims, endpoint, token).await.or_else(|error| {
@@ -157,17 +184,33 @@ impl Exchange<'_> {
     /// What the provider says about the user `subject`, for a renewal without an ID token.
     pub async fn user_info(&self, tokens: &TokenResponse, subject: &str) -> Option<Claims> {
         let known = serde_json::Map::from_iter([("sub".into(), subject.into())]).into();
-        self.complete(&known, self.metadata.userinfo_endpoint.as_ref()?, tokens.access_token.as_ref()?)
-            .await
-            .ok()
+        self.complete(
+            &known,
+            self.metadata.userinfo_endpoint.as_ref()?,
+            tokens.access_token.as_ref()?,
+        )
+        .await
+        .ok()
     }
 
-    async fn request_tokens(&self, parameters: &[(&str, &str)]) -> Result<TokenResponse, TokenFailure> {
-        let response =
-            self.post(self.metadata.token_endpoint.as_deref().unwrap_or_default(), parameters).await?;
+    async fn request_tokens(
+        &self,
+        parameters: &[(&str, &str)],
+    ) -> Result<TokenResponse, TokenFailure> {
+        let response = self
+            .post(
+                self.metadata.token_endpoint.as_deref().unwrap_or_default(),
+                parameters,
+            )
+            .await?;
         let tokens: Option<TokenResponse> = serde_json::from_slice(response.body()).ok();
         match (response.status(), tokens) {
-            (_, Some(TokenResponse { error: Some(error), .. })) if !is_outage(response.status()) => {
+            (
+                _,
+                Some(TokenResponse {
+                    error: Some(error), ..
+                }),
+            ) if !is_outage(response.status()) => {
                 Err(TokenFailure::Refused(error_code(&error).into()))
             }
             (StatusCode::OK, Some(tokens)) => Ok(tokens),
@@ -182,17 +225,23 @@ impl Exchange<'_> {
         parameters: &[(&str, &str)],
     ) -> Result<Response<Bytes>, ProviderError> {
         let methods = &self.metadata.token_endpoint_auth_methods_supported;
-        let [has_basic, has_post] =
-            ["client_secret_basic", "client_secret_post"].map(|method| methods.iter().any(|it| it == method));
+        let [has_basic, has_post] = ["client_secret_basic", "client_secret_post"]
+            .map(|method| methods.iter().any(|it| it == method));
         let is_in_body = has_post && !has_basic;
         let response = self.post_as(endpoint, parameters, is_in_body).await?;
-        let error = serde_json::from_slice(response.body()).ok().and_then(|it: TokenResponse| it.error);
+        let error = serde_json::from_slice(response.body())
+            .ok()
+            .and_then(|it: TokenResponse| it.error);
         let rejects_client = match error.as_deref() {
             Some("invalid_client" | "unauthorized_client") => true,
             Some("invalid_grant") => false,
             _ => response.status() == StatusCode::UNAUTHORIZED,
         };
-        if rejects_client { self.post_as(endpoint, parameters, !is_in_body).await } else { Ok(response) }
+        if rejects_client {
+            self.post_as(endpoint, parameters, !is_in_body).await
+        } else {
+            Ok(response)
+        }
     }
 
     /// RFC 6749, section 2.3.1.
@@ -211,9 +260,14 @@ impl Exchange<'_> {
             parameters.extend([("client_id", id), ("client_secret", secret)]);
         } else {
             let pair = format!("{}:{}", form::escaped(id), form::escaped(secret));
-            request = request.header(AUTHORIZATION, format!("Basic {}", BASE64.encode(pair.as_bytes())));
+            request = request.header(
+                AUTHORIZATION,
+                format!("Basic {}", BASE64.encode(pair.as_bytes())),
+            );
         }
-        let request = request.body(Bytes::from(form::encode(&parameters))).or(Err(FetchError::Url))?;
+        let request = request
+            .body(Bytes::from(form::encode(&parameters)))
+            .or(Err(FetchError::Url))?;
         providers::send(&self.pipeline.upstream, &self.client.provider, request).await
     }
 
@@ -222,14 +276,20 @@ impl Exchange<'_> {
         let id = &self.client.credentials.client_id;
         let audiences = Audiences::OneOf([id.clone()].into());
         let claims =
-            match providers::verify_for(self.pipeline, &self.client.provider, token, &audiences).await {
+            match providers::verify_for(self.pipeline, &self.client.provider, token, &audiences)
+                .await
+            {
                 Ok(verified) => verified.claims,
                 Err(VerifyError::Unavailable) => return Err(unavailable()),
                 Err(VerifyError::Invalid(error)) => {
                     return Err(self.failed(format_args!("invalid ID token: {error}")));
                 }
             };
-        if claims.as_map().get("azp").is_some_and(|party| *party != **id) {
+        if claims
+            .as_map()
+            .get("azp")
+            .is_some_and(|party| *party != **id)
+        {
             return Err(self.failed("the ID token was issued to another client"));
         }
         if nonce.is_some() && claims.text("nonce") != nonce {
@@ -238,27 +298,40 @@ impl Exchange<'_> {
         Ok(claims)
     }
 
-    async fn complete(&self, claims: &Claims, endpoint: &str, token: &str) -> Result<Claims, UserInfoError> {
+    async fn complete(
+        &self,
+        claims: &Claims,
+        endpoint: &str,
+        token: &str,
+    ) -> Result<Claims, UserInfoError> {
         use UserInfoError::{Outage, Unusable};
-        let request =
-            Request::get(endpoint).header(AUTHORIZATION, format!("Bearer {token}")).header(ACCEPT, JSON);
+        let request = Request::get(endpoint)
+            .header(AUTHORIZATION, format!("Bearer {token}"))
+            .header(ACCEPT, JSON);
         let request = request
             .body(Bytes::new())
             .map_err(|_| Unusable("the endpoint or the access token is malformed".into()))?;
-        let response = providers::send(&self.pipeline.upstream, &self.client.provider, request).await;
+        let response =
+            providers::send(&self.pipeline.upstream, &self.client.provider, request).await;
         let response = response.map_err(|error| Outage(error.to_string()))?;
         let status = response.status();
         if status != StatusCode::OK {
-            return Err((if is_outage(status) { Outage } else { Unusable })(format!("HTTP status {status}")));
+            return Err((if is_outage(status) { Outage } else { Unusable })(
+                format!("HTTP status {status}"),
+            ));
         }
         let info = Claims::from_json(response.body());
         let info = info.ok_or_else(|| Unusable("the response is no JSON object".into()))?;
-        user::completed(claims, &info).ok_or_else(|| Unusable("the response is about another user".into()))
+        user::completed(claims, &info)
+            .ok_or_else(|| Unusable("the response is about another user".into()))
     }
 
     /// For a fault of the provider or of the client's registration.
     pub fn failed(&self, error: impl Display) -> Box<Refusal> {
-        let (issuer, client_id) = (&*self.client.provider.issuer, &*self.client.credentials.client_id);
+        let (issuer, client_id) = (
+            &*self.client.provider.issuer,
+            &*self.client.credentials.client_id,
+        );
         tracing::warn!(issuer, client_id, %error, "login failed");
         Refusal::new(Reason::LoginFailed, format!("the login failed: {error}"))
     }
@@ -269,17 +342,23 @@ fn is_outage(status: StatusCode) -> bool {
 }
 
 pub fn unavailable() -> Box<Refusal> {
-    Refusal::new(Reason::ProviderUnavailable, "the login provider is unavailable, try again later")
+    Refusal::new(
+        Reason::ProviderUnavailable,
+        "the login provider is unavailable, try again later",
+    )
 }
 
 /// For a callback that cannot end a login.
 pub fn invalid(problem: impl Display) -> Box<Refusal> {
-    Refusal::new(Reason::LoginInvalid, format!("{problem}; open the page again to log in"))
+    Refusal::new(
+        Reason::LoginInvalid,
+        format!("{problem}; open the page again to log in"),
+    )
 }
 
 /// An error code of OAuth. Other texts of a provider or a client are not repeated.
 pub fn error_code(text: &str) -> &str {
-    let is_code =
-        (1..=40).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_lowercase() || it == b'_');
+    let is_code = (1..=40).contains(&text.len())
+        && text.bytes().all(|it| it.is_ascii_lowercase() || it == b'_');
     if is_code { text } else { "an error" }
 }

@@ -40,13 +40,17 @@ impl Flow {
     ) -> Option<Self> {
         let (name, value) = match browser_cookies(cookies).next() {
             Some((name, value)) => (name.to_owned(), value.to_owned()),
-            None => {
-                (format!("{COOKIE}{}", HEXLOWER.encode(&random::<4>()?)), HEXLOWER.encode(&random::<16>()?))
-            }
+            None => (
+                format!("{COOKIE}{}", HEXLOWER.encode(&random::<4>()?)),
+                HEXLOWER.encode(&random::<16>()?),
+            ),
         };
         new_cookies.add(&name, &value, LIFETIME);
         let fits = |target: &&str| target.starts_with('/') && target.len() <= MAX_TARGET;
-        let targets = [page.path_and_query().map_or("", |it| it.as_str()), page.path()];
+        let targets = [
+            page.path_and_query().map_or("", |it| it.as_str()),
+            page.path(),
+        ];
         let target = targets.into_iter().find(fits).unwrap_or("/").into();
         Some(Self {
             started: now,
@@ -58,8 +62,17 @@ impl Flow {
 
     /// The ID of the client, a dot, and the sealed flow.
     pub fn state(&self, client: &OidcClient, host: &str) -> Option<String> {
-        let content = [&self.started.to_be_bytes()[..], &self.secret, &self.browser, self.target.as_bytes()];
-        Some(format!("{}.{}", client.id, client.flows.close(host, content.concat())?))
+        let content = [
+            &self.started.to_be_bytes()[..],
+            &self.secret,
+            &self.browser,
+            self.target.as_bytes(),
+        ];
+        Some(format!(
+            "{}.{}",
+            client.id,
+            client.flows.close(host, content.concat())?
+        ))
     }
 
     pub fn of_state(state: &str, client: &OidcClient, host: &str) -> Option<Self> {
@@ -69,7 +82,12 @@ impl Flow {
         let (secret, rest) = rest.split_first_chunk()?;
         let (browser, target) = rest.split_first_chunk()?;
         let target = str::from_utf8(target).ok()?.into();
-        Some(Self { started: u64::from_be_bytes(*started), secret: *secret, browser: *browser, target })
+        Some(Self {
+            started: u64::from_be_bytes(*started),
+            secret: *secret,
+            browser: *browser,
+            target,
+        })
     }
 
     pub fn has_expired(&self, now: u64) -> bool {
@@ -102,12 +120,16 @@ impl Flow {
 
 /// Only those of the form that [`Flow::start`] writes, because it sends them back.
 fn browser_cookies(cookies: Option<&HeaderValue>) -> impl Iterator<Item = (&str, &str)> {
-    let is_hex =
-        |text: &str, length| text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    cookies.into_iter().flat_map(|it| own_cookies::of(it.as_value())).filter_map(move |(name, value)| {
-        let (name, value) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
-        (is_hex(name.strip_prefix(COOKIE)?, 8) && is_hex(value, 32)).then_some((name, value))
-    })
+    let is_hex = |text: &str, length| {
+        text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    };
+    cookies
+        .into_iter()
+        .flat_map(|it| own_cookies::of(it.as_value()))
+        .filter_map(move |(name, value)| {
+            let (name, value) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
+            (is_hex(name.strip_prefix(COOKIE)?, 8) && is_hex(value, 32)).then_some((name, value))
+        })
 }
 
 fn hash(text: &str) -> Digest {
@@ -126,7 +148,10 @@ mod tests {
 
     fn start(target: &str) -> (Flow, HeaderValue) {
         let mut cookies = SetCookies::default();
-        (Flow::start(&target.parse().unwrap(), None, &mut cookies, 1000).unwrap(), returned(&cookies))
+        (
+            Flow::start(&target.parse().unwrap(), None, &mut cookies, 1000).unwrap(),
+            returned(&cookies),
+        )
     }
 
     #[test]
@@ -137,7 +162,10 @@ mod tests {
         assert!(Flow::of_state(&state, &own, "other.test").is_none());
         assert!(Flow::of_state(&state.replace(&*own.id, &other.id), &other, HOST).is_none());
         let opened = Flow::of_state(&state, &own, HOST).unwrap();
-        assert_eq!((opened.verifier(), opened.nonce()), (flow.verifier(), flow.nonce()));
+        assert_eq!(
+            (opened.verifier(), opened.nonce()),
+            (flow.verifier(), flow.nonce())
+        );
         assert_eq!(
             [Some(&cookie), Some(&start("/").1), None].map(|it| opened.is_of_browser(it)),
             [true, false, false]
@@ -159,7 +187,10 @@ mod tests {
             (&format!("{longest}b"), "/a"),
             (&"/a".repeat(MAX_TARGET), "/"),
         ] {
-            assert_eq!(start(target).0.page("https://a.test").unwrap(), format!("https://a.test{page}"));
+            assert_eq!(
+                start(target).0.page("https://a.test").unwrap(),
+                format!("https://a.test{page}")
+            );
         }
     }
 }

@@ -3,14 +3,22 @@
 use http::HeaderValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 pub fn escaped(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 pub fn encode(parameters: &[(&str, &str)]) -> String {
-    parameters.iter().map(|(name, value)| format!("{name}={}", escaped(value))).collect::<Vec<_>>().join("&")
+    parameters
+        .iter()
+        .map(|(name, value)| format!("{name}={}", escaped(value)))
+        .collect::<Vec<_>>()
+        .join("&")
 }
 
 /// An endpoint keeps its own query (RFC 6749, section 3.1).
@@ -21,9 +29,14 @@ pub fn url(endpoint: &str, parameters: &[(&str, &str)]) -> Option<HeaderValue> {
 
 /// The value of a parameter. One that is repeated or not UTF-8 is empty, which no check accepts.
 pub fn parameter(query: &str, name: &str) -> Option<String> {
-    let mut values = query.split('&').filter_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+    let mut values = query
+        .split('&')
+        .filter_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
     let value = values.next()?.replace('+', " ");
-    let value = percent_decode_str(&value).decode_utf8().ok().filter(|_| values.next().is_none());
+    let value = percent_decode_str(&value)
+        .decode_utf8()
+        .ok()
+        .filter(|_| values.next().is_none());
     Some(value.unwrap_or_default().into_owned())
 }
 

@@ -15,13 +15,24 @@ pub fn login_request(bytes: &[u8]) {
     let client = login("shop", "sub").client;
     let text = String::from_utf8_lossy(bytes).replace("ID", &client.id);
     assert!(
-        form::parameter(&text, "state").and_then(|state| Flow::of_state(&state, &client, HOST)).is_none()
+        form::parameter(&text, "state")
+            .and_then(|state| Flow::of_state(&state, &client, HOST))
+            .is_none()
     );
-    let Ok(cookies) = HeaderValue::try_from(text) else { return };
-    assert!(SessionCache::default().open(&cookies, &client, HOST).is_none());
+    let Ok(cookies) = HeaderValue::try_from(text) else {
+        return;
+    };
     assert!(
-        own_cookies::others(cookies.as_value())
-            .is_none_or(|others| own_cookies::of(others.as_value()).next().is_none())
+        SessionCache::default()
+            .open(&cookies, &client, HOST)
+            .is_none()
+    );
+    assert!(
+        own_cookies::others(cookies.as_value()).is_none_or(|others| own_cookies::of(
+            others.as_value()
+        )
+        .next()
+        .is_none())
     );
     session::deletion(Some(&cookies));
     let mut new_cookies = SetCookies::default();

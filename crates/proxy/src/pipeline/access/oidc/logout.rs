@@ -23,7 +23,11 @@ const HINT_LIFETIME: u64 = 365 * 86_400;
 
 /// Keeps the ID token in a cookie that no other request carries. One that is too large is left out.
 pub fn keep_hint(token: String, client: &OidcClient, host: &str, cookies: &mut SetCookies) {
-    match client.hints.close(host, token.into()).filter(|sealed| sealed.len() <= PART_SIZE) {
+    match client
+        .hints
+        .close(host, token.into())
+        .filter(|sealed| sealed.len() <= PART_SIZE)
+    {
         Some(sealed) => cookies.add_for(LOGOUT_PATH, &hint_name(client), &sealed, HINT_LIFETIME),
         None => cookies.add_for(LOGOUT_PATH, &hint_name(client), "", 0),
     }
@@ -34,7 +38,10 @@ fn hint_name(client: &OidcClient) -> String {
 }
 
 fn hint(cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<String> {
-    let (name, mut all) = (hint_name(client), own_cookies::with_prefix(cookies.as_value(), PATH_PREFIX));
+    let (name, mut all) = (
+        hint_name(client),
+        own_cookies::with_prefix(cookies.as_value(), PATH_PREFIX),
+    );
     let (_, sealed) = all.find(|(other, _)| *other == name.as_bytes())?;
     String::from_utf8(client.hints.open(host, sealed)?).ok()
 }
@@ -51,33 +58,51 @@ pub fn answer(
     routes: &[Arc<Route>],
     context: &RequestContext<'_>,
 ) -> Box<Refusal> {
-    let (cookies, host) = (context.own_cookies.as_ref(), request.host().unwrap_or_default());
+    let (cookies, host) = (
+        context.own_cookies.as_ref(),
+        request.host().unwrap_or_default(),
+    );
     let mut deletion = session::deletion(cookies);
-    let mut logins = routes.iter().filter_map(|route| route.policy.authentication.oidc());
+    let mut logins = routes
+        .iter()
+        .filter_map(|route| route.policy.authentication.oidc());
     let in_use = logins.clone().find(|login| is_for(cookies, &login.client));
     // The session at the provider can outlast the cookie.
-    let Some(login) = in_use.or_else(|| logins.next()).cloned() else { return respond(None, deletion) };
+    let Some(login) = in_use.or_else(|| logins.next()).cloned() else {
+        return respond(None, deletion);
+    };
     let pipeline = request.visitor().connection.pipeline.clone();
     let hint = cookies.and_then(|cookies| hint(cookies, &login.client, host));
     if hint.is_some() {
         deletion.add_for(LOGOUT_PATH, &hint_name(&login.client), "", 0);
     }
     let open = cookies.and_then(|cookies| pipeline.sessions.open(cookies, &login.client, host));
-    open.iter().for_each(|it| renewal::end(&pipeline, &login, host, &it.session));
+    open.iter()
+        .for_each(|it| renewal::end(&pipeline, &login, host, &it.session));
     let refresh = open.and_then(|it| it.session.tokens.as_ref()?.refresh.clone());
     Refusal::deferred(Reason::Logout, async move {
         let metadata = providers::metadata(&pipeline, &login.client.provider).await;
         if let Some((token, metadata)) = refresh.as_ref().zip(metadata.as_ref()) {
-            Exchange { pipeline: &pipeline, client: &login.client, metadata }.revoke(token).await;
+            Exchange {
+                pipeline: &pipeline,
+                client: &login.client,
+                metadata,
+            }
+            .revoke(token)
+            .await;
         }
-        let endpoint = metadata.as_ref().and_then(|metadata| metadata.end_session_endpoint.as_deref());
+        let endpoint = metadata
+            .as_ref()
+            .and_then(|metadata| metadata.end_session_endpoint.as_deref());
         respond(next_page(&login, endpoint, hint.as_deref()), deletion)
     })
 }
 
 fn next_page(login: &OidcLogin, endpoint: Option<&str>, hint: Option<&str>) -> Option<HeaderValue> {
     let last = login.after_logout.as_deref();
-    let Some(endpoint) = endpoint else { return HeaderValue::from_str(last?).ok() };
+    let Some(endpoint) = endpoint else {
+        return HeaderValue::from_str(last?).ok();
+    };
     let parameters = [
         ("client_id", Some(&*login.client.credentials.client_id)),
         ("id_token_hint", hint),
@@ -87,7 +112,11 @@ fn next_page(login: &OidcLogin, endpoint: Option<&str>, hint: Option<&str>) -> O
     ];
     form::url(
         endpoint,
-        &Vec::from_iter(parameters.into_iter().filter_map(|(name, value)| Some((name, value?)))),
+        &Vec::from_iter(
+            parameters
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value?))),
+        ),
     )
 }
 

@@ -48,11 +48,19 @@ pub struct Renewed {
 
 impl Renewed {
     fn valid(session: Rc<OpenSession>, cookies: Option<RenewedCookies>) -> Self {
-        Self { session: Some(session), cookies, may_have_raced: false }
+        Self {
+            session: Some(session),
+            cookies,
+            may_have_raced: false,
+        }
     }
 
     fn ended(may_have_raced: bool) -> Self {
-        Self { session: None, cookies: None, may_have_raced }
+        Self {
+            session: None,
+            cookies: None,
+            may_have_raced,
+        }
     }
 }
 
@@ -72,11 +80,15 @@ pub async fn renew(
     mut open: Rc<OpenSession>,
 ) -> Result<Renewed, Box<Refusal>> {
     let (client, renewals, mut cookies) = (&login.client, &pipeline.providers.renewals, None);
-    let routes = pipeline.worker.with_snapshot(|snapshot| sharing::on_all_ports(snapshot, Some(host)));
+    let routes = pipeline
+        .worker
+        .with_snapshot(|snapshot| sharing::on_all_ports(snapshot, Some(host)));
     let logins = [sharing::logins_of(client, &routes), vec![login.clone()]].concat();
     Refusal::check_work()?;
     for _ in 0..MAX_STEPS {
-        let (now, Some(tokens)) = (clock::seconds(), &open.session.tokens) else { break };
+        let (now, Some(tokens)) = (clock::seconds(), &open.session.tokens) else {
+            break;
+        };
         let validity = tokens.validity(client);
         if !is_due(tokens, validity, renewals.replica, now) {
             return Ok(Renewed::valid(open, cookies));
@@ -88,14 +100,28 @@ pub async fn renew(
         let size = serde_json::to_vec(&open.session).map_or(0, |it| it.len() * 4 / 3);
         let (mut pending, sender) = renewals.join(key(login, host, tokens), size, now);
         if let Some(sender) = sender {
-            let Some(slot) = pipeline.renewing.take(&client.provider.namespace, 1, MAX_WAITING) else {
-                return if is_overdue { Err(busy()) } else { Ok(Renewed::valid(open, cookies)) };
+            let Some(slot) = pipeline
+                .renewing
+                .take(&client.provider.namespace, 1, MAX_WAITING)
+            else {
+                return if is_overdue {
+                    Err(busy())
+                } else {
+                    Ok(Renewed::valid(open, cookies))
+                };
             };
-            let attempt = attempt(pipeline.clone(), logins.clone(), host.into(), open.session.clone());
+            let attempt = attempt(
+                pipeline.clone(),
+                logins.clone(),
+                host.into(),
+                open.session.clone(),
+            );
             // The provider replaces the token even if the client leaves.
             spawn_local(async move {
                 sender.send_replace(Some(
-                    attempt.await.unwrap_or_else(|| Renewal::Unreachable(clock::seconds())),
+                    attempt
+                        .await
+                        .unwrap_or_else(|| Renewal::Unreachable(clock::seconds())),
                 ));
                 drop(slot);
             });
@@ -110,8 +136,17 @@ pub async fn renew(
                 return Ok(Renewed::valid(open, cookies));
             }
         };
-        let Some(next) = pipeline.sessions.open_sealed(sealed.as_bytes(), client, host) else { break };
-        let until = next.session.tokens.as_ref().map_or(0, |it| it.issued + it.validity(client).div_ceil(2));
+        let Some(next) = pipeline
+            .sessions
+            .open_sealed(sealed.as_bytes(), client, host)
+        else {
+            break;
+        };
+        let until = next
+            .session
+            .tokens
+            .as_ref()
+            .map_or(0, |it| it.issued + it.validity(client).div_ceil(2));
         cookies = Some(RenewedCookies {
             cookies: session::cookies(&sealed, client, sharing::lifetime(&logins)),
             until,
@@ -123,25 +158,43 @@ pub async fn renew(
 
 /// A redirect to the same URL, which arrives after the response of another replica. `None` unless a browser follows it.
 pub async fn repeat(request: &ClientRequest<'_>) -> Option<Box<Refusal>> {
-    let is_of_browser = request.headers().get(SEC_FETCH_MODE).is_some_and(|mode| mode != "websocket");
-    let target =
-        request.uri().path_and_query().filter(|_| is_of_browser && request.sender().has_chosen_url())?;
+    let is_of_browser = request
+        .headers()
+        .get(SEC_FETCH_MODE)
+        .is_some_and(|mode| mode != "websocket");
+    let target = request
+        .uri()
+        .path_and_query()
+        .filter(|_| is_of_browser && request.sender().has_chosen_url())?;
     let location = HeaderValue::try_from(request.origin_url() + target.as_str()).ok()?;
     sleep(HEAD_START).await;
-    Some(Refusal::ready(responses::redirect(StatusCode::TEMPORARY_REDIRECT, location), Reason::SignIn))
+    Some(Refusal::ready(
+        responses::redirect(StatusCode::TEMPORARY_REDIRECT, location),
+        Reason::SignIn,
+    ))
 }
 
 /// At a logout: no earlier cookie of the session leads to a current one any more.
 pub fn end(pipeline: &Pipeline, login: &OidcLogin, host: &str, session: &Session) {
-    if session.tokens.as_ref().is_some_and(|it| it.refresh.is_some()) {
-        pipeline.providers.renewals.end(lineage(login, host, session), clock::seconds());
+    if session
+        .tokens
+        .as_ref()
+        .is_some_and(|it| it.refresh.is_some())
+    {
+        pipeline
+            .providers
+            .renewals
+            .end(lineage(login, host, session), clock::seconds());
     }
 }
 
 /// The same for all renewals of a login.
 fn lineage(login: &OidcLogin, host: &str, session: &Session) -> Key {
     let code = session.tokens.as_ref().map_or(0, |it| it.code);
-    key_of(&format!("login {} {host} {code} {}", login.client.id, session.user[0]))
+    key_of(&format!(
+        "login {} {host} {code} {}",
+        login.client.id, session.user[0]
+    ))
 }
 
 /// A provider that does not rotate its refresh tokens issues the same one again.
@@ -155,7 +208,10 @@ fn key(login: &OidcLogin, host: &str, tokens: &Tokens) -> Key {
 }
 
 fn key_of(text: &str) -> Key {
-    digest(&SHA256, text.as_bytes()).as_ref().try_into().unwrap_or_default()
+    digest(&SHA256, text.as_bytes())
+        .as_ref()
+        .try_into()
+        .unwrap_or_default()
 }
 
 /// `None` if the provider gives no decision.
@@ -166,9 +222,15 @@ async fn attempt(
     old: Session,
 ) -> Option<Renewal> {
     let (client, before) = (&logins.last()?.client, old.tokens.clone()?);
-    let (issuer, metadata) =
-        (&*client.provider.issuer, providers::metadata(&pipeline, &client.provider).await?);
-    let exchange = Exchange { pipeline: &pipeline, client, metadata: &metadata };
+    let (issuer, metadata) = (
+        &*client.provider.issuer,
+        providers::metadata(&pipeline, &client.provider).await?,
+    );
+    let exchange = Exchange {
+        pipeline: &pipeline,
+        client,
+        metadata: &metadata,
+    };
     let response = match exchange.refresh(before.refresh.as_ref()?).await {
         Ok(response) => response,
         Err(TokenFailure::Refused(error))
@@ -191,7 +253,11 @@ async fn attempt(
         None => {
             let is_complete =
                 |it: &Claims| before.needs_user_info || !user::lacks_required(it, client, &logins);
-            exchange.user_info(&response, &old.user[0]).await.filter(is_complete).map(|it| (it, old.started))
+            exchange
+                .user_info(&response, &old.user[0])
+                .await
+                .filter(is_complete)
+                .map(|it| (it, old.started))
         }
     };
     let next = match stated.map(|(claims, time)| user::session(&claims, client, &logins, time)) {
@@ -200,12 +266,19 @@ async fn attempt(
         // Claims that are not stated again keep their age.
         None => old,
     };
-    let sealed = Session { tokens: exchange.kept(&response, before), ..next }.seal(client, &host);
+    let sealed = Session {
+        tokens: exchange.kept(&response, before),
+        ..next
+    }
+    .seal(client, &host);
     Some(sealed.map_or(Renewal::Refused, |sealed| Renewal::Granted(sealed.into())))
 }
 
 fn busy() -> Box<Refusal> {
-    Refusal::new(Reason::ProviderUnavailable, "too many sessions wait for the provider, try again later")
+    Refusal::new(
+        Reason::ProviderUnavailable,
+        "too many sessions wait for the provider, try again later",
+    )
 }
 
 #[cfg(test)]

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::AsValue;
-use portcullis_snapshot::oidc::{Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin, USER_FIELDS};
+use portcullis_snapshot::oidc::{
+    Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin, USER_FIELDS,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::exchange::own_cookies::{self, SetCookies};
@@ -69,7 +71,11 @@ impl Tokens {
     /// The seconds for which they admit requests.
     pub fn validity(&self, client: &OidcClient) -> u64 {
         let interval = client.options.renewal.map(|it| it.as_secs());
-        interval.into_iter().chain(self.access_lifetime).min().unwrap_or(u64::MAX)
+        interval
+            .into_iter()
+            .chain(self.access_lifetime)
+            .min()
+            .unwrap_or(u64::MAX)
     }
 }
 
@@ -92,7 +98,13 @@ impl Session {
             {
                 Verdict::Expired
             }
-            _ if login.conditions.iter().all(|condition| self.meets(condition)) => Verdict::Allowed,
+            _ if login
+                .conditions
+                .iter()
+                .all(|condition| self.meets(condition)) =>
+            {
+                Verdict::Allowed
+            }
             ..DENIAL_LIFETIME => Verdict::Denied,
             _ => Verdict::Outdated,
         }
@@ -101,7 +113,11 @@ impl Session {
     /// Names the first claim that does not meet its condition, but not the values that would.
     #[cold]
     pub fn shortfall(&self, login: &OidcLogin) -> String {
-        let name = login.conditions.iter().find(|it| !self.meets(it)).map_or("", |it| &it.name);
+        let name = login
+            .conditions
+            .iter()
+            .find(|it| !self.meets(it))
+            .map_or("", |it| &it.name);
         match (name, self.missing.get(name)) {
             (EMAIL | EMAIL_DOMAIN, _) if self.user[1].is_empty() => {
                 "the provider has not verified its e-mail address (claims email, and email_verified or xms_edov)".into()
@@ -118,20 +134,31 @@ impl Session {
         values.is_some_and(|values| match condition.accepts_any() {
             // The claim can be there because another rule names its value `false`.
             true => {
-                values.is_empty() || values.iter().any(|it| it != "0" && !it.eq_ignore_ascii_case("false"))
+                values.is_empty()
+                    || values
+                        .iter()
+                        .any(|it| it != "0" && !it.eq_ignore_ascii_case("false"))
             }
             false => values.iter().any(|value| condition.names(value)),
         })
     }
 
     pub fn fields(&self) -> Vec<(HeaderName, HeaderValue)> {
-        let known = USER_FIELDS.iter().zip(&self.user).filter(|(_, value)| !value.is_empty());
-        known.filter_map(|(name, value)| Some((name.clone(), HeaderValue::try_from(value).ok()?))).collect()
+        let known = USER_FIELDS
+            .iter()
+            .zip(&self.user)
+            .filter(|(_, value)| !value.is_empty());
+        known
+            .filter_map(|(name, value)| Some((name.clone(), HeaderValue::try_from(value).ok()?)))
+            .collect()
     }
 
     /// The field for `oidc-access-token-header`.
     pub fn token_field(&self, client: &OidcClient) -> Option<(HeaderName, HeaderValue)> {
-        let (name, token) = (client.options.token_field.as_ref()?, self.tokens.as_ref()?.access.as_ref()?);
+        let (name, token) = (
+            client.options.token_field.as_ref()?,
+            self.tokens.as_ref()?.access.as_ref()?,
+        );
         let scheme = if name == AUTHORIZATION { "Bearer " } else { "" };
         let mut value = HeaderValue::try_from(format!("{scheme}{token}")).ok()?;
         value.set_sensitive(true);
@@ -140,7 +167,9 @@ impl Session {
 
     /// `None` if it is too large.
     pub fn seal(&self, client: &OidcClient, host: &str) -> Option<String> {
-        let sealed = client.sessions.close(host, serde_json::to_vec(self).ok()?)?;
+        let sealed = client
+            .sessions
+            .close(host, serde_json::to_vec(self).ok()?)?;
         (sealed.len() <= MAX_PARTS * PART_SIZE).then_some(sealed)
     }
 
@@ -152,9 +181,18 @@ impl Session {
 /// The first part starts with the number of parts, so that those of an earlier session are ignored.
 pub fn cookies(sealed: &str, client: &OidcClient, seconds: u64) -> SetCookies {
     let (mut cookies, count) = (SetCookies::default(), sealed.len().div_ceil(PART_SIZE));
-    for (part, number) in sealed.as_bytes().chunks(PART_SIZE).map(String::from_utf8_lossy).zip(1..) {
+    for (part, number) in sealed
+        .as_bytes()
+        .chunks(PART_SIZE)
+        .map(String::from_utf8_lossy)
+        .zip(1..)
+    {
         match number {
-            1 => cookies.add(&format!("{COOKIE}{}", client.id), &format!("{count}{part}"), seconds),
+            1 => cookies.add(
+                &format!("{COOKIE}{}", client.id),
+                &format!("{count}{part}"),
+                seconds,
+            ),
             _ => cookies.add(&format!("{COOKIE}{}-{number}", client.id), &part, seconds),
         }
     }
@@ -165,7 +203,10 @@ pub fn cookies(sealed: &str, client: &OidcClient, seconds: u64) -> SetCookies {
 pub fn sealed<'a>(cookies: &'a HeaderValue, client: &OidcClient) -> Option<Cow<'a, [u8]>> {
     let part = |suffix: &[u8]| {
         own_cookies::of(cookies.as_value()).find_map(|(name, value)| {
-            (name.strip_prefix(COOKIE.as_bytes())?.strip_prefix(client.id.as_bytes())? == suffix)
+            (name
+                .strip_prefix(COOKIE.as_bytes())?
+                .strip_prefix(client.id.as_bytes())?
+                == suffix)
                 .then_some(value)
         })
     };
@@ -185,7 +226,10 @@ pub fn deletion(cookies: Option<&HeaderValue>) -> SetCookies {
         .filter_map(|(name, _)| str::from_utf8(name).ok());
     let mut deletion = SetCookies::default();
     // Browsers keep at most 180 cookies for a host.
-    names.filter(|name| name.starts_with(COOKIE)).take(180).for_each(|name| deletion.add(name, "", 0));
+    names
+        .filter(|name| name.starts_with(COOKIE))
+        .take(180)
+        .for_each(|name| deletion.add(name, "", 0));
     deletion
 }
 
@@ -201,7 +245,11 @@ mod tests {
     #[test]
     fn a_session_ends_and_a_denial_becomes_outdated() {
         let claims = [("groups".into(), ["staff".into()].into())].into();
-        let session = Session { started: 1000, claims, ..Session::default() };
+        let session = Session {
+            started: 1000,
+            claims,
+            ..Session::default()
+        };
         for (rules, age, verdict) in [
             ("groups = staff or admins", 3599, Verdict::Allowed),
             ("groups", 0, Verdict::Allowed),
@@ -210,10 +258,17 @@ mod tests {
             ("groups = staff, team", 0, Verdict::Denied),
             ("groups = admins", 60, Verdict::Outdated),
         ] {
-            assert_eq!(session.verdict(&login("shop", rules), 1000 + age), verdict, "{rules} {age}");
+            assert_eq!(
+                session.verdict(&login("shop", rules), 1000 + age),
+                verdict,
+                "{rules} {age}"
+            );
         }
         // The clock of another replica can be ahead.
-        assert_eq!(session.verdict(&login("shop", "groups"), 990), Verdict::Allowed);
+        assert_eq!(
+            session.verdict(&login("shop", "groups"), 990),
+            Verdict::Allowed
+        );
     }
 
     #[test]
@@ -223,33 +278,62 @@ mod tests {
              pia8swF7JzxPlGL4IyHUEtQwAuR0r5-JJmLIGG6ldRB7GYvJ8AdPZk0Yk8jIzVXVfjCSnydlAIvqxXSaIEfRs",
         );
         let login = login("default", "groups = staff");
-        let provider =
-            Provider { issuer: "http://127.0.0.1:23071".into(), ..(*login.client.provider).clone() };
+        let provider = Provider {
+            issuer: "http://127.0.0.1:23071".into(),
+            ..(*login.client.provider).clone()
+        };
         let credentials = Credentials {
             client_id: "shop".into(),
             client_secret: String::new().into(),
             cookie_secrets: vec![vec![b'c'; 40].into()],
         };
         let secret = ObjectName::new("default", "login");
-        let client = OidcClient::new(&secret, credentials.into(), provider.into(), ClientOptions::default());
-        let session =
-            Session::open(&sealed(&cookie, &client).unwrap(), &client, "shop.shop.example").unwrap();
+        let client = OidcClient::new(
+            &secret,
+            credentials.into(),
+            provider.into(),
+            ClientOptions::default(),
+        );
+        let session = Session::open(
+            &sealed(&cookie, &client).unwrap(),
+            &client,
+            "shop.shop.example",
+        )
+        .unwrap();
         assert_eq!(session.user, ["u-4711", "ann@shop.test", "", "staff"]);
-        assert_eq!(session.verdict(&login, session.started + 60), Verdict::Allowed);
+        assert_eq!(
+            session.verdict(&login, session.started + 60),
+            Verdict::Allowed
+        );
     }
 
     #[test]
     fn large_sessions_are_split_up_to_a_limit() {
         let client = login("shop", "sub").client;
-        let session = |size| Session { user: [0, 0, 0, size].map(|it| "g".repeat(it)), ..Session::default() };
-        let stale = returned(&cookies(&session(8000).seal(&client, HOST).unwrap(), &client, 1));
+        let session = |size| Session {
+            user: [0, 0, 0, size].map(|it| "g".repeat(it)),
+            ..Session::default()
+        };
+        let stale = returned(&cookies(
+            &session(8000).seal(&client, HOST).unwrap(),
+            &client,
+            1,
+        ));
         for (size, parts) in [(10, 1), (2900, 1), (3000, 2), (8900, 3)] {
             let cookies = cookies(&session(size).seal(&client, HOST).unwrap(), &client, 1);
             assert_eq!(cookies.0.len(), parts);
-            assert!(cookies.0.iter().all(|line| line.to_str().unwrap().find(';').unwrap() <= 4096));
+            assert!(
+                cookies
+                    .0
+                    .iter()
+                    .all(|line| line.to_str().unwrap().find(';').unwrap() <= 4096)
+            );
             let field = [returned(&cookies).as_bytes(), stale.as_bytes()].join(&b';');
             let field = HeaderValue::try_from(field).unwrap();
-            assert!(Session::open(&sealed(&field, &client).unwrap(), &client, HOST) == Some(session(size)));
+            assert!(
+                Session::open(&sealed(&field, &client).unwrap(), &client, HOST)
+                    == Some(session(size))
+            );
         }
         assert!(session(9000).seal(&client, HOST).is_none());
     }

@@ -18,29 +18,59 @@ pub fn routes_with_login<'a>(
     hosts: impl Iterator<Item = &'a Arc<Host>>,
 ) -> Vec<Arc<Route>> {
     let all = hosts.flat_map(|host| host.routes.iter().chain(&host.unmatched));
-    let all = all.flat_map(Route::with_alternatives).take_while(|_| work::spend(ROUTE_COST));
+    let all = all
+        .flat_map(Route::with_alternatives)
+        .take_while(|_| work::spend(ROUTE_COST));
     let mut seen = HashSet::default();
     let mut is_new = |route: &&Arc<Route>| {
-        route.policy.authentication.oidc().is_some_and(|it| seen.insert(Arc::as_ptr(it)))
+        route
+            .policy
+            .authentication
+            .oidc()
+            .is_some_and(|it| seen.insert(Arc::as_ptr(it)))
     };
     let mut routes: Vec<_> = all.filter(&mut is_new).collect();
     routes.sort_by(|a, b| a.age_order().cmp(&b.age_order()));
-    listeners.filter_map(|it| it.guards.as_ref()).filter(is_new).chain(routes).cloned().collect()
+    listeners
+        .filter_map(|it| it.guards.as_ref())
+        .filter(is_new)
+        .chain(routes)
+        .cloned()
+        .collect()
 }
 
 /// Like [`routes_with_login`] for all ports, which cookies ignore.
 pub fn on_all_ports(snapshot: &Snapshot, name: Option<&str>) -> Vec<Arc<Route>> {
-    let listeners = || snapshot.gateways.0.keys().filter_map(|site| snapshot.listener(*site, name));
+    let listeners = || {
+        snapshot
+            .gateways
+            .0
+            .keys()
+            .filter_map(|site| snapshot.listener(*site, name))
+    };
     let of_ingresses = name.and_then(|name| snapshot.hosts.find(name));
-    routes_with_login(listeners(), listeners().flat_map(|it| it.serving(name)).chain(of_ingresses))
+    routes_with_login(
+        listeners(),
+        listeners()
+            .flat_map(|it| it.serving(name))
+            .chain(of_ingresses),
+    )
 }
 
 pub fn logins_of(client: &OidcClient, routes: &[Arc<Route>]) -> Vec<Arc<OidcLogin>> {
-    let all = routes.iter().filter_map(|route| route.policy.authentication.oidc());
-    all.filter(|login| login.client.id == client.id).cloned().collect()
+    let all = routes
+        .iter()
+        .filter_map(|route| route.policy.authentication.oidc());
+    all.filter(|login| login.client.id == client.id)
+        .cloned()
+        .collect()
 }
 
 /// The seconds for which the browser keeps their cookie.
 pub fn lifetime(logins: &[Arc<OidcLogin>]) -> u64 {
-    logins.iter().map(|login| login.lifetime.as_secs()).max().unwrap_or_default()
+    logins
+        .iter()
+        .map(|login| login.lifetime.as_secs())
+        .max()
+        .unwrap_or_default()
 }

@@ -16,8 +16,13 @@ pub const HOST: &str = "shop.test";
 /// With a lifetime of an hour.
 pub fn login(namespace: &str, rules: &str) -> OidcLogin {
     let (issuer, keys) = ("https://id.test", KeySource::Discovery);
-    let provider =
-        Provider { issuer: issuer.into(), namespace: namespace.into(), id: issuer.into(), keys, tls: None };
+    let provider = Provider {
+        issuer: issuer.into(),
+        namespace: namespace.into(),
+        id: issuer.into(),
+        keys,
+        tls: None,
+    };
     let credentials = Credentials {
         client_id: "web".into(),
         client_secret: String::new().into(),
@@ -25,7 +30,12 @@ pub fn login(namespace: &str, rules: &str) -> OidcLogin {
     };
     let secret = ObjectName::new(namespace, "login");
     OidcLogin {
-        client: OidcClient::new(&secret, Arc::new(credentials), Arc::new(provider), ClientOptions::default()),
+        client: OidcClient::new(
+            &secret,
+            Arc::new(credentials),
+            Arc::new(provider),
+            ClientOptions::default(),
+        ),
         conditions: Condition::all(&ClaimRules::parse(rules).expect("valid rules")),
         after_logout: None,
         lifetime: Duration::from_secs(3600),
@@ -34,6 +44,9 @@ pub fn login(namespace: &str, rules: &str) -> OidcLogin {
 
 /// The `Cookie` field that a browser sends after it has got `cookies`.
 pub fn returned(cookies: &SetCookies) -> HeaderValue {
-    let pairs = cookies.0.iter().filter_map(|line| line.as_bytes().split(|byte| *byte == b';').next());
+    let pairs = cookies
+        .0
+        .iter()
+        .filter_map(|line| line.as_bytes().split(|byte| *byte == b';').next());
     HeaderValue::try_from(pairs.collect::<Vec<_>>().join(&b"; "[..])).expect("valid cookies")
 }

@@ -22,7 +22,11 @@ pub fn lacks_required(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLo
         _ => claims.get(condition.claim()).is_none(),
     };
     conditions(logins).any(lacks)
-        || client.options.passed_groups.iter().any(|name| claims.get(name).is_none())
+        || client
+            .options
+            .passed_groups
+            .iter()
+            .any(|name| claims.get(name).is_none())
 }
 
 /// Whether the ID token lacks the e-mail address, or does not say if it is verified.
@@ -38,20 +42,42 @@ pub fn completed(claims: &Claims, info: &Claims) -> Option<Claims> {
     let mut all = info.as_map().clone();
     all.extend(claims.as_map().clone());
     // An address and its verification come from the same source.
-    let is_same = claims.text(EMAIL).is_none_or(|address| Some(address) == info.text(EMAIL));
-    let source = if is_same && lacks_address(claims) { info } else { claims };
+    let is_same = claims
+        .text(EMAIL)
+        .is_none_or(|address| Some(address) == info.text(EMAIL));
+    let source = if is_same && lacks_address(claims) {
+        info
+    } else {
+        claims
+    };
     all.remove(EMAIL_VERIFIED);
-    all.extend(source.as_map().get(EMAIL_VERIFIED).map(|it| (EMAIL_VERIFIED.to_owned(), it.clone())));
+    all.extend(
+        source
+            .as_map()
+            .get(EMAIL_VERIFIED)
+            .map(|it| (EMAIL_VERIFIED.to_owned(), it.clone())),
+    );
     Some(all.into())
 }
 
 /// `None` without a `sub` that a header field can carry.
-pub fn session(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>], now: u64) -> Option<Session> {
+pub fn session(
+    claims: &Claims,
+    client: &OidcClient,
+    logins: &[Arc<OidcLogin>],
+    now: u64,
+) -> Option<Session> {
     let address = verified_address(claims);
-    let mut session = Session { started: now, ..Session::default() };
+    let mut session = Session {
+        started: now,
+        ..Session::default()
+    };
     for condition in conditions(logins) {
-        let of_address =
-            |part: Option<&str>| part.map(|it| Cow::Owned(it.to_ascii_lowercase())).into_iter().collect();
+        let of_address = |part: Option<&str>| {
+            part.map(|it| Cow::Owned(it.to_ascii_lowercase()))
+                .into_iter()
+                .collect()
+        };
         let values: Vec<_> = match &*condition.name {
             EMAIL => of_address(address.map(|(address, _)| address)),
             EMAIL_DOMAIN => of_address(address.map(|(_, domain)| domain)),
@@ -60,30 +86,54 @@ pub fn session(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>], 
         if !work::spend(VALUE_COST * values.len()) {
             return None;
         }
-        let named: Vec<_> = values.iter().filter(|it| condition.names(it)).map(|it| it.to_string()).collect();
+        let named: Vec<_> = values
+            .iter()
+            .filter(|it| condition.names(it))
+            .map(|it| it.to_string())
+            .collect();
         let is_affirmative = match &*condition.name {
             EMAIL | EMAIL_DOMAIN => address.is_some(),
             _ => claims.get(condition.claim()).is_some_and(is_affirmative),
         };
         if !named.is_empty() || (condition.accepts_any() && is_affirmative) {
-            session.claims.entry(condition.name.to_string()).or_default().extend(named);
+            session
+                .claims
+                .entry(condition.name.to_string())
+                .or_default()
+                .extend(named);
         } else if claims.get(condition.claim()).is_none()
             && ![EMAIL, EMAIL_DOMAIN].contains(&&*condition.name)
         {
-            session.missing.insert(condition.name.to_string(), claims.is_left_out(&condition.name));
+            session.missing.insert(
+                condition.name.to_string(),
+                claims.is_left_out(&condition.name),
+            );
         }
     }
     let mut groups: Vec<Cow<'_, str>> = match &client.options.passed_groups {
         Some(claim) => claims.values(claim),
-        None => session.claims.get("groups").into_iter().flatten().map(|it| it.as_str().into()).collect(),
+        None => session
+            .claims
+            .get("groups")
+            .into_iter()
+            .flatten()
+            .map(|it| it.as_str().into())
+            .collect(),
     };
     groups.retain(|group| is_field_value(group));
     // A backend would read a name with a comma as two groups.
     let groups: Vec<_> = groups.iter().map(|group| list_item(group)).collect();
     let text = |name| claims.text(name).filter(|it| is_field_value(it));
-    let (address, name) =
-        (address.map_or("", |(address, _)| address), text("preferred_username").unwrap_or_default());
-    session.user = [text("sub")?.into(), address.into(), name.into(), groups.join(",")];
+    let (address, name) = (
+        address.map_or("", |(address, _)| address),
+        text("preferred_username").unwrap_or_default(),
+    );
+    session.user = [
+        text("sub")?.into(),
+        address.into(),
+        name.into(),
+        groups.join(","),
+    ];
     Some(session)
 }
 
@@ -96,11 +146,16 @@ fn verified_address(claims: &Claims) -> Option<(&str, &str)> {
     // Some providers send the text.
     let is_true = |value: &Value| *value == true || *value == "true";
     // In Entra ID, the owner of the domain vouches for the address.
-    let verified = [EMAIL_VERIFIED, "xms_edov"].iter().find_map(|name| claims.as_map().get(*name));
-    let address = claims.text(EMAIL).filter(|_| verified.is_some_and(is_true))?;
+    let verified = [EMAIL_VERIFIED, "xms_edov"]
+        .iter()
+        .find_map(|name| claims.as_map().get(*name));
+    let address = claims
+        .text(EMAIL)
+        .filter(|_| verified.is_some_and(is_true))?;
     let (local, domain) = address.split_once('@')?;
     let is_plain = |part: &str| {
-        is_field_value(part) && !part.contains(|it: char| it.is_whitespace() || "@\"(),:;<>[\\]".contains(it))
+        is_field_value(part)
+            && !part.contains(|it: char| it.is_whitespace() || "@\"(),:;<>[\\]".contains(it))
     };
     (is_plain(local) && is_plain(domain)).then_some((address, domain))
 }
@@ -144,8 +199,7 @@ mod tests {
             ("ann@a.shop.test", json!(true), false),
             ("@shop.test", json!(true), false),
         ] {
-            let user =
-                json!({"sub": "1", "email": email, "email_verified": verified, "email_domain": "shop.test"});
+            let user = json!({"sub": "1", "email": email, "email_verified": verified, "email_domain": "shop.test"});
             for rules in ["email_domain = Shop.test", "email = ann@shop.test"] {
                 assert_eq!(is_allowed(rules, &claims(&user)), passes, "{rules}: {user}");
             }
@@ -154,9 +208,16 @@ mod tests {
 
     #[test]
     fn a_session_has_only_what_the_rules_of_the_host_name() {
-        let groups: Vec<_> = (0..100).map(|it| format!("g{it}")).chain(["x,admins".into()]).collect();
+        let groups: Vec<_> = (0..100)
+            .map(|it| format!("g{it}"))
+            .chain(["x,admins".into()])
+            .collect();
         let user = json!({"sub": "1", "groups": groups, "org": {"plan": "gold"}, "phone": "123", "age": 40});
-        let rules = ["groups = g7 or admins", "groups = g42 or \"x,admins\", org.plan = gold", "age, team"];
+        let rules = [
+            "groups = g7 or admins",
+            "groups = g42 or \"x,admins\", org.plan = gold",
+            "age, team",
+        ];
         let logins = rules.map(|rules| Arc::new(login("shop", rules)));
         let session = session(&claims(&user), &logins[0].client, &logins, 5).unwrap();
         let kept = json!({"age": [], "groups": ["g42", "g7", "x,admins"], "org.plan": ["gold"]});
@@ -170,18 +231,31 @@ mod tests {
     fn a_subject_must_fit_into_a_field() {
         let client = login("shop", "sub").client;
         for subject in [json!(null), json!(""), json!(" ann"), json!("ann\r\nx: y")] {
-            assert!(session(&claims(&json!({"sub": subject})), &client, &[], 0).is_none(), "{subject}");
+            assert!(
+                session(&claims(&json!({"sub": subject})), &client, &[], 0).is_none(),
+                "{subject}"
+            );
         }
     }
 
     #[test]
     fn userinfo_completes_the_same_user() {
         let info = claims(&json!({"sub": "1", "email": "ann@shop.test", "email_verified": true}));
-        let passes =
-            |token| Some(is_allowed("email_domain = shop.test", &completed(&claims(&token), &info)?));
+        let passes = |token| {
+            Some(is_allowed(
+                "email_domain = shop.test",
+                &completed(&claims(&token), &info)?,
+            ))
+        };
         assert_eq!(passes(json!({"sub": "1"})), Some(true));
-        assert_eq!(passes(json!({"sub": "1", "email": "boss@shop.test"})), Some(false));
-        assert_eq!(passes(json!({"sub": "1", "email": "ann@shop.test"})), Some(true));
+        assert_eq!(
+            passes(json!({"sub": "1", "email": "boss@shop.test"})),
+            Some(false)
+        );
+        assert_eq!(
+            passes(json!({"sub": "1", "email": "ann@shop.test"})),
+            Some(true)
+        );
         assert_eq!(
             passes(json!({"sub": "1", "email": "ann@shop.test", "email_verified": false})),
             Some(false)
@@ -192,9 +266,22 @@ mod tests {
     #[test]
     fn a_rule_without_a_value_denies_a_claim_that_is_false() {
         let logins = ["paid", "paid = false"].map(|rules| Arc::new(login("shop", rules)));
-        for (paid, passes) in [(json!(true), true), (json!(false), false), (json!("False"), false)] {
-            let session = session(&claims(&json!({"sub": "1", "paid": paid})), &logins[0].client, &logins, 0);
-            assert_eq!(session.unwrap().verdict(&logins[0], 0) == Verdict::Allowed, passes, "{paid}");
+        for (paid, passes) in [
+            (json!(true), true),
+            (json!(false), false),
+            (json!("False"), false),
+        ] {
+            let session = session(
+                &claims(&json!({"sub": "1", "paid": paid})),
+                &logins[0].client,
+                &logins,
+                0,
+            );
+            assert_eq!(
+                session.unwrap().verdict(&logins[0], 0) == Verdict::Allowed,
+                passes,
+                "{paid}"
+            );
         }
     }
 }

@@ -30,12 +30,20 @@ pub fn backend_key(headers: &Fields, affinity: &Affinity) -> Option<u128> {
 }
 
 fn parts<'a>(headers: &'a Fields, affinity: &'a Affinity) -> impl Iterator<Item = &'a [u8]> {
-    let value = cookies::all(headers, &affinity.cookie.name).next().unwrap_or_default();
-    value.split(|byte| *byte == b'|').filter(|part| !part.is_empty())
+    let value = cookies::all(headers, &affinity.cookie.name)
+        .next()
+        .unwrap_or_default();
+    value
+        .split(|byte| *byte == b'|')
+        .filter(|part| !part.is_empty())
 }
 
 fn digest(text: &[u8]) -> Option<u128> {
-    u128::from_str_radix(str::from_utf8(text).ok().filter(|text| text.len() == 32)?, 16).ok()
+    u128::from_str_radix(
+        str::from_utf8(text).ok().filter(|text| text.len() == 32)?,
+        16,
+    )
+    .ok()
 }
 
 fn text(key: u128) -> String {
@@ -48,7 +56,10 @@ impl NginxSession {
         Self {
             mode: affinity.mode,
             change_on_failure: affinity.change_on_failure,
-            sent: key.map(|key| SentKey { point: ring::point(key), digest: digest(key) }),
+            sent: key.map(|key| SentKey {
+                point: ring::point(key),
+                digest: digest(key),
+            }),
             new_key: Cell::default(),
         }
     }
@@ -58,9 +69,10 @@ impl NginxSession {
         let sent = self.sent?;
         match self.mode {
             AffinityMode::Balanced => cluster.next_on_ring(sent.point, |_| true),
-            AffinityMode::Persistent => {
-                cluster.session_keys().iter().position(|key| Some(*key) == sent.digest)
-            }
+            AffinityMode::Persistent => cluster
+                .session_keys()
+                .iter()
+                .position(|key| Some(*key) == sent.digest),
         }
     }
 
@@ -69,11 +81,13 @@ impl NginxSession {
         self.new_key.set(None);
         match self.home(cluster).zip(self.sent) {
             Some((home, _)) if !tried(home) => Some(home),
-            Some((home, sent)) if !self.change_on_failure => {
-                cluster.next_on_ring(sent.point, |at| !tried(at)).or(Some(home))
-            }
+            Some((home, sent)) if !self.change_on_failure => cluster
+                .next_on_ring(sent.point, |at| !tried(at))
+                .or(Some(home)),
             _ => {
-                let (key, at) = self.draw(cluster, &tried).or_else(|| self.draw(cluster, |_| false))?;
+                let (key, at) = self
+                    .draw(cluster, &tried)
+                    .or_else(|| self.draw(cluster, |_| false))?;
                 self.new_key.set(Some(key));
                 Some(at)
             }
@@ -82,7 +96,9 @@ impl NginxSession {
 
     /// A key for an endpoint that was not `tried`, and the position of that.
     fn draw(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) -> Option<(u128, usize)> {
-        let untried: Vec<_> = (0..cluster.endpoints.len()).filter(|at| !tried(*at)).collect();
+        let untried: Vec<_> = (0..cluster.endpoints.len())
+            .filter(|at| !tried(*at))
+            .collect();
         let any = fastrand::choice(untried)?;
         match self.mode {
             AffinityMode::Persistent => Some((*cluster.session_keys().get(any)?, any)),
@@ -90,13 +106,19 @@ impl NginxSession {
                 let keys = std::iter::repeat_with(|| fastrand::u128(..)).take(MAX_DRAWS);
                 let home = |key| cluster.next_on_ring(ring::point(text(key).as_bytes()), |_| true);
                 let mut drawn = keys.filter_map(|key| Some((key, home(key)?)));
-                drawn.find(|(_, at)| !tried(*at)).or(Some((fastrand::u128(..), any)))
+                drawn
+                    .find(|(_, at)| !tried(*at))
+                    .or(Some((fastrand::u128(..), any)))
             }
         }
     }
 
     /// `None` if the cookie of the client stays.
     pub fn cookie_value(&self, cluster: &Cluster) -> Option<String> {
-        Some(format!("{}|{}", text(self.new_key.get()?), text(cluster.backend_key())))
+        Some(format!(
+            "{}|{}",
+            text(self.new_key.get()?),
+            text(cluster.backend_key())
+        ))
     }
 }

@@ -14,11 +14,19 @@ fn cluster(hosts: impl IntoIterator<Item = u8>) -> Cluster {
         by_service: false,
     };
     let endpoint = |host| Arc::new(Endpoint::Address(([10, 0, 0, host], 8080).into()));
-    Cluster::new(Arc::new(key), hosts.into_iter().map(endpoint).collect::<Vec<_>>(), None)
+    Cluster::new(
+        Arc::new(key),
+        hosts.into_iter().map(endpoint).collect::<Vec<_>>(),
+        None,
+    )
 }
 
 fn affinity(mode: AffinityMode, change_on_failure: bool) -> Affinity {
-    Affinity { mode, change_on_failure, ..Affinity::default() }
+    Affinity {
+        mode,
+        change_on_failure,
+        ..Affinity::default()
+    }
 }
 
 /// Request headers with the given affinity cookie.
@@ -29,7 +37,12 @@ fn with(value: &str) -> Fields {
 
 /// Sends a request with `cookie` while the endpoints in `down` are unreachable. Returns the endpoint that responds
 /// and the value of the new cookie, if any.
-fn send(cluster: &Cluster, affinity: &Affinity, cookie: &str, down: &[usize]) -> (usize, Option<String>) {
+fn send(
+    cluster: &Cluster,
+    affinity: &Affinity,
+    cookie: &str,
+    down: &[usize],
+) -> (usize, Option<String>) {
     let session = Session::new(&with(cookie), affinity, false, false);
     let mut tried = Vec::new();
     let at = loop {
@@ -40,7 +53,8 @@ fn send(cluster: &Cluster, affinity: &Affinity, cookie: &str, down: &[usize]) ->
         tried.push(at);
     };
     let line = session.field_value(cluster, affinity, "/");
-    let value = |line: HeaderValue| line.to_str().unwrap()["INGRESSCOOKIE=".len()..][..24].to_owned();
+    let value =
+        |line: HeaderValue| line.to_str().unwrap()["INGRESSCOOKIE=".len()..][..24].to_owned();
     (at, line.map(value))
 }
 
@@ -70,11 +84,18 @@ fn moves_to_one_new_endpoint_if_the_old_one_is_removed() {
             let after = cluster((1..=5).filter(|host| *host != gone));
             let (first, new_cookie) = send(&after, &affinity, &cookie, &[]);
             let (again, new_cookie_again) = send(&after, &affinity, &cookie, &[]);
-            assert_eq!((first, &new_cookie), (again, &new_cookie_again), "requests at the same time agree");
+            assert_eq!(
+                (first, &new_cookie),
+                (again, &new_cookie_again),
+                "requests at the same time agree"
+            );
             match mode {
                 AffinityMode::Balanced => assert_eq!(new_cookie, None),
                 AffinityMode::Persistent => {
-                    assert_eq!(send(&after, &affinity, &new_cookie.unwrap(), &[]), (first, None));
+                    assert_eq!(
+                        send(&after, &affinity, &new_cookie.unwrap(), &[]),
+                        (first, None)
+                    );
                 }
             }
         }
@@ -130,7 +151,11 @@ fn the_cookie_is_for_the_endpoint_that_responded() {
         let affinity = affinity(mode, false);
         for _ in 0..100 {
             let (at, cookie) = send(&cluster, &affinity, "", &[0]);
-            assert_eq!(send(&cluster, &affinity, &cookie.unwrap(), &[]), (at, None), "{mode:?}");
+            assert_eq!(
+                send(&cluster, &affinity, &cookie.unwrap(), &[]),
+                (at, None),
+                "{mode:?}"
+            );
         }
     }
 }
@@ -138,7 +163,12 @@ fn the_cookie_is_for_the_endpoint_that_responded() {
 #[test]
 fn retries_if_all_endpoints_have_failed() {
     let cluster = cluster(1..=2);
-    let session = Session::new(&Fields::new(), &affinity(AffinityMode::Balanced, true), false, false);
+    let session = Session::new(
+        &Fields::new(),
+        &affinity(AffinityMode::Balanced, true),
+        false,
+        false,
+    );
     assert!(session.choose(&cluster, |_| true).is_some());
     assert_eq!(session.choose(&self::cluster([]), |_| false), None);
 }
@@ -154,7 +184,8 @@ fn ignores_invalid_cookies() {
         }
     }
     // The first valid cookie counts.
-    let fields = with("x; INGRESSCOOKIE=0000000000000001000000ff; INGRESSCOOKIE=000000000000000200000000");
+    let fields =
+        with("x; INGRESSCOOKIE=0000000000000001000000ff; INGRESSCOOKIE=000000000000000200000000");
     let found = cookies::session(&fields, &affinity(AffinityMode::Balanced, false));
     assert_eq!(found, Some(Token { key: 1, tag: 0xff }));
 }
@@ -163,15 +194,28 @@ fn ignores_invalid_cookies() {
 fn sticky_canaries_add_the_backend_to_the_cookie() {
     let cluster = cluster(1..=3);
     let affinity = affinity(AffinityMode::Balanced, false);
-    let other = Token { key: 7, tag: !cluster.tag() };
+    let other = Token {
+        key: 7,
+        tag: !cluster.tag(),
+    };
     let cookie = |split| {
         let session = Session::new(&with(&other.to_string()), &affinity, false, split);
         session.choose(&cluster, |_| false).unwrap();
         session.field_value(&cluster, &affinity, "/")
     };
-    assert_eq!(cookie(false), None, "backends without a canary may share a cookie");
-    let token = Token { key: 7, tag: cluster.tag() };
-    assert_eq!(cookie(true).unwrap(), format!("INGRESSCOOKIE={token}; Path=/; HttpOnly").as_str());
+    assert_eq!(
+        cookie(false),
+        None,
+        "backends without a canary may share a cookie"
+    );
+    let token = Token {
+        key: 7,
+        tag: cluster.tag(),
+    };
+    assert_eq!(
+        cookie(true).unwrap(),
+        format!("INGRESSCOOKIE={token}; Path=/; HttpOnly").as_str()
+    );
 }
 
 #[test]
@@ -188,7 +232,10 @@ fn writes_cookie_attributes() {
         secure: None,
     };
     let line = |cookie: &SessionCookie, https, agent: &str| {
-        let affinity = Affinity { cookie: cookie.clone(), ..affinity(AffinityMode::Balanced, false) };
+        let affinity = Affinity {
+            cookie: cookie.clone(),
+            ..affinity(AffinityMode::Balanced, false)
+        };
         let fields = Fields::from_iter([(USER_AGENT, HeaderValue::from_str(agent).unwrap())]);
         let session = Session::new(&fields, &affinity, https, false);
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777);
@@ -196,8 +243,14 @@ fn writes_cookie_attributes() {
         line.unwrap().to_str().unwrap().to_owned()
     };
     let value = "000000000000000100000002";
-    assert_eq!(line(&plain, false, ""), format!("INGRESSCOOKIE={value}; Path=/x; HttpOnly"));
-    assert_eq!(line(&plain, true, ""), format!("INGRESSCOOKIE={value}; Path=/x; Secure; HttpOnly"));
+    assert_eq!(
+        line(&plain, false, ""),
+        format!("INGRESSCOOKIE={value}; Path=/x; HttpOnly")
+    );
+    assert_eq!(
+        line(&plain, true, ""),
+        format!("INGRESSCOOKIE={value}; Path=/x; Secure; HttpOnly")
+    );
     let begin = format!(
         "route={value}; Expires=Mon, 07 Nov 1994 08:49:37 GMT; Max-Age=3600; Domain=.example.com; Path=/app; Secure; HttpOnly"
     );
@@ -211,11 +264,28 @@ fn writes_cookie_attributes() {
     ] {
         assert_eq!(line(&full, true, old), begin, "{old}");
     }
-    let always = SessionCookie { conditional_same_site_none: false, ..full };
+    let always = SessionCookie {
+        conditional_same_site_none: false,
+        ..full
+    };
     assert!(line(&always, true, "Chrome/60.0").ends_with("; SameSite=None"));
-    let lax = SessionCookie { same_site: Some(SameSite::Lax), secure: Some(true), ..plain.clone() };
+    let lax = SessionCookie {
+        same_site: Some(SameSite::Lax),
+        secure: Some(true),
+        ..plain.clone()
+    };
     assert!(line(&lax, false, "Chrome/60.0").ends_with("; Secure; HttpOnly; SameSite=Lax"));
-    assert!(!line(&SessionCookie { secure: Some(false), ..plain }, true, "").contains("Secure"));
+    assert!(
+        !line(
+            &SessionCookie {
+                secure: Some(false),
+                ..plain
+            },
+            true,
+            ""
+        )
+        .contains("Secure")
+    );
 }
 
 #[test]

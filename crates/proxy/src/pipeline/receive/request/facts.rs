@@ -14,17 +14,20 @@ use super::ClientRequest;
 use crate::exchange::headers::request_id;
 use crate::pipeline::receive::target::port;
 
-const MONTHS: [&str; 12] =
-    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+const MONTHS: [&str; 12] = [
+    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
+];
 
 impl Facts<ConnectionFact> for ClientRequest<'_> {
     fn write(&self, fact: ConnectionFact, out: &mut Vec<u8>) {
         let (visitor, connection) = (&self.visitor, self.visitor.connection);
         let (settings, certificate) = (&visitor.settings.settings, connection.client_certificate());
         let generated = || visitor.request_id.get_or_init(request_id::unpredictable);
-        let mut field = |value: Option<&HeaderValue>| out.write_all(value.map_or(&[], HeaderValue::as_bytes));
-        let of_client =
-            |part: fn(&ClientCertificate) -> Option<&HeaderValue>| certificate.and_then(|it| part(it));
+        let mut field =
+            |value: Option<&HeaderValue>| out.write_all(value.map_or(&[], HeaderValue::as_bytes));
+        let of_client = |part: fn(&ClientCertificate) -> Option<&HeaderValue>| {
+            certificate.and_then(|it| part(it))
+        };
         _ = match fact {
             ConnectionFact::ForwardedId => match request_id::sent(self.headers()) {
                 Some(sent) => out.write_all(sent.as_bytes()),
@@ -36,24 +39,46 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
             ConnectionFact::ClientCertificate => field(of_client(ClientCertificate::escaped)),
             ConnectionFact::ClientVerify => {
                 let without = if connection.tls.is_some() { "NONE" } else { "" };
-                write!(out, "{}", certificate.map_or(without, |certificate| certificate.verdict.get()))
+                write!(
+                    out,
+                    "{}",
+                    certificate.map_or(without, |certificate| certificate.verdict.get())
+                )
             }
-            ConnectionFact::Protocol => write!(out, "{}", LoggedProtocol::Http(self.head.version()).name()),
+            ConnectionFact::Protocol => {
+                write!(out, "{}", LoggedProtocol::Http(self.head.version()).name())
+            }
             ConnectionFact::RequestLength => write!(out, "{}", self.length()),
             ConnectionFact::PeerAddress => write!(out, "{}", connection.peer.ip()),
             ConnectionFact::PeerPort => write!(out, "{}", connection.peer.port()),
             ConnectionFact::ProxyProtocolAddress if !settings.use_proxy_protocol => Ok(()),
             ConnectionFact::ProxyProtocolAddress => write!(out, "{}", connection.peer.ip()),
             ConnectionFact::ServerPort => {
-                write!(out, "{}", connection.info.port(visitor.is_https(), visitor.authority.and_then(port)))
+                write!(
+                    out,
+                    "{}",
+                    connection
+                        .info
+                        .port(visitor.is_https(), visitor.authority.and_then(port))
+                )
             }
             ConnectionFact::TlsVersion => {
-                write!(out, "{}", connection.tls.as_ref().map_or("", |tls| tls.version))
+                write!(
+                    out,
+                    "{}",
+                    connection.tls.as_ref().map_or("", |tls| tls.version)
+                )
             }
             ConnectionFact::TlsCipher => {
-                write!(out, "{}", connection.tls.as_ref().map_or("", |tls| tls.cipher))
+                write!(
+                    out,
+                    "{}",
+                    connection.tls.as_ref().map_or("", |tls| tls.cipher)
+                )
             }
-            ConnectionFact::TlsServerName => write!(out, "{}", connection.sni().unwrap_or_default()),
+            ConnectionFact::TlsServerName => {
+                write!(out, "{}", connection.sni().unwrap_or_default())
+            }
             ConnectionFact::LocalTime | ConnectionFact::IsoTime => {
                 write!(
                     out,
@@ -69,10 +94,16 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
 impl ClientRequest<'_> {
     /// In bytes, as HTTP/1.1 would send it.
     fn length(&self) -> u64 {
-        let line = self.method().as_str().len() + self.values().target.len() + "  HTTP/1.1\r\n\r\n".len();
-        let fields =
-            self.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len());
-        let body = self.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+        let line =
+            self.method().as_str().len() + self.values().target.len() + "  HTTP/1.1\r\n\r\n".len();
+        let fields = self
+            .headers()
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len());
+        let body = self
+            .headers()
+            .get(CONTENT_LENGTH)
+            .and_then(|length| length.to_str().ok()?.parse().ok());
         ((line + fields.sum::<usize>()) as u64).saturating_add(body.unwrap_or(0))
     }
 }
@@ -80,7 +111,9 @@ impl ClientRequest<'_> {
 /// In UTC.
 fn time(now: SystemTime, form: ConnectionFact) -> Option<String> {
     let date = httpdate::fmt_http_date(now);
-    let [_, day, month, year, time, _] = date.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let [_, day, month, year, time, _] = date.split(' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
     let number = MONTHS.iter().position(|name| *name == month)? + 1;
     Some(match form {
         ConnectionFact::IsoTime => format!("{year}-{number:02}-{day}T{time}+00:00"),
@@ -97,7 +130,13 @@ mod tests {
     #[test]
     fn formats_times_as_nginx_does() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777);
-        assert_eq!(time(now, ConnectionFact::IsoTime).unwrap(), "1994-11-06T08:49:37+00:00");
-        assert_eq!(time(now, ConnectionFact::LocalTime).unwrap(), "06/Nov/1994:08:49:37 +0000");
+        assert_eq!(
+            time(now, ConnectionFact::IsoTime).unwrap(),
+            "1994-11-06T08:49:37+00:00"
+        );
+        assert_eq!(
+            time(now, ConnectionFact::LocalTime).unwrap(),
+            "06/Nov/1994:08:49:37 +0000"
+        );
     }
 }

@@ -8,14 +8,20 @@ use super::Coding;
 /// Returns the coding with the highest weight, or the first of several.
 pub fn best(headers: &Fields, offered: impl Iterator<Item = Coding>) -> Option<Coding> {
     headers.get(ACCEPT_ENCODING)?;
-    let weighted = offered.map(|coding| (weight(headers, coding), coding)).filter(|(weight, _)| *weight > 0);
+    let weighted = offered
+        .map(|coding| (weight(headers, coding), coding))
+        .filter(|(weight, _)| *weight > 0);
     // `max_by_key` returns the last of several.
-    weighted.reduce(|best, next| if next.0 > best.0 { next } else { best }).map(|(_, coding)| coding)
+    weighted
+        .reduce(|best, next| if next.0 > best.0 { next } else { best })
+        .map(|(_, coding)| coding)
 }
 
 /// Weight in thousandths. 0 means not acceptable.
 pub fn weight(headers: &Fields, coding: Coding) -> u32 {
-    let values = headers.get_all(ACCEPT_ENCODING).filter_map(|value| value.to_str().ok());
+    let values = headers
+        .get_all(ACCEPT_ENCODING)
+        .filter_map(|value| value.to_str().ok());
     let mut any = 0;
     for element in values.flat_map(|value| value.split(',')) {
         let mut parts = element.split(';');
@@ -37,7 +43,11 @@ fn quality(parameter: &str) -> Option<u32> {
     if !name.trim().eq_ignore_ascii_case("q") {
         return None;
     }
-    let quality = value.trim().parse::<f32>().ok().filter(|quality| (0.0..=1.0).contains(quality));
+    let quality = value
+        .trim()
+        .parse::<f32>()
+        .ok()
+        .filter(|quality| (0.0..=1.0).contains(quality));
     Some((quality.unwrap_or_default() * 1000.0) as u32)
 }
 
@@ -61,7 +71,8 @@ mod tests {
             ("gzip;q=nonsense", None),
             ("", None),
         ] {
-            let headers = Fields::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static(accepted))]);
+            let headers =
+                Fields::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static(accepted))]);
             assert_eq!(best(&headers, offered()), expected, "{accepted:?}");
         }
     }

@@ -67,8 +67,15 @@ impl BodyEncoder {
                 encoder.window_log(WINDOW).ok()?;
                 Codec::Zstd(encoder)
             }
-            Coding::Brotli => Codec::Brotli(Box::new(CompressorWriter::new(Vec::new(), 4096, level, WINDOW))),
-            Coding::Gzip => Codec::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::new(level))),
+            Coding::Brotli => Codec::Brotli(Box::new(CompressorWriter::new(
+                Vec::new(),
+                4096,
+                level,
+                WINDOW,
+            ))),
+            Coding::Gzip => {
+                Codec::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::new(level)))
+            }
         };
         Some(Self {
             codec: Some(codec),
@@ -118,7 +125,11 @@ impl BodyEncoder {
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         loop {
             let Some(codec) = &mut self.codec else {
-                return Poll::Ready(self.trailers.take().map(|trailers| Ok(Frame::trailers(trailers))));
+                return Poll::Ready(
+                    self.trailers
+                        .take()
+                        .map(|trailers| Ok(Frame::trailers(trailers))),
+                );
             };
             // Writing to a `Vec` cannot fail.
             match Pin::new(&mut *body).poll_frame(cx) {

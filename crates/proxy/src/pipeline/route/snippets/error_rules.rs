@@ -20,36 +20,65 @@ pub struct ErrorReply {
 }
 
 /// Those of the route, or else those of the host. Each sees the variables of its own namespace.
-pub fn prepare(request: &ClientRequest<'_>, route: Option<&Route>, scripted: &Scripted) -> Vec<ErrorReply> {
+pub fn prepare(
+    request: &ClientRequest<'_>,
+    route: Option<&Route>,
+    scripted: &Scripted,
+) -> Vec<ErrorReply> {
     let route = route.filter(|_| !scripted.is_barred && !scripted.is_answered_by_host);
-    let of_route = route.and_then(|it| it.policy.snippet.clone()).filter(|it| !it.error_rules.is_empty());
-    let Some(snippet) = of_route.clone().or_else(|| scripted.host.clone()) else { return Vec::new() };
+    let of_route = route
+        .and_then(|it| it.policy.snippet.clone())
+        .filter(|it| !it.error_rules.is_empty());
+    let Some(snippet) = of_route.clone().or_else(|| scripted.host.clone()) else {
+        return Vec::new();
+    };
     let reply = |rule: &ErrorRule| {
         let page = match &rule.page {
             Page::Redirect(page) => page,
-            Page::Named(name) => snippet.page(name).or_else(|| scripted.host.as_ref()?.page(name))?,
+            Page::Named(name) => snippet
+                .page(name)
+                .or_else(|| scripted.host.as_ref()?.page(name))?,
         };
         let of_owner = scripted.of_owner.as_ref().filter(|_| of_route.is_none());
-        let assigned = of_owner.map_or(&scripted.assigned, |(owner, _)| &owner.assigned).clone();
-        let mut own = Scripted { assigned, host: scripted.host.clone(), ..Scripted::default() };
+        let assigned = of_owner
+            .map_or(&scripted.assigned, |(owner, _)| &owner.assigned)
+            .clone();
+        let mut own = Scripted {
+            assigned,
+            host: scripted.host.clone(),
+            ..Scripted::default()
+        };
         let (page, is_for_owner) = (page.clone(), of_owner.is_some());
         let reply = statements::run(request, route, &page, page.script(false), &mut own).err();
         let reply = reply.unwrap_or_else(Refusal::no_route);
         let rules = matches!(rule.page, Page::Named(_)).then(|| {
             // The request has left its route for that location.
-            (own.locations, own.of_owner) = (vec![page], scripted.of_owner.clone().filter(|_| !is_for_owner));
+            (own.locations, own.of_owner) = (
+                vec![page],
+                scripted.of_owner.clone().filter(|_| !is_for_owner),
+            );
             let worker = &request.visitor().connection.pipeline.worker;
             let of_settings = worker.with_snapshot(|it| it.hosts.default_headers.clone());
             ResponseRules::new(of_settings.as_deref(), Some(&own), request, route)
         });
-        Some(ErrorReply { rule: rule.clone(), reply, has_text: own.has_own_body, rules })
+        Some(ErrorReply {
+            rule: rule.clone(),
+            reply,
+            has_text: own.has_own_body,
+            rules,
+        })
     };
     snippet.error_rules.iter().filter_map(reply).collect()
 }
 
 /// The response in place of one with the status `error`, and its status if that differs from the one of `return`.
-pub fn take(replies: Vec<ErrorReply>, error: StatusCode) -> Option<(ErrorReply, Option<StatusCode>)> {
-    let reply = replies.into_iter().find(|it| it.rule.statuses.contains(&error))?;
+pub fn take(
+    replies: Vec<ErrorReply>,
+    error: StatusCode,
+) -> Option<(ErrorReply, Option<StatusCode>)> {
+    let reply = replies
+        .into_iter()
+        .find(|it| it.rule.statuses.contains(&error))?;
     let status = match reply.rule.status {
         PageStatus::OfError => Some(error),
         PageStatus::OfPage => None,

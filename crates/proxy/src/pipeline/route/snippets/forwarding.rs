@@ -34,10 +34,17 @@ pub fn route_for(
     if !is_in_location && pass.is_none() && scripted.course.backend.is_none() {
         return Ok(base.clone());
     }
-    let (mut route, mut policy) =
-        (Route { canary: None, ..Route::clone(base) }, RoutePolicy::clone(&base.policy));
+    let (mut route, mut policy) = (
+        Route {
+            canary: None,
+            ..Route::clone(base)
+        },
+        RoutePolicy::clone(&base.policy),
+    );
     let server = pass.as_ref().and_then(|pass| pass.server.as_ref());
-    let backend = server.map(|(service, _)| service).or(scripted.course.backend.as_ref());
+    let backend = server
+        .map(|(service, _)| service)
+        .or(scripted.course.backend.as_ref());
     match (&base.action, backend) {
         (RouteAction::Refuse(_) | RouteAction::Fail, _) => {}
         (RouteAction::Redirect(_) | RouteAction::Respond(_), _) if !is_in_location => {}
@@ -59,16 +66,25 @@ pub fn route_for(
     if let Some(pass) = &pass {
         // As for a subrequest, another server does not get the gateway's identity in the mesh.
         if server.is_some() || !policy.backend_mtls {
-            policy.protocol = if pass.is_https { BackendProtocol::Https } else { BackendProtocol::Http1 };
+            policy.protocol = if pass.is_https {
+                BackendProtocol::Https
+            } else {
+                BackendProtocol::Http1
+            };
             policy.backend_mtls = false;
         }
         if let Some((_, authority)) = server {
-            scripted.assigned.set(RouteFact::ProxyHost.name(), authority.as_bytes().to_vec());
+            scripted
+                .assigned
+                .set(RouteFact::ProxyHost.name(), authority.as_bytes().to_vec());
         }
         scripted.passed_target = target(request, base, pass, scripted)?;
     }
     scripted.base = Some(base.clone());
-    Ok(Arc::new(Route { policy: policy.into(), ..route }))
+    Ok(Arc::new(Route {
+        policy: policy.into(),
+        ..route
+    }))
 }
 
 /// Applies the directives that override those of the route.
@@ -82,10 +98,18 @@ fn enter_locations(
     let settings = &request.visitor().settings.settings;
     let outer = match scripted.host.as_ref().filter(|_| is_of_host) {
         Some(host) => host.proxy,
-        None => ProxyOptions { sets_host: Some(true), ..ProxyOptions::default() },
+        None => ProxyOptions {
+            sets_host: Some(true),
+            ..ProxyOptions::default()
+        },
     };
-    let options = scripted.locations.iter().fold(outer, |outer, block| block.proxy.within(outer));
-    policy.max_body = options.max_body.map_or(policy.max_body, |size| (size > 0).then_some(size));
+    let options = scripted
+        .locations
+        .iter()
+        .fold(outer, |outer, block| block.proxy.within(outer));
+    policy.max_body = options
+        .max_body
+        .map_or(policy.max_body, |size| (size > 0).then_some(size));
     policy.connect_timeout = options.connect_timeout.unwrap_or(policy.connect_timeout);
     policy.read_timeout = options.read_timeout.unwrap_or(policy.read_timeout);
     policy.send_timeout = options.send_timeout.unwrap_or(policy.send_timeout);
@@ -93,17 +117,25 @@ fn enter_locations(
 
     // A client must not send the fields of an identity where none is checked.
     let vouched = fields::vouched(policy, iter::empty(), settings).into_iter();
-    let mut implied: Vec<_> = vouched.map(|name| (name, RequestText::literal(""))).collect();
+    let mut implied: Vec<_> = vouched
+        .map(|name| (name, RequestText::literal("")))
+        .collect();
     if options.skips_password {
         policy.authentication.remove_password();
     }
     if options.skips_login {
         policy.authentication.remove_service();
     }
-    let authority = scripted.pass().and_then(|pass| pass.server.as_ref()).map(|(_, authority)| authority);
+    let authority = scripted
+        .pass()
+        .and_then(|pass| pass.server.as_ref())
+        .map(|(_, authority)| authority);
     let host = authority.filter(|_| options.sets_host != Some(true));
     implied.extend(host.map(|authority| (HOST, RequestText::literal(authority))));
-    scripted.implied = Some(HeaderRules { request: implied, ..HeaderRules::default() });
+    scripted.implied = Some(HeaderRules {
+        request: implied,
+        ..HeaderRules::default()
+    });
 
     if let Some(rules) = scripted.innermost_rules() {
         policy.snippet = Some(rules.clone());
@@ -113,13 +145,23 @@ fn enter_locations(
     if let Some(of_operator) = settings.location_snippet.snippet() {
         locations::check_method(request, &of_operator)?;
         let is_replaced = scripted.innermost_rules().is_some();
-        if is_replaced && !request.visitor().address.all(|address| of_operator.access.admit(address)) {
+        if is_replaced
+            && !request
+                .visitor()
+                .address
+                .all(|address| of_operator.access.admit(address))
+        {
             return Err(Refusal::address_denied());
         }
     }
     if let Some(rewrite) = &mut route.rewrite {
         (rewrite.target, rewrite.redirect, rewrite.path) = (None, None, None);
-        rewrite.host.take_if(|_| scripted.locations.iter().any(|block| block.proxy.sets_host.is_some()));
+        rewrite.host.take_if(|_| {
+            scripted
+                .locations
+                .iter()
+                .any(|block| block.proxy.sets_host.is_some())
+        });
     }
     Ok(())
 }
@@ -137,29 +179,44 @@ fn target(
         PassedTarget::Prefix { .. } if scripted.is_final => return Ok(None),
         PassedTarget::Prefix { from, to } => {
             let (path, decoded) = (scripted.path(request), decoded_path(scripted.path(request)));
-            let rest = path.strip_prefix(&**from).or_else(|| decoded.strip_prefix(&**from));
-            (scripted.with_query(request, &format!("{to}{}", rest.unwrap_or_default())), to.to_string())
+            let rest = path
+                .strip_prefix(&**from)
+                .or_else(|| decoded.strip_prefix(&**from));
+            (
+                scripted.with_query(request, &format!("{to}{}", rest.unwrap_or_default())),
+                to.to_string(),
+            )
         }
         PassedTarget::Whole(text) if text.is_path() && scripted.course.is_undecoded => (
             scripted.assigned.target.clone().unwrap_or_default(),
             scripted.course.written.clone().unwrap_or_default(),
         ),
         PassedTarget::Whole(text) => (
-            text.fill_for_url(&scripted::values(Some(scripted), request, Some(route)), true),
+            text.fill_for_url(
+                &scripted::values(Some(scripted), request, Some(route)),
+                true,
+            ),
             text.without_variables(),
         ),
     };
     if target.is_empty() {
         return Ok(None);
     }
-    let target = if target.starts_with('?') { format!("/{target}") } else { target };
-    let query = target.find('?').and_then(|at| target.get(at..)).unwrap_or_default();
+    let target = if target.starts_with('?') {
+        format!("/{target}")
+    } else {
+        target
+    };
+    let query = target
+        .find('?')
+        .and_then(|at| target.get(at..))
+        .unwrap_or_default();
     let mut path = statements::canonical(&target)?;
     if route.policy.is_nginx {
         path = target.split('?').next().unwrap_or_default().into();
         if let PassedTarget::Prefix { .. } = pass.target {
-            path =
-                respelled_path(&path).map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?;
+            path = respelled_path(&path)
+                .map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?;
         }
     }
     let target = Uri::try_from(path + query);

@@ -19,15 +19,30 @@ pub fn run_route(
     snippet: &Snippet,
     scripted: &mut Scripted,
 ) -> Result<Step, Box<Refusal>> {
-    let pattern = route.rewrite.as_ref().and_then(|rewrite| rewrite.pattern.as_ref()?.regex());
+    let pattern = route
+        .rewrite
+        .as_ref()
+        .and_then(|rewrite| rewrite.pattern.as_ref()?.regex());
     if let Some(pattern) = pattern.filter(|_| snippet.reads_groups) {
         scripted.assigned.groups = pattern.groups(scripted.path(request)).unwrap_or_default();
     }
     let Some(location) = nested(request, snippet, scripted)? else {
         check_method(request, snippet)?;
-        return statements::run(request, Some(route), snippet, snippet.script(false), scripted);
+        return statements::run(
+            request,
+            Some(route),
+            snippet,
+            snippet.script(false),
+            scripted,
+        );
     };
-    match statements::run(request, Some(route), snippet, snippet.script(true), scripted)? {
+    match statements::run(
+        request,
+        Some(route),
+        snippet,
+        snippet.script(true),
+        scripted,
+    )? {
         Step::Moves => Ok(Step::Moves),
         Step::Stays => enter(request, Some(route), location, scripted),
     }
@@ -45,7 +60,9 @@ pub fn enter(
     }
     scripted.locations.push(block.clone());
     if let LocationPath::Pattern(pattern) = &location.path {
-        scripted.assigned.groups = pattern.groups(&decoded_path(scripted.path(request))).unwrap_or_default();
+        scripted.assigned.groups = pattern
+            .groups(&decoded_path(scripted.path(request)))
+            .unwrap_or_default();
     }
     if let Some(inner) = nested(request, block, scripted)? {
         return enter(request, route, inner, scripted);
@@ -55,7 +72,11 @@ pub fn enter(
 }
 
 /// Whether a rewrite or an `X-Accel-Redirect` of the location's own namespace chose the path.
-fn is_internal_request(request: &ClientRequest<'_>, route: Option<&Route>, scripted: &Scripted) -> bool {
+fn is_internal_request(
+    request: &ClientRequest<'_>,
+    route: Option<&Route>,
+    scripted: &Scripted,
+) -> bool {
     let author = scripted.author(route);
     if scripted.path(request) != request.path() {
         return scripted.rewritten_by.as_ref() == author;
@@ -73,7 +94,11 @@ fn nested<'a>(
         return Ok(None);
     }
     add_slash(request, block, scripted)?;
-    Ok(locations::find(&block.locations, &decoded_path(scripted.path(request)), None))
+    Ok(locations::find(
+        &block.locations,
+        &decoded_path(scripted.path(request)),
+        None,
+    ))
 }
 
 /// Redirects `/docs` to `/docs/` if a location of `block` forwards that.
@@ -95,6 +120,13 @@ pub fn add_slash(
 
 /// `limit_except`. It precedes the statements, because nginx does not run them for the methods that it limits.
 pub fn check_method(request: &ClientRequest<'_>, block: &Snippet) -> Result<(), Box<Refusal>> {
-    let is_allowed = request.visitor().address.all(|address| block.admits_method(request.method(), address));
-    if is_allowed { Ok(()) } else { Err(Refusal::address_denied()) }
+    let is_allowed = request
+        .visitor()
+        .address
+        .all(|address| block.admits_method(request.method(), address));
+    if is_allowed {
+        Ok(())
+    } else {
+        Err(Refusal::address_denied())
+    }
 }

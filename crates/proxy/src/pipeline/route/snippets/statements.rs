@@ -38,7 +38,12 @@ pub fn run(
     let values = scripted::values(None, request, route);
     let target = scripted.handed_over.as_deref().unwrap_or(values.target);
     let mut run = Run {
-        request: RequestValues { inherited, target, ..values }.in_rewrite_phase(),
+        request: RequestValues {
+            inherited,
+            target,
+            ..values
+        }
+        .in_rewrite_phase(),
         path: scripted.path.as_deref().unwrap_or(request.path()),
         assigned: &mut scripted.assigned,
         fields: &mut scripted.fields,
@@ -63,7 +68,10 @@ pub fn run(
                 request,
                 status,
                 text,
-                of_backend.or(block.media_type.as_deref()).or_else(of_host).or(of_settings),
+                of_backend
+                    .or(block.media_type.as_deref())
+                    .or_else(of_host)
+                    .or(of_settings),
             ));
         }
     };
@@ -77,14 +85,19 @@ pub fn run(
     }
     let is_changed = scripted.assigned.target != before;
     scripted.is_final |= is_changed && stays;
-    Ok(if is_changed && scripted.course.is_rewritten && !stays { Step::Moves } else { Step::Stays })
+    Ok(if is_changed && scripted.course.is_rewritten && !stays {
+        Step::Moves
+    } else {
+        Step::Stays
+    })
 }
 
 /// The path of a target that a snippet wrote.
 pub fn canonical(target: &str) -> Result<String, Box<Refusal>> {
     work::spend(10 * target.len());
     let path = assembled_path(target.split('?').next().unwrap_or_default());
-    let path = path.map_err(|error| format!("the path of the request cannot be rewritten: {error}"));
+    let path =
+        path.map_err(|error| format!("the path of the request cannot be rewritten: {error}"));
     Ok(path.map_err(Refusal::bad_request)?.into_owned())
 }
 
@@ -96,7 +109,11 @@ fn reply(
 ) -> Box<Refusal> {
     let mut response = match text.filter(|_| !matches!(status.as_u16(), 204 | 304)) {
         None if status.is_client_error() || status.is_server_error() => {
-            return Refusal::with_status(status, Reason::Snippet, "refused by the configuration of the host");
+            return Refusal::with_status(
+                status,
+                Reason::Snippet,
+                "refused by the configuration of the host",
+            );
         }
         None => responses::ok(),
         Some(location) if matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308) => {
@@ -104,13 +121,21 @@ fn reply(
         }
         Some(text) => {
             // Pages start with a tag; variables cannot turn a plain text into one.
-            let usual = if text.starts_with('<') { "text/html" } else { "text/plain" };
+            let usual = if text.starts_with('<') {
+                "text/html"
+            } else {
+                "text/plain"
+            };
             let media_type = HeaderValue::from_str(media_type.unwrap_or(usual));
             let length = text.len();
             let mut response = Response::new(text.into());
             // For `$sent_http_content_length`.
-            response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
-            response.headers_mut().extend(media_type.ok().map(|media_type| (CONTENT_TYPE, media_type)));
+            response
+                .headers_mut()
+                .insert(CONTENT_LENGTH, HeaderValue::from(length));
+            response
+                .headers_mut()
+                .extend(media_type.ok().map(|media_type| (CONTENT_TYPE, media_type)));
             response
         }
     };
@@ -120,7 +145,11 @@ fn reply(
 
 /// A redirect to a URL, or to a path of the same host.
 pub fn redirect(request: &ClientRequest<'_>, status: StatusCode, location: String) -> Box<Refusal> {
-    let location = if location.starts_with('/') { request.origin_url() + &location } else { location };
+    let location = if location.starts_with('/') {
+        request.origin_url() + &location
+    } else {
+        location
+    };
     match HeaderValue::try_from(location) {
         Ok(location) => Refusal::ready(responses::redirect(status, location), Reason::Redirect),
         Err(_) => Refusal::bad_request("the redirect location is invalid"),

@@ -37,11 +37,15 @@ async fn connect() -> Rc<SharedConnection> {
         let mut connection = h2::server::handshake(peer).await.unwrap();
         let piece = Bytes::from(vec![0; MIB]);
         while let Some(Ok((_, mut respond))) = connection.accept().await {
-            let mut send = respond.send_response(http::Response::new(()), false).unwrap();
+            let mut send = respond
+                .send_response(http::Response::new(()), false)
+                .unwrap();
             (0..1024).for_each(|number| send.send_data(piece.clone(), number == 1023).unwrap());
         }
     });
-    SharedConnection::establish(own, None, WINDOW, &Deadlines::new()).await.unwrap()
+    SharedConnection::establish(own, None, WINDOW, &Deadlines::new())
+        .await
+        .unwrap()
 }
 
 struct Download(Lease);
@@ -75,21 +79,39 @@ impl Download {
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn the_windows_of_streams_that_are_read_grow_and_not_those_of_later_ones() {
     let connection = connect().await;
-    let (mut first, mut second) = (Download::start(&connection).await, Download::start(&connection).await);
+    let (mut first, mut second) = (
+        Download::start(&connection).await,
+        Download::start(&connection).await,
+    );
     let round_trips = tokio::join!(first.read(32 * MIB), second.read(32 * MIB));
-    assert!(round_trips.0 <= 15 && round_trips.1 <= 15, "{round_trips:?}");
+    assert!(
+        round_trips.0 <= 15 && round_trips.1 <= 15,
+        "{round_trips:?}"
+    );
 
     assert!(first.unread().await > 8 * MIB);
-    assert!(second.read(64 * MIB).await <= 15, "a stalled stream blocks no other");
+    assert!(
+        second.read(64 * MIB).await <= 15,
+        "a stalled stream blocks no other"
+    );
 
     assert!(connection.has_room(UploadSize::None));
-    assert_eq!(Download::start(&connection).await.unread().await, WINDOW as usize);
+    assert_eq!(
+        Download::start(&connection).await.unread().await,
+        WINDOW as usize
+    );
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn a_stream_that_is_not_read_does_not_grow_with_another() {
     let connection = connect().await;
-    let (mut read, mut stalled) = (Download::start(&connection).await, Download::start(&connection).await);
-    assert!(read.read(32 * MIB).await <= 15, "nor does it hold the other back");
+    let (mut read, mut stalled) = (
+        Download::start(&connection).await,
+        Download::start(&connection).await,
+    );
+    assert!(
+        read.read(32 * MIB).await <= 15,
+        "nor does it hold the other back"
+    );
     assert_eq!(stalled.unread().await, WINDOW as usize);
 }

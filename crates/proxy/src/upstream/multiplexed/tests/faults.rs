@@ -25,8 +25,15 @@ fn block(start: &[u8], fields: &[(&str, &str)]) -> Vec<u8> {
 /// The frames of a block for stream 1.
 fn head(flags: u8, start: &[u8], fields: &[(&str, &str)]) -> Vec<u8> {
     let block = block(start, fields);
-    let rest = block.chunks(1 << 14).flat_map(|part| frame(CONTINUATION, 0, 1, part));
-    [frame(HEADERS, flags, 1, &[]), rest.collect(), frame(CONTINUATION, END_HEADERS, 1, &[])].concat()
+    let rest = block
+        .chunks(1 << 14)
+        .flat_map(|part| frame(CONTINUATION, 0, 1, part));
+    [
+        frame(HEADERS, flags, 1, &[]),
+        rest.collect(),
+        frame(CONTINUATION, END_HEADERS, 1, &[]),
+    ]
+    .concat()
 }
 
 /// The outcomes of two requests, if the peer sends `frames` and then a response to the second. It reads nothing.
@@ -38,7 +45,11 @@ async fn outcomes(method: Method, frames: Vec<u8>) -> [Result<usize, Http2Error>
     let mut peer = peers.0.borrow_mut().remove(0);
     let frames = [frames, frame(HEADERS, END_HEADERS | END_STREAM, 3, &[OK])].concat();
     let read = async |lease: &Lease| {
-        while poll_fn(|cx| lease.poll_head(cx)).await?.status.is_informational() {}
+        while poll_fn(|cx| lease.poll_head(cx))
+            .await?
+            .status
+            .is_informational()
+        {}
         let mut length = 0;
         while let Some(data) = poll_fn(|cx| lease.poll_data(cx)).await? {
             length += data.len();
@@ -55,7 +66,9 @@ async fn outcomes(method: Method, frames: Vec<u8>) -> [Result<usize, Http2Error>
 #[tokio::test(flavor = "local")]
 async fn a_malformed_response_fails_alone() {
     let length = |value| head(0, &[OK], &[("content-length", value)]);
-    let (large, data) = ("a".repeat(260 << 10), |flags, length| frame(DATA, flags, 1, &vec![0; length]));
+    let (large, data) = ("a".repeat(260 << 10), |flags, length| {
+        frame(DATA, flags, 1, &vec![0; length])
+    });
     for frames in [
         head(END_STREAM, &[OK], &[("a", "\u{1}")]),
         head(END_STREAM, &[OK], &[("Upper", "a")]),
@@ -67,7 +80,11 @@ async fn a_malformed_response_fails_alone() {
         head(END_STREAM, &[], &[(":status", "103")]),
         head(0, &[], &[(":status", "101")]),
         head(0, &[], &[(":status", "103")]).repeat(33),
-        head(0, &[OK], &[("content-length", "1"), ("content-length", "2")]),
+        head(
+            0,
+            &[OK],
+            &[("content-length", "1"), ("content-length", "2")],
+        ),
         length("+1"),
         data(END_STREAM, 1),
         [length("2"), data(END_STREAM, 1)].concat(),
@@ -78,7 +95,10 @@ async fn a_malformed_response_fails_alone() {
         [head(0, &[OK], &[]), data(0, 1 << 14).repeat(4)].concat(),
     ] {
         let outcomes = outcomes(Method::GET, frames).await;
-        assert!(matches!(outcomes, [Err(Http2Error::Malformed(_)), Ok(0)]), "{outcomes:?}");
+        assert!(
+            matches!(outcomes, [Err(Http2Error::Malformed(_)), Ok(0)]),
+            "{outcomes:?}"
+        );
     }
 }
 
@@ -90,15 +110,34 @@ async fn unusual_responses_pass() {
         (Method::GET, head(END_STREAM, &[OK], &[("a", &large)]), 0),
         (
             Method::GET,
-            [head(0, &[], &[(":status", "103")]).repeat(32), head(END_STREAM, &[OK], &[])].concat(),
+            [
+                head(0, &[], &[(":status", "103")]).repeat(32),
+                head(END_STREAM, &[OK], &[]),
+            ]
+            .concat(),
             0,
         ),
         (Method::GET, [head(0, &[OK], &length), padded].concat(), 2),
-        (Method::GET, head(END_STREAM, &[], &[(":status", "304"), length[0]]), 0),
+        (
+            Method::GET,
+            head(END_STREAM, &[], &[(":status", "304"), length[0]]),
+            0,
+        ),
         (Method::HEAD, head(END_STREAM, &[OK], &length), 0),
-        (Method::GET, [frame(PING, 0, 0, &[0; 8]).repeat(500), head(END_STREAM, &[OK], &[])].concat(), 0),
+        (
+            Method::GET,
+            [
+                frame(PING, 0, 0, &[0; 8]).repeat(500),
+                head(END_STREAM, &[OK], &[]),
+            ]
+            .concat(),
+            0,
+        ),
     ] {
-        assert_eq!(outcomes(method, frames).await.map(Result::unwrap), [expected, 0]);
+        assert_eq!(
+            outcomes(method, frames).await.map(Result::unwrap),
+            [expected, 0]
+        );
     }
 }
 
@@ -113,7 +152,12 @@ async fn violations_and_floods_close_the_connection() {
         frame(PING, 0, 0, &[0; 8]).repeat(2000),
     ] {
         let outcomes = outcomes(Method::GET, frames).await;
-        assert!(outcomes.iter().all(|it| matches!(it, Err(Http2Error::Violation(_)))), "{outcomes:?}");
+        assert!(
+            outcomes
+                .iter()
+                .all(|it| matches!(it, Err(Http2Error::Violation(_)))),
+            "{outcomes:?}"
+        );
     }
 }
 

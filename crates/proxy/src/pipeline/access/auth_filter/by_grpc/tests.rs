@@ -7,16 +7,30 @@ use super::super::messages::{Code, Flag, Header, Unread};
 use super::*;
 
 fn header(key: &str, value: &str, appends: bool) -> HeaderOption {
-    let header = Header { key: key.into(), value: value.into(), raw_value: Vec::new() };
-    HeaderOption { header, append: Some(Flag { value: appends }) }
+    let header = Header {
+        key: key.into(),
+        value: value.into(),
+        raw_value: Vec::new(),
+    };
+    HeaderOption {
+        header,
+        append: Some(Flag { value: appends }),
+    }
 }
 
 fn allowing(ok: OkResponse) -> CheckResponse {
-    CheckResponse { status: Some(Code { code: 0 }), ok: Some(ok), ..CheckResponse::default() }
+    CheckResponse {
+        status: Some(Code { code: 0 }),
+        ok: Some(ok),
+        ..CheckResponse::default()
+    }
 }
 
 fn denying(code: i32) -> DeniedResponse {
-    DeniedResponse { status: Some(Code { code }), ..DeniedResponse::default() }
+    DeniedResponse {
+        status: Some(Code { code }),
+        ..DeniedResponse::default()
+    }
 }
 
 /// 200 if the request is allowed, 500 without a decision.
@@ -48,7 +62,11 @@ fn only_an_unambiguous_ok_allows() {
             ok: has_ok.then(OkResponse::default),
             error: has_error.then(Unread::default),
         };
-        assert_eq!(status(&frame(&response)), expected, "{code:?} {denied:?} {has_ok} {has_error}");
+        assert_eq!(
+            status(&frame(&response)),
+            expected,
+            "{code:?} {denied:?} {has_ok} {has_error}"
+        );
     }
 }
 
@@ -72,28 +90,55 @@ fn fields_replace_append_and_remove() {
         header(":authority", "other.test", false),
     ];
     let headers_to_remove = ["Authorization", ":path", "host"].map(String::from).into();
-    let response = allowing(OkResponse { headers, headers_to_remove, ..OkResponse::default() });
+    let response = allowing(OkResponse {
+        headers,
+        headers_to_remove,
+        ..OkResponse::default()
+    });
     let of_request = [("x-tags", "a"), ("x-user", "root")];
-    let of_request = of_request
-        .map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap()));
-    let Ok(Verdict::Allow(consent)) = verdict(&frame(&response), &Fields::from_iter(of_request)) else {
+    let of_request = of_request.map(|(name, value)| {
+        (
+            name.parse::<HeaderName>().unwrap(),
+            value.parse::<HeaderValue>().unwrap(),
+        )
+    });
+    let Ok(Verdict::Allow(consent)) = verdict(&frame(&response), &Fields::from_iter(of_request))
+    else {
         panic!("not allowed")
     };
-    assert_eq!(format!("{:?}", consent.fields), r#"{"x-user": "ann", "x-tags": "a", "x-tags": "b"}"#);
+    assert_eq!(
+        format!("{:?}", consent.fields),
+        r#"{"x-user": "ann", "x-tags": "a", "x-tags": "b"}"#
+    );
     assert_eq!(consent.replaced, ["authorization", "x-user", "x-tags"]);
 }
 
 #[test]
 fn changes_that_cannot_be_applied_allow_nothing() {
-    let setting = |headers| OkResponse { headers, ..OkResponse::default() };
-    let many = |count| setting((0..count).map(|n| header(&format!("x-{n}"), "a", false)).collect());
+    let setting = |headers| OkResponse {
+        headers,
+        ..OkResponse::default()
+    };
+    let many = |count| {
+        setting(
+            (0..count)
+                .map(|n| header(&format!("x-{n}"), "a", false))
+                .collect(),
+        )
+    };
     assert_eq!(status(&frame(&allowing(many(MAX_FIELDS)))), 200);
     for ok in [
         many(MAX_FIELDS + 1),
         setting(vec![header(":path", "/other", false)]),
         setting(vec![header("x-user", "ann\r\nx-admin: 1", false)]),
-        OkResponse { parameters_to_remove: vec!["token".into()], ..OkResponse::default() },
-        OkResponse { parameters_to_set: vec![Unread {}], ..OkResponse::default() },
+        OkResponse {
+            parameters_to_remove: vec!["token".into()],
+            ..OkResponse::default()
+        },
+        OkResponse {
+            parameters_to_set: vec![Unread {}],
+            ..OkResponse::default()
+        },
     ] {
         assert_eq!(status(&frame(&allowing(ok))), 500);
     }
