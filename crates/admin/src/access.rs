@@ -58,7 +58,8 @@ impl<'a> Access<'a> {
             required: Rule::of_gateway(&served.route.policy).collect(),
             ..Self::default()
         };
-        let (mut filters, mut has_snippet) = (Vec::new(), host.has_snippet);
+        let mut filters = Vec::new();
+        let mut has_snippet = host.has_snippet;
         let is_redirected = matches!(served.route.action, RouteAction::Redirect(_));
         let of_host = host.client_auth.as_deref().map(Guard::ClientCertificate);
         for guard in of_host.into_iter().chain(served.route.guards()) {
@@ -130,13 +131,12 @@ impl<'a> Access<'a> {
     pub fn summary(&self) -> Option<String> {
         let mut parts: Vec<_> = self.required.iter().map(|rule| rule.kind()).collect();
         parts.dedup();
-        let (all, any) = (
-            parts.join(" and "),
-            self.alternatives
-                .iter()
-                .map(|rule| rule.kind())
-                .collect::<Vec<_>>(),
-        );
+        let all = parts.join(" and ");
+        let any = self
+            .alternatives
+            .iter()
+            .map(|rule| rule.kind())
+            .collect::<Vec<_>>();
         match (all.is_empty(), any.is_empty()) {
             (true, true) => None,
             (false, true) => Some(all),

@@ -106,7 +106,8 @@ pub fn status(state: &AdminState, now: i64) -> String {
         warning: usize,
         info: usize,
     }
-    let (snapshot, view) = (state.shared.load(), state.view());
+    let snapshot = state.shared.load();
+    let view = state.view();
     let hosts = served_hosts(&snapshot);
     let routes = hosts.iter().flat_map(|host| &host.routes);
     let clusters = || snapshot.clusters.0.values();

@@ -50,10 +50,8 @@ pub fn changes(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
     struct Answer<'a> {
         changes: Vec<ChangeJson<'a>>,
     }
-    let (kind, search) = (
-        query.get("kind").map(parse_kind).transpose()?,
-        query.search(),
-    );
+    let kind = query.get("kind").map(parse_kind).transpose()?;
+    let search = query.search();
     drop(state.monitor.observe(now));
     let log = state.monitor.changes();
     let changes = log

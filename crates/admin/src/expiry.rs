@@ -113,7 +113,8 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
         /// The first ones, whatever the offset.
         others: Vec<OtherJson<'a>>,
     }
-    let (snapshot, search) = (state.shared.load(), query.search());
+    let snapshot = state.shared.load();
+    let search = query.search();
     let state_of =
         |served: &Served| TlsState::of(&served.certificate, &HostPattern::Any, &snapshot, now);
     let mut all = served(&snapshot);
@@ -124,7 +125,8 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
             served.certificate.pair.accepted_until,
         )
     });
-    let (mut weeks, mut weeks_soon) = ([0; WEEKS], [0; WEEKS]);
+    let mut weeks = [0; WEEKS];
+    let mut weeks_soon = [0; WEEKS];
     for valid in all
         .iter()
         .filter(|served| state_of(served) == TlsState::Valid)

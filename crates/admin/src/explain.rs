@@ -44,11 +44,9 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
         });
     }
     let snapshot = &observed.survey.configuration.snapshot;
-    let (site, name, client) = (
-        question.site(snapshot),
-        question.host.as_str(),
-        question.client,
-    );
+    let site = question.site(snapshot);
+    let name = question.host.as_str();
+    let client = question.client;
     let only_redirects = !question.is_tls && snapshot.settings.redirect_port == Some(question.port);
     let arrival = Arrival {
         site,
@@ -60,10 +58,8 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
     let run =
         run.map_err(|error| Rejection::bad_request(format!("cannot explain this URL: {error}")))?;
 
-    let (host, listener) = (
-        snapshot.host_pattern(site, Some(name)),
-        snapshot.listener(site, Some(name)),
-    );
+    let host = snapshot.host_pattern(site, Some(name));
+    let listener = snapshot.listener(site, Some(name));
     let mut steps = Steps::new(
         &question,
         &observed.survey,

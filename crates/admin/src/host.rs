@@ -78,10 +78,13 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
                 quoted(name)
             ),
         })?;
-    let (host, configuration) = (&verdict.host.pattern, &observed.survey.configuration);
-    let (snapshot, objects) = (&configuration.snapshot, verdict.objects(configuration));
+    let host = &verdict.host.pattern;
+    let configuration = &observed.survey.configuration;
+    let snapshot = &configuration.snapshot;
+    let objects = verdict.objects(configuration);
 
-    let (log, name) = (state.monitor.changes(), host.to_string());
+    let log = state.monitor.changes();
+    let name = host.to_string();
     let object_names: Vec<_> = objects.iter().map(ToString::to_string).collect();
     let changes = log
         .iter()

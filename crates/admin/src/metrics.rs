@@ -43,7 +43,8 @@ const EXPIRING: i64 = 14 * 24 * 3600;
 
 /// Passes the text to `send` in pieces while that returns `true`, and returns the last one. `now` is in Unix seconds.
 pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + 'static) -> String {
-    let (snapshot, view) = (state.shared.load(), state.view());
+    let snapshot = state.shared.load();
+    let view = state.view();
     let settings = &snapshot.settings;
     let mut constant = vec![("controller_class", settings.controller_class.as_str())];
     if let Some(pod) = &view.pod {
@@ -107,7 +108,8 @@ fn policies(out: &mut Exposition, snapshot: &Snapshot, state: &AdminState) {
     }
     let mut family = out.family(&family::POLICY_DRY_RUN);
     for (tried, count) in dry_run_results(&state.workers) {
-        let (namespace, name) = (&*tried.policy.namespace, &*tried.policy.name);
+        let namespace = &*tried.policy.namespace;
+        let name = &*tried.policy.name;
         let matched = if tried.matches { "true" } else { "false" };
         family.add(&[namespace, name, tried.action, matched], count);
     }
@@ -160,7 +162,8 @@ fn certificates(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
             organization,
             common_name,
         } = &row.issuer;
-        let (serial, algorithm) = (&row.pair.serial, algorithm_name(row.pair.algorithm));
+        let serial = &row.pair.serial;
+        let algorithm = algorithm_name(row.pair.algorithm);
         info.add(
             &[
                 namespace,

@@ -13,16 +13,15 @@ pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
     let row = |action| {
         let all = workers.iter().map(|worker| &worker.overload);
         let latest = all.clone().max_by_key(|stats| stats.last(action))?;
-        let (age, total) = (
-            now - latest.last(action),
-            all.map(|stats| stats.total(action)).sum::<u64>(),
-        );
+        let age = now - latest.last(action);
+        let total = all.map(|stats| stats.total(action)).sum::<u64>();
         let (reason, effect, repair) = describe(action, latest);
         let message = format!(
             "{effect}: {total} in this generation, the last {} s ago. {repair}",
             age.max(0)
         );
-        let (severity, field) = (Severity::Warning, String::new());
+        let severity = Severity::Warning;
+        let field = String::new();
         (total > 0 && age <= RECENT)
             .then_some(Diagnostic::general(severity, field, reason, message))
     };
@@ -31,7 +30,8 @@ pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
 
 fn describe(action: Shedding, stats: &OverloadStats) -> (Reason, &'static str, String) {
     let memory = stats.memory.get().cloned().unwrap_or_default();
-    let (used, limit) = (memory.used() >> 20, memory.limit.get() >> 20);
+    let used = memory.used() >> 20;
+    let limit = memory.limit.get() >> 20;
     let raise =
         format!("The gateway now uses {used} of {limit} MiB; raise memory-limit or add replicas.");
     match action {

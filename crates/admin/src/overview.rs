@@ -50,9 +50,12 @@ pub fn overview(state: &AdminState, now: i64) -> String {
         changes: Vec<ChangeJson<'a>>,
         traffic: Charts<'a>,
     }
-    let (view, observed) = (state.view(), state.monitor.observe(now));
-    let (survey, log) = (&observed.survey, state.monitor.changes());
-    let (counts, mut expiring) = (Counts::of(&survey.verdicts), expiring(survey));
+    let view = state.view();
+    let observed = state.monitor.observe(now);
+    let survey = &observed.survey;
+    let log = state.monitor.changes();
+    let counts = Counts::of(&survey.verdicts);
+    let mut expiring = expiring(survey);
     let broken = survey
         .verdicts
         .iter()

@@ -182,7 +182,8 @@ pub struct Summary {
 impl Summary {
     pub fn of(state: &AdminState) -> Self {
         let snapshot = state.shared.load();
-        let (mut policies, mut workloads) = (BTreeMap::new(), 0);
+        let mut policies = BTreeMap::new();
+        let mut workloads = 0;
         let all = &snapshot.workloads;
         for workload in all
             .by_address

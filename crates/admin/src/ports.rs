@@ -90,10 +90,12 @@ pub fn ports(state: &AdminState, query: &Query, now: i64) -> Result<String, Reje
         ports: Vec<PortJson<'a>>,
     }
     let observed = state.monitor.observe(now);
-    let (survey, offset) = (&observed.survey, query.offset()?);
+    let survey = &observed.survey;
+    let offset = query.offset()?;
     let snapshot = &*survey.configuration.snapshot;
     let listeners = snapshot.gateways.0.iter().flat_map(|(key, site)| {
-        let (port, is_tls) = (Port::of_site(*key, snapshot), site.is_tls);
+        let port = Port::of_site(*key, snapshot);
+        let is_tls = site.is_tls;
         let named = site
             .listeners
             .values()
@@ -168,10 +170,8 @@ fn of_settings<'a>(settings: &Settings) -> impl Iterator<Item = Row<'a>> + use<'
         transport: Transport::Tcp,
         address,
     };
-    let (https, ca) = (
-        tcp(None, settings.https_port),
-        Some(settings.ca_bind_address),
-    );
+    let https = tcp(None, settings.https_port);
+    let ca = Some(settings.ca_bind_address);
     let webhook = settings
         .validating_webhook
         .filter(|_| settings.source.capabilities().api_server);
@@ -367,14 +367,12 @@ impl<'a> Row<'a> {
                     .map(|error| sentence(&error.message));
             }
             Self::Relay(relay) => {
-                let (problem, lists) = (
-                    relay.problems.first(),
-                    if json.port.transport == Transport::Tcp {
-                        tcp
-                    } else {
-                        udp
-                    },
-                );
+                let problem = relay.problems.first();
+                let lists = if json.port.transport == Transport::Tcp {
+                    tcp
+                } else {
+                    udp
+                };
                 json.object = relay.owner.as_ref().map(ToString::to_string);
                 json.cause = problem.map(|problem| problem.cause());
                 json.message = problem.map(|problem| problem.message.clone());

@@ -71,7 +71,9 @@ pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, R
         more: usize,
         not_ready_because: Option<String>,
     }
-    let (view, observed, limit) = (state.view(), state.monitor.observe(now), query.limit()?);
+    let view = state.view();
+    let observed = state.monitor.observe(now);
+    let limit = query.limit()?;
     let mut causes = causes(&observed.survey);
     let mut shed = overload::diagnostics(&state.workers, now);
     shed.extend(super::crash::diagnostic(view.last_crash.as_ref(), now));

@@ -29,7 +29,8 @@ pub fn hosts(state: &AdminState, query: &Query) -> String {
         routes: Vec<RouteJson<'a>>,
     }
     let snapshot = state.shared.load();
-    let (mut all, search) = (served_hosts(&snapshot), query.search());
+    let mut all = served_hosts(&snapshot);
+    let search = query.search();
     all.retain(|host| search.finds(&host.pattern));
     let mut unhealthy = PerBackend::new(all.iter().map(|host| host.routes.len()).sum());
     // One host at a time, because the values take more memory than their text.
@@ -224,10 +225,8 @@ enum AddressState {
 impl<'a> RouteDetails<'a> {
     pub fn of(host: &'a ServedHost, configuration: &Configuration) -> Vec<Self> {
         let clusters = &configuration.snapshot.clusters;
-        let (mut unhealthy, mut all) = (
-            PerBackend::new(host.routes.len()),
-            PerBackend::new(host.routes.len()),
-        );
+        let mut unhealthy = PerBackend::new(host.routes.len());
+        let mut all = PerBackend::new(host.routes.len());
         let details = |served: &'a ServedRoute| Self {
             route: RouteJson::new(host, served, clusters, &mut unhealthy),
             path_type: served.path_type(),
@@ -263,10 +262,8 @@ pub fn condition_names(conditions: &Conditions) -> Vec<String> {
 
 pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
     let cluster = &*cluster.live();
-    let (starting, has_lost_zone) = (
-        cluster.starting().collect::<HashSet<_>>(),
-        cluster.has_lost_zone(),
-    );
+    let starting = cluster.starting().collect::<HashSet<_>>();
+    let has_lost_zone = cluster.has_lost_zone();
     let used = cluster.endpoints.iter().enumerate().map(|(at, endpoint)| {
         let failure = cluster.health(at).and_then(|health| health.failure());
         let state = match failure.map(|failure| failure.kind) {

@@ -87,7 +87,8 @@ pub fn serve(
     let mut ports = JoinSet::new();
     for listener in listeners {
         record_connections_to(listener.local_addr()?.port());
-        let (listener, admin) = (TcpListener::from_std(listener)?, admin.clone());
+        let listener = TcpListener::from_std(listener)?;
+        let admin = admin.clone();
         let port = ControlPort {
             listener,
             name: "admin",
@@ -112,12 +113,11 @@ impl Admin {
         let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else {
             return;
         };
-        let (client, is_local) = (
-            AdminClient::new(peer),
-            peer.ip().to_canonical().is_loopback() || peer.ip() == local.ip(),
-        );
+        let client = AdminClient::new(peer);
+        let is_local = peer.ip().to_canonical().is_loopback() || peer.ip() == local.ip();
         let answer = move |request| {
-            let (admin, is_from_gateway) = (self.clone(), client.is_gateway());
+            let admin = self.clone();
+            let is_from_gateway = client.is_gateway();
             async move { admin.answer(&request, is_from_gateway, is_local).await }
         };
         http1::serve(stream, TIMEOUTS, stop, answer).await;
@@ -135,7 +135,8 @@ impl Admin {
         let is_for_all = !settings.admin_local_only
             || !names.is_empty()
             || FOR_ALL.contains(&request.uri().path());
-        let (headers, authority) = (request.headers(), request.uri().host());
+        let headers = request.headers();
+        let authority = request.uri().host();
         let is_proxied =
             is_from_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
         let mut answer = match check_host(request.version(), headers, authority, names) {
@@ -223,7 +224,8 @@ impl Admin {
         let Ok(_rendering) = self.rendering.try_acquire() else {
             return busy();
         };
-        let (state, turn) = (self.state.clone(), self.turn.clone().lock_owned().await);
+        let state = self.state.clone();
+        let turn = self.turn.clone().lock_owned().await;
         let rendered = tokio::task::spawn_blocking(move || {
             state.monitor.publishing.wait();
             let _turn = turn;

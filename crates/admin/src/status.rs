@@ -92,10 +92,12 @@ impl Outbox {
             &settings.election_id,
             pod.lease_holder(),
         );
-        let (leader, no_lease) = (election.leader(), election.problem());
+        let leader = election.leader();
+        let no_lease = election.problem();
         let (stop, stopped) = watch::channel(false);
         let wanted = watch::Sender::new(DesiredStatus::new(settings));
-        let (flush, diagnostics) = (watch::Sender::new(false), watch::Sender::new(Vec::new()));
+        let flush = watch::Sender::new(false);
+        let diagnostics = watch::Sender::new(Vec::new());
         let replicas = Replicas::of(pod.pod());
         let reported = diagnostics.subscribe();
         let (rotations, rotated) = mpsc::unbounded_channel();

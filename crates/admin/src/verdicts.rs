@@ -48,7 +48,8 @@ pub struct VerdictJson<'a> {
 
 impl<'a> VerdictJson<'a> {
     pub fn new(verdict: &'a HostVerdict, Observed { survey, history }: &Observed) -> Self {
-        let (problem, series) = (verdict.problems.first(), history.of(&verdict.host.pattern));
+        let problem = verdict.problems.first();
+        let series = history.of(&verdict.host.pattern);
         let minute = series.map(Series::last_minute).unwrap_or_default();
         let pair = verdict
             .certificate
@@ -122,12 +123,10 @@ pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, R
             .parse(name, "true or false")
             .map(Option::unwrap_or_default)
     };
-    let (search, cause, only_broken, groups) = (
-        query.search(),
-        query.get("cause"),
-        flag("broken")?,
-        flag("group")?,
-    );
+    let search = query.search();
+    let cause = query.get("cause");
+    let only_broken = flag("broken")?;
+    let groups = flag("group")?;
     let observed = state.monitor.observe(now);
     let configuration = &observed.survey.configuration;
 
@@ -200,7 +199,8 @@ pub fn urgency(verdict: &HostVerdict) -> (State, Reverse<Option<i64>>) {
 
 /// The first host of each cause, with the number of the others.
 fn by_cause(verdicts: Vec<&HostVerdict>) -> Vec<(&HostVerdict, usize)> {
-    let (mut rows, mut positions) = (Vec::<(_, usize)>::new(), HashMap::new());
+    let mut rows = Vec::<(_, usize)>::new();
+    let mut positions = HashMap::new();
     for verdict in verdicts {
         let cause = verdict
             .problems

@@ -197,7 +197,8 @@ impl State {
 
 /// The last admitted version of an object.
 pub fn admitted(kind: Kind, name: &ObjectName) -> Option<Content> {
-    let (marks, id) = (MARKS.get()?, id_of((kind, name)));
+    let marks = MARKS.get()?;
+    let id = id_of((kind, name));
     let (digest, size) = *marks.state().admitted.get(&id)?;
     Some(Content {
         version: Version { id, digest },

@@ -221,7 +221,8 @@ impl Fields {
         let Some(place) = self.position(name) else {
             return;
         };
-        let (first, start) = (self.lines[place], self.text.len());
+        let first = self.lines[place];
+        let start = self.text.len();
         let mut is_sensitive = false;
         for next in place..self.lines.len() {
             let line = self.lines[next];
@@ -338,7 +339,8 @@ impl Fields {
     }
 
     fn remove_from(&mut self, place: usize, name: &HeaderName) {
-        let (hash, mut kept) = (hash(name), place);
+        let hash = hash(name);
+        let mut kept = place;
         for next in place..self.lines.len() {
             let line = self.lines[next];
             if !self.is_of(&line, name, hash) {

@@ -237,7 +237,8 @@ impl BoundedRegex {
 
     /// The first match. Slower than [`is_match`](Self::is_match).
     pub fn find(&self, text: &[u8]) -> Option<Spans> {
-        let (nfa, mut spans) = (self.automaton()?, Spans::NONE);
+        let nfa = self.automaton()?;
+        let mut spans = Spans::NONE;
         let slots = nfa.group_info().slot_len().min(spans.0.len());
         simulation::search(
             nfa,

@@ -203,7 +203,8 @@ impl Authority {
         ttl: Duration,
         now: OffsetDateTime,
     ) -> Result<IssuedCertificate, IssueError> {
-        let (common_name, names) = (names.common_name(), names.to_subject_names());
+        let common_name = names.common_name();
+        let names = names.to_subject_names();
         let issued = self.sign(
             public_key,
             &names,

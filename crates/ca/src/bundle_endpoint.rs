@@ -77,7 +77,8 @@ impl BundleEndpoint {
 
     /// Returns when the port has drained.
     pub async fn serve(mut self, listener: TcpListener, stop: Stop) {
-        let (tls, document) = (self.certificate.tls(), self.document.subscribe());
+        let tls = self.certificate.tls();
+        let document = self.document.subscribe();
         let sources = SourceLimit::new(MAX_CONNECTIONS_PER_SOURCE);
         let port = ControlPort {
             listener,
@@ -90,7 +91,8 @@ impl BundleEndpoint {
                 .peer_addr()
                 .ok()
                 .and_then(|address| sources.try_acquire(address.ip()));
-            let (tls, document) = (tls.borrow().clone(), document.clone());
+            let tls = tls.borrow().clone();
+            let document = document.clone();
             async move {
                 let Some(_permit) = permit else { return };
                 let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await else {

@@ -163,8 +163,10 @@ impl Certificate {
             can_sign_certificates: true,
             allows_mutual_tls: true,
         };
-        let (mut subject_key_id, mut authority_key_id) = (None, None);
-        let (mut uris, mut dns_names) = (Vec::new(), Vec::new());
+        let mut subject_key_id = None;
+        let mut authority_key_id = None;
+        let mut uris = Vec::new();
+        let mut dns_names = Vec::new();
         for extension in parsed.extensions() {
             match extension.parsed_extension() {
                 ParsedExtension::BasicConstraints(constraints) => {

@@ -191,7 +191,8 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     fn plan(&self, name: &ObjectName, namespace: Option<&Namespace>) -> Step {
-        let (existing, is_crl) = (self.existing.get(name), *name.name == *CRL_MAP);
+        let existing = self.existing.get(name);
+        let is_crl = *name.name == *CRL_MAP;
         let (issues, yields) = match self.role {
             Role::Service(Some(options)) => {
                 let issues = accounts::managed(namespace, options);

@@ -206,7 +206,8 @@ pub async fn reconcile<S: CaStore>(
     options: &HostOptions,
     now: OffsetDateTime,
 ) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
-    let (ingresses, namespaces) = (store.ingresses().await?, store.namespaces().await?);
+    let ingresses = store.ingresses().await?;
+    let namespaces = store.namespaces().await?;
     let of_ingresses = ingresses.iter().map(|it| &*it.ingress.namespace);
     let namespaces: BTreeMap<&str, &Namespace> =
         namespaces.iter().map(|it| (it.name(), it)).collect();
@@ -226,7 +227,8 @@ pub async fn reconcile<S: CaStore>(
         is_managed,
     );
     let one = async |name: ObjectName| {
-        let (hosts, existing) = (hosts.get(&name), ours.get(&name));
+        let hosts = hosts.get(&name);
+        let existing = ours.get(&name);
         let ownership = || writer.ownership(existing, namespaces.get(&*name.namespace).copied());
         let action = plan(&name, hosts, existing, authority, options, now).restricted(ownership);
         let issue = || {

@@ -159,7 +159,8 @@ impl Instance {
             hosts: setup.controller.hosts.is_some(),
             pods: !setup.trusted.is_empty(),
         });
-        let (issuers, roots) = (setup.issuers.clone(), setup.issuer_roots.clone());
+        let issuers = setup.issuers.clone();
+        let roots = setup.issuer_roots.clone();
         let fetched = setup.fetched_keys.clone();
         let issuers = Issuers::load(issuers, setup.audiences.clone(), roots, fetched).await?;
         let own = setup.own.as_ref().map(|(account, identity)| {
@@ -218,8 +219,10 @@ impl Instance {
         let authority = controller.authority();
         let mut threads = Threads::default();
         if let Some(socket) = listeners.csr {
-            let (tls, server) = (server_certificate.tls(), Arc::clone(&service).into_server());
-            let (max_connections, stop) = (setup.max_connections, stop.clone());
+            let tls = server_certificate.tls();
+            let server = Arc::clone(&service).into_server();
+            let max_connections = setup.max_connections;
+            let stop = stop.clone();
             threads.serve("ca-service", socket, move |socket| {
                 listener::serve(socket, tls, server, max_connections, stop)
             })?;

@@ -45,7 +45,8 @@ impl Leadership {
                 }
             }
             AnyStore::Directory(store) => {
-                let (is_leader, error) = (watch::Sender::new(false), watch::Sender::new(None));
+                let is_leader = watch::Sender::new(false);
+                let error = watch::Sender::new(None);
                 Self {
                     is_leader: is_leader.subscribe(),
                     error: error.subscribe(),

@@ -73,7 +73,8 @@ pub async fn serve(
             .peer_addr()
             .ok()
             .and_then(|address| admit(address.ip()));
-        let (tls, service) = (tls.clone(), service.clone());
+        let tls = tls.clone();
+        let service = service.clone();
         async move {
             let Some((peer, _permit)) = admitted else {
                 return;
@@ -98,7 +99,8 @@ async fn connection(
     let stream = timeout(HANDSHAKE_TIMEOUT, current.accept(stream)).await??;
     let peer = peer_chain(&stream).map(PeerChain);
     let calls = watch::Sender::new(CallCounts::default());
-    let (mut seen, mut last_calls) = (calls.subscribe(), calls.subscribe());
+    let mut seen = calls.subscribe();
+    let mut last_calls = calls.subscribe();
     let inner = TowerToHyperService::new(service);
     let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
         request.extensions_mut().insert(address);

@@ -244,7 +244,8 @@ impl CaFiles {
         signer: &Certificate,
         roots: &RootBundle,
     ) -> (Vec<CertificateRevocationListDer<'static>>, Vec<Concern>) {
-        let (mut usable, mut flaws) = (Vec::new(), Vec::new());
+        let mut usable = Vec::new();
+        let mut flaws = Vec::new();
         for name in CRL_FILES
             .into_iter()
             .filter(|name| !self.bytes(name).trim_ascii().is_empty())

@@ -43,11 +43,9 @@ impl Published {
                 map.filter(|it| writer_of(&it.labels).is_none_or(|it| it == storage_namespace))
             }),
         };
-        let (current, legacy, lists) = (
-            read(ROOT_MAP).await?,
-            read(LEGACY_MAP).await?,
-            read(CRL_MAP).await?,
-        );
+        let current = read(ROOT_MAP).await?;
+        let legacy = read(LEGACY_MAP).await?;
+        let lists = read(CRL_MAP).await?;
         let mut maps: Vec<_> = current.iter().chain(&legacy).collect();
         // One without the label may be left over from another CA.
         maps.sort_by_key(|map| writer_of(&map.labels).is_none());
@@ -137,7 +135,8 @@ impl Published {
         options: &RootOptions,
         now: OffsetDateTime,
     ) -> Result<(), Discontinuity> {
-        let (signer, trust_domain) = (&next.signer().subject_text, &options.trust_domain);
+        let signer = &next.signer().subject_text;
+        let trust_domain = &options.trust_domain;
         let unfit = |error| Discontinuity::Unfit {
             signer: signer.clone(),
             trust_domain: trust_domain.clone(),
@@ -251,7 +250,8 @@ impl Published {
         } else {
             self.roots_beyond(stored.edition(), stored.roots(), options, now)
         };
-        let (roots, lists) = (roots.without(removed), self.lists_for(stored, options, now));
+        let roots = roots.without(removed);
+        let lists = self.lists_for(stored, options, now);
         if roots.is_empty() && lists.is_empty() {
             return Arc::clone(stored);
         }

@@ -114,10 +114,8 @@ pub struct StoredChain {
 impl StoredChain {
     /// All in PEM.
     pub fn read(chain: &[u8], key: &[u8], roots: &[u8]) -> Option<Self> {
-        let (chain, key) = (
-            Certificate::from_pem(chain).ok()?,
-            PrivateKey::from_pem(key).ok()?,
-        );
+        let chain = Certificate::from_pem(chain).ok()?;
+        let key = PrivateKey::from_pem(key).ok()?;
         let leaf = chain
             .first()
             .filter(|leaf| leaf.public_key_info == key.public_key_info())?

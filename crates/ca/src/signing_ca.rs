@@ -149,7 +149,9 @@ impl SigningCa {
                 "the published root is given up, as the options say: remove its fingerprint from them afterwards"
             );
         }
-        let (source, options, removed) = (source.clone(), options.clone(), RootBundle::default());
+        let source = source.clone();
+        let options = options.clone();
+        let removed = RootBundle::default();
         let mut this = Self {
             source,
             options,

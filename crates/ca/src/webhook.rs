@@ -111,7 +111,8 @@ impl WebhookIdentity {
 
     /// Updates the certificate and `caBundle` until the settings are dropped.
     pub async fn keep(&mut self) {
-        let (mut pause, mut watch) = (RETRY_DELAY, self.watch());
+        let mut pause = RETRY_DELAY;
+        let mut watch = self.watch();
         loop {
             tokio::select! {
                 () = sleep(pause) => {}
@@ -192,7 +193,8 @@ impl WebhookIdentity {
                 )?)
             }
         }
-        let (own, others) = (authority.roots(), other_roots(&webhooks, authority.roots()));
+        let own = authority.roots();
+        let others = other_roots(&webhooks, authority.roots());
         self.others_since = Some(self.others_since.unwrap_or(now)).filter(|_| !others.is_empty());
         let has_own = |it: &ValidatingWebhook| {
             let known = it

@@ -52,10 +52,8 @@ impl Dated {
     pub fn all_of(certificates_pem: &[u8], lists_pem: &[u8]) -> Vec<Self> {
         let of_list = |der: CertificateRevocationListDer<'_>| {
             let (_, list) = CertificateRevocationList::from_der(&der).ok()?;
-            let (not_before, not_after) = (
-                list.last_update().timestamp(),
-                list.next_update()?.timestamp(),
-            );
+            let not_before = list.last_update().timestamp();
+            let not_after = list.next_update()?.timestamp();
             Some(Self {
                 subject: None,
                 issuer: short(list.issuer()),

@@ -210,7 +210,8 @@ impl Resolver {
         self: &Arc<Self>,
         settings: OcspSettings,
     ) -> impl Future<Output = ()> + Send + 'static + use<> {
-        let (resolver, task) = (Arc::downgrade(self), self.lock().next_task());
+        let resolver = Arc::downgrade(self);
+        let task = self.lock().next_task();
         async move {
             // Connected at the first poll, so that a future that never runs collects no updates.
             let Some(updates) = resolver.upgrade().and_then(|it| it.lock().connect(task)) else {

@@ -491,7 +491,8 @@ fn check_size(store: &Store, service: &Service, port: &Port) -> Result<(), Backe
         }
         Port::Bare(_) => UNLISTED_POSITION,
     };
-    let (name, limit) = (&service.metadata.name, MAX_ENDPOINTS / position);
+    let name = &service.metadata.name;
+    let limit = MAX_ENDPOINTS / position;
     let mut counts = store.endpoint_slices_of(name).flat_map(|slice| {
         let ports = slice_ports(slice, port).len();
         slice
@@ -518,7 +519,8 @@ fn addresses<'a>(
     port: &Port,
     guarded: bool,
 ) -> Vec<SocketAddr> {
-    let (mut ready, mut terminating) = (Vec::new(), Vec::new());
+    let mut ready = Vec::new();
+    let mut terminating = Vec::new();
     for slice in slices {
         let ports = slice_ports(slice, port);
         for endpoint in &slice.endpoints {
@@ -635,7 +637,8 @@ enum Mention {
 
 /// The first reference of a route set to this backend.
 fn mention(set: &RouteSet, key: &ClusterKey, settings: &Settings) -> Option<Mention> {
-    let (effects, backend) = (&set.effects, backend_of(key));
+    let effects = &set.effects;
+    let backend = backend_of(key);
     if key.port == ServicePortRef::First {
         let is_it = !key.by_service && effects.backend.fallback.as_ref() == Some(&key.service);
         return is_it.then_some(Mention::Annotation("default-backend"));

@@ -73,7 +73,8 @@ impl Compiled {
         scope: &Scope,
         staples: &mut StapleChanges,
     ) -> BTreeSet<HostPattern> {
-        let (store, now) = (gate.store, gate.now);
+        let store = gate.store;
+        let now = gate.now;
         let mut dirty = self.changed_by(changes, scope, now);
         // TCP and UDP services compete with listeners for ports.
         let checks_listeners = scope.gateways || scope.streams || changes.gateways;
@@ -171,7 +172,8 @@ impl Compiled {
         all_routes: bool,
         dirty: &mut Dirty,
     ) -> Vec<ObjectKey> {
-        let (known, mut changed) = (&mut self.gateways.parents, Vec::new());
+        let known = &mut self.gateways.parents;
+        let mut changed = Vec::new();
         for (key, new) in parents {
             let old = known.get(&key).map(Arc::as_ref);
             if all_routes

@@ -54,7 +54,8 @@ impl Compiled {
         entries: &mut certificates::TlsEntries,
         staples: &mut StapleChanges,
     ) {
-        let (store, served) = (gate.store, &self.snapshot.certificates);
+        let store = gate.store;
+        let served = &self.snapshot.certificates;
         let before = served.get(pattern).cloned();
         let previous = before
             .as_ref()

@@ -189,7 +189,8 @@ impl HostWide {
             self.close(Cause::Annotation(SERVER_SNIPPET).of(guest.object()));
             return Some((Severity::Error, CLOSES));
         }
-        let (snippet, known) = (snippet?, &mut self.options_of(guest.name()).snippets);
+        let snippet = snippet?;
+        let known = &mut self.options_of(guest.name()).snippets;
         if !known.iter().any(|known| derived.equal(known, snippet)) {
             known.push(snippet.clone());
         }

@@ -150,7 +150,8 @@ impl<'a> Hosts<'a> {
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
-        let (pattern, mut found) = (ingresses.host, Vec::new());
+        let pattern = ingresses.host;
+        let mut found = Vec::new();
         previous
             .into_iter()
             .for_each(|host| self.patterns.keep(host));

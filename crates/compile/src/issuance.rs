@@ -54,7 +54,8 @@ impl Compiled {
 
     /// Those that list `host` in a `tls` entry without `secretName`, unless its owner has a certificate for it.
     fn requesting_ingresses(&self, store: &Store, host: &HostPattern, now: i64) -> Vec<Requester> {
-        let (snapshot, settings) = (&self.snapshot, &self.snapshot.settings);
+        let snapshot = &self.snapshot;
+        let settings = &self.snapshot.settings;
         if snapshot
             .hosts
             .get(host)
@@ -91,7 +92,8 @@ impl Compiled {
         owner: Option<&str>,
         now: i64,
     ) -> bool {
-        let (certificates, own) = (&self.snapshot.certificates, issued_secret(host));
+        let certificates = &self.snapshot.certificates;
+        let own = issued_secret(host);
         let wildcard = host
             .wildcard()
             .and_then(|wildcard| certificates.get(&wildcard));

@@ -283,7 +283,8 @@ pub fn compile(
         );
     }
     if scope.route_defaults || !scope.hosts.is_empty() {
-        let (defaults, tls) = (next.ingress_defaults.clone(), next.snapshot.tls.clone());
+        let defaults = next.ingress_defaults.clone();
+        let tls = next.snapshot.tls.clone();
         let mut hosts = Hosts::new(store, &classes, settings, defaults, tls, now);
         for pattern in &scope.hosts {
             next.compile_host(&mut hosts, pattern);

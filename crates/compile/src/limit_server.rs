@@ -38,7 +38,8 @@ enum SecretError {
 impl Compiled {
     pub(super) fn compile_limit_server(&mut self, store: &Store) {
         let settings = &self.snapshot.settings;
-        let (mut server, mut found) = (ConfiguredServer::None, Vec::new());
+        let mut server = ConfiguredServer::None;
+        let mut found = Vec::new();
         match (
             settings
                 .rate_limit_server

@@ -266,7 +266,8 @@ impl Check<'_> {
                 self.requests(route),
                 self.rule(via)
             );
-            let (object, field) = (object(route), self.field(route));
+            let object = object(route);
+            let field = self.field(route);
             self.found.insert(Diagnostic::new(
                 Severity::Warning,
                 object,

@@ -36,7 +36,8 @@ impl Ownership<'_> {
         severity: Severity,
         consequence: &str,
     ) -> [Diagnostic; 2] {
-        let (field, oldest) = (field.into(), self.oldest.object());
+        let field = field.into();
+        let oldest = self.oldest.object();
         let host = match self.host {
             HostPattern::Any => "The rules without a host belong".to_owned(),
             host => format!("Host {host} belongs"),

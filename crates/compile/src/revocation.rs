@@ -11,7 +11,8 @@ use crate::certificates::date;
 pub(super) type Finding = (Severity, Reason, String);
 
 pub(super) fn findings(map: &CertificateMap, pair: &KeyPair) -> impl Iterator<Item = Finding> {
-    let (verdict, status) = (map.verdict(pair), map.revocation(pair));
+    let verdict = map.verdict(pair);
+    let status = map.revocation(pair);
     // `OcspFailed` is the warning for a certificate with a responder.
     let is_only_warning = verdict == Verdict::Unknown && pair.ocsp_responder.is_none();
     let severity = if is_only_warning {

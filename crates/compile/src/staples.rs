@@ -203,10 +203,8 @@ impl Compiled {
     }
 
     fn follow_demand(&mut self, leaf: &Leaf, before: &Leaves) {
-        let (old, new) = (
-            representative(before.uses(leaf)),
-            representative(self.leaves.uses(leaf)),
-        );
+        let old = representative(before.uses(leaf));
+        let new = representative(self.leaves.uses(leaf));
         let has_responder = old
             .or(new)
             .is_some_and(|it| it.pair.ocsp_responder.is_some());
@@ -274,8 +272,10 @@ impl Compiled {
 
     /// Must follow [`Self::compile_staple`]. Also reports the staple, the validity period and the doubts of the gate.
     fn compile_revocation(&mut self, gate: &Gate<'_>, leaf: &Leaf) {
-        let (store, now) = (gate.store, gate.now);
-        let (uses, map) = (self.leaves.uses(leaf), &mut self.snapshot.certificates);
+        let store = gate.store;
+        let now = gate.now;
+        let uses = self.leaves.uses(leaf);
+        let map = &mut self.snapshot.certificates;
         match store.revocation(leaf).filter(|_| !uses.is_empty()) {
             Some(status) => _ = map.revocations.insert(*leaf, status.clone()),
             None if map.revocations.contains_key(leaf) => _ = map.revocations.remove(leaf),
@@ -291,7 +291,8 @@ impl Compiled {
             self.doubts.remove(leaf);
         }
         let doubt = self.doubts.get(leaf);
-        let (mut found, mut recheck_at) = (Vec::new(), doubt.map(|doubt| doubt.until));
+        let mut found = Vec::new();
+        let mut recheck_at = doubt.map(|doubt| doubt.until);
         for used in uses {
             let Certificate {
                 secret: Some(secret),
@@ -320,10 +321,8 @@ impl Compiled {
                 .chain(of_validity)
                 .chain(of_gate)
             {
-                let (object, field) = (
-                    ObjectRef::new(Kind::Secret, secret),
-                    store.certificate_field(secret),
-                );
+                let object = ObjectRef::new(Kind::Secret, secret);
+                let field = store.certificate_field(secret);
                 found.push(Diagnostic::new(severity, object, field, reason, message));
             }
         }

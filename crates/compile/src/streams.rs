@@ -60,7 +60,8 @@ impl Compiled {
         listed: &StreamServices,
         settings: &Settings,
     ) -> (BTreeMap<u16, TcpService>, Vec<Diagnostic>) {
-        let (mut services, mut found) = (BTreeMap::new(), Vec::new());
+        let mut services = BTreeMap::new();
+        let mut found = Vec::new();
         for service in &listed.services {
             if let Some(setting) = taken_by(settings, service.port) {
                 let message = format!(
@@ -87,7 +88,8 @@ impl Compiled {
         store: &Store,
         settings: &Settings,
     ) -> (BTreeMap<u16, Arc<Cluster>>, Vec<Diagnostic>) {
-        let (mut services, mut found) = (BTreeMap::new(), Vec::new());
+        let mut services = BTreeMap::new();
+        let mut found = Vec::new();
         for service in &listed.services {
             if settings.use_http3 && service.port == settings.https_port {
                 let message = format!(

@@ -490,7 +490,8 @@ fn about_application(
         return None;
     }
     let is_catch_all = matches!(&*route.path, "/" | "/.*" | "/(.*)" | "/?(.*)");
-    let (protected, answering) = (visit.route.backends(), route.backends());
+    let protected = visit.route.backends();
+    let answering = route.backends();
     let is_protected = |backend: &&ClusterKey| {
         // A name and a number can be the same port. If they are not, the other one has a path of its own.
         let may_be_same = |port| is_catch_all && discriminant(port) != discriminant(&backend.port);

@@ -176,14 +176,12 @@ pub(super) fn compile_own_certificate(
         });
         return (None, found.into_iter().collect());
     };
-    let (name, source) = (
-        place.object(),
-        if place.path().is_some() {
-            "file or folder"
-        } else {
-            "Secret"
-        },
-    );
+    let name = place.object();
+    let source = if place.path().is_some() {
+        "file or folder"
+    } else {
+        "Secret"
+    };
     let diagnostic = |severity, reason, message: String| {
         vec![Diagnostic::new(
             severity,

@@ -159,7 +159,8 @@ impl List {
             match in_time(progress.deadline, self.api.get(&path)).await {
                 Err(ApiError::TooLarge) if progress.limit > 1 => progress.limit /= 2,
                 Err(not_found @ ApiError::Refused { code: 404, .. }) => {
-                    let (versions, plural) = (self.collection.versions, self.collection.plural);
+                    let versions = self.collection.versions;
+                    let plural = self.collection.plural;
                     let found =
                         in_time(progress.deadline, self.api.first_version(versions, plural))
                             .await?;

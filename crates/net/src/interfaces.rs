@@ -15,7 +15,8 @@ pub fn addresses() -> io::Result<Vec<IpAddr>> {
     if unsafe { libc::getifaddrs(&raw mut first) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    let (mut addresses, mut next) = (Vec::new(), first);
+    let mut addresses = Vec::new();
+    let mut next = first;
     // SAFETY: the entries are valid until the list is freed, which happens once and last. Each has a terminated name,
     // and either no address or one of the type that its family states.
     unsafe {

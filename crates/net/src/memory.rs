@@ -44,7 +44,8 @@ impl MemoryProbe {
                 .split(' ')
                 .skip(1)
                 .map(|pages| Some(pages.parse::<u64>().ok()? * page_size()));
-            let (all, of_files) = (sizes.next()??, sizes.next()??);
+            let all = sizes.next()??;
+            let of_files = sizes.next()??;
             Some(all.saturating_sub(of_files.saturating_sub(HOT_CODE)))
         })
     }
@@ -107,10 +108,8 @@ pub(crate) fn socket_counters(
     descriptor: RawFd,
 ) -> Option<[u32; libc::SK_MEMINFO_DROPS as usize + 1]> {
     let mut values = [0_u32; _];
-    let (pointer, mut length) = (
-        values.as_mut_ptr().cast(),
-        size_of_val(&values) as libc::socklen_t,
-    );
+    let pointer = values.as_mut_ptr().cast();
+    let mut length = size_of_val(&values) as libc::socklen_t;
     // SAFETY: The kernel writes at most `length` bytes, and changes no state of the descriptor.
     let result = unsafe {
         libc::getsockopt(

@@ -142,7 +142,8 @@ pub fn parse(header: &[u8]) -> Result<Option<Proxied>, ProxyProtocolError> {
 impl Proxied {
     /// Encodes the header. If the addresses are of different families, the IPv4 address is mapped to IPv6.
     pub fn header(&self, version: ProxyVersion) -> Vec<u8> {
-        let (client, destination) = (canonical(self.client), canonical(self.destination));
+        let client = canonical(self.client);
+        let destination = canonical(self.destination);
         let (client, destination) = if client.ip().is_ipv4() == destination.ip().is_ipv4() {
             (client, destination)
         } else {

@@ -51,7 +51,8 @@ impl Stall {
             })
         });
         ready!(wait.next_sample.poll_passed(cx));
-        let (position, now) = (progress(), deadlines.now());
+        let position = progress();
+        let now = deadlines.now();
         let mark = wait
             .mark
             .filter(|(mark, _)| position < mark.saturating_add(MIN_PROGRESS));

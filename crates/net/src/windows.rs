@@ -156,7 +156,8 @@ impl Growth {
 
     /// Returns the size that the speed of the reader needs, and starts the next measurement.
     fn measure(&mut self, size: u32, round_trip: Duration) -> u32 {
-        let (now, read) = (Instant::now(), std::mem::take(&mut self.read));
+        let now = Instant::now();
+        let read = std::mem::take(&mut self.read);
         let Some(since) = self.since.replace(now) else {
             return size;
         };

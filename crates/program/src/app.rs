@@ -211,7 +211,8 @@ impl Control {
         handover: Handover,
     ) -> anyhow::Result<Self> {
         let shared = Shared::new(Arc::new(compiled.snapshot.clone()));
-        let (identity, pod) = (OwnIdentity::default(), PodIdentity::from_environment());
+        let identity = OwnIdentity::default();
+        let pod = PodIdentity::from_environment();
         let announcement = Announcement::new(&sockets)?;
         let ports = DynamicPorts::new(sockets.listeners, sockets.workers.len());
         let workers = Workers::new(sockets.workers, shared, MeshTls::new(&identity))?;
@@ -324,7 +325,8 @@ impl Control {
                     }
                 },
                 Some(first) = batch.recv() => {
-                    let (started, before) = (Instant::now(), self.workers.shared.load().revision);
+                    let started = Instant::now();
+                    let before = self.workers.shared.load().revision;
                     self.apply(first);
                     // Compiled together with the batches that arrived meanwhile.
                     while let Ok(next) = batch.try_recv() {

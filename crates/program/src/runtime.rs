@@ -39,10 +39,8 @@ pub async fn wait_until(time: Option<Instant>) {
 
 /// Resolves at the first SIGINT or SIGTERM after this call.
 pub fn termination() -> io::Result<impl Future<Output = ()>> {
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     Ok(async move {
         tokio::select! {
             _ = interrupt.recv() => {}

@@ -64,7 +64,8 @@ pub fn run(
 }
 
 fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
-    let (settings, deadlines) = (&snapshot.settings, Deadlines::new());
+    let settings = &snapshot.settings;
+    let deadlines = Deadlines::new();
     let log = AccessLogs::start(io::sink())?.for_worker();
     let journal = Journal::new(Arc::default(), log, deadlines.clone(), settings);
     let upstream = Upstream::new(
@@ -150,10 +151,8 @@ fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
             reason,
             location: None,
         });
-    let (route, admission) = (
-        Some(passed.passthrough.route.clone()),
-        outcome.is_ok().then(Admission::default),
-    );
+    let route = Some(passed.passthrough.route.clone());
+    let admission = outcome.is_ok().then(Admission::default);
     Routing {
         is_relayed: true,
         of_gateway: None,

@@ -113,7 +113,8 @@ fn follow<'a>(
                 old.check == checked.check && old.cluster.balancing == checked.cluster.balancing
             });
         let start = || {
-            let (own, checker) = (checked.clone(), checker.clone());
+            let own = checked.clone();
+            let checker = checker.clone();
             let task = match checked.cluster.name() {
                 Some(_) => spawn_local(own.watch_name(checker)),
                 None => spawn_local(own.watch(checker)),
@@ -211,7 +212,8 @@ impl Checked {
     fn failed(&self, error: &CheckError) {
         if self.health.check_failed(clock::now()) {
             self.cluster.failures.add_one();
-            let (backend, endpoint) = (&self.cluster.key, &self.endpoint);
+            let backend = &self.cluster.key;
+            let endpoint = &self.endpoint;
             tracing::warn!(%backend, %endpoint, %error, "endpoint is unhealthy");
         }
     }

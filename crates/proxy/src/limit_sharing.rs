@@ -141,7 +141,9 @@ impl Task {
 
     /// Returns when the configuration changes or ends.
     async fn follow(&mut self, server: &Arc<LimitServer>) -> Result<(), watch::error::RecvError> {
-        let (mut connection, mut peers, mut checked) = (None, Vec::new(), Instant::now());
+        let mut connection = None;
+        let mut peers = Vec::new();
+        let mut checked = Instant::now();
         loop {
             let batch = self.limiter.pending.take();
             if connection.is_none()

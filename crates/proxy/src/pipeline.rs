@@ -63,7 +63,8 @@ impl ClientConnection {
         interim: Option<&Interim>,
         accel: Option<Box<Accel>>,
     ) -> Response<RecordedBody> {
-        let (settings, mut authority) = (self.settings(), None);
+        let settings = self.settings();
+        let mut authority = None;
         let mut context = RequestContext::new(self, &settings, &head, accel);
         let mut response = 'response: {
             let refusal = {

@@ -413,7 +413,9 @@ impl Upstream {
             }
         });
         let Some(rule) = rule else { return sent.await };
-        let (choice, client, deadlines) = (attempt.choice, head.client_fields, &self.deadlines);
+        let choice = attempt.choice;
+        let client = head.client_fields;
+        let deadlines = &self.deadlines;
         let overdue = RequestTimeout {
             choice,
             client,

@@ -115,7 +115,8 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
     let deadlines = Deadlines::new();
     let snapshot = shared.load();
     // Called only for names and retries, also while the worker reads its own snapshot.
-    let (newest, backends) = (shared.clone(), shared.clone());
+    let newest = shared.clone();
+    let backends = shared.clone();
     let is_protected = move |address| {
         let snapshot = newest.load();
         snapshot

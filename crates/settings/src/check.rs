@@ -270,7 +270,8 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<BrokenRule> {
 /// Returns the settings with variables that lack their value, each with a message that names them.
 pub(super) fn unsupported_variables(settings: &Settings) -> Vec<(&'static str, String)> {
     const LOG: &str = "log-format-upstream";
-    let (own, mut found) = (settings.snippet_variables(), Vec::new());
+    let own = settings.snippet_variables();
+    let mut found = Vec::new();
     for field in FIELDS {
         let name = field.key.strip_prefix("global-").unwrap_or(field.key);
         let Some(place) = Place::of_annotation(name).or((name == LOG).then_some(Place::Log)) else {

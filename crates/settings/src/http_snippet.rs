@@ -60,7 +60,8 @@ impl Settings {
             inherited,
             ..
         } = HttpParts::of(&self.http_snippet.written);
-        let (mut directives, mut problems) = (Vec::new(), Vec::new());
+        let mut directives = Vec::new();
+        let mut problems = Vec::new();
         for block in definitions {
             match syntax::directives(block) {
                 Some(read) => directives.extend(read),
@@ -156,10 +157,8 @@ fn read_definitions<'a>(
         .flat_map(|(text, _)| Snippet::variables_in(text))
         .collect();
     loop {
-        let (read, before) = (
-            Definitions::read(directives.to_vec(), assigned.clone()),
-            assigned.len(),
-        );
+        let read = Definitions::read(directives.to_vec(), assigned.clone());
+        let before = assigned.len();
         for (text, context) in snippets.iter().filter(|_| !directives.is_empty()) {
             let origin = Origin::Setting {
                 dispensable: is_harmless,

@@ -8,11 +8,9 @@ impl Settings {
     /// Port-forwarding to a pod needs the loopback address. Gateways that share their ports must all bind it, because
     /// the kernel prefers the most specific address, and the readiness probe of each must reach its own.
     pub fn admin_addresses(&self, is_in_pod: bool) -> impl Iterator<Item = SocketAddr> + use<> {
-        let (ip, port, loopback) = (
-            self.admin_bind_address,
-            self.admin_port,
-            Ipv4Addr::LOCALHOST.into(),
-        );
+        let ip = self.admin_bind_address;
+        let port = self.admin_port;
+        let loopback = Ipv4Addr::LOCALHOST.into();
         let is_needed = self.share_ports || is_in_pod && !ip.is_unspecified() && !ip.is_loopback();
         let second = (is_needed && ip != loopback && port != 0).then_some(loopback);
         [ip].into_iter()

@@ -380,10 +380,8 @@ impl Merge<'_> {
     }
 
     fn finish(mut self) -> Result<Loaded, LoadError> {
-        let (mut snippets, origin) = (
-            std::mem::take(&mut self.snippets),
-            self.origin_of("http-snippet"),
-        );
+        let mut snippets = std::mem::take(&mut self.snippets);
+        let origin = self.origin_of("http-snippet");
         for treatment in self
             .settings
             .define(snippets.iter().map(|(_, field, value)| (field.key, value)))

@@ -23,7 +23,8 @@ pub fn only_detects(rules: &str) -> bool {
         .map(str::trim)
         .filter(|line| !line.starts_with('#'))
         .collect();
-    let (mut is_passive, mut is_disruptive) = (false, false);
+    let mut is_passive = false;
+    let mut is_disruptive = false;
     for line in lines.join("\n").replace("\\\n", " ").lines() {
         let words: Vec<_> = line
             .split_whitespace()

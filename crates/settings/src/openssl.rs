@@ -129,7 +129,8 @@ pub fn lacking_in_groups(list: &str) -> Vec<String> {
 fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<String>) {
     let mut selected: Vec<&str> = Vec::new();
     let mut excluded: Vec<&str> = Vec::new();
-    let (mut tls13, mut ignored) = (Vec::new(), Vec::new());
+    let mut tls13 = Vec::new();
+    let mut ignored = Vec::new();
     for word in list {
         let bare = word.trim_start_matches(['!', '-', '+']);
         let found: Vec<_> = suites
@@ -168,7 +169,8 @@ fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<St
 /// Whether the suite `name` matches all parts of `word`, such as `ECDHE+AESGCM`.
 fn selects(word: &str, name: &str) -> bool {
     let has = |part| name.split('-').any(|it| it == part);
-    let (has_mac, is_old) = (!has("GCM") && !has("POLY1305"), has("SHA"));
+    let has_mac = !has("GCM") && !has("POLY1305");
+    let is_old = has("SHA");
     word.split('+').all(|keyword| match keyword {
         "ALL" | "DEFAULT" | "FIPS" | "HIGH" => true,
         "ECDH" | "ECDHE" | "EECDH" | "kECDHE" | "kEECDH" => has("ECDHE"),

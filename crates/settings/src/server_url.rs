@@ -103,10 +103,8 @@ impl fmt::Display for ServerUrl {
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
         };
-        let (scheme, servers) = (
-            if *is_tls { "rediss" } else { "redis" },
-            Vec::from_iter(servers.iter().map(server)),
-        );
+        let scheme = if *is_tls { "rediss" } else { "redis" };
+        let servers = Vec::from_iter(servers.iter().map(server));
         match primary {
             Some(name) => write!(
                 f,

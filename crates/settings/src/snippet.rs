@@ -29,7 +29,8 @@ pub struct SettingSnippet<const FOR_SERVERS: bool> {
 impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
     /// Unsupported directives are ignored unless they may restrict access.
     fn read(raw: &Raw, http: &HttpSnippet, server: Option<&Snippet>) -> Result<Self, Invalid> {
-        let (written, variables) = (raw.to_string(), http.variables());
+        let written = raw.to_string();
+        let variables = http.variables();
         let inherited = if FOR_SERVERS {
             http.inherited.clone()
         } else {

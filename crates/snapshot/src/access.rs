@@ -37,10 +37,8 @@ impl Networks {
 
     /// The fewest networks that cover the set, in ascending order.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> {
-        let (v4, v6) = (
-            |number: u128| Ipv4Addr::from_bits(number as u32),
-            Ipv6Addr::from_bits,
-        );
+        let v4 = |number: u128| Ipv4Addr::from_bits(number as u32);
+        let v6 = Ipv6Addr::from_bits;
         let v4 = self
             .v4
             .iter()

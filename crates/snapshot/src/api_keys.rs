@@ -62,7 +62,8 @@ pub struct KeyId(Digest);
 impl ApiKeys {
     /// From names and keys. Whitespace around a key is ignored, such as the line break of a file.
     pub fn new<'a>(entries: impl ExactSizeIterator<Item = (&'a str, &'a [u8])>) -> Self {
-        let (count, mut names) = (entries.len(), HashMap::new());
+        let count = entries.len();
+        let mut names = HashMap::new();
         for (name, key) in entries.map(|(name, key)| (name, key.trim_ascii())) {
             if (MIN_LENGTH..=MAX_LENGTH).contains(&key.len())
                 && key.iter().all(u8::is_ascii_graphic)

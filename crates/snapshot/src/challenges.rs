@@ -94,7 +94,8 @@ impl Challenges {
 
     /// Records the demand for the server name, and returns the answer if the client validates TLS-ALPN-01.
     pub fn on_hello(&self, hello: &Hello<'_>) -> Option<ChallengeTls> {
-        let (tables, name) = (self.tables.load(), hello.server_name()?);
+        let tables = self.tables.load();
+        let name = hello.server_name()?;
         if let Some(demanded) = tables.on_demand.get(&*name) {
             demanded.store(true, Ordering::Relaxed);
         }

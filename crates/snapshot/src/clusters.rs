@@ -298,7 +298,8 @@ impl Cluster {
 
     /// Positions of the endpoints in slow start.
     pub fn starting(&self) -> impl Iterator<Item = usize> {
-        let (duration, now) = (self.balancing.slow_start, Moment::now());
+        let duration = self.balancing.slow_start;
+        let now = Moment::now();
         let all = self.health.iter().enumerate();
         all.filter(move |(_, health)| health.start.share(duration, now) < 1.0)
             .map(|(at, _)| at)

@@ -313,10 +313,8 @@ impl Ejection {
         let client = 1 << (client % u64::from(u32::BITS));
         let change = self.update(|standing| match standing {
             Standing::InUse { strikes, clients } => {
-                let (strikes, clients) = (
-                    (strikes + STRIKES_PER_FAILURE).min(MAX_STRIKES),
-                    clients | client,
-                );
+                let strikes = (strikes + STRIKES_PER_FAILURE).min(MAX_STRIKES);
+                let clients = clients | client;
                 Some(
                     match strikes == MAX_STRIKES && self.has_interval_ended(now) {
                         true => Standing::scored(0, 0, clients),

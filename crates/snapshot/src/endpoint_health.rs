@@ -261,10 +261,8 @@ impl EndpointHealth {
             failures,
             retry_at,
         } = State::unpack(bits);
-        let (pause, since) = (
-            retry_at.0.saturating_sub(now.0),
-            self.since.load(Ordering::Relaxed),
-        );
+        let pause = retry_at.0.saturating_sub(now.0);
+        let since = self.since.load(Ordering::Relaxed);
         let ejection = self.ejection.save_state(now);
         (!self.is_healthy()).then_some(SavedHealth {
             check_failed,

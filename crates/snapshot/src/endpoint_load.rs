@@ -25,7 +25,8 @@ impl EndpointLoad {
     /// Average response time in microseconds. It decays without requests, so that a slow endpoint is tried again.
     pub fn average(&self, now: Moment) -> f64 {
         let bits = self.average.load(Ordering::Relaxed);
-        let (average, measured) = ((bits >> 32) as u32, bits as u32);
+        let average = (bits >> 32) as u32;
+        let measured = bits as u32;
         f64::from(average) * weight(measured, now)
     }
 

@@ -216,7 +216,8 @@ impl Listener {
         path: &str,
         request: &Request<B>,
     ) -> Option<ListenerMatch<'_>> {
-        let (mut first, mut has_variants) = (None::<ListenerMatch<'_>>, false);
+        let mut first = None::<ListenerMatch<'_>>;
+        let mut has_variants = false;
         for host in self.serving(host) {
             let mut yielded = None;
             has_variants |= !host.guard_index.with_variants.is_empty();

@@ -89,13 +89,15 @@ impl Snapshot {
             .tls_policy(port, host)
             .ok_or(HandshakeError::NoTrust)?
             .clone();
-        let (name, keys) = (sni.as_deref(), hello.keys(&policy));
+        let name = sni.as_deref();
+        let keys = hello.keys(&policy);
         let certificate = self.certificates.select(certificates, name, keys);
         let certificate = self
             .certificates
             .or_valid(certificate, (name, keys), false, now.cast_signed())
             .clone();
-        let (default, listener) = (bound.is_none(), None);
+        let default = bound.is_none();
+        let listener = None;
         Ok(self.decision(
             hello,
             Choice {
@@ -130,7 +132,8 @@ impl Snapshot {
             .as_ref()
             .or(self.tls_policy(TlsPort::Https, host));
         let policy = policy.ok_or(HandshakeError::NoTrust)?.clone();
-        let (sni, keys) = (hello.server_name(), hello.keys(&policy));
+        let sni = hello.server_name();
+        let keys = hello.keys(&policy);
         let (certificate, default) = if listener.inherits_certificates(sni.as_deref()) {
             let common = sni
                 .as_deref()

@@ -103,7 +103,8 @@ impl HostMap {
 
     /// Inserts, replaces or removes the entry for `pattern`.
     pub fn set(&mut self, pattern: &HostPattern, host: Option<Arc<Host>>) {
-        let (before, after) = (self.get(pattern), host.as_ref());
+        let before = self.get(pattern);
+        let after = host.as_ref();
         let count = |has: fn(&Host) -> bool, all: usize| {
             let counts = |host: Option<&Arc<Host>>| usize::from(host.is_some_and(|host| has(host)));
             all + counts(after) - counts(before)

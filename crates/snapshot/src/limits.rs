@@ -219,7 +219,8 @@ impl Limits {
 
 impl GlobalLimit {
     fn new(stated: &StatedGlobalLimit) -> Option<Self> {
-        let (requests, window) = (NonZeroU32::new(stated.requests?)?, stated.window?);
+        let requests = NonZeroU32::new(stated.requests?)?;
+        let window = stated.window?;
         let Rate { interval, .. } = Rate::new(requests.get(), window, 0)?;
         // All requests of a window may arrive at once; the first of them is not early.
         let rate = Rate {

@@ -157,7 +157,8 @@ impl OidcClient {
 impl Condition {
     pub fn all(rules: &ClaimRules) -> Box<[Self]> {
         let conditions = rules.0.iter().map(|rule| {
-            let (name, mut any_of) = (rule.name.to_string(), rule.any_of.clone());
+            let name = rule.name.to_string();
+            let mut any_of = rule.any_of.clone();
             if name == EMAIL || name == EMAIL_DOMAIN {
                 any_of
                     .iter_mut()

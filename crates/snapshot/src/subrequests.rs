@@ -121,10 +121,8 @@ impl Snapshot {
     /// `None` if the URL is no matter of this gateway.
     pub fn resolve(&self, question: &Question<'_>) -> Option<Resolution> {
         let url = question.url;
-        let (host, path) = (
-            canonical_host(url.host()?).ok()?,
-            canonical_path(url.path()).ok()?,
-        );
+        let host = canonical_host(url.host()?).ok()?;
+        let path = canonical_path(url.path()).ok()?;
         let port = url.port_u16().filter(|_| question.is_named);
         if port.is_some_and(|port| !self.is_public_port(port) && !self.is_local_port(port)) {
             return None;
@@ -162,10 +160,8 @@ impl Snapshot {
 
 impl<'a> Search<'a> {
     fn is_trusted(&self, route: &Route) -> bool {
-        let (namespace, listed) = (
-            &route.owner.namespace,
-            &self.snapshot.settings.subrequest_namespaces,
-        );
+        let namespace = &route.owner.namespace;
+        let listed = &self.snapshot.settings.subrequest_namespaces;
         *namespace == self.question.from.owner.namespace
             || listed.iter().any(|it| **it == **namespace)
     }
@@ -189,7 +185,8 @@ impl<'a> Search<'a> {
     }
 
     fn offer(&self, site: SiteKey) -> Option<Offer<'a>> {
-        let (name, snapshot) = (self.url.host?, self.snapshot);
+        let name = self.url.host?;
+        let snapshot = self.snapshot;
         let listener = snapshot.listener(site, Some(name));
         let (hosts, passthrough): (Vec<_>, _) = match listener.map(|it| (it, it.mode)) {
             Some((listener, ListenerMode::Http)) => (listener.serving(Some(name)).collect(), None),
@@ -340,7 +337,8 @@ impl<'a> Search<'a> {
         {
             Err(Fault::Displaced)
         } else {
-            let (listener, passthrough) = (offer.listener.cloned(), offer.passthrough.cloned());
+            let listener = offer.listener.cloned();
+            let passthrough = offer.passthrough.cloned();
             Ok(Target {
                 site: offer.site,
                 listener,

@@ -108,10 +108,8 @@ impl MeshTokens {
                 .map(|(name, _)| name)
                 .chain(&it.payload_field)
         });
-        let (written, read) = (
-            distinct(written),
-            distinct(sources.filter_map(TokenSource::field)),
-        );
+        let written = distinct(written);
+        let read = distinct(sources.filter_map(TokenSource::field));
         let consumed: Box<[_]> = read
             .into_iter()
             .filter(|name| !written.contains(name))

@@ -132,7 +132,9 @@ impl Shared {
             .await
             .context("too many downloads are waiting")?;
         let settings = self.settings.borrow().clone();
-        let (header, roots, received) = (None, Vec::new(), Arc::default());
+        let header = None;
+        let roots = Vec::new();
+        let received = Arc::default();
         let response = http::get(Get {
             url,
             trusted: false,

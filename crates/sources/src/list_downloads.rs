@@ -138,7 +138,8 @@ struct Renewal {
 
 impl Renewal {
     async fn run(mut self) {
-        let (mut settings, mut retry) = (self.shared.settings.subscribe(), MIN_PAUSE);
+        let mut settings = self.shared.settings.subscribe();
+        let mut retry = MIN_PAUSE;
         let size = self
             .current
             .list
@@ -218,7 +219,8 @@ impl Renewal {
             "the response has the status {}",
             head.status.as_u16()
         );
-        let (authorities, current) = (self.authorities.clone(), self.current.list.clone());
+        let authorities = self.authorities.clone();
+        let current = self.current.list.clone();
         let newer =
             spawn_blocking(move || judge(&body, &authorities, current.as_deref())).await??;
         if let Some(list) = &newer {

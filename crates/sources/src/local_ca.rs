@@ -96,7 +96,8 @@ impl LocalCa {
             "its root certificate has expired: check the clock first"
         );
         let key = rcgen::KeyPair::try_from(pem::private_key(&text)?.as_slice())?;
-        let (root, root_file) = (pem::encode("CERTIFICATE", pair.leaf()), folder.join(ROOT));
+        let root = pem::encode("CERTIFICATE", pair.leaf());
+        let root_file = folder.join(ROOT);
         if fs::read_to_string(&root_file).ok().as_ref() != Some(&root) {
             state_files::stage(folder, root.as_bytes())?.persist(&root_file)?;
         }

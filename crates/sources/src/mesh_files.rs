@@ -224,10 +224,8 @@ impl Content {
 
     fn into_secret(self, path: &Path) -> Secret {
         let half = self.certificates.is_some() || self.key.is_some();
-        let (certificates, key) = (
-            self.certificates.unwrap_or_default(),
-            self.key.unwrap_or_default(),
-        );
+        let certificates = self.certificates.unwrap_or_default();
+        let key = self.key.unwrap_or_default();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into();
         let authorities = self.roots.map(|roots| {
             let revocations = text(&self.revocations.unwrap_or_default());

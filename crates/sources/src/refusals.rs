@@ -137,10 +137,8 @@ pub(crate) fn stand_ins_of_text(text: &str) -> Vec<Object> {
         return Vec::new();
     }
     let nodes = lenient::nodes(text);
-    let (outline, graph) = (
-        outline::Outline::new(&nodes),
-        unexpanded::Graph::new(&nodes, text),
-    );
+    let outline = outline::Outline::new(&nodes);
+    let graph = unexpanded::Graph::new(&nodes, text);
     let mut documents = outline.policies();
     documents.extend(unexpanded::routes(&graph));
     let of_document =
@@ -259,6 +257,7 @@ pub(crate) fn diagnostic(refusal: &Refusal) -> Diagnostic {
         "A generation crashed while it applied this version, which is now refused. The last good version stays in use; \
          without one, what it covers is closed. {end}."
     );
-    let (severity, reason) = (Severity::Error, Reason::RefusedAfterCrash);
+    let severity = Severity::Error;
+    let reason = Reason::RefusedAfterCrash;
     Diagnostic::general(severity, "", reason, message)
 }

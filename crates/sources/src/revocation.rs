@@ -110,10 +110,8 @@ struct Watched {
 impl Watcher {
     fn new(context: Context) -> Self {
         let context = Rc::new(context);
-        let (lists, directories) = (
-            Lists::new(context.clone()),
-            Directories::new(context.clone()),
-        );
+        let lists = Lists::new(context.clone());
+        let directories = Directories::new(context.clone());
         Self {
             context,
             certificates: HashMap::new(),
@@ -165,7 +163,8 @@ impl Watcher {
         facts: &RevocationFacts,
         ocsp_fails: bool,
     ) -> Option<Membership> {
-        let (pair, results) = (&certificate.pair, &self.context.results);
+        let pair = &certificate.pair;
+        let results = &self.context.results;
         let is_needed =
             pair.ocsp_responder.is_none() || ocsp_fails || results.is_revoked(&pair.fingerprint);
         match &facts.crl_url {
@@ -209,10 +208,8 @@ impl Watcher {
 
     /// Restarts all checks. Their results stay until there are new ones, and so do the pauses of CAs.
     async fn reconfigure(&mut self, options: Options) {
-        let (environment, results) = (
-            self.context.environment.clone(),
-            self.context.results.clone(),
-        );
+        let environment = self.context.environment.clone();
+        let results = self.context.results.clone();
         let before =
             std::mem::replace(self, Self::new(Context::new(environment, options, results)));
         self.directories.continue_outages(&before.directories);

@@ -180,7 +180,8 @@ pub fn read(
             .refusal
             .get_or_insert(Cause::Annotation(miss.family.pattern));
     }
-    let (is_canary, found) = (read.stated.canary.is_enabled, &mut read.diagnostics);
+    let is_canary = read.stated.canary.is_enabled;
+    let found = &mut read.diagnostics;
     found.extend(annotated.report(&misses, is_canary));
     found.extend(annotated.empty());
     if !is_canary {

@@ -186,7 +186,8 @@ impl Store {
     /// Sets `routes` or their closed form, without charging the namespace. Returns the previous refusal.
     pub(crate) fn try_candidate(&mut self, routes: RouteSet) -> Option<Refusal> {
         let mut new = Version::Ingress(routes.into());
-        let (key, cost) = (new.key(), new.measure());
+        let key = new.key();
+        let cost = new.measure();
         let refusal = cost
             .check_object()
             .and_then(|()| self.ledger.check_room(&key, cost))

@@ -87,7 +87,8 @@ impl Intermediates {
 
     /// Like [`completed`](Self::completed), for a Secret that is stored.
     pub fn complete(&mut self, secret: &Secret) -> Option<Secret> {
-        let (completed, namespace) = (self.completed(secret)?, &secret.metadata.name.namespace);
+        let completed = self.completed(secret)?;
+        let namespace = &secret.metadata.name.namespace;
         let has = |pair: Option<&Arc<KeyPair>>, it: &CaCertificate| {
             pair.is_some_and(|pair| pair.certified.cert.contains(&it.der))
         };

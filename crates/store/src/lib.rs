@@ -291,10 +291,8 @@ impl Store {
         inspect: impl FnOnce(&Self, &Changes) -> R,
     ) -> R {
         let name = secret.metadata.name.clone();
-        let (pending, before) = (
-            std::mem::take(&mut self.changes),
-            self.secrets.get(&name).cloned(),
-        );
+        let pending = std::mem::take(&mut self.changes);
+        let before = self.secrets.get(&name).cloned();
         self.set_secret(
             &name,
             Some(

@@ -56,7 +56,9 @@ impl Store {
         own: &Arc<ClientAuthorities>,
         objects: impl IntoIterator<Item = ObjectKey>,
     ) -> Result<Arc<ClientAuthorities>, AuthoritiesError> {
-        let (mut lists, mut has_urls, mut awaits_list) = (Vec::new(), false, false);
+        let mut lists = Vec::new();
+        let mut has_urls = false;
+        let mut awaits_list = false;
         for object in objects {
             let urls = self.list_urls(&object)?;
             if !urls.is_empty() {

@@ -75,7 +75,8 @@ pub fn documents_if<'a, G>(
 /// scalar. A `---` line belongs to the document that follows, because it can contain a part of it.
 fn chunks(text: &str) -> Vec<(u64, &str)> {
     let mut chunks = Vec::new();
-    let (mut start, mut start_line) = (0, 1);
+    let mut start = 0;
+    let mut start_line = 1;
     let mut offset = 0;
     let line_end = if text.contains('\n') { '\n' } else { '\r' };
     for (line, content) in (1..).zip(text.split_inclusive(line_end)) {
@@ -128,7 +129,8 @@ fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) 
     let body = chunk.strip_prefix("---").unwrap_or(chunk);
     let mut elements = Vec::new();
     let mut values = serde_json::Deserializer::from_str(body).into_iter::<Element>();
-    let (mut at, mut counted) = (line, 0);
+    let mut at = line;
+    let mut counted = 0;
     loop {
         at += body
             .get(counted..values.byte_offset())

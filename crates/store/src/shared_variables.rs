@@ -135,7 +135,8 @@ impl Store {
     }
 
     pub(crate) fn put_ingress(&mut self, ingress: Ingress) {
-        let (name, shared) = (ingress.metadata.name.clone(), &mut self.shared_variables);
+        let name = ingress.metadata.name.clone();
+        let shared = &mut self.shared_variables;
         let Some(foreign) = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES) else {
             shared.forget(&name);
             return self.offer(Version::Ingress(
@@ -199,7 +200,8 @@ impl Store {
         except: Option<&ObjectName>,
         cache: &mut Cache,
     ) -> Vec<Box<str>> {
-        let (namespace, class) = (&ingress.metadata.name.namespace, class(ingress));
+        let namespace = &ingress.metadata.name.namespace;
+        let class = class(ingress);
         let class = name_of(&class);
         let is_assigning = |set: &&Arc<RouteSet>| {
             set.name().namespace == *namespace

@@ -25,7 +25,8 @@ use crate::routes::{Class, Reference, RouteSet};
 
 impl Store {
     pub(super) fn put(&mut self, object: Object) {
-        let (kind, name) = (object.kind(), object.metadata().name.clone());
+        let kind = object.kind();
+        let name = object.metadata().name.clone();
         if kind == Kind::Ingress || kind.is_route() {
             self.ledger.closing.remove(&(kind, name.clone()));
         } else {

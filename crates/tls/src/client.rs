@@ -157,11 +157,9 @@ impl ClientTls {
         shown: Option<Arc<dyn ResolvesClientCert>>,
         verifies_names: bool,
     ) -> Self {
-        let (provider, versions, is_shown) = (
-            portcullis_certs::crypto::provider(),
-            rustls::ALL_VERSIONS,
-            shown.is_some(),
-        );
+        let provider = portcullis_certs::crypto::provider();
+        let versions = rustls::ALL_VERSIONS;
+        let is_shown = shown.is_some();
         let configs = Handshakes {
             provider,
             versions,

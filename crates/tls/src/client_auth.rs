@@ -75,7 +75,8 @@ impl ClientCertificate {
         verified: Option<(Arc<ClientAuthorities>, Verification)>,
     ) -> Option<Self> {
         let names = Names::of(chain.first()?);
-        let (verified, matched) = (RefCell::new(verified), RefCell::new(None));
+        let verified = RefCell::new(verified);
+        let matched = RefCell::new(None);
         Some(Self {
             chain: chain.into(),
             names,

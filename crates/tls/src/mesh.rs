@@ -96,10 +96,8 @@ impl MeshTrust {
             .filter(|end| now <= *end)
             .min()
             .ok_or(MeshTrustError::Expired)?;
-        let (expired, hints) = (
-            ends().filter(|end| *end < now).count(),
-            trust.subjects(now.max(0).cast_unsigned()),
-        );
+        let expired = ends().filter(|end| *end < now).count();
+        let hints = trust.subjects(now.max(0).cast_unsigned());
         Ok(Self {
             trust,
             hints,
@@ -270,7 +268,8 @@ pub enum ChainStatus {
 
 impl MeshClient {
     pub fn new(id: SpiffeId, chain: &[CertificateDer<'static>]) -> Self {
-        let (not_after, checked) = (end_of(chain, UnixTime::now().as_secs()), RefCell::new(None));
+        let not_after = end_of(chain, UnixTime::now().as_secs());
+        let checked = RefCell::new(None);
         Self {
             id,
             chain: chain.into(),

@@ -183,7 +183,8 @@ impl TlsPolicy {
         base.max_fragment_size = self.base.max_fragment_size;
         base.send_tls13_tickets = self.base.send_tls13_tickets;
         base.ticketer = self.base.ticketer.clone();
-        let (versions, tickets) = (self.versions.clone(), self.tickets.clone());
+        let versions = self.versions.clone();
+        let tickets = self.tickets.clone();
         Ok(Self {
             base,
             clients: ClientPolicy::None,

@@ -306,7 +306,8 @@ pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, Transport
     };
     // The acceptor only reads TLS records, which QUIC does not have.
     let record = [&[22, 3, 1][..], &(length as u16).to_be_bytes(), message].concat();
-    let (mut acceptor, mut rest) = (Acceptor::default(), &record[..]);
+    let mut acceptor = Acceptor::default();
+    let mut rest = &record[..];
     while !rest.is_empty() && matches!(acceptor.read_tls(&mut rest), Ok(1..)) {}
     match acceptor.accept() {
         // rustls also accepts the extension from drafts of QUIC, which RFC 9001, section 8.2, does not allow.
@@ -352,7 +353,8 @@ impl crypto::Session for Session {
                 let Some(hello) = parse_hello(received)? else {
                     return Ok(false);
                 };
-                let (received, parameters) = (mem::take(received), mem::take(parameters));
+                let received = mem::take(received);
+                let parameters = mem::take(parameters);
                 self.start(&hello, parameters)?;
                 self.read_handshake(&received)
             }

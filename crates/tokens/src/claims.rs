@@ -49,7 +49,8 @@ impl Claims {
     }
 
     pub fn get(&self, name: &ClaimName) -> Option<&Value> {
-        let (mut object, mut rest) = (&self.0, &*name.0);
+        let mut object = &self.0;
+        let mut rest = &*name.0;
         loop {
             if let Some(value) = object.get(rest) {
                 return Some(value);

@@ -231,7 +231,8 @@ impl Key {
 
     fn to_json(&self) -> Value {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
-        let (id, algorithm) = (&self.id, self.algorithm);
+        let id = &self.id;
+        let algorithm = self.algorithm;
         let mut key = match &self.public {
             PublicKey::Rsa { modulus, exponent } => {
                 json!({"kid": id, "alg": algorithm, "kty": "RSA", "n": text(modulus), "e": text(exponent)})
@@ -246,7 +247,8 @@ impl Key {
                 point,
             ) => {
                 let mut coordinates = point.rchunks_exact(*size).rev().map(text);
-                let (x, y) = (coordinates.next(), coordinates.next());
+                let x = coordinates.next();
+                let y = coordinates.next();
                 json!({"kid": id, "alg": algorithm, "kty": key_type, "crv": name, "x": x, "y": y})
             }
         };

@@ -39,8 +39,9 @@ impl Bodies {
             .upper()
             .and_then(|size| usize::try_from(size).ok());
         let limit = declared.map_or(MAX_SIZE, |size| size.min(MAX_SIZE));
-        let (mut body, mut bytes, mut share) =
-            (pin!(body), Vec::with_capacity(limit.min(SMALL)), None);
+        let mut body = pin!(body);
+        let mut bytes = Vec::with_capacity(limit.min(SMALL));
+        let mut share = None;
         loop {
             let data = match body.frame().await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),

@@ -39,7 +39,8 @@ pub async fn serve<F>(
     };
     port.serve(|stream, stop| {
         let _ = rustix::net::sockopt::set_socket_recv_buffer_size(&stream, RECEIVE_BUFFER);
-        let (tls, answer) = (tls.borrow().clone(), answer.clone());
+        let tls = tls.borrow().clone();
+        let answer = answer.clone();
         async move {
             // Errors of one connection are the client's to report.
             if let Ok(Ok(stream)) = timeout(HANDSHAKE, tls.accept(stream)).await {

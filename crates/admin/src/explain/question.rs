@@ -61,10 +61,8 @@ impl Question {
         let scheme = uri
             .scheme_str()
             .filter(|scheme| matches!(*scheme, "http" | "https"))?;
-        let (is_tls, authority) = (
-            scheme == "https",
-            uri.authority()?.as_str().rsplit('@').next()?,
-        );
+        let is_tls = scheme == "https";
+        let authority = uri.authority()?.as_str().rsplit('@').next()?;
         let target = uri.query().map_or(uri.path().to_owned(), |query| {
             format!("{}?{query}", uri.path())
         });

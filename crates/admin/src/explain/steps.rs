@@ -75,10 +75,8 @@ impl<'a> Steps<'a> {
         host: Option<&HostPattern>,
         listener: Option<&'a Listener>,
     ) -> Self {
-        let (verdict, checks) = (
-            host.and_then(|host| survey.find(host)),
-            Checks::new(&survey.configuration, survey.at),
-        );
+        let verdict = host.and_then(|host| survey.find(host));
+        let checks = Checks::new(&survey.configuration, survey.at);
         Self {
             is_relayed: false,
             list: Vec::new(),
@@ -91,10 +89,8 @@ impl<'a> Steps<'a> {
     }
 
     pub fn wrong_scheme(&mut self) -> Option<StatusCode> {
-        let (settings, host) = (
-            &self.survey.configuration.snapshot.settings,
-            &self.question.host,
-        );
+        let settings = &self.survey.configuration.snapshot.settings;
+        let host = &self.question.host;
         let (cause, status) = if self.question.is_tls {
             (
                 "The handshake fails, because this port is for plain HTTP",
@@ -263,10 +259,8 @@ impl<'a> Steps<'a> {
         response: Option<&LocalResponse>,
     ) -> Option<StatusCode> {
         let guards = self.listener?.guards.as_ref()?;
-        let (object, first) = (
-            ObjectRef::new(guards.kind, &guards.owner).to_string(),
-            self.list.len(),
-        );
+        let object = ObjectRef::new(guards.kind, &guards.owner).to_string();
+        let first = self.list.len();
         if let Some(cause) = guards.action.cause() {
             let text = format!(
                 "The annotation {} closes all routes. portcullis problems says why.",
@@ -548,7 +542,8 @@ impl<'a> Steps<'a> {
 
     /// Returns the status if the request states a length above the limit.
     fn body(&mut self, policy: &RoutePolicy) -> Option<StatusCode> {
-        let (limit, request) = (policy.max_body?, &self.question.request);
+        let limit = policy.max_body?;
+        let request = &self.question.request;
         let length = request
             .headers()
             .get(CONTENT_LENGTH)
@@ -786,10 +781,8 @@ fn describe_zones(cluster: &Cluster) -> Option<String> {
 }
 
 fn describe_slow_start(cluster: &Cluster) -> Option<String> {
-    let (seconds, starting) = (
-        cluster.balancing.slow_start?.as_secs(),
-        cluster.starting().count(),
-    );
+    let seconds = cluster.balancing.slow_start?.as_secs();
+    let starting = cluster.starting().count();
     Some(format!(
         "New endpoints reach their full share of requests in {seconds} s. In slow start: {starting}."
     ))

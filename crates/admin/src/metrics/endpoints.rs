@@ -21,8 +21,9 @@ fn state_of_hints(cluster: &Cluster) -> Option<&'static str> {
 
 pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
     // Several ports or names of one Service can have the same endpoints.
-    let (mut unhealthy, mut starting, mut hints) =
-        (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+    let mut unhealthy = BTreeMap::new();
+    let mut starting = BTreeSet::new();
+    let mut hints = BTreeSet::new();
     let (mut failures, mut cross_zone) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
     for cluster in snapshot
         .clusters
@@ -30,7 +31,8 @@ pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
         .values()
         .chain(snapshot.mesh_services.clusters())
     {
-        let (service, cluster) = (&cluster.key.service, &*cluster.live());
+        let service = &cluster.key.service;
+        let cluster = &*cluster.live();
         for (endpoint, failure) in cluster.failing() {
             unhealthy.insert((service, endpoint.to_string()), failure.kind.name());
         }

@@ -90,7 +90,8 @@ type Traffic<'a> = BTreeMap<RouteLabels<'a>, Vec<&'a Counters>>;
 type Pick = fn(&Counters) -> &Histogram;
 
 pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc<WorkerStats>]) {
-    let (mut traffic, settings) = (Traffic::new(), &snapshot.settings);
+    let mut traffic = Traffic::new();
+    let settings = &snapshot.settings;
     let as_nginx = settings.has_nginx_metrics();
     let unmatched = crate::hosts(snapshot).filter_map(|host| host.unmatched.as_deref());
     let routes = crate::routes(snapshot).chain(unmatched).flat_map(|route| {

@@ -60,7 +60,8 @@ impl Change {
     pub fn of_setting(change: &portcullis_settings::SettingChange, at: i64) -> Self {
         // Longer values, such as URLs and snippets, can contain credentials.
         const MAX_VALUE_LENGTH: usize = 12;
-        let (old, new) = (display(&change.old), display(&change.new));
+        let old = display(&change.old);
+        let new = display(&change.new);
         let is_short = old.len().max(new.len()) <= MAX_VALUE_LENGTH;
         let detail = if is_short {
             format!("{new:?}, was {old:?}")

@@ -131,7 +131,8 @@ impl<'a> Checks<'a> {
 
     /// Problems of all routes of a host.
     pub fn host(&self, host: &ServedHost) -> Option<Problem> {
-        let (configuration, route) = (self.configuration, host.routes.first()?);
+        let configuration = self.configuration;
+        let route = host.routes.first()?;
         if let Some(closure) = host
             .passthrough
             .as_ref()

@@ -50,9 +50,11 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
             &before.configuration.snapshot,
             &after.configuration.snapshot,
         );
-    let (mut earlier, mut later) = (before.in_order(), after.in_order());
+    let mut earlier = before.in_order();
+    let mut later = after.in_order();
     for new in &after.verdicts {
-        let (host, old) = (&new.host.pattern, earlier(&new.host.pattern));
+        let host = &new.host.pattern;
+        let old = earlier(&new.host.pattern);
         differences.state(old, new);
         if is_reconfigured {
             differences.routes(
@@ -117,10 +119,8 @@ impl<'a> Differences<'a> {
             .found
             .entry(key)
             .or_insert_with_key(|(kind, text, object)| {
-                let (at, object) = (
-                    self.after.at,
-                    object.as_ref().map(ToString::to_string).unwrap_or_default(),
-                );
+                let at = self.after.at;
+                let object = object.as_ref().map(ToString::to_string).unwrap_or_default();
                 (
                     Change {
                         at,
@@ -306,7 +306,8 @@ fn has_same_options(old: &ServedRoute, new: &ServedRoute, equal: &mut EqualPolic
             .as_ref()
             .map(|canary| canary.rules.clone())
     };
-    let (a, b) = (&old.route, &new.route);
+    let a = &old.route;
+    let b = &new.route;
     *equal
         .entry([&a.policy, &b.policy].map(Arc::as_ptr))
         .or_insert_with(|| a.policy == b.policy)

@@ -210,10 +210,8 @@ pub(super) fn shares_of(path_match: PathMatch, rule: &Arc<Route>) -> Vec<ServedR
     };
     match (&rule.action, &rule.canary) {
         (RouteAction::Split(split), _) => {
-            let (total, legs) = (
-                split.weights().sum::<u64>(),
-                split.routes().zip(split.weights()).enumerate(),
-            );
+            let total = split.weights().sum::<u64>();
+            let legs = split.routes().zip(split.weights()).enumerate();
             legs.map(|(at, (route, weight))| {
                 served(Share::Weighted(at), route, Some((weight, total)))
             })
@@ -233,7 +231,8 @@ pub(super) fn shares_of(path_match: PathMatch, rule: &Arc<Route>) -> Vec<ServedR
 
 impl ServedHost {
     fn new(pattern: &HostPattern) -> Self {
-        let (pattern, routes) = (pattern.clone(), Vec::with_capacity(1));
+        let pattern = pattern.clone();
+        let routes = Vec::with_capacity(1);
         Self {
             pattern,
             ingress: None,

@@ -133,7 +133,8 @@ impl Inventory {
 
 /// Prefers an entry of `spec.tls` with exactly this host to one with a wildcard or without hosts.
 fn secret_for<'a>(store: &'a Store, host: &HostPattern) -> Option<&'a ObjectName> {
-    let (sets, wildcard) = (store.routes_for(host), host.wildcard());
+    let sets = store.routes_for(host);
+    let wildcard = host.wildcard();
     let named = sets.iter().find_map(|set| set.tls.naming(host).next());
     let implied = || {
         sets.iter().find_map(|set| {

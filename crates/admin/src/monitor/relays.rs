@@ -148,7 +148,8 @@ pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
     } = snapshot;
     let mut all = Vec::new();
     for (number, service) in &streams.tcp {
-        let (config_map, key) = (settings.tcp_services_configmap.as_ref(), &service.cluster);
+        let config_map = settings.tcp_services_configmap.as_ref();
+        let key = &service.cluster;
         all.push(Relay::of_service(
             (*number, Transport::Tcp),
             config_map,

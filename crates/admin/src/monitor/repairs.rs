@@ -30,7 +30,8 @@ pub struct Repairs<'a>(pub &'a Configuration);
 
 impl<'a> Repairs<'a> {
     pub fn endpoints(self, service: &ObjectName) -> Repair {
-        let (namespace, name) = (quote(&service.namespace), quote(&service.name));
+        let namespace = quote(&service.namespace);
+        let name = quote(&service.name);
         if self.is_cluster() {
             return Repair {
                 text: format!(
@@ -74,7 +75,8 @@ impl<'a> Repairs<'a> {
                 };
             }
             (Endpoint::Address(address), _) if self.is_cluster() => {
-                let (namespace, ip) = (quote(&service.namespace), address.ip());
+                let namespace = quote(&service.namespace);
+                let ip = address.ip();
                 format!(
                     "kubectl -n {namespace} get pods -o wide --field-selector status.podIP={ip}"
                 )
@@ -137,7 +139,8 @@ impl<'a> Repairs<'a> {
                 code: "portcullis proxy HOST TARGET --save site.yaml".into(),
             };
         }
-        let (namespace, name) = (quote(&object.namespace), quote(&object.name));
+        let namespace = quote(&object.namespace);
+        let name = quote(&object.name);
         let code = if self.is_cluster() {
             format!(
                 "kubectl -n {namespace} edit {} {name}",

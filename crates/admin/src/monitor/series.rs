@@ -69,7 +69,8 @@ impl Totals {
             return Latency::default();
         }
         let rank = f64::from(all) * share;
-        let (mut lower, mut below) = (0.0, 0.0);
+        let mut lower = 0.0;
+        let mut below = 0.0;
         for (bound, count) in DURATION_BOUNDS
             .into_iter()
             .zip(self.durations.map(f64::from))

@@ -70,7 +70,8 @@ impl Addresses {
         if let Some(read) = self.read.as_ref().filter(|read| read.at.elapsed() < REREAD) {
             return read.addresses.clone();
         }
-        let (before, mut refusal) = (self.read.take(), None);
+        let before = self.read.take();
+        let mut refusal = None;
         let addresses = match self.read(client, &of).await {
             Ok(addresses) => addresses,
             Err(error) => {

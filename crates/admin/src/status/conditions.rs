@@ -118,7 +118,8 @@ impl StatusConditions {
     pub fn new(conditions: &[assessments::Condition], observed_generation: i64) -> Self {
         let condition = |name| {
             let it = conditions.iter().find(|it| it.name == name)?;
-            let (reason, message) = (it.reason_name().into(), it.message.as_str().into());
+            let reason = it.reason_name().into();
+            let message = it.message.as_str().into();
             Some((
                 name,
                 StatusCondition {
@@ -135,7 +136,8 @@ impl StatusConditions {
 
     /// The defaults of the CRDs, for an object that no controller has assessed.
     pub fn pending(observed_generation: i64) -> Self {
-        let (reason, message) = ("Pending".into(), "Waiting for controller".into());
+        let reason = "Pending".into();
+        let message = "Waiting for controller".into();
         let condition = StatusCondition {
             holds: None,
             reason,

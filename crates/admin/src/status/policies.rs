@@ -80,7 +80,9 @@ impl PolicyAssessments {
                     acceptance.message.clone(),
                 )
             };
-            let (holds, reason, message) = (Some(holds), reason.into(), message.into());
+            let holds = Some(holds);
+            let reason = reason.into();
+            let message = message.into();
             StatusCondition {
                 holds,
                 reason,

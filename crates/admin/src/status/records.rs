@@ -154,7 +154,8 @@ impl<S: Status> StatusWriter<S> {
         leader: &watch::Receiver<bool>,
     ) -> bool {
         let now = Instant::now();
-        let (mut open, mut due) = (Vec::new(), Vec::new());
+        let mut open = Vec::new();
+        let mut due = Vec::new();
         for record in records.values() {
             if let Some(wanted) = wanted(record).filter(|wanted| **wanted != record.status) {
                 open.push(&record.name);
@@ -242,7 +243,9 @@ impl<S: Status> StatusWriter<S> {
             .filter(|last| now < last.at + FORGET);
         let again = last.filter(|last| !last.outcome.is_final() || last.wanted == wanted);
         let count = again.map_or(1, |last| last.count.saturating_add(1));
-        let (kind, uid, version) = (before.kind, before.uid.clone(), before.version.clone());
+        let kind = before.kind;
+        let uid = before.uid.clone();
+        let version = before.version.clone();
         self.attempts.insert(
             name.clone(),
             Attempt {

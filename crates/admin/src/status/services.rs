@@ -149,7 +149,8 @@ impl Services {
 
     /// `None` until the Service has been read.
     pub fn addresses(&self, service: &GatewayService) -> Option<Result<Vec<Address>, Unassigned>> {
-        let (name, state) = (&service.name, self.states.get(&service.name)?);
+        let name = &service.name;
+        let state = self.states.get(&service.name)?;
         let addresses = state
             .observed
             .as_ref()
@@ -246,10 +247,8 @@ fn desired(
         })
     };
     let gateway = &service.gateway;
-    let (mut labels, mut annotations) = (
-        gateway.service_labels.clone(),
-        gateway.service_annotations.clone(),
-    );
+    let mut labels = gateway.service_labels.clone();
+    let mut annotations = gateway.service_annotations.clone();
     labels.insert(
         SERVICE_LABEL.into(),
         template.metadata.name.clone().unwrap_or_default(),

@@ -225,7 +225,8 @@ impl Writer {
         let mut policies = StatusWriter::<PolicyStatus>::default();
         let mut gateways = GatewayWriters::default();
         let mut ticket_secret = TicketSecretWriter::default();
-        let (mut left, mut has_more) = (false, false);
+        let mut left = false;
+        let mut has_more = false;
         loop {
             let again = if left { events::LASTING } else { RESYNC };
             tokio::select! {

@@ -75,7 +75,8 @@ impl MarkWatch {
     pub fn sample(&mut self, elapsed: Duration, memory: impl Fn() -> MemoryUse) -> Activity {
         let mut activity = Activity::Idle;
         for (slot, seen) in self.record.slots().zip(&mut self.seen) {
-            let (id, steps) = (slot.version().id, slot.steps());
+            let id = slot.version().id;
+            let steps = slot.steps();
             let has_progressed = std::mem::replace(&mut seen.steps, steps) != steps;
             let is_same = std::mem::replace(&mut seen.id, id) == id;
             // A slot has its id before it counts the first step.

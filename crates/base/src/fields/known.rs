@@ -30,7 +30,8 @@ const HASH_BITS: u32 = 10;
 const FACTOR: u32 = 0x9755_d4c1;
 
 const BY_HASH: [u8; 1 << HASH_BITS] = {
-    let (mut numbers, mut number) = ([u8::MAX; 1 << HASH_BITS], 0);
+    let mut numbers = [u8::MAX; 1 << HASH_BITS];
+    let mut number = 0;
     while number < TEXTS.len() {
         let place = hash(TEXTS[number].as_bytes()) as usize;
         assert!(

@@ -35,7 +35,8 @@ fn append(hir: &Hir, min_repetitions: u32, text: &mut String) -> Option<()> {
             .iter()
             .try_for_each(|part| append(part, min_repetitions, text))?,
         HirKind::Repetition(repetition) => {
-            let (start, count) = (text.len(), repetition.min.max(min_repetitions) as usize);
+            let start = text.len();
+            let count = repetition.min.max(min_repetitions) as usize;
             if count > 0 {
                 append(&repetition.sub, min_repetitions, text)?;
                 let once = text.split_off(start);

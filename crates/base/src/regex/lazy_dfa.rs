@@ -53,7 +53,8 @@ pub(super) fn is_match(regex: &BoundedRegex, nfa: &NFA, text: &[u8]) -> Option<b
             Entry::Occupied(entry) => (entry.get().size(), entry.into_mut()),
             Entry::Vacant(entry) => (0, entry.insert(Automaton::new(regex, nfa, text)?)),
         };
-        let (mut rest, clears) = (text.iter(), automaton.cache.clear_count());
+        let mut rest = text.iter();
+        let clears = automaton.cache.clear_count();
         let found = automaton.search(text, &mut rest);
         if automaton.cache.clear_count() != clears {
             automaton.ends.clear();

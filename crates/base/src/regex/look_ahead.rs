@@ -36,7 +36,9 @@ pub(super) fn split(
     if brackets(text).any(|(_, rest)| rest.starts_with("(?<=") || rest.starts_with("(?<!")) {
         return Err(unsupported("look-around is supported only as look-ahead"));
     }
-    let (mut marked, mut all, mut copied) = (String::new(), Vec::new(), 0);
+    let mut marked = String::new();
+    let mut all = Vec::new();
+    let mut copied = 0;
     let mut brackets = brackets(text);
     while let Some((start, _)) =
         brackets.find(|(_, rest)| rest.starts_with("(?=") || rest.starts_with("(?!"))
@@ -96,7 +98,8 @@ pub(super) fn split(
 
 /// The position of each `(` and `)` that is neither escaped nor in a class, with the text from there.
 fn brackets(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let (mut is_escaped, mut class) = (false, None);
+    let mut is_escaped = false;
+    let mut class = None;
     text.char_indices().filter_map(move |(at, char)| {
         match (std::mem::take(&mut is_escaped), char, class) {
             (true, ..) => {}

@@ -118,7 +118,8 @@ fn size_of_states(hir: &Hir) -> usize {
 
 /// Texts that every match contains, in some case. It starts with the first one, which can be empty.
 pub(super) fn literals(hir: &Hir) -> Vec<String> {
-    let (mut complete, mut current) = (Vec::new(), String::new());
+    let mut complete = Vec::new();
+    let mut current = String::new();
     push_literals(hir, &mut complete, &mut current);
     complete.push(current);
     complete

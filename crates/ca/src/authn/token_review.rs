@@ -42,10 +42,8 @@ pub struct TokenReviewer {
 
 impl TokenReviewer {
     pub fn new(review: Arc<dyn TokenReview>, audiences: Vec<String>) -> Self {
-        let (permits, sources) = (
-            Semaphore::new(MAX_REVIEWS),
-            SourceLimit::new(MAX_REVIEWS_PER_SOURCE),
-        );
+        let permits = Semaphore::new(MAX_REVIEWS);
+        let sources = SourceLimit::new(MAX_REVIEWS_PER_SOURCE);
         Self {
             review,
             audiences,

@@ -114,7 +114,8 @@ impl Signer {
 
 impl Running {
     async fn run(mut self) -> Infallible {
-        let (mut changes, mut leadership) = (self.store.changes(), self.signer.is_leader.clone());
+        let mut changes = self.store.changes();
+        let mut leadership = self.signer.is_leader.clone();
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -174,7 +175,8 @@ impl Running {
             .store
             .namespace(&request.name.namespace)
             .ok_or(Problem::UnknownNamespace)?;
-        let (authority, now) = (self.signer.authority.load_full(), OffsetDateTime::now_utc());
+        let authority = self.signer.authority.load_full();
+        let now = OffsetDateTime::now_utc();
         let answer = request.answer(&namespace, &authority, &self.signer.options.accounts, now)?;
         match &answer {
             Answer::Issued { leaf, .. }

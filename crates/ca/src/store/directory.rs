@@ -98,7 +98,8 @@ impl DirectoryStore {
     }
 
     fn path(&self, kind: Kind, name: &ObjectName) -> Result<PathBuf, StoreError> {
-        let (namespace, name) = (file_name(&name.namespace)?, file_name(&name.name)?);
+        let namespace = file_name(&name.namespace)?;
+        let name = file_name(&name.name)?;
         Ok(self
             .state
             .join(kind.folder())
@@ -153,7 +154,9 @@ impl DirectoryStore {
         version: Option<&ResourceVersion>,
         content: Zeroizing<String>,
     ) -> Result<(), StoreError> {
-        let (this, name, version) = (self.clone(), name.clone(), version.cloned());
+        let this = self.clone();
+        let name = name.clone();
+        let version = version.cloned();
         let write = move || this.write(kind, &name, version.as_ref(), content.as_bytes());
         let panicked = |_| Err(StoreError::Unavailable("the write was aborted".to_owned()));
         tokio::task::spawn_blocking(write)
@@ -305,7 +308,8 @@ impl CaStore for DirectoryStore {
 
     async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
         let unreadable = |found: ObjectName, version| {
-            let (labels, data) = (BTreeMap::new(), BTreeMap::new());
+            let labels = BTreeMap::new();
+            let data = BTreeMap::new();
             (*found.name == *name).then_some(RawConfigMap {
                 name: found,
                 labels,

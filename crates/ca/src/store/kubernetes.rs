@@ -96,10 +96,8 @@ impl KubernetesStore {
         for name in [roots::SECRET_NAME, plugged_in::SECRET_NAME] {
             watches.start(kinds::secret_versions(&needs.storage_namespace, name));
         }
-        let (scope, storage) = (
-            needs.namespaces.as_slice(),
-            slice::from_ref(&needs.storage_namespace),
-        );
+        let scope = needs.namespaces.as_slice();
+        let storage = slice::from_ref(&needs.storage_namespace);
         let maps = [
             (distribution::ROOT_MAP, scope),
             (distribution::LEGACY_MAP, storage),
@@ -433,7 +431,8 @@ impl Watches {
         kind: WatchedKind<T>,
     ) -> Arc<Mirror<T>> {
         let mirror = Arc::new(Mirror::new(self.changes.clone()));
-        let (api, kept) = (self.api.clone(), Arc::clone(&mirror));
+        let api = self.api.clone();
+        let kept = Arc::clone(&mirror);
         self.tasks
             .spawn(async move { follow(api, kind, &kept).await });
         mirror

@@ -45,7 +45,8 @@ impl KeyPair {
         );
 
         let leaf = chain.first().ok_or(KeyPairError::CertificateMissing)?;
-        let (validity, lineage) = (leaf.x509.validity(), Lineage::of(&chain, algorithm));
+        let validity = leaf.x509.validity();
+        let lineage = Lineage::of(&chain, algorithm);
         let usage = leaf
             .x509
             .extended_key_usage()

@@ -28,7 +28,8 @@ impl CaCertificate {
         let parsed = Certificate::parse(0, &der)
             .ok()
             .filter(|it| it.x509.is_ca())?;
-        let (name, is_root) = (parsed.subject.short(), is_self_issued(&parsed));
+        let name = parsed.subject.short();
+        let is_root = is_self_issued(&parsed);
         Some(Self { der, name, is_root })
     }
 

@@ -34,7 +34,8 @@ impl NameId {
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> [u8; 32] {
-    let (kind, value) = (attribute.attr_type().as_bytes(), attribute.attr_value());
+    let kind = attribute.attr_type().as_bytes();
+    let value = attribute.attr_value();
     let prepared = text(value).map(|text| {
         text.to_lowercase()
             .split_whitespace()

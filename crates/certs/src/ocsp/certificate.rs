@@ -84,7 +84,8 @@ fn find_issuer<'a>(
     parsed: &X509Certificate<'_>,
     others: &'a [CertificateDer<'static>],
 ) -> Option<&'a CertificateDer<'static>> {
-    let (signed, issuer) = (Signed::read(leaf).ok()?, NameId::of(parsed.issuer()));
+    let signed = Signed::read(leaf).ok()?;
+    let issuer = NameId::of(parsed.issuer());
     others.iter().find(|candidate| {
         X509Certificate::from_der(candidate)
             .is_ok_and(|(_, candidate)| NameId::of(candidate.subject()) == issuer)

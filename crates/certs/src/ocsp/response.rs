@@ -216,7 +216,8 @@ fn has_critical(extensions: &Option<Extensions>) -> bool {
 
 /// Returns thisUpdate and the end of use if `now` is between them.
 fn window(single: &SingleResponse, now: u64) -> Result<(u64, u64), ResponseError> {
-    let (this_update, next_update) = (seconds(&single.this_update), next_update(single));
+    let this_update = seconds(&single.this_update);
+    let next_update = next_update(single);
     if next_update < this_update {
         return Err(ResponseError::Inverted);
     }

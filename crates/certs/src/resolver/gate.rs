@@ -64,7 +64,8 @@ impl Gate {
             .cloned()
             .filter_map(CaCertificate::new)
             .collect();
-        let (is_new_revoked, now) = (is_revoked(&new), clock::now());
+        let is_new_revoked = is_revoked(&new);
+        let now = clock::now();
         let pair = new.inner().completed(&known).map_or(new, KeyPair::new);
         if !old.inner().is_accepted_at(now) || is_revoked(old) {
             return Ok(Renewal {

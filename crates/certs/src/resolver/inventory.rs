@@ -120,7 +120,8 @@ impl Inventory {
     }
 
     pub fn replace(&mut self, old: &KeyPair, new: KeyPair, now: i64) -> bool {
-        let (had, is_same) = (self.sequence_numbers.contains_key(old), *old == new);
+        let had = self.sequence_numbers.contains_key(old);
+        let is_same = *old == new;
         self.insert(new, now);
         if !is_same {
             self.remove(old);

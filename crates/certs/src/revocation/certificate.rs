@@ -113,7 +113,8 @@ fn chains_to(pair: &KeyPair, roots: &[TrustAnchor<'_>]) -> bool {
         return false;
     };
     let start = Duration::from_secs(u64::try_from(pair.accepted_from).unwrap_or(0));
-    let (time, usage) = (UnixTime::since_unix_epoch(start), KeyUsage::server_auth());
+    let time = UnixTime::since_unix_epoch(start);
+    let usage = KeyUsage::server_auth();
     EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
         leaf.verify_for_usage(
             ALL_VERIFICATION_ALGS,

@@ -190,10 +190,12 @@ fn find(
     entries: &[u8],
     serials: &HashSet<Box<[u8]>>,
 ) -> Result<HashMap<Box<[u8]>, Revocation>, CrlError> {
-    let (mut entries, mut revoked) = (SliceReader::new(entries)?, HashMap::new());
+    let mut entries = SliceReader::new(entries)?;
+    let mut revoked = HashMap::new();
     while !entries.is_finished() {
         let mut entry = SliceReader::new(required(&mut entries, Tag::Sequence)?)?;
-        let (serial, time) = (required(&mut entry, Tag::Integer)?, entry.tlv_bytes()?);
+        let serial = required(&mut entry, Tag::Integer)?;
+        let time = entry.tlv_bytes()?;
         let reason = reason(entry.read_slice(entry.remaining_len())?)?;
         if let Some(serial) = serials.get(serial).filter(|_| reason != REMOVE_FROM_CRL) {
             revoked.insert(
@@ -210,7 +212,8 @@ fn find(
 
 /// An unknown critical extension of one entry invalidates the whole list (section 5.3).
 fn reason(der: &[u8]) -> Result<u8, CrlError> {
-    let (mut extensions, mut reason) = (extensions(der)?, None);
+    let mut extensions = extensions(der)?;
+    let mut reason = None;
     while let Some(Extension {
         id,
         is_critical,

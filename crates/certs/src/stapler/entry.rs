@@ -137,7 +137,8 @@ impl OcspEntry {
         let planned = responder(url, settings).and_then(|(target, trusted)| {
             let request =
                 Request::new(&self.wanted.leaf, issuer).map_err(|error| error.to_string())?;
-            let (issuer, settings) = (issuer.clone(), settings.clone());
+            let issuer = issuer.clone();
+            let settings = settings.clone();
             Ok(Order {
                 target,
                 trusted,

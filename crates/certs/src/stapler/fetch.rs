@@ -83,10 +83,8 @@ impl Fetch for HttpFetch {
         };
         let verifier = self.verifier.clone();
         Box::pin(async move {
-            let (reach, deadline) = (
-                order.settings.reach(order.trusted),
-                Deadline::Total(order.settings.timeout),
-            );
+            let reach = order.settings.reach(order.trusted);
+            let deadline = Deadline::Total(order.settings.timeout);
             fetch::Fetch {
                 reach,
                 roots: &*verifier(order.issuer.clone()),

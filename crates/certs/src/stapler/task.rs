@@ -231,7 +231,8 @@ impl OcspTask {
         };
         let now = (self.environment.now)().as_secs();
         for batch in to_load.chunks(LOAD_BATCH) {
-            let (cache, batch) = (cache.clone(), batch.to_vec());
+            let cache = cache.clone();
+            let batch = batch.to_vec();
             self.jobs.spawn_blocking(move || {
                 let load = |(ticket, leaf, issuer): &(Ticket, _, _)| {
                     (*ticket, cache.recall(&ticket.0, leaf, issuer, now))
@@ -356,11 +357,13 @@ impl OcspTask {
         if let Err(failure) = &result {
             tracing::debug!(namespace = %slot.entry.wanted.namespace, %failure, "no OCSP staple");
         }
-        let (renewed, withdrawn) = (result.is_ok(), matches!(label, "revoked" | "unknown"));
+        let renewed = result.is_ok();
+        let withdrawn = matches!(label, "revoked" | "unknown");
         let delay = slot
             .entry
             .answered(result, now, (self.environment.chance)());
-        let (staple, withdrawal) = (slot.entry.staple.clone(), slot.entry.withdrawal());
+        let staple = slot.entry.staple.clone();
+        let withdrawal = slot.entry.withdrawal();
         self.remember(ticket.0, withdrawal);
         if let Some(response) = body.filter(|_| withdrawn) {
             self.store(move |cache| cache.withdraw(&ticket.0, &response));

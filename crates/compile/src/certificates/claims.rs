@@ -103,7 +103,8 @@ impl<'a> Resolver<'a> {
         host: Option<&'a HostPattern>,
         previous: Option<&'a Arc<HostCertificates>>,
     ) -> Self {
-        let (awaited, diagnostics) = (Vec::new(), Vec::new());
+        let awaited = Vec::new();
+        let diagnostics = Vec::new();
         Self {
             gate,
             host,
@@ -206,7 +207,8 @@ impl<'a> Resolver<'a> {
             });
         }
         self.recheck(until.saturating_add(1));
-        let (what, advice) = (describe(flaw, claim, pair), self.gate.advice(secret));
+        let what = describe(flaw, claim, pair);
+        let advice = self.gate.advice(secret);
         let message = format!(
             "{what}: the previous certificate stays in use until {}; {advice}",
             date(until)
@@ -249,7 +251,8 @@ impl<'a> Resolver<'a> {
 
     /// Whether `kept` stay while `fresh` is checked.
     fn waits(&mut self, claim: &Claim<'_>, fresh: &Binding, kept: &[Binding]) -> bool {
-        let (pair, since) = (&fresh.certificate.pair, self.waiting_since(fresh));
+        let pair = &fresh.certificate.pair;
+        let since = self.waiting_since(fresh);
         let until = kept
             .first()
             .and_then(|_| self.gate.wait_of(pair))
@@ -620,7 +623,8 @@ fn is_for(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
 }
 
 fn describe(flaw: Flaw, claim: &Claim<'_>, pair: &KeyPair) -> String {
-    let (from, until) = (pair.accepted_from, pair.accepted_until);
+    let from = pair.accepted_from;
+    let until = pair.accepted_until;
     match flaw {
         Flaw::Expired => {
             format!(

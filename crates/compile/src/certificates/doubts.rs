@@ -29,7 +29,8 @@ pub struct Doubt {
 
 impl Doubt {
     pub(super) fn new(flaw: Flaw, before: &KeyPair, pair: &KeyPair, now: i64) -> Self {
-        let (before, until) = (before.lineage.clone(), now.saturating_add(DURATION));
+        let before = before.lineage.clone();
+        let until = now.saturating_add(DURATION);
         Self {
             leaf: pair.fingerprint,
             chain: pair.digest,

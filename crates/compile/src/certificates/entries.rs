@@ -76,7 +76,8 @@ impl TlsEntries {
 
 impl Index {
     fn new(store: &Store, set: &RouteSet) -> Self {
-        let (mut index, mut indexed) = (Self::default(), HashSet::default());
+        let mut index = Self::default();
+        let mut indexed = HashSet::default();
         let named = set
             .tls
             .iter()

@@ -154,7 +154,8 @@ impl<'a> Gate<'a> {
         let end = doubt
             .filter(|doubt| doubt.flaw == flaw)
             .map(|it| format!(". The warning ends on {}", date(it.until)));
-        let (what, advice) = (flaw.predicate(), self.advice(secret));
+        let what = flaw.predicate();
+        let advice = self.advice(secret);
         Some((
             flaw.reason(),
             format!(

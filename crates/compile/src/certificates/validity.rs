@@ -13,12 +13,11 @@ pub(crate) struct Validity {
 }
 
 pub(crate) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
-    let (from, to) = (pair.accepted_from, pair.accepted_until);
+    let from = pair.accepted_from;
+    let to = pair.accepted_until;
     let soon = warning_time(pair);
-    let (starts, ends) = (
-        limiting_certificate(from > pair.not_before),
-        limiting_certificate(to < pair.not_after),
-    );
+    let starts = limiting_certificate(from > pair.not_before);
+    let ends = limiting_certificate(to < pair.not_after);
     let (next_change, diagnostic) = if now > to {
         let what = format!("{ends} expired on {}", date(to));
         (

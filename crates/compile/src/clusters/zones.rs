@@ -28,7 +28,8 @@ pub(super) fn hints(
         .as_deref()
         .map(Arc::from)
         .or_else(|| store.zone_of_node().cloned());
-    let (mut hinted, mut local) = (BTreeSet::new(), BTreeSet::new());
+    let mut hinted = BTreeSet::new();
+    let mut local = BTreeSet::new();
     for slice in store.endpoint_slices_of(service) {
         for port in slice_ports(slice, port) {
             for listed in slice

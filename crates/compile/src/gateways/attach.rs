@@ -46,13 +46,16 @@ impl GatewayState {
             .filter_map(|key| store.gateways().route(key))
             .collect();
         routes.sort_by_key(|route| route.owner.age_order());
-        let (mut added, mut closed_of_namespaces, mut closed_of_files) =
-            (ByHost::new(), HashMap::new(), HashMap::new());
+        let mut added = ByHost::new();
+        let mut closed_of_namespaces = HashMap::new();
+        let mut closed_of_files = HashMap::new();
         let mut unattached = HashMap::new();
         for route in routes {
             let _mark = mark(route.owner.kind, &route.owner.name, Blame::Full);
-            let (key, mut new) = (route.key(), self.attachments(store, route));
-            let (is_refused, file) = (self.fan_out.refuses(&key), self.fan_out.full_file(&key));
+            let key = route.key();
+            let mut new = self.attachments(store, route);
+            let is_refused = self.fan_out.refuses(&key);
+            let file = self.fan_out.full_file(&key);
             let mut is_incomplete = file.is_some() || new.len() > MAX_ATTACHMENTS;
             let place = |it: &Attachment| (Arc::as_ptr(&it.listener), it.hostname.clone());
             if let Some(file) = file {
@@ -200,7 +203,8 @@ impl GatewayState {
                 .into_iter()
                 .flat_map(|parent| &parent.listeners)
             {
-                let (name, port) = (Some(&*listener.spec.name), Some(listener.spec.port));
+                let name = Some(&*listener.spec.name);
+                let port = Some(listener.spec.port);
                 let forms = [(None, None), (name, None), (None, port), (name, port)];
                 if forms.iter().any(|it| selected.contains(it)) && allows(store, listener, route) {
                     by_host
@@ -368,7 +372,9 @@ fn attachment(
     hostname: &HostPattern,
 ) -> Option<Attachment> {
     let host = intersection(&listener.spec.host, hostname)?.clone();
-    let (route, listener, hostname) = (route.clone(), listener.id.clone(), hostname.clone());
+    let route = route.clone();
+    let listener = listener.id.clone();
+    let hostname = hostname.clone();
     Some(Attachment {
         route,
         listener,
@@ -410,7 +416,8 @@ fn attach_to(
         let message = format!("{kind} {name} has no listener with this sectionName and port.");
         return Err(GatewayProblem::new(Reason::NoMatchingParent, message));
     }
-    let (route_kind, namespace) = (route.owner.kind, &route.owner.name.namespace);
+    let route_kind = route.owner.kind;
+    let namespace = &route.owner.name.namespace;
     listeners.retain(|listener| allows(store, listener, route));
     if listeners.is_empty() {
         let message = format!(

@@ -78,7 +78,8 @@ fn oldest<'a>(
 pub(super) fn conditions(store: &Store, policy: &Arc<BackendTlsPolicy>) -> Vec<Condition> {
     let (compiled, resolved) = compile(store, policy, None);
     let targets = policy.services().try_for_each(|target| {
-        let (name, section) = (&target.object.name, target.section.as_deref());
+        let name = &target.object.name;
+        let section = target.section.as_deref();
         if let Some(older) =
             oldest(store, name, section).filter(|oldest| !Arc::ptr_eq(oldest, policy))
         {

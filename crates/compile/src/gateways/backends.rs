@@ -20,7 +20,8 @@ pub(super) fn resolve<'a>(
     route: &GatewayRoute,
     backend: &BackendRef,
 ) -> Result<(ClusterKey, Option<&'a ServicePort>), GatewayProblem> {
-    let (name, port) = (&backend.name, port(store, &route.key(), backend)?);
+    let name = &backend.name;
+    let port = port(store, &route.key(), backend)?;
     let (cluster, number) = route
         .cluster(backend)
         .zip(backend.port)

@@ -181,7 +181,8 @@ pub(super) fn authorities(
         )
     };
     let read = |to: &Referent| {
-        let (kind, name) = (to.authority_kind(), &to.name);
+        let kind = to.authority_kind();
+        let name = &to.name;
         let (pem, field) = if kind == Kind::ConfigMap {
             check_reference(store, owner, to, kind, wrong_kind)?;
             (
@@ -210,7 +211,9 @@ pub(super) fn authorities(
         pem.filter(|pem| parse(pem).is_some())
             .ok_or_else(|| invalid(message()))
     };
-    let (mut all, mut objects, mut resolved) = (String::new(), Vec::new(), Ok(()));
+    let mut all = String::new();
+    let mut objects = Vec::new();
+    let mut resolved = Ok(());
     if references.len() > MAX_BUNDLES {
         let message = format!("caCertificateRefs has more than {MAX_BUNDLES} entries.");
         return without_authorities(invalid(message));

@@ -255,7 +255,8 @@ impl GatewayState {
                 "Dropped Rule {index}: {problem}. Its requests for backend {name} get 500."
             ))
         });
-        let (oversize, own_closure) = (self.oversize(route), closure_of(route, store, settings));
+        let oversize = self.oversize(route);
+        let own_closure = closure_of(route, store, settings);
         let has_valid_rule = route.rules.iter().any(|rule| {
             let has_backend =
                 rule.backends.is_empty() || rule.backends.iter().any(|it| it.unsupported.is_none());

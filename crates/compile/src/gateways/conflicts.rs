@@ -27,7 +27,8 @@ pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
                 .push(index);
         }
     }
-    let (mut conflicts, mut overlaps) = (BTreeMap::new(), Vec::new());
+    let mut conflicts = BTreeMap::new();
+    let mut overlaps = Vec::new();
     for indexes in by_site.values() {
         let on_site: Vec<_> = indexes
             .iter()
@@ -158,7 +159,8 @@ impl<'a> Rivals<'a> {
 
 /// `field` is the one in which the listeners would have to differ.
 fn advice(checked: &CheckedListener, rival: &CheckedListener, field: &str) -> String {
-    let (own, other) = (&checked.id.parent, &rival.id.parent);
+    let own = &checked.id.parent;
+    let other = &rival.id.parent;
     if own == other || own.0 != Kind::Gateway || other.0 != Kind::Gateway {
         return format!("Use another {field}, or attach the routes to that listener.");
     }

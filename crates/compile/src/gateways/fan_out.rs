@@ -42,7 +42,8 @@ impl FanOut {
         store: &Store,
         costs: Vec<(&ObjectKey, Option<Copies>)>,
     ) -> Vec<ObjectKey> {
-        let (before, mut namespaces) = (self.clone(), BTreeSet::new());
+        let before = self.clone();
+        let mut namespaces = BTreeSet::new();
         for (key, cost) in costs {
             if self.charge(key, cost) {
                 namespaces.insert(&key.1.namespace);
@@ -94,7 +95,9 @@ impl FanOut {
             |(key, cost)| Some((store.file_of(key)?, store.gateways().route(key)?, key, cost));
         let mut routes: Vec<(_, _, _, &Copies)> = all.filter_map(in_file).collect();
         routes.sort_by_key(|(_, route, key, _)| (route.owner.age_order(), key.0));
-        let (mut rooms, mut closed, mut full) = (HashMap::new(), HashSet::new(), HashSet::new());
+        let mut rooms = HashMap::new();
+        let mut closed = HashSet::new();
+        let mut full = HashSet::new();
         let mut beyond = OrdMap::new();
         for (file, _, key, cost) in routes {
             let share = (file, &key.1.namespace);

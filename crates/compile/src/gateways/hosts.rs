@@ -57,7 +57,8 @@ impl Compiled {
         } = self;
         let mut routes = RouteBuilder::new(store, snapshot);
         let mut reserved = Vec::new();
-        let (mut contested, unattached) = (Vec::new(), state.unattached.clone());
+        let mut contested = Vec::new();
+        let unattached = state.unattached.clone();
         // All are cleared first: if a listener changes, the hostname of a route can move to another host.
         let cleared: Vec<_> = dirty
             .hosts
@@ -199,7 +200,8 @@ impl HostBuilder<'_, '_> {
         host: &HostPattern,
         attachments: &[Arc<Attachment>],
     ) -> HostState {
-        let (parents, settings) = (state.parents.clone(), &self.snapshot.settings);
+        let parents = state.parents.clone();
+        let settings = &self.snapshot.settings;
         let mut outcome = HostState::default();
         for cession in
             listener_precedence::cessions(&parents, &state.by_hostname, host, attachments)
@@ -298,7 +300,8 @@ impl HostBuilder<'_, '_> {
         oldest: &Attachment,
         attachments: &[Arc<Attachment>],
     ) -> Option<&'i Arc<RouteSet>> {
-        let (host, claims) = (ingresses.host, sharing::claims(ingresses));
+        let host = ingresses.host;
+        let claims = sharing::claims(ingresses);
         let routes = || attachments.iter().map(|it| &it.route.owner);
         let keeper = sharing::keeper(&claims, parent, oldest, attachments);
         if let Some(keeper) = keeper {

@@ -34,7 +34,9 @@ impl Compiled {
         let client = parent
             .filter(|it| key.1 == *it.gateway_name())
             .map(|it| (None, &it.gateway.client_certificate));
-        let (mut last_good, mut diagnostics, mut recheck_at) = (Vec::new(), Vec::new(), None);
+        let mut last_good = Vec::new();
+        let mut diagnostics = Vec::new();
+        let mut recheck_at = None;
         for (id, certificates) in listeners.chain(client) {
             let served = certificates.served.iter();
             let is_unsettled = served

@@ -44,7 +44,8 @@ pub(super) fn cessions<'a>(
         return Vec::new();
     }
     let on = |id: &'a Arc<ListenerId>| attachments.iter().filter(move |it| it.listener == *id);
-    let (mut holders, mut cessions) = (Vec::<(&Parent, &CheckedListener)>::new(), Vec::new());
+    let mut holders = Vec::<(&Parent, &CheckedListener)>::new();
+    let mut cessions = Vec::new();
     // The widest hostname first.
     for (parent, listener) in by_hostname
         .into_iter()

@@ -188,7 +188,8 @@ pub(super) fn check_set(
     parents: &Parents,
     name: &ObjectName,
 ) -> Option<Parent> {
-    let (store, inherited) = (gate.store, &Inherited::new());
+    let store = gate.store;
+    let inherited = &Inherited::new();
     let set = store.gateways().listener_set(name)?;
     let gateway = parents.get(&(Kind::Gateway, set.parent.name.clone()))?;
     let checker = Checker {
@@ -228,7 +229,8 @@ impl Checker<'_> {
         class: &GatewayClass,
         addresses: &mut AddressPool<'_>,
     ) -> Vec<(ObjectKey, Parent)> {
-        let (store, name) = (self.store, &spec.metadata.name);
+        let store = self.store;
+        let name = &spec.metadata.name;
         let key = (Kind::Gateway, name.clone());
         let accepted = check_class(class)
             .and(without_parameters(
@@ -251,7 +253,8 @@ impl Checker<'_> {
             client_certificate: client_certificate.unwrap_or(Certificates::NONE),
             for_routes: self.for_routes(spec),
         });
-        let (object, mut clients) = (owner(Kind::Gateway, &spec.metadata), BTreeMap::new());
+        let object = owner(Kind::Gateway, &spec.metadata);
+        let mut clients = BTreeMap::new();
         let own = self.parent(
             object,
             spec.generation,
@@ -291,7 +294,8 @@ impl Checker<'_> {
         of: &Parent,
         clients: &mut BTreeMap<u16, Arc<Clients>>,
     ) -> Parent {
-        let (own, other) = (&of.gateway_name().namespace, &set.metadata.name.namespace);
+        let own = &of.gateway_name().namespace;
+        let other = &set.metadata.name.namespace;
         let accepted = if self
             .store
             .allows_namespace(&of.gateway.spec.sets, own, other)
@@ -383,10 +387,8 @@ impl Checker<'_> {
         listener.for_routes = gateway.for_routes.clone();
         listener.check_certificates(served);
         if !spec.filters.is_empty() {
-            let (tls, client_certificate) = (
-                &mut *self.tls.borrow_mut(),
-                gateway.client_certificate.first(),
-            );
+            let tls = &mut *self.tls.borrow_mut();
+            let client_certificate = gateway.client_certificate.first();
             let mut services = AuthServices {
                 store,
                 snapshot,

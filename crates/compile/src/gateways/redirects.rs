@@ -16,10 +16,8 @@ pub(super) fn compile(
     listener: &CheckedListener,
 ) -> Option<Arc<Redirect>> {
     let filter = filters.redirect.as_ref()?;
-    let (host, path) = (
-        filter.host.as_deref(),
-        filter.path.as_ref().map(|path| path.for_match(matched)),
-    );
+    let host = filter.host.as_deref();
+    let path = filter.path.as_ref().map(|path| path.for_match(matched));
     let location = match filter.is_https {
         Some(is_https) => Location::with_scheme(is_https, host, filter.port, path),
         None => {

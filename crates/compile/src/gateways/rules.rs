@@ -207,13 +207,11 @@ impl<'a> RouteBuilder<'a> {
             .trim_start_matches("(?i:")
             .replace("\\.", ".")
             .replace("\\-", "-");
-        let (effects, path) = (
-            route.effects(),
-            RulePath {
-                text,
-                pattern: matched.pattern.as_ref(),
-            },
-        );
+        let effects = route.effects();
+        let path = RulePath {
+            text,
+            pattern: matched.pattern.as_ref(),
+        };
         let of_gateway = target.listener.for_routes.as_ref();
         let effects = &of_gateway.map_or_else(
             || effects.clone(),
@@ -276,7 +274,8 @@ impl<'a> RouteBuilder<'a> {
         let Some(first) = rule.filters.auth.first() else {
             return Some(());
         };
-        let (store, snapshot) = (self.store, self.snapshot);
+        let store = self.store;
+        let snapshot = self.snapshot;
         let mut services = AuthServices {
             store,
             snapshot,

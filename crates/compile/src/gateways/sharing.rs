@@ -55,7 +55,8 @@ pub(super) fn keeper<'a>(
     oldest: &Attachment,
     attachments: &[Arc<Attachment>],
 ) -> Option<&'a Arc<RouteSet>> {
-    let (first, route) = (claims.first()?, &oldest.route.owner);
+    let first = claims.first()?;
+    let route = &oldest.route.owner;
     // `prefer-gateway-api` moves a host to the other API, not to another namespace.
     let is_migration = attachments
         .iter()

@@ -22,7 +22,8 @@ impl GatewayState {
         snapshot: &Snapshot,
         changed: &HashSet<ObjectName>,
     ) -> Option<Vec<(ObjectKey, Option<Parent>)>> {
-        let (mut sets, mut taken) = (Vec::new(), BTreeSet::new());
+        let mut sets = Vec::new();
+        let mut taken = BTreeSet::new();
         for name in changed {
             let key = (Kind::ListenerSet, name.clone());
             let mut new = parents::check_set(gate, snapshot, &self.parents, name);
@@ -61,7 +62,8 @@ impl GatewayState {
         if !self.occupancy.admits(listener) {
             return None;
         }
-        let (name, mut overlaps) = (listener.spec.host.to_string(), false);
+        let name = listener.spec.host.to_string();
+        let mut overlaps = false;
         let ids = self.by_hostname.covering(Some(&name)).flatten();
         for id in
             ids.filter(|id| id.parent.0 != Kind::ListenerSet || !changed.contains(&id.parent.1))

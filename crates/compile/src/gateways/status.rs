@@ -44,7 +44,8 @@ impl Compiled {
     }
 
     pub(super) fn update_status(&mut self, store: &Store, before: &Parents, dirty: &Dirty) {
-        let (mut gateways, mut tls_policies) = (BTreeSet::new(), dirty.tls_policies.clone());
+        let mut gateways = BTreeSet::new();
+        let mut tls_policies = dirty.tls_policies.clone();
         for key in &dirty.parents {
             let [old, new] = [before, &self.gateways.parents]
                 .map(|all| Some(all.get(key)?.gateway_name().clone()));
@@ -86,7 +87,8 @@ impl Compiled {
         old: Option<&ObjectName>,
         new: Option<&ObjectName>,
     ) {
-        let (state, name) = (&mut self.gateways, &key.1);
+        let state = &mut self.gateways;
+        let name = &key.1;
         let assessment = state
             .parents
             .get(key)
@@ -150,7 +152,8 @@ impl Compiled {
         key: &ObjectKey,
         last: &mut Option<Arc<RouteAssessment>>,
     ) {
-        let (route, object) = (store.gateways().route(key), ObjectRef::new(key.0, &key.1));
+        let route = store.gateways().route(key);
+        let object = ObjectRef::new(key.0, &key.1);
         let assessment = route.map(|route| {
             self.gateways
                 .route_assessment(store, &self.snapshot.settings, route)
@@ -229,7 +232,8 @@ impl Compiled {
             .iter()
             .filter_map(|it| self.gateways.parents.get(&it.listener.parent));
         let closure = parents.find_map(|it| it.gateway.for_routes.as_ref()?.http_restriction())?;
-        let (name, gateway) = (closure.cause.name(), closure.object);
+        let name = closure.cause.name();
+        let gateway = closure.object;
         let message = format!(
             "The annotation {name} of {gateway} requires HTTP, so connections are closed: use another Gateway."
         );
@@ -276,10 +280,8 @@ impl Compiled {
             })
         };
         let unenforced = unenforced.map(|(name, problem)| {
-            let (field, message) = (
-                field_of(name, &[], OWN_PREFIX),
-                format!("{problem}: remove the annotation."),
-            );
+            let field = field_of(name, &[], OWN_PREFIX);
+            let message = format!("{problem}: remove the annotation.");
             Diagnostic::new(
                 Severity::Error,
                 set.object(),
@@ -304,7 +306,8 @@ impl Compiled {
     }
 
     fn update_policy_status(&mut self, store: &Store, name: &ObjectName) {
-        let (objects, state) = (store.gateways(), &self.gateways);
+        let objects = store.gateways();
+        let state = &self.gateways;
         let assessment = objects.tls_policy(name).map(|policy| {
             let services: BTreeSet<_> = policy
                 .services()

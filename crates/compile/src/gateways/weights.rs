@@ -19,7 +19,8 @@ pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> Route
         .filter(|(backend, leg)| backend.weight > 0 || leg.policy.affinity.is_some());
     let mut legs: Vec<_> = legs.map(|(backend, leg)| (backend.weight, leg)).collect();
     let total = legs.iter().map(|(weight, _)| u64::from(*weight)).sum();
-    let (mut start, mut repetitions) = (0, HashMap::new());
+    let mut start = 0;
+    let mut repetitions = HashMap::new();
     for (weight, leg) in &mut legs {
         if let (Some(_), RouteAction::Forward(cluster)) = (&leg.policy.affinity, &leg.action) {
             let repetition = *repetitions

@@ -79,7 +79,8 @@ impl HostWide {
 }
 
 fn lifting_annotation(host: &Snippet, guest: &RouteSet) -> Option<&'static str> {
-    let (effects, has_rules) = (&guest.effects, !host.access.is_empty());
+    let effects = &guest.effects;
+    let has_rules = !host.access.is_empty();
     let has_own_pages = effects.errors.statuses.is_some() && effects.backend.fallback.is_some();
     let options = [
         (

@@ -34,7 +34,8 @@ impl<'a> Hosts<'a> {
         claims: &PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) -> Canaries<'a> {
-        let (mut canaries, is_nginx) = (Canaries::default(), self.is_nginx());
+        let mut canaries = Canaries::default();
+        let is_nginx = self.is_nginx();
         let host = ingresses.host;
         for &set in &ingresses.canaries {
             let Role::Canary(rules) = &set.role else {

@@ -48,11 +48,13 @@ impl<'a> Hosts<'a> {
         syntax: &Syntax<'_>,
         found: &mut Vec<Diagnostic>,
     ) -> PathClaims<'a> {
-        let (mut claims, is_nginx) = (PathClaims::default(), self.is_nginx());
+        let mut claims = PathClaims::default();
+        let is_nginx = self.is_nginx();
         // The other possible meaning of paths with an unclear type, used if no other rule has them.
         let mut uncertain = PathClaims::default();
         let mut refusals = Vec::new();
-        let (host, mut sets) = (ingresses.host, ingresses.sets.clone());
+        let host = ingresses.host;
+        let mut sets = ingresses.sets.clone();
         // A set that may be a canary must not take a path from another set of its namespace.
         let is_doubtful = |set: &RouteSet| {
             set.role == Role::Unreadable
@@ -210,7 +212,8 @@ impl<'a> Hosts<'a> {
             return;
         }
         let served = self.serving(ingresses, claims);
-        let (mut closing, mut allowance) = (Vec::new(), Allowance::default());
+        let mut closing = Vec::new();
+        let mut allowance = Allowance::default();
         let mut texts = HashMap::<_, Vec<_>>::default();
         for (kind, text, claim) in served
             .entries()

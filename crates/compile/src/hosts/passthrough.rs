@@ -147,7 +147,8 @@ impl Hosts<'_> {
                     message,
                 ));
             }
-            let (route, proxy_header) = (route.clone(), stated.proxy_header);
+            let route = route.clone();
+            let proxy_header = stated.proxy_header;
             result = Some(Arc::new(Passthrough {
                 route,
                 proxy_header,

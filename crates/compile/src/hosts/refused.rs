@@ -40,7 +40,8 @@ impl<'a> Hosts<'a> {
         let route = match self.refused.get(&Identity::of(set)) {
             Some(route) => route.clone(),
             None => {
-                let (host, options) = (&HostPattern::Any, &HostWide::default());
+                let host = &HostPattern::Any;
+                let options = &HostWide::default();
                 let shared = SharedByRoutes {
                     host,
                     options,

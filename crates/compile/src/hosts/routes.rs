@@ -126,15 +126,14 @@ impl<'a> Hosts<'a> {
             }
             _ => effects.clone(),
         };
-        let (exempted, is_nginx) = (
-            RulePath {
-                text: path,
-                pattern,
-            },
-            self.is_nginx(),
-        );
+        let exempted = RulePath {
+            text: path,
+            pattern,
+        };
+        let is_nginx = self.is_nginx();
         let (mut policy, own_refusal) = self.policies.for_path(effects, exempted, is_nginx);
-        let (owner, derived) = (claim.set.name(), &self.policies.derived);
+        let owner = claim.set.name();
+        let derived = &self.policies.derived;
         let own_refusal = own_refusal.or(common.options.inherit_backend_tls(
             effects,
             self.store,
@@ -189,7 +188,8 @@ impl<'a> Hosts<'a> {
             .backend
             .by_service
             .unwrap_or(self.settings.service_upstream);
-        let (mut policy, derived) = (main.policy.clone(), &self.policies.derived);
+        let mut policy = main.policy.clone();
+        let derived = &self.policies.derived;
         if !canary.rules.sticky {
             let change = Change::Affinity(effects.affinity.as_ref().map(Identity::of));
             derived.change(&mut policy, change, |policy| {

@@ -50,10 +50,8 @@ impl Selections {
             let Some(((key, value), first)) = rarest.zip(policies.first()) else {
                 continue;
             };
-            let (first, group) = (
-                first.name.clone().into(),
-                set.group(policies.iter().cloned()),
-            );
+            let first = first.name.clone().into();
+            let group = set.group(policies.iter().cloned());
             let selection = Arc::new(Selection {
                 first,
                 group,

@@ -127,7 +127,8 @@ impl TargetedPolicy {
                     .filter_map(|rule| compiler.group(rule))
                     .collect(),
             };
-            let (name, dry_run) = (policy.metadata.name.clone(), policy.dry_run);
+            let name = policy.metadata.name.clone();
+            let dry_run = policy.dry_run;
             Arc::new(Authorization {
                 name,
                 scope: Scope::WorkloadSelector,

@@ -40,10 +40,8 @@ impl Authentications {
             objects.outdated(),
         ));
         for object in objects.active() {
-            let (name, rules) = (
-                &object.metadata.name,
-                compile(object, store, settings, found),
-            );
+            let name = &object.metadata.name;
+            let rules = compile(object, store, settings, found);
             let key = (Kind::RequestAuthentication, name);
             for target in Target::all_of(&settings.mesh_root_namespace, key, &object.targets, found)
             {

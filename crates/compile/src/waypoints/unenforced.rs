@@ -56,7 +56,8 @@ impl Compiled {
         let classes: BTreeSet<_> = classes.map(|class| &*class.metadata.name.name).collect();
         let mut found = Vec::new();
         for gateway in store.gateways().gateways() {
-            let (name, class) = (&gateway.metadata.name, gateway.class.as_str());
+            let name = &gateway.metadata.name;
+            let class = gateway.class.as_str();
             if classes.contains(class) && !self.waypoints.0.contains_key(name) {
                 let targets = [
                     Target::Gateway(name.clone()),

@@ -45,7 +45,8 @@ pub async fn serve<F, B>(
     let opened = Instant::now();
     let mut draining = stop.clone();
     let service = service_fn(move |request| {
-        let (answer, stop) = (answer(request), stop.clone());
+        let answer = answer(request);
+        let stop = stop.clone();
         async move {
             let mut response = answer.await;
             if is_stopped(&stop)

@@ -91,7 +91,8 @@ impl Attempt {
             .congestion_controller_factory(Arc::new(congestion))
             .max_idle_timeout(limits.idle_timeout.try_into().ok())
             .datagram_receive_buffer_size(None);
-        let (router, mut config) = (&self.router, self.router.config.clone());
+        let router = &self.router;
+        let mut config = self.router.config.clone();
         config.transport_config(transport.into());
         let accepted = router.with_buffer(|quic, buffer| {
             quic.accept(*incoming, Instant::now(), buffer, Some(config.into()))

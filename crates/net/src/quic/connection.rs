@@ -241,7 +241,8 @@ impl QuicConnection {
 
     /// Sends CONNECTION_CLOSE with the first reason, and aborts all streams.
     pub fn close(&mut self, code: u32, reason: &'static str) {
-        let (mut state, now) = (self.state.borrow_mut(), Instant::now());
+        let mut state = self.state.borrow_mut();
+        let now = Instant::now();
         state
             .quic
             .close(now, code.into(), Bytes::from_static(reason.as_bytes()));

@@ -85,7 +85,8 @@ impl QuicEndpoint {
             number,
             secret,
         } = socket;
-        let (socket, ids) = (Socket::new(socket)?, Ids(number));
+        let socket = Socket::new(socket)?;
+        let ids = Ids(number);
         let reset_key = hmac::Key::new(hmac::HMAC_SHA256, secret.derive(b"reset").as_ref());
         let token_key =
             hkdf::Prk::new_less_safe(hkdf::HKDF_SHA256, secret.derive(b"token").as_ref());

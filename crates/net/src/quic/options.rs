@@ -26,10 +26,8 @@ pub fn disable_receive_offload(socket: &UdpSocket) -> io::Result<()> {
 }
 
 fn set<T>(socket: &UdpSocket, level: c_int, name: c_int, value: &T) -> io::Result<()> {
-    let (pointer, length) = (
-        std::ptr::from_ref(value).cast(),
-        size_of::<T>() as socklen_t,
-    );
+    let pointer = std::ptr::from_ref(value).cast();
+    let length = size_of::<T>() as socklen_t;
     // SAFETY: `value` is valid for `length` bytes. The kernel only reads it, and keeps no pointer.
     #[allow(unsafe_code)]
     let result = unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, pointer, length) };

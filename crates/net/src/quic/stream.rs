@@ -86,7 +86,9 @@ impl RecvStream {
         }
         let mut stream = state.quic.recv_stream(self.id);
         let mut chunks = stream.read(true).map_err(|_| Aborted)?;
-        let (mut first, mut others, mut room) = (Bytes::new(), Vec::new(), MAX_READ);
+        let mut first = Bytes::new();
+        let mut others = Vec::new();
+        let mut room = MAX_READ;
         while room > 0 && !self.is_finished {
             match chunks.next(room) {
                 Ok(Some(chunk)) => {

@@ -24,8 +24,8 @@ pub struct ReceiveWindow {
 
 impl ReceiveWindow {
     pub fn new(limits: &TransportLimits, total: TotalGrowth) -> Self {
-        let (initial, stream_window) =
-            (limits.connection_window.into(), limits.stream_window.into());
+        let initial = limits.connection_window.into();
+        let stream_window = limits.stream_window.into();
         Self {
             initial,
             stream_window,

@@ -39,7 +39,8 @@ pub(super) fn configured(api: &Api) -> ApiServerAddresses {
 
 /// Follows the Service of the API server, if its namespace is watched.
 pub(super) fn update(addresses: &ApiServerAddresses, store: &Store) {
-    let (name, mut listed) = (ObjectName::new("default", "kubernetes"), Vec::new());
+    let name = ObjectName::new("default", "kubernetes");
+    let mut listed = Vec::new();
     if let Some(service) = store.service(&name) {
         for port in &service.ports {
             listed.extend(

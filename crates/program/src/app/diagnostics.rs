@@ -132,7 +132,8 @@ fn log_new(new: &[&Diagnostic]) {
         let file = diagnostic.file.as_ref().map(|file| file.to_string_lossy());
         let file = file.as_deref();
         let field = Some(diagnostic.field.as_str()).filter(|field| !field.is_empty());
-        let (reason, message) = (diagnostic.reason.as_str(), in_one_line(&diagnostic.message));
+        let reason = diagnostic.reason.as_str();
+        let message = in_one_line(&diagnostic.message);
         match diagnostic.severity {
             Severity::Error => {
                 tracing::error!(target: IN_BULK, object, field, file, reason, "{message}")
@@ -164,7 +165,8 @@ fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
         .filter(|diagnostic| is_logged(diagnostic) && !still.contains(&subject(diagnostic)));
     for diagnostic in first_in_turns(resolved.copied()) {
         let object = diagnostic.object.as_ref().map(tracing::field::display);
-        let (reason, message) = (diagnostic.reason.as_str(), in_one_line(&diagnostic.message));
+        let reason = diagnostic.reason.as_str();
+        let message = in_one_line(&diagnostic.message);
         tracing::info!(target: IN_BULK, object, reason, "resolved: {message}");
     }
 }

@@ -68,7 +68,8 @@ impl Control {
             .map(Lingering::elapsed)
             .unwrap_or_default();
         let limit = self.settings.worker_shutdown_timeout.saturating_sub(spent);
-        let (ca, cluster) = (self.ca.take(), self.cluster.take());
+        let ca = self.ca.take();
+        let cluster = self.cluster.take();
         let issuers = std::mem::take(&mut self.issuers);
         let stats = self.workers.stats.clone();
         let connections = || stats.iter().map(|worker| worker.connections.get()).sum();

@@ -70,7 +70,8 @@ impl Edits {
                 Class::Restart(reason) => reason,
                 Class::Dynamic => return None,
             };
-            let (old, new) = (display(&change.old), display(&change.new));
+            let old = display(&change.old);
+            let new = display(&change.new);
             let message = format!(
                 "the change from {old:?} to {new:?} takes effect with the next generation: {why}"
             );
@@ -215,7 +216,8 @@ fn log_changes(changes: &[SettingChange]) {
         .iter()
         .filter(|change| change.class == Class::Dynamic)
     {
-        let (old, new) = (display(&change.old), display(&change.new));
+        let old = display(&change.old);
+        let new = display(&change.new);
         tracing::info!(key = change.key, old, new, "setting changed");
     }
 }

@@ -239,7 +239,8 @@ impl GateState {
 
     /// Reads what the last run has stored.
     pub fn load(settings: &Settings) -> Self {
-        let (mut state, mut restored) = (Self::default(), Restored::default());
+        let mut state = Self::default();
+        let mut restored = Restored::default();
         let Some(path) = path(settings).filter(|_| settings.keep_objects) else {
             return state;
         };

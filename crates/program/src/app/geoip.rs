@@ -32,10 +32,8 @@ impl GeoFiles {
     /// Blocks. Puts the databases into `settings`, and returns whether the [diagnostics](Self::diagnostics) have changed.
     /// With `state_dir`, the last good ones outlive the process.
     pub fn refresh(&mut self, settings: &Settings, state_dir: Option<&Path>) -> bool {
-        let (files, before) = (
-            settings.http_snippet.databases(),
-            Vec::from_iter(self.diagnostics()),
-        );
+        let files = settings.http_snippet.databases();
+        let before = Vec::from_iter(self.diagnostics());
         self.0
             .retain(|path, _| files.iter().any(|file| file.path == *path));
         for file in files {

@@ -140,7 +140,8 @@ impl Control {
     /// # Errors
     /// The stored certificates are unreadable, and the generation that serves now may still have them.
     pub(super) async fn open_issuers(&mut self) -> anyhow::Result<Option<watch::Receiver<Issued>>> {
-        let (settings, issuers) = (&self.settings, &mut self.issuers);
+        let settings = &self.settings;
+        let issuers = &mut self.issuers;
         let report = |error| issuers.problems.push(with_causes(&error));
         issuers.local_ca = settings
             .local_ca
@@ -316,10 +317,8 @@ impl Issuers {
 
     /// Of several objects, one that may use DNS-01 takes precedence.
     fn origin_of(&self, host: &HostPattern, compiled: &Compiled, store: &Store) -> Option<Origin> {
-        let (requesters, acme) = (
-            compiled.certificate_requesters(store, host, now()),
-            self.acme.as_ref(),
-        );
+        let requesters = compiled.certificate_requesters(store, host, now());
+        let acme = self.acme.as_ref();
         let permitted = requesters
             .iter()
             .find(|it| acme.is_some_and(|acme| acme.permits_dns(host, it)));

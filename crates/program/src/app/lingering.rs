@@ -54,10 +54,8 @@ impl Lingering {
         if has_long_request {
             self.last_long = now;
         }
-        let (is_quiet, left) = (
-            now >= self.last_long + QUIET,
-            timeout.saturating_sub(now - self.started),
-        );
+        let is_quiet = now >= self.last_long + QUIET;
+        let left = timeout.saturating_sub(now - self.started);
         match self.retired {
             _ if left <= LAST => Step::Close,
             Some(retired) if is_quiet && now >= retired + LAST_REQUEST => Step::Close,

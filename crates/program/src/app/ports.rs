@@ -100,7 +100,8 @@ impl DynamicPorts {
 
     fn listeners(&self, new: Option<SocketAddr>) -> Vec<SocketRequest> {
         // Supervisors of older versions reject new variants of `Port`, so an existing traffic port is used.
-        let (port, is_shared) = (Port::HttpPort, self.fixed.iter().any(|it| it.is_shared));
+        let port = Port::HttpPort;
+        let is_shared = self.fixed.iter().any(|it| it.is_shared);
         let listener = |address: SocketAddr| SocketRequest {
             port,
             address,
@@ -198,10 +199,8 @@ pub(super) fn port_unavailable(
     address: &SocketAddr,
     message: String,
 ) -> Diagnostic {
-    let (object, field) = (
-        ObjectRef::new(Kind::ConfigMap, config_map),
-        field_of(&address.port().to_string()),
-    );
+    let object = ObjectRef::new(Kind::ConfigMap, config_map);
+    let field = field_of(&address.port().to_string());
     Diagnostic::new(
         Severity::Error,
         object,

@@ -148,10 +148,12 @@ impl Control {
                 .map(|(_, key)| key)
                 .collect(),
         );
-        let (added, sent) = (&self.settings.add_headers, &self.settings.proxy_set_headers);
+        let added = &self.settings.add_headers;
+        let sent = &self.settings.proxy_set_headers;
         self.store.set_header_maps([added.as_ref(), sent.as_ref()]);
         self.store.set_snippet_settings(&self.settings);
-        let (changes, now) = (self.store.take_changes(), now());
+        let changes = self.store.take_changes();
+        let now = now();
         if !self.compiled.is_current(&changes, &self.settings, now) {
             let first = self.compiled.snapshot.revision == 0;
             let next = compile(&self.store, &changes, &self.settings, &self.compiled, now);
@@ -192,10 +194,8 @@ impl Control {
                 .for_each(|it| self.take(it));
         }
         if let Some(Cluster { outbox, .. }) = &self.cluster {
-            let (policies, gateways) = (
-                self.compiled.policies(),
-                self.compiled.gateway_assessments(),
-            );
+            let policies = self.compiled.policies();
+            let gateways = self.compiled.gateway_assessments();
             outbox.compiled(&self.store, &self.settings, &changes, policies, gateways);
         }
     }

@@ -86,7 +86,8 @@ impl<'a> NewCertificates<'a> {
         host: &'a HostPattern,
         user: Option<ObjectRef>,
     ) {
-        let (certificate, old) = (&*new.certificate, old.iter().map(|it| &*it.certificate));
+        let certificate = &*new.certificate;
+        let old = old.iter().map(|it| &*it.certificate);
         if old
             .clone()
             .any(|it| it.pair.digest == certificate.pair.digest)
@@ -117,7 +118,8 @@ impl<'a> NewCertificates<'a> {
         } in replaced.clone().take(MAX_IN_BULK)
         {
             let secret = certificate.secret.as_ref().map(tracing::field::display);
-            let (serial, not_after) = (&*certificate.pair.serial, not_after(certificate));
+            let serial = &*certificate.pair.serial;
+            let not_after = not_after(certificate);
             tracing::info!(target: IN_BULK, secret, %host, hosts, serial, not_after, "certificate replaced");
         }
         if let Some(more) = replaced

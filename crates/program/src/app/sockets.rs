@@ -33,7 +33,9 @@ impl Sockets {
         let count = worker_count(settings);
         let listeners = listeners(settings, count);
         let mut workers: Vec<Vec<WorkerListener>> = (0..count).map(|_| Vec::new()).collect();
-        let (mut admin, mut webhook, mut ca) = (Vec::new(), None, Listeners::default());
+        let mut admin = Vec::new();
+        let mut webhook = None;
+        let mut ca = Listeners::default();
         for (listener, sockets) in listeners.iter().zip(link.listen(listeners.clone())?) {
             let kind = match listener.port {
                 Port::HttpPort => ListenerKind::Http,

@@ -84,7 +84,8 @@ impl Stapler {
             observe,
             ..Environment::system()
         };
-        let (cache, settings) = (self.cache.clone(), self.settings.clone());
+        let cache = self.cache.clone();
+        let settings = self.settings.clone();
         tokio::task::spawn_local(run(environment, cache, settings, inbox, outbox));
         tokio::task::spawn_local(collect_batches(events, batches));
     }
@@ -125,7 +126,8 @@ impl Stapler {
                 issuer,
                 ..
             } = wanted(certificate)?;
-            let (cache, issuer) = (self.cache.as_ref(), issuer?);
+            let cache = self.cache.as_ref();
+            let issuer = issuer?;
             let stored = cache
                 .map(|cache| cache.recall(&fingerprint, &leaf, &issuer, now))
                 .unwrap_or_default();

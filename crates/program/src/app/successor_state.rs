@@ -101,13 +101,11 @@ impl SuccessorState {
     }
 
     fn from_json(text: &[u8]) -> Option<Self> {
-        let (mut state, mut known) = (
-            Self {
-                is_sent: true,
-                ..Self::default()
-            },
-            Default::default(),
-        );
+        let mut state = Self {
+            is_sent: true,
+            ..Self::default()
+        };
+        let mut known = Default::default();
         for entry in serde_json::from_slice::<Vec<Entry>>(text).ok()? {
             state.manifests.extend(entry.manifest.map(|it| LastGood {
                 path: it.path,
@@ -278,7 +276,8 @@ impl Entry {
     /// Returns `None` if the path is not valid UTF-8.
     fn of_manifest(manifest: &LastGood) -> Option<Self> {
         manifest.path.to_str()?;
-        let (path, text) = (manifest.path.clone(), manifest.text.to_string().into());
+        let path = manifest.path.clone();
+        let text = manifest.text.to_string().into();
         Some(Self {
             manifest: Some(Manifest { path, text }),
             ..Self::default()

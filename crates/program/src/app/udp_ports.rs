@@ -26,7 +26,8 @@ pub(super) struct UdpPorts {
 
 impl UdpPorts {
     pub fn follow(&mut self, snapshot: &Snapshot, settings: &Settings, workers: &Workers) {
-        let (services, listeners) = (&snapshot.streams.udp, &snapshot.udp_listeners.0);
+        let services = &snapshot.streams.udp;
+        let listeners = &snapshot.udp_listeners.0;
         let is_served = |address: &SocketAddr| {
             listeners.contains_key(address)
                 || services.contains_key(&address.port())
@@ -86,10 +87,8 @@ impl UdpPorts {
             .keys()
             .map(|address| (*address, outcome(address)))
             .collect();
-        let (before, current) = (
-            std::mem::replace(&mut self.reported, current),
-            &self.reported,
-        );
+        let before = std::mem::replace(&mut self.reported, current);
+        let current = &self.reported;
         let changed = before
             .keys()
             .chain(current.keys())

@@ -70,7 +70,8 @@ impl Control {
             outbox.diagnosed(&diagnostics);
         }
         if self.handover.serving {
-            let (snapshot, report) = (self.workers.shared.load(), self.compiled.report.clone());
+            let snapshot = self.workers.shared.load();
+            let report = self.compiled.report.clone();
             let inventory = self.admin.inventory.clone();
             let configuration = Configuration {
                 last_addresses: Some(self.workers.last_addresses.clone()),

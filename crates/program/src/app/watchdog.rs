@@ -38,8 +38,10 @@ fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
     let Some(mut marks) = MarkWatch::new() else {
         return;
     };
-    let (probe, limit) = (MemoryProbe::open(), memory::limit());
-    let (mut last, mut silence) = (Instant::now(), Duration::ZERO);
+    let probe = MemoryProbe::open();
+    let limit = memory::limit();
+    let mut last = Instant::now();
+    let mut silence = Duration::ZERO;
     loop {
         let elapsed = std::mem::replace(&mut last, Instant::now())
             .elapsed()

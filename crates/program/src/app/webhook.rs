@@ -87,10 +87,8 @@ impl Control {
             return;
         };
         let Cluster { api, outbox } = cluster;
-        let (settings, namespace) = (
-            self.followers.settings.subscribe(),
-            outbox.namespace().to_owned(),
-        );
+        let settings = self.followers.settings.subscribe();
+        let namespace = outbox.namespace().to_owned();
         let mut certificate = match CertificateFiles::new(&self.settings) {
             Some(certificate_files) => Certificate::CertificateFiles(certificate_files),
             None => {
@@ -99,7 +97,8 @@ impl Control {
                 Certificate::Issued(Box::new(identity))
             }
         };
-        let (reviews, stop) = (self.webhook.sender.clone(), self.webhook.stop.subscribe());
+        let reviews = self.webhook.sender.clone();
+        let stop = self.webhook.stop.subscribe();
         let options = AnnotationOptions::new(&self.settings);
         // After a restart the pod is ready already.
         let is_starting = self.webhook.is_starting.clone();

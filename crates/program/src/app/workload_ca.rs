@@ -140,7 +140,8 @@ impl WorkloadCa {
             listen::start(socket).context("cannot listen on the port of the workload CA")?;
         }
         let runtime = runtime::current_thread()?;
-        let (mut sockets, problem) = (std::mem::take(&mut self.sockets), self.problem.clone());
+        let mut sockets = std::mem::take(&mut self.sockets);
+        let problem = self.problem.clone();
         let shared = self.shared.clone();
         let mut stop = self.stop.subscribe();
         let work = move || {

@@ -51,7 +51,8 @@ pub(super) fn translated(mut arguments: Vec<OsString>) -> Vec<OsString> {
 
 /// Adds `--cluster`, and moves the flags behind the command, because kubectl accepts them anywhere.
 fn of_plugin(arguments: Vec<OsString>) -> Vec<OsString> {
-    let (mut command, mut rest) = (Vec::new(), Vec::new());
+    let mut command = Vec::new();
+    let mut rest = Vec::new();
     let mut words = arguments.iter().skip(1).cloned();
     while let Some(word) = words.next() {
         match (word.to_str().unwrap_or_default(), command.as_slice()) {

@@ -173,10 +173,8 @@ fn verdicts(answer: &Value, colors: bool) -> Text {
         ..
     } in certificates(answer)
     {
-        let (crl, ari) = (
-            revocation.crl.unwrap_or_default(),
-            revocation.ari.unwrap_or_default(),
-        );
+        let crl = revocation.crl.unwrap_or_default();
+        let ari = revocation.ari.unwrap_or_default();
         let details = [
             crl.reason,
             ari.explanation_url,
@@ -283,7 +281,8 @@ fn expiry(certificate: &Certificate, now: OffsetDateTime) -> Cell {
     let Some(end) = time(&certificate.expires).or_else(|| time(&certificate.not_after)) else {
         return "".into();
     };
-    let (date, left) = (end.date(), end - now);
+    let date = end.date();
+    let left = end - now;
     if end < now {
         return Cell::new(format!("{date} (expired)"), Tone::Bad);
     }

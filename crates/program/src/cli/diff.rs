@@ -123,7 +123,8 @@ fn compare(old: &Path, new: &Path) -> Result<Report, DiffError> {
         ),
         (true, true) => {
             let folders = (Folder::read(old)?, Folder::read(new)?);
-            let (before, after) = (folder_settings(&folders.0)?, folder_settings(&folders.1)?);
+            let before = folder_settings(&folders.0)?;
+            let after = folder_settings(&folders.1)?;
             let settings = before.diff(&after);
             certificates = certificates::problems((old, before), (new, after))
                 .map_err(DiffError::Certificates)?;

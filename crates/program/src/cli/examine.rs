@@ -59,7 +59,8 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
         }
         store.apply(event);
     }
-    let (settings, now) = (Arc::new(settings), clock::now());
+    let settings = Arc::new(settings);
+    let now = clock::now();
     let empty = Compiled::empty(&settings, &Tickets::new(settings.ssl_session_timeout)?, now)?;
     let changes = store.take_changes();
     let compiled = compile(&store, &changes, &settings, &empty, now);

@@ -64,7 +64,8 @@ impl ExplainArgs {
 fn table(answer: &Value) -> Text {
     let mut table = Table::new(["STEP", "STATE", "WHAT HAPPENS"]);
     for step in list(answer, "steps") {
-        let (text, object) = (string(step, "text"), string(step, "object"));
+        let text = string(step, "text");
+        let object = string(step, "object");
         let text = if text.contains(object) {
             text.to_owned()
         } else {

@@ -74,7 +74,8 @@ fn table(answer: &Value) -> Text {
         "ACCESS",
     ]);
     for host in list(answer, "hosts") {
-        let (name, endpoints) = (string(host, "host"), &host["endpoints"]);
+        let name = string(host, "host");
+        let endpoints = &host["endpoints"];
         let rate = |key| host[key].as_f64().unwrap_or_default();
         table.add([
             match number(host, "more") {

@@ -170,7 +170,8 @@ impl MigrateArgs {
         } else {
             Input::Folders(self.paths.clone())
         };
-        let (class, controller) = (self.ingress_class.clone(), self.controller_class.clone());
+        let class = self.ingress_class.clone();
+        let controller = self.controller_class.clone();
         let installation = Installation::read(&input, values, class, controller).await?;
         let policies = match &input {
             Input::Cluster(api) => policies::in_cluster(api).await,

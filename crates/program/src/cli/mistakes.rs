@@ -180,7 +180,8 @@ fn about_value(flag: &str, value: &str) -> Option<String> {
 
 /// A warning about a path of `serve` or `check` that is something other than manifests.
 pub fn about_path(path: &Path) -> Option<String> {
-    let (name, exists) = (path.to_str()?, path.exists());
+    let name = path.to_str()?;
+    let exists = path.exists();
     let advice = if let Some(advice) = habits::file(path).filter(|_| !path.is_dir()) {
         advice
     } else if path.join("index.html").is_file() {

@@ -54,10 +54,8 @@ fn address(port: &Value) -> String {
 
 fn served(port: &Value) -> String {
     let backends = list(port, "backends").iter().map(|backend| {
-        let (name, endpoints) = (
-            backend["backend"].as_str().unwrap_or("no backend"),
-            &backend["endpoints"],
-        );
+        let name = backend["backend"].as_str().unwrap_or("no backend");
+        let endpoints = &backend["endpoints"];
         let text = format!(
             "{} {name} ({}/{})",
             share(backend),

@@ -47,7 +47,8 @@ fn fails(answer: &Value) -> bool {
 }
 
 fn table(answer: &Value) -> Text {
-    let (problems, diagnostics) = (list(answer, "problems"), list(answer, "diagnostics"));
+    let problems = list(answer, "problems");
+    let diagnostics = list(answer, "diagnostics");
     let unready = answer["not_ready_because"].as_str();
     if unready.is_none() && problems.is_empty() && diagnostics.is_empty() {
         return Text::from_line("No problems.");

@@ -167,7 +167,8 @@ impl ProxyArgs {
         has_login: bool,
     ) -> anyhow::Result<ExitCode> {
         let unwritable = || format!("cannot write to {}", state_dir.display());
-        let (options, mut previous) = (self.options(sites), None);
+        let options = self.options(sites);
+        let mut previous = None;
         let (registry, taken) = loop {
             // Not in /tmp, from which systems delete old files.
             let registry = Registry::lock(state_dir).with_context(unwritable)?;

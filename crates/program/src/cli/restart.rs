@@ -59,7 +59,8 @@ impl RestartArgs {
         let before = self.admin.get("/api/v1/status")?;
         let old = serving(&before);
         send_hangup(number(&before, "supervisor"), number(&before, "pid"))?;
-        let (started, limit) = (Instant::now(), Duration::from_secs(self.timeout));
+        let started = Instant::now();
+        let limit = Duration::from_secs(self.timeout);
         let mut has_started = false;
         while started.elapsed() < limit {
             sleep(POLL);

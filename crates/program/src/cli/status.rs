@@ -155,7 +155,8 @@ fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
         ),
     };
     let diagnostics = &status["diagnostics"];
-    let (errors, warnings) = (number(diagnostics, "error"), number(diagnostics, "warning"));
+    let errors = number(diagnostics, "error");
+    let warnings = number(diagnostics, "warning");
     let tone = if errors > 0 { Tone::Bad } else { Tone::Plain };
     let counts = format!(
         "{errors} error, {warnings} warning, {} info",
@@ -205,7 +206,8 @@ fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
 
 fn backends(status: &Value) -> Cell {
     let count = |key| number(status, key);
-    let (clusters, endpoints) = (count("clusters"), count("endpoints"));
+    let clusters = count("clusters");
+    let endpoints = count("endpoints");
     match count("endpoints_unhealthy") {
         0 => format!("{clusters} ({endpoints} endpoints)").into(),
         unhealthy => Cell::new(
@@ -218,7 +220,8 @@ fn backends(status: &Value) -> Cell {
 /// Empty without policies.
 fn policies(policies: &Value) -> Vec<(&'static str, Cell)> {
     let count = |key| number(policies, key);
-    let (dangling, rejected) = (count("dangling"), count("rejected"));
+    let dangling = count("dangling");
+    let rejected = count("rejected");
     if count("policies") + dangling + rejected == 0 {
         return Vec::new();
     }
@@ -265,7 +268,9 @@ fn describe_source(source: &Value) -> Cell {
 }
 
 fn uptime(seconds: u64) -> String {
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+    let days = seconds / 86_400;
+    let hours = seconds / 3600 % 24;
+    let minutes = seconds / 60 % 60;
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds}s"),
         (0, 0, _) => format!("{minutes}m {}s", seconds % 60),

@@ -71,7 +71,8 @@ impl Accident {
     }
 
     fn issue(self, authority: &DemoCa) -> Result<CertificateAndKey, rcgen::Error> {
-        let (now, day) = (OffsetDateTime::now_utc(), time::Duration::days(1));
+        let now = OffsetDateTime::now_utc();
+        let day = time::Duration::days(1);
         match self {
             Self::Expired => authority.issue_with(ROTATED, |it| {
                 (it.not_before, it.not_after) = (now - day * 2, now - day)

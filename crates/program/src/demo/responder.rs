@@ -62,7 +62,8 @@ async fn read(request: Request<Incoming>) -> Option<Bytes> {
 /// `None` is an internal error.
 fn respond(authority: &DemoCa, request: &OcspRequest) -> Option<OcspResponse> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
-    let (this_update, next_update) = (time(now)?, time(now + VALID)?);
+    let this_update = time(now)?;
+    let next_update = time(now + VALID)?;
     let requested = request.tbs_request.request_list.iter();
     let responses = requested.map(|requested| SingleResponse {
         cert_id: requested.req_cert.clone(),

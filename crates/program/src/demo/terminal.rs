@@ -31,7 +31,9 @@ impl Terminal {
     }
 
     pub fn print_introduction(&self, files: &DemoFiles, gateway: &Gateway, rotate_every: Duration) {
-        let (http, https, admin) = (gateway.http(), gateway.https(), gateway.admin());
+        let http = gateway.http();
+        let https = gateway.https();
+        let admin = gateway.admin();
         let mut text = format!("\n{}\n\n", self.paint("1", "Portcullis demo"));
         for (name, value) in [
             ("HTTP", http.to_string()),
@@ -175,7 +177,9 @@ impl Terminal {
 
 /// Descriptions and command lines.
 fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)> {
-    let (http, https, admin) = (gateway.http(), gateway.https(), gateway.admin());
+    let http = gateway.http();
+    let https = gateway.https();
+    let admin = gateway.admin();
 
     let mut commands = Vec::new();
     let ca = if container::is_own_image() {

@@ -59,7 +59,8 @@ impl Supervisor {
 
     fn spawn(&mut self, number: u64, role: Role) -> std::io::Result<Generation> {
         let (ours, theirs) = Channel::pair()?;
-        let (published, progress) = (self.published(), SharedProgress::new()?);
+        let published = self.published();
+        let progress = SharedProgress::new()?;
         let mut image = &self.image;
         if role == Role::Candidate {
             self.systemd.reloading();

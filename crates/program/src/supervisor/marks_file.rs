@@ -71,7 +71,8 @@ impl MarksFile {
 
     /// Replaces the marks of a generation that has ended by their result, for the next supervisor.
     pub fn settle(self, exit: Exit) -> Vec<Refusal> {
-        let (refusals, words) = (self.refusals(exit), [const { AtomicU64::new(0) }; WORDS]);
+        let refusals = self.refusals(exit);
+        let words = [const { AtomicU64::new(0) }; WORDS];
         Record::new(&words).reset(&refusals);
         let bytes = words.map(|word| word.into_inner().to_ne_bytes());
         if let Err(error) = self.0.write_all_at(bytes.as_flattened(), 0) {

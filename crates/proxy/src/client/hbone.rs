@@ -262,7 +262,9 @@ impl<S: Services> Hbone<S> {
             protocol,
         }: ServiceTarget,
     ) {
-        let (peer, client, local) = (self.peer, self.client.clone(), self.local.ip());
+        let peer = self.peer;
+        let client = self.client.clone();
+        let local = self.local.ip();
         let tunnel = Rc::new(ServiceTunnel {
             service: name,
             address,

@@ -54,9 +54,11 @@ pub async fn serve(
         .connection
         .set_server(Rc::<Http1Connection>::downgrade(&connection));
     let mut deadline = deadlines.deadline(Duration::ZERO);
-    let (mut requests, mut is_sending) = (0_u32, false);
+    let mut requests = 0_u32;
+    let mut is_sending = false;
     loop {
-        let (mut limits, first) = (service.limits(), requests == 0);
+        let mut limits = service.limits();
+        let first = requests == 0;
         let head = match next_head(&connection, &limits, first, &mut deadline, &mut drain).await {
             Ok(Some(head)) => head,
             Ok(None) if first && connection.starts_with(HTTP2_PREFACE) => {
@@ -335,8 +337,10 @@ async fn linger(
     drain: &DrainWatch,
     deadlines: &Deadlines,
 ) {
-    let (mut end, mut stall) = (deadlines.deadline(LINGER), Stall::new(limits.body_timeout));
-    let (mut pause, mut is_reading) = (is_sending.then(|| deadlines.deadline(LINGER_PAUSE)), true);
+    let mut end = deadlines.deadline(LINGER);
+    let mut stall = Stall::new(limits.body_timeout);
+    let mut pause = is_sending.then(|| deadlines.deadline(LINGER_PAUSE));
+    let mut is_reading = true;
     if connection.unsent() == 0 {
         drain.connection.set_idle();
     }

@@ -57,7 +57,8 @@ impl<S: Service + 'static> Server<S> {
         service: S,
         drain: DrainWatch,
     ) -> Self {
-        let (limits, activity) = (service.limits(), Activity::new(drain.connection.clone()));
+        let limits = service.limits();
+        let activity = Activity::new(drain.connection.clone());
         let settings = worker.settings();
         let websockets = WebSockets::new(
             settings.use_extended_connect,

@@ -224,7 +224,8 @@ impl Budgets {
     /// Idle tunnels count only when connections would have to be closed next.
     #[cold]
     fn holds_too_much(&self, backend: &Backend) -> bool {
-        let (memory, requests) = (self.memory.get(), backend.requests());
+        let memory = self.memory.get();
+        let requests = backend.requests();
         let least = if self.pressure.get() == Pressure::ClosingConnections {
             requests * OPEN
         } else {

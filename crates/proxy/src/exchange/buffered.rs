@@ -211,10 +211,8 @@ impl Queue {
         }
         let data = match &mut self.file {
             Some((file, _)) if !self.unread.is_empty() => {
-                let (start, size) = (
-                    self.unread.start,
-                    self.unread.len().min(buffers::read_size(MAX_IN_MEMORY)),
-                );
+                let start = self.unread.start;
+                let size = self.unread.len().min(buffers::read_size(MAX_IN_MEMORY));
                 let reading = self
                     .reading
                     .get_or_insert_with(|| file.read(start..start + size).boxed_local());

@@ -163,7 +163,8 @@ impl Journal {
 
     #[inline]
     fn write(&self, log: &LogFields, request: &EndedRequest<'_>, options: &AccessLogOptions) {
-        let (texts, authorization) = (&log.texts, &log.authorization);
+        let texts = &log.texts;
+        let authorization = &log.authorization;
         let reason = if log.reason.is_empty() {
             self.aborting.get()
         } else {
@@ -191,7 +192,8 @@ impl Journal {
                 let has_responded = request.upstream.is_some()
                     && !custom.upstreams.is_discarded
                     && !is_failed_tunnel;
-                let (status, address) = (request.status, authorization.endpoint);
+                let status = request.status;
+                let address = authorization.endpoint;
                 has_responded.then_some(Upstream {
                     status,
                     address,

@@ -110,7 +110,8 @@ impl LastAddresses {
     }
 
     pub fn set(&self, host: &EndpointHost, port: u16, addresses: &[SocketAddr]) {
-        let (name, mut table) = (Name::new(host, port), self.table());
+        let name = Name::new(host, port);
+        let mut table = self.table();
         table.remove(&name);
         if table.len() >= MAX_NAMES {
             table.clear();

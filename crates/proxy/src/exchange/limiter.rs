@@ -227,7 +227,8 @@ impl Limiter {
         let mut rates = rates
             .filter_map(|limit| Some(self.count(limit, object, client, &value_of(limit.key)?)));
         let counts: [_; Limits::MAX_RATES] = std::array::from_fn(|_| rates.next());
-        let (owner, time) = (self.owner(&object.name.namespace), self.since_start(now));
+        let owner = self.owner(&object.name.namespace);
+        let time = self.since_start(now);
         // A set is always found, because the table is not empty.
         let sets = || {
             counts
@@ -261,11 +262,9 @@ impl Limiter {
         rate: Rate,
         now: Instant,
     ) -> Option<Duration> {
-        let (owner, key, now) = (
-            self.keys.hash_one(("zone", zone)) as Owner,
-            self.keys.hash_one((zone, key)),
-            self.since_start(now),
-        );
+        let owner = self.keys.hash_one(("zone", zone)) as Owner;
+        let key = self.keys.hash_one((zone, key));
+        let now = self.since_start(now);
         let mut set = locked(self.set_for(key)?);
         let arrival = set.check(key, owner, rate, now).ok()?;
         let early = std::mem::replace(arrival, arrival.saturating_add(rate.interval)) - now;
@@ -297,7 +296,8 @@ impl Limiter {
     /// Applies what all replicas have counted: without the requests that are still pending here, the client is idle
     /// after `ahead`.
     pub fn merge(&self, namespace: &str, digest: Digest, ahead: Duration, now: Instant) {
-        let (key, now) = (self.keys.hash_one(digest), self.since_start(now));
+        let key = self.keys.hash_one(digest);
+        let now = self.since_start(now);
         let Some(mut set) = self.set_for(key).map(locked) else {
             return;
         };

@@ -184,10 +184,8 @@ impl Providers {
         let saved = known
             .into_iter()
             .map(|(namespace, id, checked, documents)| {
-                let (keys, metadata) = (
-                    documents.keys.to_json(),
-                    documents.metadata.as_deref().cloned(),
-                );
+                let keys = documents.keys.to_json();
+                let metadata = documents.metadata.as_deref().cloned();
                 SavedProvider {
                     namespace,
                     id,

@@ -250,10 +250,8 @@ impl Record {
 
     /// Records that the client gets no response of the current backend. `status` is `None` if that is not at fault.
     pub fn discard_upstream(&mut self, status: Option<StatusCode>) {
-        let (address, duration) = (
-            self.log.as_ref().and_then(|log| log.authorization.endpoint),
-            self.upstream,
-        );
+        let address = self.log.as_ref().and_then(|log| log.authorization.endpoint);
+        let duration = self.upstream;
         let Some(logged) = self.logged_upstreams() else {
             return;
         };

@@ -132,7 +132,8 @@ impl SpoolFile {
         position: usize,
         data: Bytes,
     ) -> impl Future<Output = io::Result<()>> + use<> {
-        let (spool, file) = (self.spool.clone(), self.file.clone());
+        let spool = self.spool.clone();
+        let file = self.file.clone();
         let folder = file
             .get()
             .is_none()
@@ -175,12 +176,11 @@ impl SpoolFile {
         range: Range<usize>,
         done: Option<Range<usize>>,
     ) -> impl Future<Output = io::Result<Read>> + use<> {
-        let (spool, file) = (self.spool.clone(), self.file.clone());
+        let spool = self.spool.clone();
+        let file = self.file.clone();
         let read = move || {
-            let (file, mut data) = (
-                file.get().ok_or(io::ErrorKind::NotFound)?,
-                vec![0; range.len()],
-            );
+            let file = file.get().ok_or(io::ErrorKind::NotFound)?;
+            let mut data = vec![0; range.len()];
             file.read_exact_at(&mut data, range.start as u64)?;
             let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
             let free = |done: Range<usize>| {

@@ -267,7 +267,9 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         };
         let pause = reading_time(sent).min(pause_limit).max(LINGER);
         let mut stays_open = is_graceful && sent > UNTRACKED;
-        let (mut stall, mut is_written, mut delivered) = (Stall::new(pause_limit), false, None);
+        let mut stall = Stall::new(pause_limit);
+        let mut is_written = false;
+        let mut delivered = None;
         poll_fn(|cx| {
             if !is_written {
                 match if stays_open {

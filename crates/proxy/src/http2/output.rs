@@ -101,7 +101,8 @@ impl Output {
         let block = self.text.split_off(start + frame::HEAD);
         self.text.truncate(start);
         let mut pieces = block.chunks(frame::MAX_PAYLOAD).peekable();
-        let (mut kind, mut flags) = (frame::HEADERS, flags);
+        let mut kind = frame::HEADERS;
+        let mut flags = flags;
         while let Some(piece) = pieces.next() {
             let last = if pieces.peek().is_none() {
                 frame::END_HEADERS

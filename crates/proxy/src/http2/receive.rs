@@ -289,10 +289,8 @@ impl Receiver {
             state.reset_for_error(id, ErrorCode::REFUSED_STREAM);
             return Ok(None);
         }
-        let (size, mut head) = (
-            self.config.header_bytes as usize - fields.room(),
-            fields.request(),
-        );
+        let size = self.config.header_bytes as usize - fields.room();
+        let mut head = fields.request();
         let length = head.as_ref().ok().and_then(|head| head.length);
         if ends_stream && length.is_some_and(|length| length > 0) {
             head = Err(HeadFault::Malformed);

@@ -83,7 +83,8 @@ pub fn admit<'a>(
     source: IpAddr,
     record: &mut Record,
 ) -> Result<(Arc<Cluster>, &'a Route), (StatusCode, Reason)> {
-    let (settings, route) = (pipeline.settings(), &*passthrough.route);
+    let settings = pipeline.settings();
+    let route = &*passthrough.route;
     if passthrough.closed_by.is_some() || !settings.settings.unenforced_restrictions.is_empty() {
         return Err((
             StatusCode::SERVICE_UNAVAILABLE,

@@ -23,10 +23,8 @@ pub async fn serve_tcp(
     let source = address.ip().to_canonical();
     let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tcp, source);
     record.set_host(&format!(":{port}"));
-    let (settings, stats) = (
-        pipeline.settings(),
-        &pipeline.worker.journal.stats.tcp_services,
-    );
+    let settings = pipeline.settings();
+    let stats = &pipeline.worker.journal.stats.tcp_services;
     if settings.blocked.contains(source) {
         return refuse(&mut record, StatusCode::FORBIDDEN, "source_denied", stats);
     }

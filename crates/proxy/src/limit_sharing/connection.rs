@@ -79,7 +79,8 @@ impl Connection {
         };
         let server_time =
             Duration::from_secs(seconds.into()) + Duration::from_micros(microseconds.into());
-        let (now, mut read) = (Instant::now(), Pipeline::new());
+        let now = Instant::now();
+        let mut read = Pipeline::new();
         for namespace in &namespaces {
             let last = (MAX_LOADED_CLIENTS / namespaces.len()).saturating_sub(1);
             read.cmd("ZREVRANGE")
@@ -109,7 +110,8 @@ impl Connection {
 
     /// Adds `batch` to the counts of the server, and passes the results to `limiter`.
     pub async fn add(&mut self, batch: &Batch, limiter: &Limiter) -> Result<(), ServerError> {
-        let (mut calls, now) = (Pipeline::new(), Instant::now());
+        let mut calls = Pipeline::new();
+        let now = Instant::now();
         for (namespace, clients) in &batch.namespaces {
             self.call_script(&mut calls, namespace);
             for (Digest(digest), usage) in clients {
@@ -124,7 +126,8 @@ impl Connection {
             // Unlike PING, this fails if the server is read-only, full or denies scripts.
             self.call_script(&mut calls, "");
         }
-        let (results, now) = (self.call::<Vec<u64>>(&calls).await?, Instant::now());
+        let results = self.call::<Vec<u64>>(&calls).await?;
+        let now = Instant::now();
         for ((namespace, clients), times) in batch.namespaces.iter().zip(results) {
             for ((digest, _), ahead) in clients.iter().zip(times) {
                 limiter.merge(namespace, *digest, Duration::from_micros(ahead), now);

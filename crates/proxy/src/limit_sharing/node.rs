@@ -106,12 +106,10 @@ impl Node {
         let mut names = [host]
             .into_iter()
             .chain(server.url.servers.iter().map(|(host, _)| host.as_str()));
-        let (name, peer) = (
-            names
-                .find(|it| it.parse::<IpAddr>().is_err())
-                .unwrap_or(host),
-            tcp.peer_addr()?.ip(),
-        );
+        let name = names
+            .find(|it| it.parse::<IpAddr>().is_err())
+            .unwrap_or(host);
+        let peer = tcp.peer_addr()?.ip();
         Self::over(tls.connect(tcp, name, peer, Alpn::None).await?).await
     }
 

@@ -116,7 +116,8 @@ async fn identify(
     context: &mut RequestContext<'_>,
 ) -> Result<Admitted, Box<Refusal>> {
     let policy = &matched.route.policy;
-    let (mut accepted, mut for_key) = (Accepted::default(), Challenge::default());
+    let mut accepted = Accepted::default();
+    let mut for_key = Challenge::default();
     // Credentials must not reach the log or an error page, even if no rule gets to check them.
     for rule in policy.authentication.rules() {
         match rule {
@@ -216,7 +217,8 @@ pub fn screen(
     matched: &Matched,
     context: &mut RequestContext<'_>,
 ) -> Result<bool, Box<Refusal>> {
-    let (route, policy) = (&matched.route, &matched.route.policy);
+    let route = &matched.route;
+    let policy = &matched.route.policy;
     let authenticates = match addresses::requirement(request, route, context.scripted.as_deref()) {
         Requirement::Nothing => false,
         Requirement::Authentication => true,
@@ -247,8 +249,11 @@ async fn authenticate(
     accepted: &mut Accepted,
     context: &mut RequestContext<'_>,
 ) -> Result<Admitted, Box<Refusal>> {
-    let (policy, namespace) = (&matched.route.policy, &matched.route.owner.namespace);
-    let (mut tally, mut session, mut claims) = (Tally::new(policy.satisfy), None, None);
+    let policy = &matched.route.policy;
+    let namespace = &matched.route.owner.namespace;
+    let mut tally = Tally::new(policy.satisfy);
+    let mut session = None;
+    let mut claims = None;
     for rule in policy.authentication.in_order(policy.satisfy) {
         if !tally.is_open() {
             break;

@@ -53,10 +53,8 @@ pub async fn buffer(
     record: &mut Record,
 ) -> Result<(), Box<Refusal>> {
     Refusal::check_work()?;
-    let (pipeline, settings) = (
-        &request.visitor().connection.pipeline,
-        &request.visitor().settings.settings,
-    );
+    let pipeline = &request.visitor().connection.pipeline;
+    let settings = &request.visitor().settings.settings;
     let length = request.head().body().size_hint().exact();
     let files = Files {
         pipeline: pipeline.clone(),
@@ -111,7 +109,8 @@ pub fn buffer_response(
         && (route.policy.buffers_response || route.policy.follows_accel)
         && is_buffered(response, &route.policy, context)
     {
-        let (pipeline, owner) = (context.connection.pipeline.clone(), route.owner.clone());
+        let pipeline = context.connection.pipeline.clone();
+        let owner = route.owner.clone();
         // Responses leave room for the uploads that need it.
         let files = Files {
             pipeline,
@@ -185,7 +184,8 @@ impl Files {
                 port: ServicePortRef::First,
                 by_service: false,
             };
-            let (worker, settings) = (&self.pipeline.worker, self.pipeline.worker.settings());
+            let worker = &self.pipeline.worker;
+            let settings = self.pipeline.worker.settings();
             let open = worker
                 .budgets
                 .admit(&Arc::new(key), settings.max_connections)?;

@@ -72,7 +72,8 @@ impl<'a> RequestContext<'a> {
         request: &Request<RequestBody>,
         accel: Option<Box<Accel>>,
     ) -> Self {
-        let (journal, address) = (&connection.pipeline.worker.journal, connection.peer.ip());
+        let journal = &connection.pipeline.worker.journal;
+        let address = connection.peer.ip();
         let mut record = Record::new(journal, request, address, connection.tls.is_some());
         if let Some(identity) = &connection.tls {
             record.set_tls(identity);

@@ -66,7 +66,8 @@ pub struct LocalResponse {
 
 impl From<Box<Refusal>> for LocalResponse {
     fn from(refusal: Box<Refusal>) -> Self {
-        let (status, reason) = (refusal.status(), refusal.reason);
+        let status = refusal.status();
+        let reason = refusal.reason;
         Self {
             status,
             reason,
@@ -80,7 +81,8 @@ impl ClientConnection {
         let mut head = request.map(|()| RequestBody::Empty);
         let settings = self.pipeline.settings();
         let mut context = RequestContext::new(self, &settings, &head, None);
-        let (mut authority, mut admissions) = (None, Admissions::default());
+        let mut authority = None;
+        let mut admissions = Admissions::default();
         let outcome = work::bounded(|| {
             Self::rehearse(&mut head, &mut authority, &mut context, &mut admissions)
         })

@@ -24,7 +24,9 @@ pub async fn forward(
     context: &mut RequestContext<'_>,
     interim: Option<&Interim>,
 ) -> Response<ResponseBody<RequestBody>> {
-    let (connection, backend, sent) = (context.connection, destination.backend(), Instant::now());
+    let connection = context.connection;
+    let backend = destination.backend();
+    let sent = Instant::now();
     let rules = backend.policy.retries.as_ref();
     let retries = rules.map_or(context.settings.retries, |rules| {
         context.settings.retries.with(rules)
@@ -80,10 +82,8 @@ pub async fn forward(
                     )
                 })
             {
-                let (namespace, upstream) = (
-                    &destination.route.owner.namespace,
-                    context.record.as_upstream(response.status()),
-                );
+                let namespace = &destination.route.owner.namespace;
+                let upstream = context.record.as_upstream(response.status());
                 context
                     .accel
                     .get_or_insert_default()

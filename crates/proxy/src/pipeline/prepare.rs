@@ -97,7 +97,8 @@ pub fn prepare<'a>(
     Refusal::check_work()?;
 
     let (head, visitor) = request.into_parts();
-    let (record, version) = (&mut context.record, head.version());
+    let record = &mut context.record;
+    let version = head.version();
     // An empty ID prevents the access log from generating one.
     let log = |id: Option<Value<'_>>| {
         record.set_request_id(id.unwrap_or(HeaderValue::from_static("").as_value()))
@@ -215,7 +216,8 @@ struct Configured {
 impl Configured {
     #[inline(never)]
     fn new(request: &ClientRequest<'_>, route: &Route, context: &RequestContext<'_>) -> Box<Self> {
-        let (scripted, policy) = (context.scripted.as_deref(), &*route.policy);
+        let scripted = context.scripted.as_deref();
+        let policy = &*route.policy;
         let rules = scripted::header_rules(scripted, policy.headers.as_deref());
         let identity = policy.identity_fields().count();
         let count = rules

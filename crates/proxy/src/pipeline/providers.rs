@@ -139,10 +139,12 @@ async fn documents(
 }
 
 async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) {
-    let (known, mut failure) = (pipeline.providers.current(&provider), None);
+    let known = pipeline.providers.current(&provider);
+    let mut failure = None;
     let documents = download(&pipeline, &provider, known.as_deref(), &mut failure).await;
     if let Some((document, error)) = &failure {
-        let (namespace, issuer) = (&*provider.namespace, &*provider.issuer);
+        let namespace = &*provider.namespace;
+        let issuer = &*provider.issuer;
         match documents
             .as_ref()
             .or(known.as_deref())

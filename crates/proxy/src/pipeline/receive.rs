@@ -27,7 +27,8 @@ pub fn receive<'a, 'c: 'a>(
     kept: &'a mut Option<HeaderValue>,
     context: &mut RequestContext<'c>,
 ) -> Result<ClientRequest<'a>, Box<Refusal>> {
-    let (connection, sender) = (context.connection, context.recipient.sender);
+    let connection = context.connection;
+    let sender = context.recipient.sender;
     if sender.is_peer() {
         head::check(head, &context.settings.settings)?;
     }

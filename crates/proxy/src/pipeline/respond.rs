@@ -219,7 +219,8 @@ pub fn from_backend(
     context: &mut RequestContext<'_>,
 ) {
     context.plan.is_from_backend = true;
-    let (status, received) = (response.status(), response.version());
+    let status = response.status();
+    let received = response.version();
     let headers = response.headers_mut();
     strip_response(headers, status);
     if let Some(rules) = &mut context.plan.rules {
@@ -255,11 +256,9 @@ async fn replace(
     mut response: Unfinished,
     context: &mut RequestContext<'_>,
 ) -> Unfinished {
-    let (status, connection, is_from_backend) = (
-        response.status(),
-        context.connection,
-        context.plan.is_from_backend,
-    );
+    let status = response.status();
+    let connection = context.connection;
+    let is_from_backend = context.plan.is_from_backend;
     // As in nginx, the page takes precedence over a redirect.
     context
         .accel
@@ -404,7 +403,8 @@ fn protect_login(headers: &mut Fields, role: LoginRole) {
 }
 
 fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext<'_>) {
-    let (connection, settings) = (context.connection, context.settings);
+    let connection = context.connection;
+    let settings = context.settings;
     if let Some(cookies) = &context.plan.auth_service_cookies
         && (cookies.for_all_statuses || rules::is_usual(status))
     {

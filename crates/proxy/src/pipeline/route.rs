@@ -74,10 +74,8 @@ pub fn select(
     if matched.route.policy.follows_accel && loses_fields(request, matched, context) {
         context.accel.get_or_insert_default().client_fields = Some(request.headers().clone());
     }
-    let (scripted, of_route) = (
-        context.scripted.as_deref(),
-        matched.route.policy.headers.as_deref(),
-    );
+    let scripted = context.scripted.as_deref();
+    let of_route = matched.route.policy.headers.as_deref();
     if scripted.is_some() || of_route.is_some() {
         for rules in scripted::header_rules(scripted, of_route) {
             request.apply_input_rules(
@@ -106,7 +104,9 @@ fn loses_fields(
     matched: &Matched,
     context: &RequestContext<'_>,
 ) -> bool {
-    let (route, policy, visitor) = (&matched.route, &matched.route.policy, request.visitor());
+    let route = &matched.route;
+    let policy = &matched.route.policy;
+    let visitor = request.visitor();
     policy.headers.is_some()
         || policy.identifies()
         || route.rewrite.is_some()

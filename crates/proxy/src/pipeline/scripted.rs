@@ -207,10 +207,8 @@ pub fn values<'a>(
     route: Option<&'a Route>,
 ) -> RequestValues<'a> {
     let inherited = inherited(scripted, request, route);
-    let (assigned, route) = (
-        scripted.map(|scripted| &scripted.assigned),
-        route.map(|route| route as _),
-    );
+    let assigned = scripted.map(|scripted| &scripted.assigned);
+    let route = route.map(|route| route as _);
     let values = request.values();
     let target = scripted
         .and_then(|scripted| scripted.handed_over.as_deref())

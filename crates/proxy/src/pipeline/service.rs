@@ -69,10 +69,8 @@ impl Service for ClientConnection {
             slot: _slot,
             open: _open,
         } = *tunnel;
-        let (client, backend_side) = (
-            (client, read_ahead.into()),
-            (backend.stream, backend.read_ahead.into()),
-        );
+        let client = (client, read_ahead.into());
+        let backend_side = (backend.stream, backend.read_ahead.into());
         let mut relay = Relay::new(
             client,
             backend_side,

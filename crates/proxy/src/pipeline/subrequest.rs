@@ -130,10 +130,8 @@ impl Receiver {
                 cluster,
                 policy: without_credentials(from, is_https),
             };
-            let (upstream, ejects) = (
-                &connection.pipeline.upstream,
-                snapshot.settings.eject_endpoints,
-            );
+            let upstream = &connection.pipeline.upstream;
+            let ejects = snapshot.settings.eject_endpoints;
             let backend_of =
                 |endpoint| Arc::new(upstream.backend_of(&from.owner, endpoint, ejects));
             let endpoint = match server {
@@ -154,7 +152,8 @@ impl Receiver {
                 query: url.query(),
                 headers: &outgoing.fields.headers,
             };
-            let (site, host) = (connection.site, request.host());
+            let site = connection.site;
+            let host = request.host();
             let question = Question {
                 from,
                 site,
@@ -366,7 +365,8 @@ fn connect(
     reach: Reach,
     outgoing: &Outgoing,
 ) -> Result<Box<ClientConnection>, Fault> {
-    let (visitor, parent) = (request.visitor(), request.visitor().connection);
+    let visitor = request.visitor();
+    let parent = request.visitor().connection;
     let mut chain = parent
         .subrequest
         .as_ref()
@@ -442,7 +442,8 @@ fn enter(
 }
 
 pub async fn discard(body: impl Body<Data = Bytes>) {
-    let (mut body, mut read) = (pin!(body), 0);
+    let mut body = pin!(body);
+    let mut read = 0;
     while read <= MAX_DRAINED
         && let Some(Ok(frame)) = poll_fn(|cx| body.as_mut().poll_frame(cx)).await
     {

@@ -204,7 +204,8 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             Self::Buffered(buffered) => buffered.size_hint(),
             Self::Substituted(_) => SizeHint::default(),
             Self::Throttled(throttled) => {
-                let (mut hint, rest) = (throttled.0.size_hint(), throttled.1.rest.len() as u64);
+                let mut hint = throttled.0.size_hint();
+                let rest = throttled.1.rest.len() as u64;
                 if let Some(upper) = hint.upper() {
                     hint.set_upper(upper + rest);
                 }

@@ -130,7 +130,8 @@ impl<'a> Binding<'a> {
         if logins.len() >= MAX_LOGINS {
             logins.remove(0);
         }
-        let (backend, pools) = (self.backend.key.clone(), create());
+        let backend = self.backend.key.clone();
+        let pools = create();
         logins.push(Login {
             backend,
             proxied: self.proxied.clone(),

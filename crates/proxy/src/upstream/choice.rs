@@ -139,7 +139,9 @@ impl<'a> Choice<'a> {
         };
         if self.cluster.health(self.at).is_some_and(failed) {
             self.cluster.failures.add_one();
-            let (backend, endpoint, reason) = (&self.cluster.key, self.endpoint, reason.name());
+            let backend = &self.cluster.key;
+            let endpoint = self.endpoint;
+            let reason = reason.name();
             tracing::warn!(%backend, %endpoint, reason, "endpoint is unreachable and gets no requests while others are healthy");
         }
     }

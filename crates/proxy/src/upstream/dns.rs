@@ -76,10 +76,8 @@ fn servers_for(host: &str) -> Option<(Name, Servers)> {
     if host.parse::<IpAddr>().is_ok() || is_within(host.trim_end_matches('.'), "localhost") {
         return None;
     }
-    let (name, hosts) = (
-        Name::from_ascii(host).ok()?,
-        Hosts::from_system().unwrap_or_default(),
-    );
+    let name = Name::from_ascii(host).ok()?;
+    let hosts = Hosts::from_system().unwrap_or_default();
     let is_listed = |kind| {
         hosts
             .lookup_static_host(&Query::query(name.clone(), kind))
@@ -167,10 +165,8 @@ async fn ask_in_turn(
         .iter()
         .enumerate()
         .map(async |(at, server)| Ok((at, ask(server, name).await?)));
-    let (mut pending, mut failure) = (
-        FuturesUnordered::new(),
-        LookupError::Failed("there is none".into()),
-    );
+    let mut pending = FuturesUnordered::new();
+    let mut failure = LookupError::Failed("there is none".into());
     loop {
         pending.extend(attempts.next());
         match timeout(NEXT_SERVER, pending.next()).await {
@@ -185,8 +181,9 @@ async fn ask_in_turn(
 /// Empty if the name has no address.
 async fn ask(server: &TokioResolver, name: &Name) -> Result<Vec<Record>, LookupError> {
     let queries = [RecordType::A, RecordType::AAAA].map(|kind| server.lookup(name.clone(), kind));
-    let (mut queries, mut records, mut failure) =
-        (FuturesUnordered::from_iter(queries), Vec::new(), None);
+    let mut queries = FuturesUnordered::from_iter(queries);
+    let mut records = Vec::new();
+    let mut failure = None;
     let mut patience = Duration::MAX;
     while let Ok(Some(outcome)) = timeout(patience, queries.next()).await {
         match outcome {

@@ -54,7 +54,8 @@ struct Host {
 
 impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
     pub fn new(idle_timeout: Duration, deadlines: Deadlines) -> Self {
-        let (idle_timeout, lifetime) = (Cell::new(idle_timeout), Cell::new(Lifetime::UNLIMITED));
+        let idle_timeout = Cell::new(idle_timeout);
+        let lifetime = Cell::new(Lifetime::UNLIMITED);
         Self {
             hosts: RefCell::default(),
             deadlines,
@@ -106,7 +107,8 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         };
         // Boxed, to keep the future of the common case small.
         Box::pin(async {
-            let (mut dial, mut deadline) = (pin!(dial), self.deadlines.deadline(timeout));
+            let mut dial = pin!(dial);
+            let mut deadline = self.deadlines.deadline(timeout);
             let mut established = host.established.get();
             poll_fn(|cx| {
                 if established != host.established.get() {

@@ -232,7 +232,8 @@ impl Stack {
 
     /// Adds `connection`. If the pool is full, it replaces the oldest one of this stack.
     pub fn put(&self, connection: Box<UpstreamConnection>, keep_alive: Duration) {
-        let (shared, max_idle) = (&self.shared, self.shared.limits.get().max_idle);
+        let shared = &self.shared;
+        let max_idle = self.shared.limits.get().max_idle;
         self.change(|idle| {
             let is_full = if idle.is_empty() {
                 max_idle == 0 || shared.endpoints.get() >= MAX_ENDPOINTS
@@ -252,7 +253,8 @@ impl Stack {
     }
 
     fn sweep(&self) {
-        let (shared, limits) = (&self.shared, self.shared.limits.get());
+        let shared = &self.shared;
+        let limits = self.shared.limits.get();
         self.change(|idle| {
             let spare = idle.len().saturating_sub(1);
             let mut excess = shared.spare().saturating_sub(limits.max_idle);

@@ -26,10 +26,8 @@ impl Upstream {
         retries: Retries<'_>,
         admit: &Admit<'_>,
     ) -> Result<BackendStream, UpstreamError> {
-        let (cluster, mut tried) = (
-            &*self.live(cluster, timeout, admit).await?,
-            Attempts::relayed(),
-        );
+        let cluster = &*self.live(cluster, timeout, admit).await?;
+        let mut tried = Attempts::relayed();
         loop {
             let Some(choice) = tried.next(cluster, None) else {
                 return Err(FailureReason::NoEndpoint(

@@ -116,7 +116,8 @@ impl Resolver {
     /// one is due.
     pub fn current(&self, cluster: &Cluster) -> Option<Arc<Cluster>> {
         let (.., resolution) = cluster.name()?;
-        let (answer, now) = (resolution.answer.load(), Moment::now());
+        let answer = resolution.answer.load();
+        let now = Moment::now();
         let (answer, addresses) = answer
             .as_ref()
             .and_then(|it| Some((it, it.addresses.as_ref().ok()?)))?;
@@ -170,7 +171,8 @@ impl Resolver {
             return;
         };
         let api_server = self.api_server.clone().filter(|_| host.is_of_tenant());
-        let (found, is_protected) = ((self.source)(host.clone(), port), self.is_protected.clone());
+        let found = (self.source)(host.clone(), port);
+        let is_protected = self.is_protected.clone();
         let lookup = async move {
             let _share = share;
             let found = timeout(LOOKUP_TIMEOUT, found).await;
@@ -237,11 +239,13 @@ async fn publish(
         }
     };
     let report = |error: &LookupError| {
-        let (backend, name) = (&cluster.key, &**host);
+        let backend = &cluster.key;
+        let name = &**host;
         tracing::warn!(%backend, name, %error, "cannot resolve a name, so its last addresses stay in use");
         last.fail(host, port, &error.to_string(), clock::now());
     };
-    let (mut lookup, mut lock) = (Box::pin(lookup), Some(lock));
+    let mut lookup = Box::pin(lookup);
+    let mut lock = Some(lock);
     let outcome = match timeout(PATIENCE, &mut lookup).await {
         Ok(outcome) => outcome,
         Err(_) => {
@@ -299,7 +303,8 @@ fn permitted(mut found: Vec<SocketAddr>, api_server: &ApiServerAddresses) -> io:
             .filter_map(|(server, port)| addresses_blocking(server, *port).ok())
             .flatten(),
     );
-    let (own, mut refusal) = (interfaces::addresses()?, None);
+    let own = interfaces::addresses()?;
+    let mut refusal = None;
     found.retain(|address| {
         judge(*address, &own, &api_server)
             .inspect_err(|it| refusal = Some(*it))

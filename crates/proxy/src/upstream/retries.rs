@@ -77,7 +77,8 @@ impl<'a> Retries<'a> {
     /// Applies the overrides of a route.
     #[must_use]
     pub fn with(self, rules: &'a RetryRules) -> Self {
-        let (tries, rule) = (rules.tries.unwrap_or(self.tries), rules.attempts.as_deref());
+        let tries = rules.tries.unwrap_or(self.tries);
+        let rule = rules.attempts.as_deref();
         let retries = Self {
             tries,
             timeout: rules.timeout.unwrap_or(self.timeout),

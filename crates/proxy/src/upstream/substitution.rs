@@ -54,7 +54,11 @@ impl Substitution {
                 .any(|(text, _)| text.first() == Some(&byte.to_ascii_lowercase()))
         };
         let starts = std::array::from_fn(|byte| u8::try_from(byte).is_ok_and(is_start));
-        let (input, needs_input, is_ended, trailers, work) = (Bytes::new(), true, false, None, 0);
+        let input = Bytes::new();
+        let needs_input = true;
+        let is_ended = false;
+        let trailers = None;
+        let work = 0;
         Self {
             pairs,
             is_once,

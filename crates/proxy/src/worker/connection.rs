@@ -91,7 +91,8 @@ impl CountedConnection {
 
     /// Serves the connection in a task of its own, which ends at once if the connection is shed.
     pub fn spawn<F: Future<Output = ()> + 'static>(self, serve: impl FnOnce(Self) -> F) {
-        let (worker, connection) = (self.worker.clone(), self.connection.clone());
+        let worker = self.worker.clone();
+        let connection = self.connection.clone();
         // Boxed, because the runtime moves the future several times.
         let mut serving = Some(pin_in_place(|| serve(self)));
         spawn_local(poll_fn(move |cx| match &mut serving {
@@ -230,7 +231,8 @@ pub async fn serve(
         );
         if let Some((stream, read)) = serving.await.filter(|_| settings.use_http2) {
             let drain = worker.drain.watch_for(connection.clone());
-            let (stream, limits) = (stream.resumed(read), Http2Limits::new(&settings));
+            let stream = stream.resumed(read);
+            let limits = Http2Limits::new(&settings);
             // Boxed, to keep the future of the common case small.
             Box::pin(http2::serve(&worker.state, stream, client, limits, drain)).await;
         }
@@ -407,7 +409,8 @@ impl Worker {
         let local = needs_local
             .then(|| Some(destination.or_else(|| stream.local_addr().ok())?.ip()))
             .flatten();
-        let (host, certificate) = (Cell::new(None), Cell::new(None));
+        let host = Cell::new(None);
+        let certificate = Cell::new(None);
         let decide = |hello: &Hello<'_>| {
             let snapshot = self.state.snapshot();
             if let Some(challenge) = snapshot

@@ -126,7 +126,8 @@ impl Service {
 
     /// Opens a session, unless the connection limit is reached and no connection is idle.
     fn open(&self, address: SocketAddr, first: &[u8]) {
-        let (worker, share) = (self.worker.clone(), self.budget.share());
+        let worker = self.worker.clone();
+        let share = self.budget.share();
         let Some(first) = share.hold(first) else {
             return;
         };

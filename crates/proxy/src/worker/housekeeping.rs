@@ -31,7 +31,8 @@ impl Housekeeping {
 
     /// Returns when the next call is due if there are no requests.
     pub fn tick(&self) -> Option<Duration> {
-        let (state, upstream) = (&self.worker.state, &self.worker.pipeline.upstream);
+        let state = &self.worker.state;
+        let upstream = &self.worker.pipeline.upstream;
         state.journal.flush();
         self.worker.pipeline.refresh();
         let wall_clock = clock::seconds();

@@ -61,7 +61,8 @@ pub fn start(
     shared: Shared,
     workers: Vec<Arc<WorkerStats>>,
 ) -> io::Result<watch::Receiver<Reading>> {
-    let (stats, now) = (Arc::<MemoryStats>::default(), Instant::now());
+    let stats = Arc::<MemoryStats>::default();
+    let now = Instant::now();
     workers
         .iter()
         .for_each(|worker| _ = worker.overload.memory.set(stats.clone()));
@@ -91,7 +92,8 @@ impl Meter {
         while !readings.is_closed() {
             let started = Instant::now();
             let reading = self.measure();
-            let (before, pressure) = (*readings.borrow(), reading.pressure());
+            let before = *readings.borrow();
+            let pressure = reading.pressure();
             let needs_action = pressure >= Pressure::FewIdleConnections && self.open() > 0;
             if needs_action || pressure != before.pressure() || reading.limit != before.limit {
                 readings.send_replace(reading);
@@ -123,7 +125,8 @@ impl Meter {
             let most = Reading::unlimited().limit;
             self.stats.limit.set(limit.unwrap_or(most).min(most));
         }
-        let (limit, machine) = (self.stats.limit.get(), self.probe.machine_sockets());
+        let limit = self.stats.limit.get();
+        let machine = self.probe.machine_sockets();
         self.stats.resident.set(self.probe.resident());
         self.stats.other_processes.set(self.others.memory());
         let at_most = self.stats.used() + machine.saturating_sub(self.machine_sockets);
@@ -209,7 +212,8 @@ impl Meter {
 
     fn log(&mut self, reading: &Reading) {
         let (pressure, (highest, last)) = (reading.pressure(), &mut self.logged);
-        let (used_mib, limit_mib) = (self.stats.used() >> 20, reading.limit >> 20);
+        let used_mib = self.stats.used() >> 20;
+        let limit_mib = reading.limit >> 20;
         if pressure > *highest {
             *highest = pressure;
             let effect = pressure.effect();

@@ -108,7 +108,8 @@ async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_acceptin
 
 /// Returns whether the handshake starts.
 fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
-    let (stats, settings) = (worker.stats(), worker.state.settings());
+    let stats = worker.stats();
+    let settings = worker.state.settings();
     // Packets with forged addresses must not take the place of others.
     let threshold = RETRY_THRESHOLD.min(settings.max_handshakes / 2) as u64;
     let is_busy = stats.handshakes.get() + started.get() >= threshold || worker.is_full();
@@ -131,7 +132,8 @@ fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
 
 async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
     // It stays the client address if the client migrates, because a new address is in use before it is validated.
-    let (peer, counted) = (attempt.peer(), open.connection());
+    let peer = attempt.peer();
+    let counted = open.connection();
     counted.set_task().await;
     let mut server = {
         let mut handshake = QuicHandshake::default();

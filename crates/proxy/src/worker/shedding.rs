@@ -57,7 +57,8 @@ pub async fn follow(worker: &Worker, mut readings: watch::Receiver<Reading>) -> 
 
 impl Shedder<'_> {
     fn apply(&mut self, reading: Reading) {
-        let (budgets, mut pressure) = (&self.worker.state.budgets, reading.pressure());
+        let budgets = &self.worker.state.budgets;
+        let mut pressure = reading.pressure();
         let kept = reading.kept();
         if pressure < Pressure::FewIdleConnections {
             (self.candidates, self.closing, self.held) = (Vec::new(), Vec::new(), 0);
@@ -82,10 +83,8 @@ impl Shedder<'_> {
     }
 
     fn close_idle(&self, kept: usize) {
-        let (budgets, since) = (
-            &self.worker.state.budgets,
-            self.worker.state.deadlines.now().before(MIN_IDLE),
-        );
+        let budgets = &self.worker.state.budgets;
+        let since = self.worker.state.deadlines.now().before(MIN_IDLE);
         let connections = &budgets.connections;
         while connections.count().saturating_sub(connections.busy()) > kept
             && connections.evict(since)

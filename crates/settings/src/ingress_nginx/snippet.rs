@@ -57,10 +57,8 @@ const NEVER_EXECUTED: &str = "nginx configuration is never executed";
 const MAX_NAMED: usize = 100;
 
 fn treatment(snippet: &str) -> Treatment {
-    let (restricting, others) = (
-        unsafe_to_ignore(snippet),
-        directives(snippet, |is_safe| is_safe),
-    );
+    let restricting = unsafe_to_ignore(snippet);
+    let others = directives(snippet, |is_safe| is_safe);
     if restricting.is_empty() {
         return Treatment::Unsupported(never_executed(snippet).into());
     }
@@ -88,8 +86,12 @@ pub struct HttpParts<'a> {
 
 impl<'a> HttpParts<'a> {
     pub fn of(snippet: &'a str) -> Self {
-        let (mut parts, mut rest) = (Self::default(), String::new());
-        let (mut words, mut block, mut start, mut depth) = (Words(snippet), Vec::new(), 0, 0_usize);
+        let mut parts = Self::default();
+        let mut rest = String::new();
+        let mut words = Words(snippet);
+        let mut block = Vec::new();
+        let mut start = 0;
+        let mut depth = 0_usize;
         while let Some(word) = words.next() {
             block.push(word);
             depth = (depth + usize::from(word == "{")).saturating_sub(usize::from(word == "}"));
@@ -127,7 +129,8 @@ impl<'a> HttpParts<'a> {
 
 /// The port and the status code, if `block` is such a server.
 fn redirect(block: &[&str]) -> Option<(u16, u16)> {
-    let (mut port, mut code) = (None, None);
+    let mut port = None;
+    let mut code = None;
     for directive in block
         .strip_prefix(&["server", "{"])?
         .split(|word| matches!(*word, "{" | "}" | ";"))

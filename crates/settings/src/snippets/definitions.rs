@@ -95,13 +95,11 @@ impl Definitions {
                     .eq_ignore_ascii_case(name)
             })
         });
-        let (mut all, mut refused) = (
-            Self {
-                assigned,
-                ..Self::default()
-            },
-            Vec::new(),
-        );
+        let mut all = Self {
+            assigned,
+            ..Self::default()
+        };
+        let mut refused = Vec::new();
         let excess = waiting.split_off(waiting.len().min(MAX_DEFINITIONS));
         refused.extend(
             excess
@@ -316,7 +314,8 @@ impl Definitions {
     }
 
     fn map(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
-        let (mut map, mut default) = (Map::default(), RequestText::literal(""));
+        let mut map = Map::default();
+        let mut default = RequestText::literal("");
         for Directive {
             name: key,
             arguments,
@@ -350,10 +349,8 @@ impl Definitions {
                         .push((pattern, self.text(&replace_variables(value, number))?));
                 }
                 (key, [value], None) if key != "include" => {
-                    let (key, value) = (
-                        key.strip_prefix('\\').unwrap_or(key).to_ascii_lowercase(),
-                        self.text(value)?,
-                    );
+                    let key = key.strip_prefix('\\').unwrap_or(key).to_ascii_lowercase();
+                    let value = self.text(value)?;
                     if let Some(domain) = key.strip_prefix('.').filter(|_| map.has_hostnames) {
                         map.texts
                             .extend([(domain.into(), value.clone()), (format!("*{key}"), value)]);
@@ -376,7 +373,8 @@ impl Definitions {
     }
 
     fn geo(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
-        let (mut networks, mut default) = (HashMap::new(), RequestText::literal(""));
+        let mut networks = HashMap::new();
+        let mut default = RequestText::literal("");
         for Directive {
             name: key,
             arguments,

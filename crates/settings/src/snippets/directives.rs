@@ -135,10 +135,8 @@ pub(super) fn read(
     if !causes.listed.is_empty() {
         return Err(SnippetError::Unsupported(causes));
     }
-    let (left_out, services) = (
-        left_out.into_iter().collect(),
-        services.into_iter().collect(),
-    );
+    let left_out = left_out.into_iter().collect();
+    let services = services.into_iter().collect();
     Ok(Snippet {
         variables: declared.names,
         left_out,
@@ -207,7 +205,8 @@ impl<'a> Reader<'a> {
                 None => self.simple(name, &arguments),
             };
             if outcome.is_some() {
-                let (place, gaps) = (Place::of_directive(name), &mut self.findings.gaps);
+                let place = Place::of_directive(name);
+                let gaps = &mut self.findings.gaps;
                 let values = arguments.iter().filter(|_| !ignored::is_tuning(name));
                 values.for_each(|value| place.add_gaps(value, self.scope.variables, gaps));
                 continue;
@@ -393,7 +392,8 @@ impl<'a> Reader<'a> {
         context: Context,
         prefix: Option<&str>,
     ) -> Snippet {
-        let (outer, is_dry_run) = (self.level(), self.is_dry_run);
+        let outer = self.level();
+        let is_dry_run = self.is_dry_run;
         Reader {
             prefix,
             is_dry_run,
@@ -414,7 +414,8 @@ impl<'a> Reader<'a> {
             _ => Vec::new(),
         };
         statements.extend(block.statements);
-        let (fields, input) = (block.headers.response.into(), block.headers.input.into());
+        let fields = block.headers.response.into();
+        let input = block.headers.input.into();
         let branch = Branch {
             statements: statements.into(),
             fields,
@@ -433,7 +434,8 @@ impl<'a> Reader<'a> {
         let modifier = ["=", "^~", "~*", "~", ""]
             .into_iter()
             .find(|it| written.starts_with(it))?;
-        let (text, is_pattern) = (written.strip_prefix(modifier)?, modifier.starts_with('~'));
+        let text = written.strip_prefix(modifier)?;
+        let is_pattern = modifier.starts_with('~');
         let mut snippet = self.block(block, Context::Location, (!is_pattern).then_some(text));
         let is_allowed = matches!(
             self.context,

@@ -28,7 +28,8 @@ enum Token {
 /// `None` if the text is malformed.
 pub fn directives(text: &str) -> Option<Vec<Directive>> {
     let mut letters = text.chars().peekable();
-    let (mut directives, mut words) = (Vec::new(), Vec::new());
+    let mut directives = Vec::new();
+    let mut words = Vec::new();
     // The enclosing directives, each with its preceding siblings.
     let mut outer: Vec<(Vec<Directive>, Directive)> = Vec::new();
     while let Some(token) = next_token(&mut letters)? {
@@ -76,7 +77,8 @@ fn skip_lua(letters: &mut Peekable<Chars<'_>>) {
 
 /// Splits the arguments of one directive. `None` if the text contains anything else.
 pub fn words(text: &str) -> Option<Vec<String>> {
-    let (mut letters, mut words) = (text.chars().peekable(), Vec::new());
+    let mut letters = text.chars().peekable();
+    let mut words = Vec::new();
     while let Some(token) = next_token(&mut letters)? {
         let Token::Word(word) = token else {
             return None;

@@ -133,7 +133,8 @@ impl Cluster {
             family.sort();
             family.dedup();
         }
-        let (mut fallbacks, is_only) = (others.into_iter().cycle(), preferred.len() == 1);
+        let mut fallbacks = others.into_iter().cycle();
+        let is_only = preferred.len() == 1;
         let endpoints = preferred.into_iter().map(|address| {
             let fallback = fallbacks.next();
             Endpoint::Resolved(Arc::new(ResolvedAddress {

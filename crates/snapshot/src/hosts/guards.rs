@@ -86,7 +86,8 @@ impl Guard<'_> {
 
 impl RoutePolicy {
     pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
-        let (rules, sources) = (self.authentication.rules(), self.sources.as_deref());
+        let rules = self.authentication.rules();
+        let sources = self.sources.as_deref();
         let (choice, sources, rules) = match self.satisfy {
             Satisfy::Any if !rules.is_empty() => {
                 (Some(Guard::AnyOf(rules, sources)), None, &[][..])

@@ -46,7 +46,8 @@ impl Seal {
         let sealed = URL_SAFE_NO_PAD.decode(sealed).ok()?;
         let (nonce, encrypted) = sealed.split_first_chunk::<NONCE_LEN>()?;
         self.0.iter().find_map(|key| {
-            let (mut content, nonce) = (encrypted.to_vec(), Nonce::assume_unique_for_key(*nonce));
+            let mut content = encrypted.to_vec();
+            let nonce = Nonce::assume_unique_for_key(*nonce);
             let length = cipher(key)?
                 .open_in_place(nonce, Aad::from(host), &mut content)
                 .ok()?

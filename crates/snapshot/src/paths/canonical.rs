@@ -137,7 +137,8 @@ pub fn normalise_escapes(raw: &str) -> Result<String, PathError> {
     while let Some(byte) = bytes.next() {
         match byte {
             b'%' => {
-                let (high, low) = (hex_digit(bytes.next())?, hex_digit(bytes.next())?);
+                let high = hex_digit(bytes.next())?;
+                let low = hex_digit(bytes.next())?;
                 match high << 4 | low {
                     0 => return Err(PathError::Nul),
                     decoded if is_unreserved(decoded) => out.push(char::from(decoded)),

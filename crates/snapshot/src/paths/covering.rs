@@ -60,7 +60,9 @@ fn before_dots(text: &str) -> &str {
 
 /// Whether there is a `|` outside of all groups and classes. Also `true` for unbalanced groups.
 fn has_alternatives(pattern: &str) -> bool {
-    let (mut depth, mut in_class, mut escaped) = (0_i32, false, false);
+    let mut depth = 0_i32;
+    let mut in_class = false;
+    let mut escaped = false;
     for char in pattern.chars() {
         match char {
             _ if escaped => escaped = false,

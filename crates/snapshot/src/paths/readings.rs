@@ -68,7 +68,8 @@ pub fn may_have_readings(path: &str) -> bool {
 /// # Errors
 /// A reading has a dot segment. Servers resolve it before or after they merge slashes, so the result is unknown.
 pub fn readings(path: &str, steps: &[Step]) -> Result<Vec<String>, PathError> {
-    let (mut all, mut expanded) = (Vec::<String>::new(), 0);
+    let mut all = Vec::<String>::new();
+    let mut expanded = 0;
     if !may_have_readings(path) {
         return Ok(all);
     }

@@ -47,10 +47,8 @@ impl RequestPath {
             Step::DecodeReserved,
         ];
         let known = canonical_path(raw).and_then(|canonical| {
-            let (others, mut variants) = (
-                readings(&canonical, &STEPS[..3])?,
-                readings(&canonical, &STEPS)?,
-            );
+            let others = readings(&canonical, &STEPS[..3])?;
+            let mut variants = readings(&canonical, &STEPS)?;
             variants.retain(|variant| !others.contains(variant));
             let forwarded = match forwarded_path(raw, &canonical) {
                 with_empty_segments if with_empty_segments.contains("//") => {

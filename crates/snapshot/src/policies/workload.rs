@@ -34,7 +34,8 @@ impl PolicySet {
         let (mut global, mut by_namespace) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for policy in policies {
             set.graphs.add(&policy);
-            let (name, scope) = (policy.name.clone(), policy.scope);
+            let name = policy.name.clone();
+            let scope = policy.scope;
             match scope {
                 Scope::Global => global.push(policy),
                 Scope::Namespace => by_namespace
@@ -138,10 +139,8 @@ impl WorkloadPolicies {
         let (deny, allow) = enforced
             .into_iter()
             .partition(|policy| policy.action == Action::Deny);
-        let (deny, allow) = (
-            PolicyGraph::new(deny, graphs),
-            PolicyGraph::new(allow, graphs),
-        );
+        let deny = PolicyGraph::new(deny, graphs);
+        let allow = PolicyGraph::new(allow, graphs);
         let dry_run: Vec<_> = dry_run
             .into_iter()
             .map(|policy| PolicyGraph::new(vec![policy], graphs))
@@ -251,10 +250,8 @@ impl WorkloadPolicies {
 
     /// All policies, dry-run ones last.
     pub fn policies(&self) -> impl Iterator<Item = &Arc<Authorization>> {
-        let (deny, allow) = (
-            self.parts().map(|part| &part.deny),
-            self.parts().map(|part| &part.allow),
-        );
+        let deny = self.parts().map(|part| &part.deny);
+        let allow = self.parts().map(|part| &part.allow);
         deny.chain(allow)
             .chain(self.parts().flat_map(|part| &part.dry_run))
             .flat_map(PolicyGraph::policies)

@@ -8,7 +8,8 @@ use crate::gateways::SiteKey;
 impl Snapshot {
     /// Whether a connection to `address` would arrive at this gateway or at one of its replicas.
     pub fn is_served_at(&self, address: SocketAddr) -> bool {
-        let (ip, port) = (address.ip().to_canonical(), address.port());
+        let ip = address.ip().to_canonical();
+        let port = address.port();
         let covers = |bound: IpAddr| bound == ip || (bound.is_unspecified() && ip.is_loopback());
         let is_shared_port = [self.settings.http_port, self.settings.https_port].contains(&port);
         (self.published.contains(&ip) && self.is_public_port(port))

@@ -77,7 +77,8 @@ impl Ask {
         loop {
             tokio::time::sleep(PAUSE).await;
             let mut names: Vec<_> = {
-                let (approvals, wanted) = (self.approvals.borrow(), wanted.borrow());
+                let approvals = self.approvals.borrow();
+                let wanted = wanted.borrow();
                 let is_wanted = |name: &HostName| wanted.contains_key(&Subject::Name(name.clone()));
                 unknown
                     .take()

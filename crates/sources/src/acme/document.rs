@@ -211,7 +211,8 @@ impl Document {
 
     /// Returns `false` if a longer pause is stored already.
     pub fn pause(&mut self, pause: &Pause) -> bool {
-        let (now, end) = (pause.delay.from, pause.delay.end());
+        let now = pause.delay.from;
+        let end = pause.delay.end();
         let is_same = |it: &Pause| it.account == pause.account && it.domain == pause.domain;
         if self
             .pauses

@@ -84,7 +84,8 @@ struct HostFailure {
 }
 
 pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
-    let (is_sharded, pauses) = (document.is_sharded, document.pauses.clone());
+    let is_sharded = document.is_sharded;
+    let pauses = document.pauses.clone();
     let mut content = Content {
         is_sharded,
         pauses,

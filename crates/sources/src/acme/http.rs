@@ -102,9 +102,11 @@ impl HttpClient for Transport {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let (tls, line) = (self.0.clone(), self.1.clone());
+        let tls = self.0.clone();
+        let line = self.1.clone();
         Box::pin(async move {
-            let (url, is_for_nonce) = (request.uri().to_string(), request.method() == Method::HEAD);
+            let url = request.uri().to_string();
+            let is_for_nonce = request.method() == Method::HEAD;
             let failed = |error| Error::Other(format!("{url}: {error}").into());
             line.record(Exchange::default());
             if line.is_closed.load(Ordering::Relaxed) {

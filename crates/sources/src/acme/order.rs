@@ -92,7 +92,9 @@ impl Client {
     }
 
     async fn order(&self, job: &Order, wanted: &Wanted) -> Ordered {
-        let (subject, holder, directory) = (&job.subject, &*self.holder, &*job.account.directory);
+        let subject = &job.subject;
+        let holder = &*self.holder;
+        let directory = &*job.account.directory;
         let claim = Claim {
             subject,
             holder,
@@ -197,7 +199,9 @@ impl Client {
         issuer: usize,
         config: &AccountConfig,
     ) -> Result<Confidential, Setback> {
-        let (id, contact, started) = (config.id(), &self.contacts[issuer], Instant::now());
+        let id = config.id();
+        let contact = &self.contacts[issuer];
+        let started = Instant::now();
         if let Some(credentials) = self.stored_account(&id) {
             return Ok(credentials);
         }
@@ -272,7 +276,8 @@ impl Attempt<'_> {
         };
         let line = client.contacts[job.issuer].gate.line();
         let session = Session::open(&job.account, &credentials, line, &job.subject).await?;
-        let (host, directory) = (job.subject.to_string(), &job.account.directory);
+        let host = job.subject.to_string();
+        let directory = &job.account.directory;
         let outcome = if let Some(pending) = pending {
             tracing::info!(host, directory, "resuming the order of a certificate");
             self.resume(&session, pending).await

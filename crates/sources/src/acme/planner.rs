@@ -390,7 +390,8 @@ impl Planner {
             return None;
         }
         let state = &mut self.issuers[issuer];
-        let (account, request) = (state.account.clone(), name.request.clone()?);
+        let account = state.account.clone();
+        let request = name.request.clone()?;
         let certificate = name.valid_certificate(&account.directory, now).cloned();
         let job = match work {
             Work::Check => {
@@ -405,7 +406,9 @@ impl Planner {
             }
             Work::Order => {
                 state.orders.start(&request.namespace);
-                let (seen, skew, outages) = (name.record.clone(), name.skew, state.outages());
+                let seen = name.record.clone();
+                let skew = name.skew;
+                let outages = state.outages();
                 if outages > 0 {
                     self.pending.extend(std::mem::take(&mut state.impatient));
                 }

@@ -58,7 +58,8 @@ impl Renewal {
                 .not_before
                 .saturating_add(certificate.lifetime() / 3);
         let hold = brake.filter(|_| is_regular).and_then(|brake| {
-            let (end, latest) = (brake.early_until(now)?, certificate.last(10));
+            let end = brake.early_until(now)?;
+            let latest = certificate.last(10);
             Some(if brake.last < latest {
                 end.min(latest)
             } else {

@@ -269,7 +269,8 @@ impl<'a> Session<'a> {
 
     /// Polls for as long as the order has `status`, and not before a `Retry-After`.
     pub async fn wait_while(&self, order: &mut Order, status: OrderStatus) -> Result<(), Refusal> {
-        let (deadline, mut backoff) = (Instant::now() + POLLING, FIRST_POLL);
+        let deadline = Instant::now() + POLLING;
+        let mut backoff = FIRST_POLL;
         while order.state().status == status {
             let retry_after = self.line.last().retry_after;
             let delay = backoff.max(Duration::from_secs(retry_after.unwrap_or(0).unsigned_abs()));

@@ -341,7 +341,8 @@ impl Storage {
 
     /// Returns `false` after a conflict.
     async fn write(&self, document: Document, version: &mut Version) -> anyhow::Result<bool> {
-        let (place, json) = (document.place, format::encode(&document)?);
+        let place = document.place;
+        let json = format::encode(&document)?;
         // Exactly what other readers will see, because claims compare records.
         let document =
             format::decode(&json, &document).context("cannot serialize the ACME state")?;
@@ -364,7 +365,8 @@ impl Storage {
         } else {
             Arrival::Live
         };
-        let (mut stored, mut changes) = (self.stored.borrow_mut(), self.changes.borrow_mut());
+        let mut stored = self.stored.borrow_mut();
+        let mut changes = self.changes.borrow_mut();
         let old = stored.at_mut(new.place);
         let differs = |subject: &&Subject| old.get(subject) != new.get(subject);
         for subject in old
@@ -395,10 +397,8 @@ impl Storage {
         is_of_write: bool,
         outcome: anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let (mut faults, is_used) = (
-            self.faults.borrow_mut(),
-            place == Place::Main || self.stored().is_sharded(),
-        );
+        let mut faults = self.faults.borrow_mut();
+        let is_used = place == Place::Main || self.stored().is_sharded();
         let is_news = match &outcome {
             Err(error) if is_used => {
                 let message = with_causes(error);

@@ -128,7 +128,8 @@ impl AcmeTask {
     /// Runs until the sender of the wanted names is dropped, then releases its leases.
     pub async fn run(mut self) {
         let client = self.client.clone();
-        let (challenges, requested) = (self.challenges.clone(), self.requested.clone());
+        let challenges = self.challenges.clone();
+        let requested = self.requested.clone();
         let approve = async {
             match &client.ask {
                 Some(ask) => {
@@ -200,8 +201,10 @@ impl AcmeTask {
         if let Some(seconds) = self.clock.jump() {
             self.planner.shift(seconds);
         }
-        let (storage, now) = (&self.client.storage, now());
-        let (changes, stored) = (storage.take_changes(), storage.stored());
+        let storage = &self.client.storage;
+        let now = now();
+        let changes = storage.take_changes();
+        let stored = storage.stored();
         for (subject, arrival) in changes.records {
             if let (Some(ask), Subject::Name(name)) = (&self.client.ask, &subject) {
                 ask.approvals
@@ -257,7 +260,8 @@ impl AcmeTask {
             contact.gate.set_closed(self.planner.is_closed(issuer, now));
         }
         for job in plan.jobs {
-            let (client, wanted) = (self.client.clone(), self.wanted.clone());
+            let client = self.client.clone();
+            let wanted = self.wanted.clone();
             self.jobs
                 .spawn_local(async move { client.run(job, &wanted).await });
         }
@@ -280,7 +284,8 @@ impl AcmeTask {
         let pending = pending.filter_map(|(subject, text)| Some((subject.host()?, text)));
         self.challenges.set(pending, self.waiting.iter());
 
-        let (now, mut damaged) = (now(), BTreeSet::new());
+        let now = now();
+        let mut damaged = BTreeSet::new();
         let mut new = Issued::default();
         for (subject, certificate) in self.planner.served(now) {
             let known = self.issued.borrow().pairs.get(subject).cloned();

@@ -149,7 +149,8 @@ fn decode_pair(
 
 /// Diagnostic for unreadable files. For a pair, it refers to the Secret.
 pub fn unread(unit: &Unit, error: &ReadError, namespace: &Arc<str>) -> Diagnostic {
-    let (severity, reason) = (error.problem.severity(), error.problem.reason());
+    let severity = error.problem.severity();
+    let reason = error.problem.reason();
     let diagnostic = Diagnostic {
         severity,
         ..file_error(reason, error.problem.to_string())
@@ -261,7 +262,8 @@ struct Manifest<'a, H> {
 
 impl<'a, H: BuildHasher> Manifest<'a, H> {
     fn new(hasher: &'a H) -> Self {
-        let (content, diagnostics) = (Content::default(), Capped::default());
+        let content = Content::default();
+        let diagnostics = Capped::default();
         Self {
             content,
             diagnostics,

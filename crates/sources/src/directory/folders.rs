@@ -487,7 +487,8 @@ impl Folders {
         let Some(known) = self.known.get_mut(folder) else {
             return Vec::new();
         };
-        let (root, before) = (known.root, std::mem::take(&mut known.units));
+        let root = known.root;
+        let before = std::mem::take(&mut known.units);
         let mut rest = before.iter().peekable();
         // Known places are kept, because other tables refer to them.
         let shared = |unit| {

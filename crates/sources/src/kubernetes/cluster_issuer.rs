@@ -51,7 +51,8 @@ pub(super) async fn follow(
     id: WatchId,
     cache: Option<TargetCache>,
 ) {
-    let (name, mut known) = (ObjectName::new("", "keys"), None);
+    let name = ObjectName::new("", "keys");
+    let mut known = None;
     let mut failure = None;
     loop {
         let fetched = timeout(TIMEOUT, fetch(&api))

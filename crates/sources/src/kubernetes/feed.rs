@@ -62,7 +62,8 @@ impl Feed {
         cache_handle: Option<TargetCache>,
     ) -> Self {
         let id = aggregator.register();
-        let (name, since) = (target.name.clone(), now());
+        let name = target.name.clone();
+        let since = now();
         let state = WatchState {
             name,
             synced: false,

@@ -142,7 +142,8 @@ impl<'a> Reader<'a> {
                 }
             }
             _ => {
-                let (start, is_first) = (self.rest, !self.is_line_begun);
+                let start = self.rest;
+                let is_first = !self.is_line_begun;
                 let text = self.plain();
                 if self.unless_key(text.into(), column).is_none() {
                     return;

@@ -32,7 +32,9 @@ impl<'a> Outline<'a> {
                 ""
             }
         };
-        let (mut scalars, mut has_aliases, mut created) = (Vec::new(), false, None);
+        let mut scalars = Vec::new();
+        let mut has_aliases = false;
+        let mut created = None;
         let mut moved = HashSet::new();
         for (position, node) in nodes.iter().enumerate() {
             match node {
@@ -94,8 +96,11 @@ impl<'a> Outline<'a> {
         if !self.has(Kind::Ingress) {
             return None;
         }
-        let (mut hosts, mut rules) = (BTreeSet::new(), vec![(None, BTreeSet::new())]);
-        let (mut host, mut paths, mut class) = (None, 0, None);
+        let mut hosts = BTreeSet::new();
+        let mut rules = vec![(None, BTreeSet::new())];
+        let mut host = None;
+        let mut paths = 0;
+        let mut class = None;
         for &(key, value) in &self.pairs {
             match key {
                 "items" => return None,

@@ -75,7 +75,8 @@ fn separate<'t, 'a>(tokens: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
         .iter()
         .find(|token| token.key.is_some())
         .map_or(0, |token| token.depth);
-    let (mut starts, mut seen) = (vec![0], [false; 3]);
+    let mut starts = vec![0];
+    let mut seen = [false; 3];
     for (at, token) in tokens
         .iter()
         .enumerate()
@@ -143,7 +144,9 @@ fn head_and_spec<'a>(object: &[Token<'a>]) -> (Vec<Token<'a>>, Vec<Token<'a>>) {
         .iter()
         .find(|token| token.key.is_some())
         .map_or(0, |token| token.depth);
-    let (mut head, mut spec, mut status) = (Vec::new(), Vec::new(), Vec::new());
+    let mut head = Vec::new();
+    let mut spec = Vec::new();
+    let mut status = Vec::new();
     let mut part = &mut head;
     for token in object {
         if token.depth <= top && token.is_any(&["apiVersion", "kind", "metadata"]) {
@@ -391,10 +394,8 @@ fn route_match(kind: Kind, item: &[Token<'_>]) -> Value {
         return json!({ "method": { "type": kind, "service": service, "method": method }, "headers": conditions("headers") });
     }
     let path = until_next("path");
-    let (kind, value) = (
-        text(path, "type").map(word),
-        text(path, "value").or(text(path, "path")).map(word),
-    );
+    let kind = text(path, "type").map(word);
+    let value = text(path, "value").or(text(path, "path")).map(word);
     json!({
         "path": { "type": kind, "value": value }, "method": text(item, "method").map(word),
         "headers": conditions("headers"), "queryParams": conditions("queryParams"),

@@ -269,10 +269,8 @@ fn route_rules(route: &Element<'_>) -> Vec<Value> {
 fn without_automata(matched: &Element<'_>) -> Value {
     let mut whole = copy(Some(matched));
     if !whole.is_object() {
-        let (kind, path) = (
-            matched.text_at(["path", "type"]),
-            matched.text_at(["path", "value"]).unwrap_or("/"),
-        );
+        let kind = matched.text_at(["path", "type"]);
+        let path = matched.text_at(["path", "value"]).unwrap_or("/");
         whole = match kind {
             Some("RegularExpression") => json!({ "path": { "type": kind, "value": path } }),
             _ => json!({ "path": copy(matched.get("path")) }),

@@ -24,7 +24,9 @@ pub(super) struct Graph<'a> {
 
 /// The routes of a document or a `List`, without their rules. Each closes the paths of its namespace on its hostnames.
 pub(super) fn routes(graph: &Graph<'_>) -> Vec<(Kind, Value)> {
-    let (mut routes, mut pending, mut seen) = (Vec::new(), vec![(0, None)], HashSet::new());
+    let mut routes = Vec::new();
+    let mut pending = vec![(0, None)];
+    let mut seen = HashSet::new();
     while let Some((node, implied)) = pending.pop() {
         let Some(name) = graph
             .text_at(node, "kind")
@@ -78,7 +80,8 @@ impl<'a> Graph<'a> {
     }
 
     fn route(&self, node: usize) -> Option<Value> {
-        let (about, spec) = (self.get(node, "metadata")?, self.get(node, "spec")?);
+        let about = self.get(node, "metadata")?;
+        let spec = self.get(node, "spec")?;
         let mut annotations = self.annotations(about, OWN_PREFIX);
         annotations.insert(CLOSES_NAMESPACE.into(), "true".into());
         let mut metadata = self.fields(about, &["name", "namespace", "creationTimestamp"]);
@@ -144,7 +147,9 @@ impl<'a> Graph<'a> {
 
     /// Those of the mapping itself, then those that it merges (`<<`).
     fn entries(&self, map: usize) -> Vec<(&str, usize)> {
-        let (mut entries, mut pending, mut seen) = (Vec::new(), vec![map], HashSet::new());
+        let mut entries = Vec::new();
+        let mut pending = vec![map];
+        let mut seen = HashSet::new();
         while let Some(node) = pending.pop() {
             let Some(Node::Map(children)) = self.nodes.get(node).filter(|_| seen.insert(node))
             else {

@@ -88,7 +88,8 @@ impl Directories {
 
     /// `None` if no directory is known. The ACME client requests the information for the gateway's own certificates.
     pub fn watch(&self, certificate: &Certificate, facts: &RevocationFacts) -> Option<Task> {
-        let (pair, namespace) = (certificate.pair.clone(), namespace(certificate));
+        let pair = certificate.pair.clone();
+        let namespace = namespace(certificate);
         if self.context.options.ari && namespace.is_empty() {
             return None;
         }
@@ -127,7 +128,8 @@ impl Directories {
     }
 
     fn find(&self, facts: &RevocationFacts) -> Option<&Rc<Directory>> {
-        let (organization, common_name) = (&facts.issuer_organization, &facts.issuer_common_name);
+        let organization = &facts.issuer_organization;
+        let common_name = &facts.issuer_common_name;
         let is_named = |name: &str| organization.contains(name) || common_name.contains(name);
         let configured = self
             .configured
@@ -144,7 +146,8 @@ impl Directories {
 }
 
 async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str>, id: String) {
-    let (context, leaf) = (&directory.context, pair.fingerprint);
+    let context = &directory.context;
+    let leaf = pair.fingerprint;
     if !directory.is_configured && !directory.may_have_issued(pair.clone(), &namespace).await {
         return context.results.edit(leaf, |status| status.ari = None);
     }
@@ -256,10 +259,8 @@ impl Directory {
 
     /// Verifies the chain in a slot, which limits the threads.
     async fn may_have_issued(&self, pair: Arc<KeyPair>, namespace: &Arc<str>) -> bool {
-        let (slot, is_trusted) = (
-            acquire(&self.slots, namespace).await,
-            self.context.environment.is_publicly_trusted,
-        );
+        let slot = acquire(&self.slots, namespace).await;
+        let is_trusted = self.context.environment.is_publicly_trusted;
         spawn_blocking(move || (is_trusted(&pair), slot))
             .await
             .is_ok_and(|(is_trusted, _)| is_trusted)
@@ -386,7 +387,8 @@ impl Directory {
 
     /// Starts an outage, or extends the current one to the `Retry-After` of `failure`.
     fn pause(&self, failure: Failure) -> Failure {
-        let (mut outage, now) = (self.outage.borrow_mut(), Instant::now());
+        let mut outage = self.outage.borrow_mut();
+        let now = Instant::now();
         let (failures, until) = match outage.as_ref() {
             Some(current) if current.until > now => (current.failures, current.until),
             before => {

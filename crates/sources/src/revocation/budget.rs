@@ -106,7 +106,8 @@ impl Budget {
         let own = self
             .allowance_of(namespace)
             .charged(bytes, BYTES_OF_NAMESPACE);
-        let (mut allowances, now) = (self.allowances.borrow_mut(), Instant::now());
+        let mut allowances = self.allowances.borrow_mut();
+        let now = Instant::now();
         allowances.retain(|_, allowance| allowance.0 > now);
         allowances.insert(namespace.clone(), own);
     }

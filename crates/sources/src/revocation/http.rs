@@ -39,10 +39,8 @@ pub async fn get(
         received,
     }: Get,
 ) -> Outcome {
-    let (reach, deadline) = (
-        settings.reach(trusted),
-        Deadline::Stalled(settings.timeout, &received),
-    );
+    let reach = settings.reach(trusted);
+    let deadline = Deadline::Stalled(settings.timeout, &received);
     let call = Call {
         headers: header.into_iter().collect(),
         ..Call::new(Method::GET, url)

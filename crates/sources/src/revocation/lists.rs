@@ -103,7 +103,8 @@ impl Lists {
         certificate: &Certificate,
         facts: &RevocationFacts,
     ) -> Option<Membership> {
-        let (pair, leaf) = (&certificate.pair, certificate.pair.fingerprint);
+        let pair = &certificate.pair;
+        let leaf = certificate.pair.fingerprint;
         let list = match pair.certified.cert.get(1) {
             Some(issuer) => self.start(Scope {
                 url: url.into(),
@@ -119,7 +120,8 @@ impl Lists {
             .results
             .edit_crl(leaf, |check| check.error = list.as_ref().err().cloned());
         let list = list.ok()?;
-        let (serial, namespace) = (facts.serial.clone(), namespace(certificate));
+        let serial = facts.serial.clone();
+        let namespace = namespace(certificate);
         list.members.borrow_mut().insert(
             leaf,
             Member {
@@ -220,7 +222,8 @@ impl Downloader {
 
     /// The first turn of any namespace with a member, so that one which has used up its budget delays no other.
     async fn turn(&self, budget: &Budget) -> Turn {
-        let (mut queued, mut turns) = (HashSet::new(), FuturesUnordered::new());
+        let mut queued = HashSet::new();
+        let mut turns = FuturesUnordered::new();
         loop {
             for member in self.list.members.borrow().values() {
                 if queued.insert(member.namespace.clone()) {
@@ -278,7 +281,8 @@ impl Downloader {
             .values()
             .map(|it| it.serial.clone())
             .collect();
-        let (scope, now) = (self.list.scope.clone(), self.context.now());
+        let scope = self.list.scope.clone();
+        let now = self.context.now();
         // The turn limits the bodies in memory, so it ends with this one, also if the task is aborted.
         let verify = move || (crl::verify(&body, &scope, &serials, now), serials, turn);
         let (excerpt, serials, _) = spawn_blocking(verify)
@@ -360,7 +364,8 @@ impl Downloader {
     }
 
     fn delay(&self, failures: u32) -> Duration {
-        let (chance, remaining) = (fastrand::f64(), self.remaining());
+        let chance = fastrand::f64();
+        let remaining = self.remaining();
         match failures {
             0 => (remaining.unwrap_or_default() / 2)
                 .min(MAX_INTERVAL)

@@ -37,7 +37,8 @@ impl Results {
     }
 
     pub fn edit(&self, leaf: Leaf, edit: impl FnOnce(&mut RevocationStatus)) {
-        let (mut statuses, empty) = (self.statuses.borrow_mut(), RevocationStatus::default());
+        let mut statuses = self.statuses.borrow_mut();
+        let empty = RevocationStatus::default();
         let before = statuses.get(&leaf).map_or(&empty, |status| status);
         let mut status = before.clone();
         edit(&mut status);

@@ -22,7 +22,8 @@ const NAME: Reader<Box<str>> = Reader {
 const VERSIONS: Reader<Box<[TlsVersion]>> = Reader {
     expects: "`TLSv1.2`, `TLSv1.3` or both",
     read: |value| {
-        let (mut versions, mut others) = (Vec::new(), Vec::new());
+        let mut versions = Vec::new();
+        let mut others = Vec::new();
         for name in entries(value.text)? {
             match TlsVersion::read(name, Unit::None) {
                 Some(version) => versions.push(version),

@@ -76,7 +76,9 @@ fn service_of(endpoint: &Endpoint) -> Option<ServiceBackend> {
         return None;
     };
     let mut labels = host.split('.');
-    let (name, namespace, kind) = (labels.next()?, labels.next()?, labels.next()?);
+    let name = labels.next()?;
+    let namespace = labels.next()?;
+    let kind = labels.next()?;
     let service = || ObjectName::new(namespace, name);
     (kind == "svc").then(|| ServiceBackend {
         service: service(),
@@ -279,7 +281,8 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
         ("auth-cache-duration", &settings.global_auth_cache_duration),
         ("auth-always-set-cookie", &always_set_cookie),
     ];
-    let (owner, mut stated) = (ObjectName::new("", ""), Stated::default());
+    let owner = ObjectName::new("", "");
+    let mut stated = Stated::default();
     let mut variables = snippets::variables_of(
         "auth-snippet",
         settings.global_auth_snippet.as_deref().unwrap_or(""),

@@ -43,7 +43,8 @@ pub fn health_check(
     let mut report = |severity, name: &str, reason, message: String| {
         problems.push(problem(service, severity, name, reason, message));
     };
-    let (path, interval) = (path_row.find(annotations), interval_row.find(annotations));
+    let path = path_row.find(annotations);
+    let interval = interval_row.find(annotations);
     if settings.source.capabilities().readiness {
         for (name, _) in [(PATH, path), (INTERVAL, interval)]
             .iter()

@@ -81,10 +81,8 @@ pub(crate) fn among_labels(object: &ObjectRef, labels: &Map) -> impl Iterator<It
         .filter(is_annotation)
         .take(MAX_REPORTED)
         .map(|key| {
-            let (field, message) = (
-                format!("metadata.labels[{}]", Short(key)),
-                "a label has no effect: move it to metadata.annotations",
-            );
+            let field = format!("metadata.labels[{}]", Short(key));
+            let message = "a label has no effect: move it to metadata.annotations";
             Diagnostic::new(
                 Severity::Warning,
                 object.clone(),

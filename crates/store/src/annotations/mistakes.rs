@@ -126,7 +126,8 @@ impl<'a> Annotated<'a> {
                 if guards.iter().any(|name| self.is_set(name)) {
                     return None;
                 }
-                let (option, guards) = (row.name, guards.join(" or "));
+                let option = row.name;
+                let guards = guards.join(" or ");
                 let message = format!(
                     "{option} has no effect without {guards}: set that, or remove the annotation."
                 );

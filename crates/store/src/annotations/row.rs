@@ -185,7 +185,8 @@ impl Annotation {
                 self.name, self.expects
             );
         }
-        let (name, text) = (self.name, value.text);
+        let name = self.name;
+        let text = value.text;
         let complaint = format!(
             "{name} must be {}; {} is {invalid}. {consequence}.",
             self.expects,

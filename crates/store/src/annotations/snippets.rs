@@ -172,10 +172,8 @@ fn for_server(stated: &mut Stated, owned: Owned) {
             Some(tls.inherited_by(stated.route.backend.tls.as_deref()).into());
         stated.host.backend_tls = Some(tls);
     }
-    let (own, inherited) = (
-        &mut stated.host.client_certificates,
-        inherited.host.client_certificates,
-    );
+    let own = &mut stated.host.client_certificates;
+    let inherited = inherited.host.client_certificates;
     own.needs_no_ca = own.verify.is_none() && inherited.verify == Some(VerifyClient::OptionalNoCa);
     (own.verify, own.depth) = (
         own.verify.or(inherited.verify),
@@ -187,7 +185,8 @@ fn for_server(stated: &mut Stated, owned: Owned) {
 fn for_route(stated: &mut Stated, owned: Owned) {
     note("configuration-snippet", &owned, stated);
     apply_annotations(&owned, stated.route.backend.protocol().is_http2(), stated);
-    let (options, policy) = (owned.0.proxy, &mut stated.route.policy);
+    let options = owned.0.proxy;
+    let policy = &mut stated.route.policy;
     policy.max_body = options
         .max_body
         .map(|size| (size > 0).then_some(size))

@@ -103,7 +103,8 @@ pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
     if new.is_canary() {
         return ingress(old);
     }
-    let (new, old) = (ingress(new), ingress(old));
+    let new = ingress(new);
+    let old = ingress(old);
     let mut hosts: BTreeMap<_, _> = new
         .hosts
         .iter()
@@ -170,7 +171,8 @@ pub(super) fn both_routes(new: &GatewayRoute, old: &GatewayRoute) -> GatewayRout
 
 /// Both are closed forms.
 fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
-    let (own, earlier) = (&*new.host_effects, &*old.host_effects);
+    let own = &*new.host_effects;
+    let earlier = &*old.host_effects;
     let requires_certificates = own.client_certificates.secret.is_some();
     let host_effects = HostEffects {
         refusal: own.refusal.or(earlier.refusal),
@@ -224,7 +226,8 @@ fn effects() -> Arc<Effects> {
 
 /// Keeps what the paths of other objects on the hosts rely on.
 fn host_effects(set: &RouteSet) -> HostEffects {
-    let (host, rewriting) = (&set.host_effects, &set.effects.rewriting);
+    let host = &set.host_effects;
+    let rewriting = &set.effects.rewriting;
     let mut client_certificates = host.client_certificates.clone();
     if let Some(Ok(subject)) = &client_certificates.subject
         && subject.size() > MAX_SUBJECT_SIZE
@@ -272,10 +275,8 @@ fn widened(matched: &RuleMatch) -> RuleMatch {
         .pattern
         .as_ref()
         .map(|pattern| pattern.widened().into());
-    let (headers, query) = (
-        wider.conditions.headers.iter_mut(),
-        wider.conditions.query.iter_mut(),
-    );
+    let headers = wider.conditions.headers.iter_mut();
+    let query = wider.conditions.query.iter_mut();
     for value in headers
         .map(|(_, value)| value)
         .chain(query.map(|(_, value)| value))

@@ -75,7 +75,8 @@ impl Measure {
 
 impl Limit {
     fn refusal(&self, subject: &str, limit: usize) -> Refusal {
-        let (number, unit) = (limit / self.unit.0, self.unit.1);
+        let number = limit / self.unit.0;
+        let unit = self.unit.1;
         let message = format!(
             "{subject} exceeds the limit of {number} {unit}. {}",
             self.repair

@@ -51,7 +51,8 @@ impl SharedFile {
         objects: impl Iterator<Item = &'a ObjectKey> + Clone,
         bytes: usize,
     ) -> Option<Self> {
-        let (former, objects) = (sharing(former), sharing(objects));
+        let former = sharing(former);
+        let objects = sharing(objects);
         (!former.is_empty() || !objects.is_empty()).then_some(Self {
             former,
             objects,

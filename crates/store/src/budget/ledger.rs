@@ -106,7 +106,8 @@ impl Ledger {
 
     /// Records the cost of the version in use.
     pub(super) fn charge(&mut self, key: &ObjectKey, cost: Cost) {
-        let (namespace, cost) = (&key.1.namespace, cost.of_namespace());
+        let namespace = &key.1.namespace;
+        let cost = cost.of_namespace();
         let is_free = cost == Cost::default();
         if is_free && !self.accounts.contains_key(namespace) {
             return;

@@ -335,7 +335,8 @@ impl<'a> Place<'a> {
                 None
             }
         };
-        let (conditions, mut hasher) = (&matched.conditions, DefaultHasher::new());
+        let conditions = &matched.conditions;
+        let mut hasher = DefaultHasher::new();
         conditions.method.hash(&mut hasher);
         conditions
             .headers

@@ -115,7 +115,8 @@ impl Store {
             .get(key)
             .cloned()
             .unwrap_or_default();
-        let (count, mut lost) = (known.len(), old.removed_by(new, MAX_REMEMBERED));
+        let count = known.len();
+        let mut lost = old.removed_by(new, MAX_REMEMBERED);
         if count > 0 {
             let present = new.ids();
             known.retain(|guard| !present.contains(&guard.id));

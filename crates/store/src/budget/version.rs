@@ -221,7 +221,8 @@ fn parse_paths(set: &mut RouteSet, cost: &mut Cost) {
 }
 
 fn visit_annotations<'a>(set: &'a RouteSet, visit: &mut impl FnMut(&'a BoundedRegex)) {
-    let (effects, host) = (&set.effects, &set.host_effects);
+    let effects = &set.effects;
+    let host = &set.host_effects;
     let of_login = effects.login.iter().flat_map(|login| &login.snippet);
     effects
         .snippet
@@ -252,10 +253,8 @@ fn visit_matches(route: &GatewayRoute, visit: &mut impl FnMut(&BoundedRegex)) {
             .iter()
             .filter_map(|pattern| pattern.regex())
             .for_each(&mut *visit);
-        let (headers, query) = (
-            matched.conditions.headers.iter(),
-            matched.conditions.query.iter(),
-        );
+        let headers = matched.conditions.headers.iter();
+        let query = matched.conditions.query.iter();
         for value in headers
             .map(|(_, value)| value)
             .chain(query.map(|(_, value)| value))

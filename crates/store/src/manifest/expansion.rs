@@ -37,7 +37,8 @@ impl Expansion {
             values: written_values(text),
             bytes: 2 * text.len(),
         };
-        let (total, before) = (self.0.clone(), self.0.get());
+        let total = self.0.clone();
+        let before = self.0.get();
         let mut options = portcullis_settings::yaml::options();
         let budget = options.budget.get_or_insert_default();
         budget.max_nodes = written.values + MAX_VALUES.saturating_sub(before.values);

@@ -30,7 +30,8 @@ pub struct Listing {
 impl Listing {
     /// A root can also be a file.
     pub fn of<'a>(roots: impl IntoIterator<Item = &'a Path>) -> Self {
-        let (mut listing, mut seen) = (Self::default(), HashSet::new());
+        let mut listing = Self::default();
+        let mut seen = HashSet::new();
         for root in roots {
             let start = listing.files.len();
             let mut pending = VecDeque::from([(root.to_owned(), 0)]);

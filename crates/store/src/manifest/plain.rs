@@ -122,7 +122,8 @@ impl<'a> Parser<'a> {
     }
 
     fn sequence(&mut self, depth: usize) -> Option<Element<'a>> {
-        let (column, mut items) = (self.column(), Vec::with_capacity(1));
+        let column = self.column();
+        let mut items = Vec::with_capacity(1);
         while self.column() == column && self.is_at_item() {
             self.values += 1;
             self.at += 1;
@@ -190,7 +191,8 @@ impl<'a> Parser<'a> {
 
     /// Without escapes, and without spaces unless it is quoted. The caller declines whatever else follows.
     fn scalar(&mut self) -> Option<Element<'a>> {
-        let (start, rest) = (self.at, self.rest());
+        let start = self.at;
+        let rest = self.rest();
         if let [quote @ (b'"' | b'\''), inner @ ..] = rest {
             let length = inner
                 .iter()
@@ -213,7 +215,8 @@ impl<'a> Parser<'a> {
 }
 
 const IS_IN_WORD: [bool; 256] = {
-    let (mut table, mut byte) = ([false; 256], 0_u8);
+    let mut table = [false; 256];
+    let mut byte = 0_u8;
     while byte < 128 {
         table[byte as usize] = byte.is_ascii_alphanumeric()
             || matches!(byte, b'-' | b'_' | b'.' | b'/' | b'+' | b'=' | b':');

@@ -229,7 +229,8 @@ pub(super) fn decode_targets(
     is_selected: bool,
     diagnostics: &mut Diagnostics,
 ) -> Option<Vec<Referent>> {
-    let (one, several) = (spec.get("targetRef"), spec.get("targetRefs"));
+    let one = spec.get("targetRef");
+    let several = spec.get("targetRefs");
     let has_one = one.is_some();
     let has_several = several
         .as_ref()

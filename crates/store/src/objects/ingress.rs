@@ -89,10 +89,8 @@ impl Ingress {
     ///
     /// Invalid hosts in `tls` are kept for the caller to reject: an entry without hosts would mean those of all rules.
     pub fn read(document: &Element<'_>) -> Option<Self> {
-        let (metadata, root) = (
-            Metadata::read(Kind::Ingress, document)?,
-            Field::root(document),
-        );
+        let metadata = Metadata::read(Kind::Ingress, document)?;
+        let root = Field::root(document);
         let mut ingress = Self::decode_spec(
             metadata,
             None,
@@ -122,10 +120,8 @@ impl Ingress {
 
     /// Only the metadata and the class, of an Ingress that is too large to be decoded.
     pub fn without_rules(document: &Element<'_>) -> Option<Self> {
-        let (metadata, class) = (
-            Metadata::read(Kind::Ingress, document)?,
-            document.text_at(["spec", "ingressClassName"]),
-        );
+        let metadata = Metadata::read(Kind::Ingress, document)?;
+        let class = document.text_at(["spec", "ingressClassName"]);
         Some(Self {
             metadata,
             class: class.map(Into::into),

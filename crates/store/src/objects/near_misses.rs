@@ -16,7 +16,8 @@ const SERVICE_SPEC: &str = "type externalName ports selector allocateLoadBalance
 
 /// `object` was decoded from `document`.
 pub(super) fn of_object(object: &Object, document: &Element<'_>) -> Vec<Diagnostic> {
-    let (root, mut found) = (Field::root(document), Diagnostics::new());
+    let root = Field::root(document);
+    let mut found = Diagnostics::new();
     found.enter(object.kind(), &object.metadata().name);
     match object.kind() {
         Kind::ConfigMap => outline(&root, &["data", "binaryData", "immutable"], &mut found),

@@ -54,7 +54,8 @@ impl Pod {
         else {
             return;
         };
-        let (mut faults, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut faults = Vec::new();
+        let mut seen = BTreeSet::new();
         let entries = match value {
             Element::String(text) => text
                 .split(',')

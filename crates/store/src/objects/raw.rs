@@ -91,7 +91,8 @@ impl RawSecret {
         document: &Element<'_>,
         version: ResourceVersion,
     ) -> Result<Self, String> {
-        let (root, mut found) = (Field::root(document), Diagnostics::new());
+        let root = Field::root(document);
+        let mut found = Diagnostics::new();
         found.be_strict();
         let values = decode_values(&root, &mut found).into_iter();
         let data = values

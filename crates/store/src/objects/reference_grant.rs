@@ -87,10 +87,8 @@ pub(super) fn decode_referent(
     };
     let name = item.member("name").some_text(diagnostics)?;
     let namespace = text("namespace", namespace, diagnostics);
-    let (group, kind) = (
-        text("group", "", diagnostics),
-        text("kind", kind, diagnostics),
-    );
+    let group = text("group", "", diagnostics);
+    let kind = text("kind", kind, diagnostics);
     Some(Referent {
         group,
         kind,

@@ -114,11 +114,10 @@ fn provider(
 ) -> Option<StatedProvider> {
     let field = rule.member("issuer");
     let issuer = optional_text(&field, diagnostics).unwrap_or_default();
-    let (inline, url) = (
-        rule.member("jwks"),
-        rule.get("jwksUri")
-            .unwrap_or_else(|| rule.member("jwks_uri")),
-    );
+    let inline = rule.member("jwks");
+    let url = rule
+        .get("jwksUri")
+        .unwrap_or_else(|| rule.member("jwks_uri"));
     let keys = match (
         optional_text(&inline, diagnostics),
         optional_text(&url, diagnostics),

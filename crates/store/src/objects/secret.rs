@@ -167,8 +167,12 @@ impl Secret {
     pub fn from_pair(metadata: Metadata, pair: Result<Arc<KeyPair>, KeyPairError>) -> Self {
         let pair = Some(pair);
         let kind = shared_name("kubernetes.io/tls");
-        let (origin, fields) = (SecretOrigin::PemPair, PairFields::default());
-        let (ticket_keys, authorities, client_ca, users) = (None, None, None, None);
+        let origin = SecretOrigin::PemPair;
+        let fields = PairFields::default();
+        let ticket_keys = None;
+        let authorities = None;
+        let client_ca = None;
+        let users = None;
         Self {
             metadata,
             kind,
@@ -276,7 +280,8 @@ impl Decode for Secret {
         } else {
             None
         };
-        let (origin, account) = (SecretOrigin::Object, decode_account(object, diagnostics));
+        let origin = SecretOrigin::Object;
+        let account = decode_account(object, diagnostics);
         let secret = Self {
             metadata,
             kind: shared_name(&kind),
@@ -347,7 +352,8 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
 fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
     let file =
         decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
-    let (values, mut users) = (decode_values(object, diagnostics), Users::default());
+    let values = decode_values(object, diagnostics);
+    let mut users = Users::default();
     for (name, hash) in &values {
         users.add(name.as_bytes(), hash);
     }

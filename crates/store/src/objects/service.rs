@@ -49,7 +49,9 @@ impl Decode for Service {
         let Some(spec) = object.get("spec") else {
             let message = "the Service has no spec and therefore no ports";
             diagnostics.warning(object, Reason::MissingField, message);
-            let (kind, addresses, ports) = (ServiceKind::Cluster, Vec::new(), Vec::new());
+            let kind = ServiceKind::Cluster;
+            let addresses = Vec::new();
+            let ports = Vec::new();
             return Some(Self {
                 metadata,
                 kind,
@@ -65,10 +67,8 @@ impl Decode for Service {
             _ => ServiceKind::Cluster,
         };
         let ports = spec.list_of("ports", diagnostics, ServicePort::decode);
-        let (addresses, external) = (
-            decode_addresses(&spec, diagnostics),
-            decode_external(object),
-        );
+        let addresses = decode_addresses(&spec, diagnostics);
+        let external = decode_external(object);
         Some(Self {
             metadata,
             kind,
@@ -81,7 +81,8 @@ impl Decode for Service {
 
 /// The API server sets both fields; manifests may have only one. For headless Services the value is the string `None`.
 fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAddr> {
-    let (mut addresses, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut addresses = Vec::new();
+    let mut seen = BTreeSet::new();
     let mut read = |field: &Field<'_>, diagnostics: &mut Diagnostics| {
         let address = field
             .text(diagnostics)
@@ -103,7 +104,8 @@ fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAd
 /// Ignores what is no address.
 fn decode_external(service: &Field<'_>) -> Vec<IpAddr> {
     let ignored = &mut Diagnostics::new();
-    let (spec, status) = (service.member("spec"), service.member("status"));
+    let spec = service.member("spec");
+    let status = service.member("status");
     let mut external = spec.list_of("externalIPs", ignored, |item, ignored| {
         item.address(ignored)
     });

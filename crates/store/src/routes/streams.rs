@@ -50,7 +50,8 @@ pub fn translate(
     data: &BTreeMap<String, String>,
     protocol: PortProtocol,
 ) -> StreamServices {
-    let (mut services, mut diagnostics) = (Vec::new(), Vec::new());
+    let mut services = Vec::new();
+    let mut diagnostics = Vec::new();
     for (port, service) in data {
         let about = |severity, reason, message: &str| {
             Diagnostic::new(
@@ -142,8 +143,10 @@ impl StreamService {
     fn parse(port: &str, service: &str) -> Result<Self, LineError> {
         let number = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
         let mut parts = service.trim().split(':');
-        let (name, to, inwards, outwards) =
-            (parts.next(), parts.next(), parts.next(), parts.next());
+        let name = parts.next();
+        let to = parts.next();
+        let inwards = parts.next();
+        let outwards = parts.next();
         let flag = |text: Option<&str>| match text {
             None | Some("") => Ok(false),
             Some(text) if text.eq_ignore_ascii_case("PROXY") => Ok(true),

@@ -106,7 +106,8 @@ fn ipv6(out: &mut Vec<u8>, address: Ipv6Addr) {
         return ipv4(out, mapped);
     }
     let segments = address.segments();
-    let (mut zeros, mut start) = (0..0, 0);
+    let mut zeros = 0..0;
+    let mut start = 0;
     for (end, segment) in (1..).zip(segments) {
         if segment != 0 {
             start = end;

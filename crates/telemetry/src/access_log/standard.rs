@@ -118,7 +118,8 @@ impl<E: Fn(&mut Vec<u8>, &[u8])> Optional<'_, E> {
     #[inline(always)]
     fn object(&mut self, start: &[u8], object: Option<&ObjectName>) {
         let Some(object) = object else { return };
-        let (namespace, name) = (&object.namespace, &object.name);
+        let namespace = &object.namespace;
+        let name = &object.name;
         if namespace.is_empty() {
             return self.value(start, name.as_bytes());
         }

@@ -22,15 +22,13 @@ pub struct Counts {
 
 /// Each buffer has whole lines. After an error, serving continues, and each further buffer is tried.
 pub fn run(receiver: &Receiver<Vec<u8>>, out: impl Write, write_size: usize, counts: &Counts) {
-    let (mut output, mut is_failing) = (
-        Output {
-            out,
-            write_size,
-            counts,
-            is_within_line: false,
-        },
-        false,
-    );
+    let mut output = Output {
+        out,
+        write_size,
+        counts,
+        is_within_line: false,
+    };
+    let mut is_failing = false;
     for text in receiver {
         let mut rest = &text[..];
         let outcome = output.write_lines(&mut rest);

@@ -21,7 +21,10 @@ impl TraceContext {
                 .filter(|field| field.len() == digits)
                 .and_then(lower_hex)
         };
-        let (version, trace_id, span_id, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        let version = next(2)?;
+        let trace_id = next(32)?;
+        let span_id = next(16)?;
+        let flags = next(2)?;
         // Later versions may append fields.
         let is_valid = version != 0xff
             && (version > 0 || fields.next().is_none())

@@ -143,7 +143,8 @@ impl Exporter {
 
     /// Returns the number of spans that the collector has accepted.
     async fn export(&mut self, spans: Vec<Span>) -> u64 {
-        let (settings, count) = (self.settings.borrow().clone(), spans.len() as u64);
+        let settings = self.settings.borrow().clone();
+        let count = spans.len() as u64;
         let resource = vec![
             KeyValue::text("service.name", &settings.otel_service_name),
             KeyValue::text("service.version", crate::version::NUMBER),

@@ -115,7 +115,8 @@ pub fn truncated(text: &str) -> String {
 
 impl ExportRequest {
     pub fn new(attributes: Vec<KeyValue>, spans: Vec<Span>) -> Self {
-        let (resource, scope_spans) = (Resource { attributes }, vec![ScopeSpans { spans }]);
+        let resource = Resource { attributes };
+        let scope_spans = vec![ScopeSpans { spans }];
         Self {
             resource_spans: vec![ResourceSpans {
                 resource,

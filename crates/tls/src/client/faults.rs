@@ -107,7 +107,8 @@ impl AsyncRead for SecuredStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (was_writing, filled) = (self.tls.get_ref().1.wants_write(), buffer.filled().len());
+        let was_writing = self.tls.get_ref().1.wants_write();
+        let filled = buffer.filled().len();
         match Pin::new(&mut self.tls).poll_read(cx, buffer) {
             // rustls queues its `no_renegotiation` for the next write, but the server waits for it.
             Poll::Pending if self.tls.get_ref().1.wants_write() => {

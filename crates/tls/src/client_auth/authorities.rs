@@ -68,7 +68,8 @@ impl ClientCa {
         if known.len() == known.capacity() {
             known.retain(|_, shared| shared.strong_count() > 0);
         }
-        let (certificates, lists) = (certificates.into(), lists.map(Into::into));
+        let certificates = certificates.into();
+        let lists = lists.map(Into::into);
         let new = Arc::new(Self {
             certificates,
             lists,

@@ -65,7 +65,8 @@ pub(super) struct Extensions {
 impl Certificate {
     pub fn parse(der: &[u8]) -> Option<Self> {
         let x509 = shallow(der).filter(|it| it.signature == it.signature_algorithm)?;
-        let (issuer, validity) = (Name::of(x509.issuer()), x509.validity());
+        let issuer = Name::of(x509.issuer());
+        let validity = x509.validity();
         let is_version_1 = x509.version() == X509Version::V1;
         let mut extensions = Extensions::default();
         let mut seen = std::collections::BTreeSet::new();

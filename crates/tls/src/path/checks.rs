@@ -30,10 +30,8 @@ impl<'a> Checks<'a> {
         }
         let mut until = u64::MAX;
         for (at, link) in path.iter().enumerate().rev() {
-            let (below, above) = (
-                path.get(..at).unwrap_or_default(),
-                path.get(at + 1..).unwrap_or_default(),
-            );
+            let below = path.get(..at).unwrap_or_default();
+            let above = path.get(at + 1..).unwrap_or_default();
             let blame = |error| (error, link.certificate());
             self.check_certificate(*link, below).map_err(blame)?;
             self.check_names(*link, above).map_err(blame)?;
@@ -52,7 +50,8 @@ impl<'a> Checks<'a> {
     }
 
     fn check_signature(&mut self, child: Link<'_>, issuer: Link<'_>) -> Result<(), ChainError> {
-        let (certificate, signer) = (child.certificate(), issuer.certificate());
+        let certificate = child.certificate();
+        let signer = issuer.certificate();
         let is_in_bundle = || match child {
             Link::Trusted(child) => self
                 .trust
@@ -108,7 +107,8 @@ impl<'a> Checks<'a> {
     }
 
     fn check_names(&mut self, link: Link<'_>, above: &[Link<'_>]) -> Result<(), ChainError> {
-        let (certificate, is_leaf) = (link.certificate(), matches!(link, Link::Leaf(_)));
+        let certificate = link.certificate();
+        let is_leaf = matches!(link, Link::Leaf(_));
         let mut all = above
             .iter()
             .filter_map(|it| it.certificate().extensions.constraints.as_ref())

@@ -54,7 +54,8 @@ impl<'a> Element<'a> {
 
     /// The elements of a constructed one, whatever its tag.
     pub fn children(self) -> Option<Vec<Self>> {
-        let (mut rest, mut all) = (self.contents, Vec::new());
+        let mut rest = self.contents;
+        let mut all = Vec::new();
         while !rest.is_empty() {
             let next = Self::first(rest)?;
             rest = rest.get(next.whole.len()..)?;

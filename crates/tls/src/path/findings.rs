@@ -61,7 +61,8 @@ impl Trust {
     }
 
     fn findings_about(&self, trusted: &Trusted, purpose: Purpose, now: u64) -> Vec<Finding> {
-        let (certificate, name) = (&trusted.certificate, || trusted.certificate.describe());
+        let certificate = &trusted.certificate;
+        let name = || trusted.certificate.describe();
         if !certificate.is_ca() && !certificate.may_sign_certificates(trusted.is_anchor()) {
             return vec![Finding::Pinned(name())];
         }

@@ -124,7 +124,8 @@ impl RevocationList {
     }
 
     fn read_entries(&mut self, entries: Element<'_>, der: &[u8]) -> Option<()> {
-        let (mut revoked, mut released) = (Vec::new(), Vec::new());
+        let mut revoked = Vec::new();
+        let mut released = Vec::new();
         for entry in entries.children()? {
             let (serial, extensions) = match *entry.sequence()? {
                 [serial, _] => (serial, Vec::new()),
@@ -176,10 +177,8 @@ impl RevocationList {
 
     /// `None` if it does not expire.
     pub fn dated(&self) -> Option<Dated> {
-        let (not_before, not_after) = (
-            self.this_update.cast_signed(),
-            self.next_update?.cast_signed(),
-        );
+        let not_before = self.this_update.cast_signed();
+        let not_after = self.next_update?.cast_signed();
         Some(Dated {
             subject: None,
             issuer: self.issuer_text.clone(),
@@ -287,7 +286,8 @@ impl RevocationList {
             .map(|it| &it.certificate)
             .collect();
         named.sort_by_key(|it| it.is_identified_by(self.issuer_key_id.as_deref()) == Some(false));
-        let (mut fault, mut signatures) = (None, Signatures(MAX_SIGNERS));
+        let mut fault = None;
+        let mut signatures = Signatures(MAX_SIGNERS);
         for issuer in named {
             match self.signed.verify(&issuer.key, &mut signatures) {
                 Ok(()) if issuer.may_sign_lists() => return None,

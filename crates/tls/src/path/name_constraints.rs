@@ -115,7 +115,8 @@ fn is_within(name: &GeneralName, base: &GeneralName, is_excluded: bool) -> Optio
     Some(match (name, base) {
         (Directory(name), Directory(base)) => name.starts_with(base),
         (Dns(name), Dns(base)) => {
-            let (name, base) = (text(name)?.trim_end_matches('.'), text(base)?);
+            let name = text(name)?.trim_end_matches('.');
+            let base = text(base)?;
             let stands_for_base = |parent: &str| {
                 base.split_once('.')
                     .is_some_and(|it| it.1.eq_ignore_ascii_case(parent))

@@ -64,10 +64,13 @@ pub fn check<'a>(
     path: &[Link<'a>],
     comparisons: &mut usize,
 ) -> Result<(), (ChainError, &'a Certificate)> {
-    let (mut explicit, mut mapping, mut any) = (usize::MAX, usize::MAX, usize::MAX);
+    let mut explicit = usize::MAX;
+    let mut mapping = usize::MAX;
+    let mut any = usize::MAX;
     let mut expected = BTreeSet::from([ANY]);
     for link in path.iter().rev().skip(1) {
-        let (certificate, is_leaf) = (link.certificate(), matches!(link, Link::Leaf(_)));
+        let certificate = link.certificate();
+        let is_leaf = matches!(link, Link::Leaf(_));
         let own = &certificate.extensions.policies;
         let work = expected.len() + own.asserted.len() + own.mappings.len();
         *comparisons = comparisons

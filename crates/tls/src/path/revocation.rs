@@ -14,7 +14,8 @@ pub fn check(
     now: u64,
     signatures: &mut Signatures,
 ) -> Result<u64, ChainError> {
-    let (mut own, mut fault) = (Vec::new(), ChainError::NoList);
+    let mut own = Vec::new();
+    let mut fault = ChainError::NoList;
     for list in lists
         .iter()
         .filter(|list| list.issuer == certificate.issuer)

@@ -24,7 +24,8 @@ pub struct Search<'a> {
 
 impl<'a> Search<'a> {
     pub fn new(trust: &'a Trust, presented: &'a [Certificate], purpose: Purpose, now: u64) -> Self {
-        let (signatures, comparisons) = (Signatures(MAX_SIGNATURES), MAX_COMPARISONS);
+        let signatures = Signatures(MAX_SIGNATURES);
+        let comparisons = MAX_COMPARISONS;
         let checks = Checks {
             trust,
             purpose,

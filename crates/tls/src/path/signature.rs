@@ -114,7 +114,9 @@ fn pss_parameters(der: &[u8]) -> Option<pss::Parameters> {
             .copied(),
         _ => None,
     };
-    let (mut hash, mut mask_hash, mut salt_length) = (None, None, 20);
+    let mut hash = None;
+    let mut mask_hash = None;
+    let mut salt_length = 20;
     for field in Element::read(der)?.sequence()? {
         let value = Element::read(field.contents)?;
         match field.tag {

@@ -41,11 +41,9 @@ pub(super) fn review(
             .key_pair()
             .map_or(0, |pair| pair.certified.cert.len())
     };
-    let (about, written, mut found) = (
-        ObjectRef::new(Kind::Secret, &name),
-        length(&secret),
-        secret.diagnostics(),
-    );
+    let about = ObjectRef::new(Kind::Secret, &name);
+    let written = length(&secret);
+    let mut found = secret.diagnostics();
     let served = store.with_secret(secret, |store, changes| {
         found.extend(preview(store, changes, settings, compiled, now));
         store.secret(&name).map_or(0, |secret| length(secret))

@@ -133,7 +133,8 @@ impl Checks<'_> {
         else {
             return self.silent(cluster).filter(|_| relayed.is_none());
         };
-        let (service, all) = (&cluster.key.service, cluster.endpoints.len());
+        let service = &cluster.key.service;
+        let all = cluster.endpoints.len();
         let fault = match failure.kind {
             FailureKind::Connect if relayed == Some(Transport::Udp) => "refuses datagrams",
             FailureKind::Connect => "accepts no connections",
@@ -182,7 +183,8 @@ impl Checks<'_> {
     }
 
     fn silent(&self, cluster: &Cluster) -> Option<Problem> {
-        let (endpoint, service) = (cluster.silent().next()?, &cluster.key.service);
+        let endpoint = cluster.silent().next()?;
+        let service = &cluster.key.service;
         Some(Problem {
             state: State::Degraded,
             reason: Reason::EndpointUnhealthy,

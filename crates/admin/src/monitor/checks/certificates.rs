@@ -86,7 +86,8 @@ impl TlsState {
 impl Checks<'_> {
     /// The worst result among the listeners and key algorithms of the host.
     pub fn tls(&self, host: &ServedHost) -> Tls {
-        let (map, pattern) = (&self.configuration.snapshot.certificates, &host.pattern);
+        let map = &self.configuration.snapshot.certificates;
+        let pattern = &host.pattern;
         // As a server name, `*.example.com` finds the wildcard of `example.com`.
         let name = pattern.to_string();
         let without = |state| Tls {
@@ -233,8 +234,10 @@ impl Checks<'_> {
 
     /// A problem of the certificate that is in use.
     fn of_certificate(&self, state: TlsState, certificate: &Certificate) -> Option<Problem> {
-        let (secret, pair) = (certificate.secret.as_ref()?, &certificate.pair);
-        let (from, until) = (pair.accepted_from, pair.accepted_until);
+        let secret = certificate.secret.as_ref()?;
+        let pair = &certificate.pair;
+        let from = pair.accepted_from;
+        let until = pair.accepted_until;
         let (reason, fault, since) = match state {
             TlsState::Expired => (
                 Reason::CertificateExpired,
@@ -348,10 +351,8 @@ impl Checks<'_> {
             }
             _ => return None,
         };
-        let (object, repair) = (
-            Some(ObjectRef::new(Kind::Secret, secret)),
-            self.repairs.renewal(secret),
-        );
+        let object = Some(ObjectRef::new(Kind::Secret, secret));
+        let repair = self.repairs.renewal(secret);
         Some(Problem {
             state: State::Degraded,
             reason,

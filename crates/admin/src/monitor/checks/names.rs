@@ -14,7 +14,8 @@ use crate::monitor::problem::{Problem, State};
 impl Checks<'_> {
     /// A name of the route whose last addresses are in use.
     pub(super) fn dns_outage(&self, served: &ServedRoute) -> Option<Problem> {
-        let (route, clusters) = (&served.route, &self.configuration.snapshot.clusters);
+        let route = &served.route;
+        let clusters = &self.configuration.snapshot.clusters;
         let backend = served
             .backend()
             .and_then(|key| clusters.get(key)?.endpoints.first());

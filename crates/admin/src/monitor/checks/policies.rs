@@ -19,13 +19,15 @@ const MAX_BOUNDARIES: usize = 200;
 impl Checks<'_> {
     /// Without `client`, only endpoints that deny every client address count.
     pub fn denied(&self, cluster: &Cluster, client: Option<IpAddr>) -> Option<Problem> {
-        let (snapshot, service) = (&self.configuration.snapshot, &cluster.key.service);
+        let snapshot = &self.configuration.snapshot;
+        let service = &cluster.key.service;
         let mut denials = cluster
             .endpoints
             .iter()
             .filter_map(|it| denial(snapshot, cluster, it, client));
         let decision = denials.next()?;
-        let (denying, all) = (1 + denials.count(), cluster.endpoints.len());
+        let denying = 1 + denials.count();
+        let all = cluster.endpoints.len();
         let (state, backend) = if denying == all {
             (State::Fails, format!("Service {service}"))
         } else {
@@ -85,7 +87,8 @@ pub fn denial<'a>(
     endpoint: &Endpoint,
     client: Option<IpAddr>,
 ) -> Option<Decision<'a>> {
-    let (workloads, namespace) = (&snapshot.workloads, &cluster.key.service.namespace);
+    let workloads = &snapshot.workloads;
+    let namespace = &cluster.key.service.namespace;
     if workloads.requires_waypoint(&cluster.key.service) {
         return Some(Decision {
             allowed: false,
@@ -97,7 +100,8 @@ pub fn denial<'a>(
         return None;
     }
     let address = endpoint.policy_address();
-    let (destination, port) = (address.ip(), address.port());
+    let destination = address.ip();
+    let port = address.port();
     if workloads.is_undecidable(destination, &snapshot.settings.mesh_root_namespace) {
         return Some(Decision {
             allowed: false,

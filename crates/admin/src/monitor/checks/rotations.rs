@@ -19,7 +19,8 @@ use crate::monitor::rotations::{Rotation, Rotations, id};
 impl Checks<'_> {
     /// The certificates that clients of the host can get, except the generated default certificate.
     pub fn presented(&self, host: &ServedHost) -> Few<Arc<Certificate>> {
-        let (snapshot, name) = (&self.configuration.snapshot, host.pattern.to_string());
+        let snapshot = &self.configuration.snapshot;
+        let name = host.pattern.to_string();
         let map = &snapshot.certificates;
         let of_ingress = host
             .ingress

@@ -26,7 +26,8 @@ impl Repairs<'_> {
             };
         }
         let text = format!("Put a valid certificate and its key into Secret {secret}");
-        let (namespace, name) = (quote(&secret.namespace), quote(&secret.name));
+        let namespace = quote(&secret.namespace);
+        let name = quote(&secret.name);
         if self.is_cluster() {
             let code = format!(
                 "kubectl -n {namespace} create secret tls {name} --cert=tls.crt --key=tls.key \\\n  \
@@ -125,7 +126,8 @@ impl Repairs<'_> {
     }
 
     pub fn handshakes(self, host: &HostPattern) -> Repair {
-        let (settings, name) = (self.settings(), example_name(host));
+        let settings = self.settings();
+        let name = example_name(host);
         let certificates = self.0.snapshot.certificates.find(&name);
         let secret = certificates.and_then(|it| it.iter().next()?.certificate.secret.as_ref());
         let has_no_secret = secret.is_some_and(|secret| secret.namespace.is_empty());
@@ -147,7 +149,8 @@ impl Repairs<'_> {
             Mode::Demo => "Give clients ca.crt from the folder of the demo. To see the chain",
             _ => "Check that the chain is complete and that clients trust its CA",
         };
-        let (address, name) = (quote(&address), quote(&name));
+        let address = quote(&address);
+        let name = quote(&name);
         let code =
             format!("openssl s_client -connect {address} -servername {name} -showcerts </dev/null");
         Repair {
@@ -176,7 +179,8 @@ impl Repairs<'_> {
 
     /// The flag for the issuer that suits the host, unless that is enabled.
     fn missing_flag(self, host: &HostPattern) -> Option<&'static str> {
-        let (name, has_local_ca) = (host.to_string(), self.settings().local_ca);
+        let name = host.to_string();
+        let has_local_ca = self.settings().local_ca;
         if is_for_development(&name) || !self.has_acme() && is_private(&name) {
             (!has_local_ca).then_some("--local-ca")
         } else {

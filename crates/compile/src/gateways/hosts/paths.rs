@@ -117,7 +117,8 @@ impl HostBuilder<'_, '_> {
         // The sort is stable: among equals, the order of routes and rules decides.
         candidates.sort_by_key(|it| (Reverse(it.matched.specificity()), !is_any_grpc_call(it)));
         // After a match without conditions, only one of the other kind can get requests.
-        let (mut has_grpc, mut has_all) = (false, false);
+        let mut has_grpc = false;
+        let mut has_all = false;
         candidates.retain(|candidate| {
             let is_taken = if is_any_grpc_call(candidate) {
                 &mut has_grpc
@@ -132,10 +133,8 @@ impl HostBuilder<'_, '_> {
             .into_iter()
             .rev()
             .fold(None, |otherwise, candidate| {
-                let (route, conditions) = (
-                    self.route(target, candidate),
-                    candidate.matched.conditions.clone(),
-                );
+                let route = self.route(target, candidate);
+                let conditions = candidate.matched.conditions.clone();
                 // Another content type must not evade the access rules for some services or methods.
                 let is_open_pattern =
                     candidate.matched.kind == PathMatch::Pattern && !route.restricts_access();
@@ -217,7 +216,8 @@ impl HostBuilder<'_, '_> {
 }
 
 fn by_path<'a>(routes: &[&'a GatewayRoute]) -> ByPath<'a> {
-    let (mut by_path, mut prefixes) = (ByPath::new(), HashMap::new());
+    let mut by_path = ByPath::new();
+    let mut prefixes = HashMap::new();
     for candidate in routes.iter().copied().flat_map(Candidate::all) {
         let RuleMatch { kind, path, .. } = candidate.matched;
         let mut path = &**path;

@@ -40,7 +40,8 @@ pub async fn serve(
         stop,
     };
     port.serve(|stream, stop| {
-        let (registry, is_ready) = (Arc::clone(&registry), Arc::clone(&is_ready));
+        let registry = Arc::clone(&registry);
+        let is_ready = Arc::clone(&is_ready);
         http1::serve(stream, TIMEOUTS, stop, move |request| {
             ready(answer(
                 &request,

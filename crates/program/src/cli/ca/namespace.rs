@@ -11,10 +11,8 @@ use serde_json::{Value, json};
 use super::Context;
 
 pub async fn create(context: &Context) -> anyhow::Result<ExitCode> {
-    let (name, all) = (
-        &context.root.storage_namespace,
-        Collection::new(&["v1"], "namespaces"),
-    );
+    let name = &context.root.storage_namespace;
+    let all = Collection::new(&["v1"], "namespaces");
     let api = portcullis_kube::connect(context.kubeconfig.as_deref()).await?;
     let write = async |method, path: &str, media_type, body: Value| {
         api.write(method, path, media_type, body.to_string().into())

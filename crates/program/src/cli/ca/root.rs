@@ -220,11 +220,9 @@ pub async fn trust(
     args: TrustArgs,
     output: Printer,
 ) -> anyhow::Result<ExitCode> {
-    let (before, named, none) = (
-        context.self_signed().await?,
-        read_roots(&args.file)?,
-        RootBundle::default(),
-    );
+    let before = context.self_signed().await?;
+    let named = read_roots(&args.file)?;
+    let none = RootBundle::default();
     let file = args.file.display();
     if let Some(other) = named
         .iter()

@@ -153,7 +153,8 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
         termination.await;
         stop.send_replace(true);
     });
-    let (waits, mut stop_starting) = (Notify::new(), stopped.clone());
+    let waits = Notify::new();
+    let mut stop_starting = stopped.clone();
     let mut starting = pin!(async {
         let start = Instance::start(context.store, setup, metrics, |problems| {
             log(problems);
@@ -169,7 +170,8 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
         started = &mut starting => Some(started?),
         () = waits.notified() => None,
     };
-    let (mut admin, is_ready) = (None, Arc::new(AtomicBool::new(at_once.is_some())));
+    let mut admin = None;
+    let is_ready = Arc::new(AtomicBool::new(at_once.is_some()));
     if let Some(listener) = listen(
         args.admin_address.as_deref(),
         args.bind_address,

@@ -80,7 +80,8 @@ impl WaitArgs {
     }
 
     async fn wait(&self, cluster: &Cluster, secret: ObjectName) -> anyhow::Result<ExitCode> {
-        let (started, mut failing) = (Instant::now(), BTreeMap::new());
+        let started = Instant::now();
+        let mut failing = BTreeMap::new();
         loop {
             // The Secret may change again.
             let wanted = Wanted::read(cluster, &secret).await?;

@@ -47,10 +47,8 @@ impl Aspect {
                     let held = it["held"]
                         .as_str()
                         .map(|reason| format!(" (renewal held: {reason})"));
-                    let (serial, digest) = (
-                        string(it, "serial"),
-                        string(it, "fingerprint").get(..8).unwrap_or(""),
-                    );
+                    let serial = string(it, "serial");
+                    let digest = string(it, "fingerprint").get(..8).unwrap_or("");
                     let text = format!(
                         "serial {serial} [{digest}] for {}",
                         counted(list(it, "hosts").len(), "host")

@@ -247,14 +247,12 @@ impl Comparison {
                 .map(|why| format!("not ready: {why}")),
         );
         if self.aspect == Aspect::Status {
-            let (status, role) = (
-                &answer.status,
-                if answer.status["leader"] == true {
-                    ", leader"
-                } else {
-                    ""
-                },
-            );
+            let status = &answer.status;
+            let role = if answer.status["leader"] == true {
+                ", leader"
+            } else {
+                ""
+            };
             details.push(format!(
                 "version {}, {} requests{role}",
                 string(status, "version"),

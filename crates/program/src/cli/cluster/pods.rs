@@ -138,10 +138,8 @@ fn arguments(container: &Value) -> Vec<&str> {
 }
 
 fn is_gateway(container: &Value) -> bool {
-    let (arguments, is_our_image) = (
-        arguments(container),
-        string(container, "image").contains("portcullis"),
-    );
+    let arguments = arguments(container);
+    let is_our_image = string(container, "image").contains("portcullis");
     match arguments.as_slice() {
         ["serve", ..] => is_our_image || arguments.contains(&"--source=kubernetes"),
         [program, "serve", ..] => program.ends_with("portcullis"),

@@ -34,7 +34,8 @@ fn commands<'a>(command: &'a Command, name: &str) -> Vec<(String, &'a Command)> 
 fn markdown() -> String {
     let mut root = Cli::command();
     root.build();
-    let (all, mut page) = (commands(&root, ""), INTRODUCTION.to_owned());
+    let all = commands(&root, "");
+    let mut page = INTRODUCTION.to_owned();
     for (name, command) in &all {
         let purpose = cell(command.get_about());
         page += &format!(

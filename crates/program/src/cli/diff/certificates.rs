@@ -19,10 +19,8 @@ pub(super) fn problems(
     old: (&Path, Settings),
     new: (&Path, Settings),
 ) -> anyhow::Result<Vec<Diagnostic>> {
-    let (before, after) = (
-        read(vec![old.0.into()], &old.1),
-        read(vec![new.0.into()], &new.1),
-    );
+    let before = read(vec![old.0.into()], &old.1);
+    let after = read(vec![new.0.into()], &new.1);
     let deleted: Vec<_> = objects(&before)
         .difference(&objects(&after))
         .cloned()

@@ -271,19 +271,15 @@ fn changed_fields(path: &str, old: &Json, new: &Json, found: &mut Vec<String>) {
         (Json::Object(old), Json::Object(new)) if path.len() <= MAX_PATH_LENGTH => {
             let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
             for key in keys {
-                let (old, new) = (
-                    old.get(key).unwrap_or(&ABSENT),
-                    new.get(key).unwrap_or(&ABSENT),
-                );
+                let old = old.get(key).unwrap_or(&ABSENT);
+                let new = new.get(key).unwrap_or(&ABSENT);
                 changed_fields(&member(path, key), old, new, found);
             }
         }
         (Json::Array(old), Json::Array(new)) if path.len() <= MAX_PATH_LENGTH => {
             for index in 0..old.len().max(new.len()) {
-                let (old, new) = (
-                    old.get(index).unwrap_or(&ABSENT),
-                    new.get(index).unwrap_or(&ABSENT),
-                );
+                let old = old.get(index).unwrap_or(&ABSENT);
+                let new = new.get(index).unwrap_or(&ABSENT);
                 changed_fields(&format!("{path}[{index}]"), old, new, found);
             }
         }

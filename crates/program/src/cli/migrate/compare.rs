@@ -248,14 +248,12 @@ impl Comparison {
             text.line("");
         }
         let differing: BTreeSet<_> = self.differences.iter().map(|it| &it.request).collect();
-        let (compared, verb) = (
-            plural(self.compared, "request"),
-            if differing.len() == 1 {
-                "differs"
-            } else {
-                "differ"
-            },
-        );
+        let compared = plural(self.compared, "request");
+        let verb = if differing.len() == 1 {
+            "differs"
+        } else {
+            "differ"
+        };
         text.line(format!("{compared} compared, {} {verb}", differing.len()));
         for (count, noun, what) in [
             (

@@ -69,10 +69,13 @@ impl<'a> Judge<'a> {
 
     /// Returns a report for each Ingress of the class, refused ones first, and the other Ingresses.
     pub fn all(&self) -> (Vec<IngressReport>, Vec<Skipped>) {
-        let (store, snapshot) = (&self.examined.store, &self.examined.compiled.snapshot);
+        let store = &self.examined.store;
+        let snapshot = &self.examined.compiled.snapshot;
         let served = Served::by_ingress(snapshot);
         let paths = ServedPaths::new(served.values().flatten());
-        let (mut reports, mut skipped, mut culprits) = (Vec::new(), Vec::new(), HashMap::new());
+        let mut reports = Vec::new();
+        let mut skipped = Vec::new();
+        let mut culprits = HashMap::new();
         for ingress in &self.examined.ingresses {
             let name = &ingress.metadata.name;
             let Some(set) = store.routes_of(name) else {

@@ -32,7 +32,8 @@ impl Controller {
         if let [first, others @ ..] = &found[..]
             && let Some(other) = others.iter().find(|other| other.class() != first.class())
         {
-            let (first, other) = (first.class(), other.class());
+            let first = first.class();
+            let other = other.class();
             bail!(
                 "ingress-nginx is installed for the classes {first:?} and {other:?}: select one with --ingress-class"
             );

@@ -65,7 +65,8 @@ impl ConvertArgs {
             anyhow::bail!("{unread}");
         }
         let snapshot = &examined.compiled.snapshot;
-        let (hosts, class) = (sorted_hosts(snapshot), &snapshot.settings.ingress_class);
+        let hosts = sorted_hosts(snapshot);
+        let class = &snapshot.settings.ingress_class;
         anyhow::ensure!(
             !hosts.is_empty(),
             "no Ingress of class {class} found: check the paths and --ingress-class"

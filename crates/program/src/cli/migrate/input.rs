@@ -35,7 +35,8 @@ impl Input {
     pub async fn controller(&self, class: Option<&str>) -> anyhow::Result<Option<Controller>> {
         match self {
             Self::Folders(paths) => {
-                let (kinds, mut workloads) = (["Deployment", "DaemonSet"], Vec::new());
+                let kinds = ["Deployment", "DaemonSet"];
+                let mut workloads = Vec::new();
                 Directory::visit(paths.clone(), &kinds, &mut |object| {
                     if object
                         .get_str("kind")
@@ -130,7 +131,8 @@ async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
         }
         .run(sender),
     );
-    let (mut all, mut errors) = (Batch::default(), BTreeMap::new());
+    let mut all = Batch::default();
+    let mut errors = BTreeMap::new();
     while !all.synced {
         let listed = async {
             while !all.synced {

@@ -40,7 +40,8 @@ impl Installation {
             .await?
             .or(of_values);
         let is_known = found.is_some();
-        let (mut controller, mut values) = (found.unwrap_or_default(), values.unwrap_or_default());
+        let mut controller = found.unwrap_or_default();
+        let mut values = values.unwrap_or_default();
         controller
             .flags
             .extend(ingress_class.map(|class| ("ingress-class".into(), class)));
@@ -103,7 +104,8 @@ impl Installation {
 
     /// Compiles the objects of the input as the gateway of this installation would.
     pub async fn examine(&self, input: Input) -> anyhow::Result<Examined> {
-        let (mut settings, mut of_chart) = (self.settings.clone(), Vec::new());
+        let mut settings = self.settings.clone();
+        let mut of_chart = Vec::new();
         if let Input::Folders(_) = input {
             // The default class is rarely among the manifests.
             settings.watch_ingress_without_class = true;
@@ -128,7 +130,8 @@ impl Installation {
 
     /// Returns the values file for the chart of Portcullis.
     pub fn values(&self, store: &Store) -> anyhow::Result<String> {
-        let (mut values, mut settings) = (self.values.clone(), self.settings.clone());
+        let mut values = self.values.clone();
+        let mut settings = self.settings.clone();
         if store
             .ingress_class(&settings.ingress_class)
             .is_some_and(|class| class.default)

@@ -82,10 +82,8 @@ pub(super) fn of_objects(examined: &Examined) -> impl Iterator<Item = Diagnostic
 
 /// Whether a setting that closes no route changes what the clients or the backend of `route` get.
 pub(super) fn affects(setting: &Diagnostic, controller: &Controller, route: &Served<'_>) -> bool {
-    let (key, value) = (
-        setting.field.as_str(),
-        controller.config.get(&setting.field),
-    );
+    let key = setting.field.as_str();
+    let value = controller.config.get(&setting.field);
     match key {
         _ if setting.severity == Severity::Error || setting.reason == Reason::ConfigMapNotFound => {
             false

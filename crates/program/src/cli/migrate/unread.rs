@@ -11,10 +11,8 @@ use crate::cli::examine::Examined;
 
 /// `values` is the file with the chart values, which may be among the manifests.
 pub(super) fn unread(examined: &Examined, values: Option<&Path>) -> Vec<Diagnostic> {
-    let (store, values) = (
-        &examined.store,
-        values.and_then(|file| fs::canonicalize(file).ok()),
-    );
+    let store = &examined.store;
+    let values = values.and_then(|file| fs::canonicalize(file).ok());
     let is_unread = |it: &&Diagnostic| {
         let Some(object) = &it.object else {
             return it

@@ -331,11 +331,9 @@ impl Site {
             &self.prefix
         };
         let stripping = (strip_prefix && path != "/").then(|| self.stripping());
-        let (host, target, port) = (
-            &self.host,
-            json!(self.target.external_name()),
-            self.target.port,
-        );
+        let host = &self.host;
+        let target = json!(self.target.external_name());
+        let port = self.target.port;
         // The number keeps names unique that differ only in punctuation or after the length limit.
         let label = host
             .to_string()

@@ -48,7 +48,8 @@ impl Copying {
             end: None,
             reader: None,
         };
-        let (copy, left) = (Rc::new(RefCell::new(copy)), body.size_hint().exact());
+        let copy = Rc::new(RefCell::new(copy));
+        let left = body.size_hint().exact();
         (
             Self {
                 body,

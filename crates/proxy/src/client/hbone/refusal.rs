@@ -30,7 +30,8 @@ impl TunnelRefusal {
     }
 
     pub fn unavailable(message: impl Into<String>) -> Self {
-        let (status, reason) = (StatusCode::SERVICE_UNAVAILABLE, "upstream_unavailable");
+        let status = StatusCode::SERVICE_UNAVAILABLE;
+        let reason = "upstream_unavailable";
         Self {
             status,
             reason,

@@ -87,7 +87,8 @@ impl TunnelTarget {
         snapshot: &Snapshot,
         local_ports: LocalPorts<'_>,
     ) -> Result<Self, TargetError> {
-        let (services, workloads) = (&snapshot.mesh_services, &snapshot.workloads);
+        let services = &snapshot.mesh_services;
+        let workloads = &snapshot.workloads;
         let Some((name, address)) = service_of(authority, services) else {
             return PodTarget::find(authority, workloads, local_ports).map(Self::Pod);
         };

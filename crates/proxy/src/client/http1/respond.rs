@@ -68,7 +68,8 @@ pub(super) async fn respond(
     if request.keeps_case {
         respell(&mut head, response.extensions().get());
     }
-    let (body, start) = (response.body_mut(), connection.written());
+    let body = response.body_mut();
+    let start = connection.written();
     let needs_reset = framing == Framing::Close;
     let mut client = ResponseWriter {
         connection,
@@ -255,7 +256,8 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
 
     /// Waits until the response has left the gateway, or the client sends its next request.
     async fn deliver(&mut self, keep_alive: bool) -> Result<(), Incomplete> {
-        let (connection, mut stall) = (self.connection, Stall::new(self.pause_limit));
+        let connection = self.connection;
+        let mut stall = Stall::new(self.pause_limit);
         self.body.set_queued();
         if !keep_alive {
             // The client may have the whole response, and have closed.
@@ -294,7 +296,8 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
     /// Writes and clears `head`, then writes `data`.
     async fn write(&mut self, data: &[u8]) -> Result<(), Incomplete> {
         if !self.head.is_empty() || !data.is_empty() {
-            let (connection, mut head) = (self.connection, std::mem::take(&mut self.head));
+            let connection = self.connection;
+            let mut head = std::mem::take(&mut self.head);
             self.end += (head.len() + data.len()) as u64;
             self.wait(connection.write(&head, data)).await?;
             connection.response_progress();
@@ -310,7 +313,8 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
 
     /// Fails if the client does not read.
     async fn wait(&mut self, step: impl Future<Output = io::Result<()>>) -> Result<(), Incomplete> {
-        let (mut step, mut stall) = (pin!(step), Stall::new(self.pause_limit));
+        let mut step = pin!(step);
+        let mut stall = Stall::new(self.pause_limit);
         poll_fn(|cx| {
             if let Poll::Ready(done) = step.as_mut().poll(cx) {
                 return Poll::Ready(Ok(done?));

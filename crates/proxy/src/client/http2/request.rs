@@ -46,7 +46,8 @@ pub fn read_head(
             return Err(HeadError::Host);
         }
     }
-    let (mut request, is_extended_connect) = (Request::new(()), head.is_extended_connect());
+    let mut request = Request::new(());
+    let is_extended_connect = head.is_extended_connect();
     *request.uri_mut() = if head.method == Method::CONNECT && !is_extended_connect {
         host()
             .and_then(|host| Uri::try_from(host).ok())

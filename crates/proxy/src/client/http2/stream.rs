@@ -38,7 +38,8 @@ pub fn spawn<S: Service + 'static, B: RequestStream + 'static, R: ResponseStream
 ) where
     StreamBody<B>: Into<RequestBody>,
 {
-    let (open, connection) = (OpenStream::enter(connection), connection.clone());
+    let open = OpenStream::enter(connection);
+    let connection = connection.clone();
     // Boxed, because the runtime moves the future several times and it is several kilobytes.
     let mut serving = Some(pin_in_place(
         || async move { serve(&open, &mut request).await },
@@ -70,7 +71,8 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     StreamBody<B>: Into<RequestBody>,
 {
     let connection = open.connection();
-    let (service, deadlines) = (&connection.service, &connection.worker.deadlines);
+    let service = &connection.service;
+    let deadlines = &connection.worker.deadlines;
     // A request that the client has cancelled must not reach a backend.
     if response.is_reset() {
         return open.count_cancelled();
@@ -82,7 +84,9 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
         ..
     } = service.limits();
     connection.activity.count_request(requests);
-    let (mut progress, mut bodiless, mut malformed) = (None, false, false);
+    let mut progress = None;
+    let mut bodiless = false;
+    let mut malformed = false;
     let length = head.as_ref().ok().and_then(|head| head.length);
     let is_websocket = head.as_ref().is_ok_and(RequestHead::is_extended_connect);
     let body = {

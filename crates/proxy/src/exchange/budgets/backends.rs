@@ -110,7 +110,8 @@ impl Backend {
     /// Whether another request may take one of the slots of the worker.
     #[inline]
     pub fn has_room(&self, free: usize, slots: usize, max_connections: usize) -> bool {
-        let (own, of_namespace) = (self.requests.get(), self.of_namespace.get());
+        let own = self.requests.get();
+        let of_namespace = self.of_namespace.get();
         own + of_namespace < free.saturating_sub(slots / RESERVE) * HELD_PER_FREE
             || own * FEW + of_namespace / HELD_PER_FREE_IF_FEW < free
             || own < self.recently_finished().min(FEW_IF_FINISHING)

@@ -51,7 +51,8 @@ impl ExchangeRegistry {
 
     /// The grants that were not yet taken at this revision of the snapshot.
     pub fn take_unchecked_grants(&self, revision: u64) -> Vec<OpenGrant> {
-        let (mut unchecked, mut checked) = (Vec::new(), Checked::NoGrants);
+        let mut unchecked = Vec::new();
+        let mut checked = Checked::NoGrants;
         for (key, exchange) in self.0.exchanges.borrow_mut().iter_mut() {
             let Some((grant, last)) = &mut exchange.grant else {
                 continue;
@@ -79,7 +80,8 @@ impl ExchangeRegistry {
             .take_if(|(own, _)| Rc::ptr_eq(own, grant))
             .is_some()
         {
-            let (source, object) = (exchange.peer.source, &grant.route.owner);
+            let source = exchange.peer.source;
+            let object = &grant.route.owner;
             tracing::info!(%source, %object, "request closed: its API key or password was removed");
             exchange.denied = true;
             exchange

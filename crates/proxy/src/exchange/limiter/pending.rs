@@ -102,10 +102,8 @@ impl Pending {
         if !self.is_enabled.load(Ordering::Relaxed) {
             return;
         }
-        let (shard, cost) = (
-            &mut *self.shard(digest),
-            Duration::from_nanos(rate.interval),
-        );
+        let shard = &mut *self.shard(digest);
+        let cost = Duration::from_nanos(rate.interval);
         let clients = match shard.namespaces.get_mut(namespace) {
             Some(clients) => clients,
             None => shard.namespaces.entry(namespace.clone()).or_default(),

@@ -38,7 +38,9 @@ const CODES: Codes = {
         first: [(0, 0); MAX_CODE_LENGTH + 1],
         end: [0; MAX_CODE_LENGTH + 1],
     };
-    let (mut code, mut place, mut length) = (0u32, 0, 1);
+    let mut code = 0u32;
+    let mut place = 0;
+    let mut length = 1;
     while length <= MAX_CODE_LENGTH {
         let unit = 1 << (32 - length);
         codes.first[length] = (code, place as u32);
@@ -83,7 +85,8 @@ pub fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
     // The shortest code has 5 bits.
     output.reserve(input.len() * 8 / 5);
     // The next bits to decode are on the left.
-    let (mut bits, mut have) = (0u64, 0u32);
+    let mut bits = 0u64;
+    let mut have = 0u32;
     let mut input = input.iter();
     loop {
         while have <= 56

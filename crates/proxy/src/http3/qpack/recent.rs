@@ -33,7 +33,8 @@ impl RecentFields {
         mut add: impl FnMut(&Field, usize),
     ) -> Result<(), Violation> {
         let mut decoder = Decoder::new(block)?;
-        let (mut position, mut total) = (0, 0);
+        let mut position = 0;
+        let mut total = 0;
         while total <= limit {
             let input = decoder.rest;
             // A line contains its lengths, so none is the start of another.

@@ -45,7 +45,8 @@ pub struct QueueShare {
 impl QueueShare {
     /// Copies the datagram, or counts it as dropped if it exceeds the limit.
     pub fn hold(self: &Rc<Self>, datagram: &[u8]) -> Option<Queued> {
-        let (cost, free) = (datagram.len() + OVERHEAD, self.budget.free.get());
+        let cost = datagram.len() + OVERHEAD;
+        let free = self.budget.free.get();
         if self.used.get() + cost > free / SHARE_DIVISOR {
             self.budget.stats.udp_dropped.queue_full.add_one();
             return None;

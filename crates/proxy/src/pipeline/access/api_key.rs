@@ -18,19 +18,18 @@ pub fn exchange(
     auth: &ApiKeyAuth,
     context: &mut RequestContext<'_>,
 ) -> Result<KeyId, Challenge> {
-    let (headers, kept) = (
-        request.headers(),
-        context
-            .accel
-            .as_ref()
-            .and_then(|accel| accel.api_key.as_ref()),
-    );
+    let headers = request.headers();
+    let kept = context
+        .accel
+        .as_ref()
+        .and_then(|accel| accel.api_key.as_ref());
     let kept = kept
         .filter(|(field, _)| *field == auth.field)
         .map(|(_, line)| line.as_value());
     let lines = || headers.get_all(&auth.field).chain(kept);
     let valid = lines().find_map(|line| Some((line.owned(), auth.keys.find(auth.key_in(line)?)?)));
-    let (is_repeated, is_offered) = (lines().nth(1).is_some(), auth.is_offered(headers));
+    let is_repeated = lines().nth(1).is_some();
+    let is_offered = auth.is_offered(headers);
 
     // Other values of `Authorization` are for other rules, or for the backend.
     let with_key = (valid.is_some() || !auth.is_bearer()).then(|| auth.field.clone());

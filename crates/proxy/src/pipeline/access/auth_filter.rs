@@ -153,10 +153,8 @@ async fn ask(
     fields: OutgoingFields,
     body: ForwardedBody,
 ) -> Result<Verdict, Failure> {
-    let (filter, deadlines) = (
-        &*service.filter,
-        &request.visitor().connection.pipeline.worker.deadlines,
-    );
+    let filter = &*service.filter;
+    let deadlines = &request.visitor().connection.pipeline.worker.deadlines;
     let decided = async {
         match &filter.protocol {
             AuthProtocol::Http {
@@ -193,7 +191,8 @@ async fn send(
     service: &AuthService<RoutePolicy>,
     outgoing: Outgoing,
 ) -> Result<(Response<ResponseBody<RequestBody>>, ExchangeGuard), Failure> {
-    let (connection, settings) = (request.visitor().connection, request.visitor().settings);
+    let connection = request.visitor().connection;
+    let settings = request.visitor().settings;
     let pipeline = &connection.pipeline;
     let cluster = pipeline
         .worker
@@ -224,7 +223,8 @@ fn unavailable(
             "too many requests wait for the authentication service",
         ),
         error => {
-            let (client, service) = (request.visitor().connection.peer, &service.cluster);
+            let client = request.visitor().connection.peer;
+            let service = &service.cluster;
             tracing::debug!(%client, %service, %error, "the Service of an ExternalAuth filter failed");
             let message =
                 "the authentication service is unavailable or sent an unexpected response";

@@ -55,7 +55,8 @@ impl CacheKey {
         if is_anonymous || rules.key.fill_bytes(request).is_empty() {
             return None;
         }
-        let (address, url) = (Arc::as_ptr(route).addr().to_ne_bytes(), url.to_string());
+        let address = Arc::as_ptr(route).addr().to_ne_bytes();
+        let url = url.to_string();
         let scope = [&address[..], request.host.as_bytes(), url.as_bytes()];
         let digest = digest_of(
             scope

@@ -11,7 +11,8 @@ use crate::pipeline::settings::RequestSettings;
 #[inline]
 pub fn check_blocklists(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>> {
     let visitor = request.visitor();
-    let (addresses, fields) = (&visitor.settings.blocked, &visitor.settings.blocked_fields);
+    let addresses = &visitor.settings.blocked;
+    let fields = &visitor.settings.blocked_fields;
     if !addresses.is_empty() && !visitor.address.all(|address| !addresses.contains(address)) {
         return Err(Refusal::address_denied());
     }

@@ -157,7 +157,8 @@ fn take_value(text: &str) -> Option<(String, &str)> {
         let (token, rest) = text.split_once(',').unwrap_or((text, ""));
         return Some((token.trim_end().to_owned(), rest));
     };
-    let (mut value, mut letters) = (String::new(), quoted.chars());
+    let mut value = String::new();
+    let mut letters = quoted.chars();
     loop {
         match letters.next()? {
             '"' => return Some((value, letters.as_str())),

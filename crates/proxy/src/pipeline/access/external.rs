@@ -159,11 +159,9 @@ fn run_snippet(
     } = &mut **scripted.get_or_insert_default();
     // In nginx, `$uri` and `$args` are those of the subrequest. A condition that is never true there must allow nothing.
     let target = assigned.target.replace("/_external-auth".into());
-    let (values, fields, course) = (
-        scripted::values(None, request, Some(route)),
-        &mut Vec::new(),
-        &mut Course::default(),
-    );
+    let values = scripted::values(None, request, Some(route));
+    let fields = &mut Vec::new();
+    let course = &mut Course::default();
     let values = RequestValues {
         target: handed_over.as_deref().unwrap_or(values.target),
         ..values
@@ -193,10 +191,8 @@ async fn response_for(
     scripted: Option<&Scripted>,
 ) -> Result<Rc<AuthServiceResponse>, Box<Refusal>> {
     let connection = request.visitor().connection;
-    let (cache, deadlines) = (
-        &connection.pipeline.auth_service_cache,
-        &connection.pipeline.worker.deadlines,
-    );
+    let cache = &connection.pipeline.auth_service_cache;
+    let deadlines = &connection.pipeline.worker.deadlines;
     let values = scripted::values(scripted, request, Some(&matched.route));
     let url = url_for(request, auth, scripted, &values)?;
     let route = scripted
@@ -230,7 +226,8 @@ async fn response_for(
         Ok(head) => head,
         Err(error) => {
             // The query can contain credentials of the client.
-            let (host, path) = (url.host().unwrap_or_default(), url.path());
+            let host = url.host().unwrap_or_default();
+            let path = url.path();
             tracing::debug!(client = %connection.peer, host, path, %error, "authentication service failed");
             return Ok(Rc::new(AuthServiceResponse {
                 status: status_for(&error)?,
@@ -265,7 +262,8 @@ pub fn may_seek_approval(request: &ClientRequest<'_>) -> bool {
 /// The name of the API key, and the token. The service may decide by them, although `auth-cache-key` names only
 /// headers that are empty by now.
 fn client_of<'a>(request: &'a ClientRequest<'_>, route: &'a Route) -> [&'a [u8]; 2] {
-    let (policy, headers) = (&route.policy, request.headers());
+    let policy = &route.policy;
+    let headers = request.headers();
     let name = policy
         .authentication
         .api_key()
@@ -348,10 +346,8 @@ fn subrequest_for(
     url: &Uri,
     values: &RequestValues<'_>,
 ) -> Result<(Receiver, Outgoing), Box<Refusal>> {
-    let (target, fields) = (
-        subrequest::target_of(url),
-        fields_for(request, matched, auth, known, url, values),
-    );
+    let target = subrequest::target_of(url);
+    let fields = fields_for(request, matched, auth, known, url, values);
     let outgoing = Outgoing {
         method: auth.method.clone(),
         target,

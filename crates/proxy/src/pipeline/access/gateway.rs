@@ -64,7 +64,8 @@ pub async fn admit(
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
-    let (policy, rules) = (&guards.route.policy, &guards.route.policy.authentication);
+    let policy = &guards.route.policy;
+    let rules = &guards.route.policy.authentication;
     if rules.oidc().is_some() {
         request.remove_fields(USER_FIELDS.to_vec());
     }

@@ -33,10 +33,8 @@ pub fn new(
     }
     let mut path = scripted::selecting_target(scripted, request);
     path.truncate(path.find('?').unwrap_or(path.len()));
-    let (site, host) = (
-        request.visitor().connection.site,
-        request.host().map(Box::from),
-    );
+    let site = request.visitor().connection.site;
+    let host = request.host().map(Box::from);
     Some(Rc::new(Grant {
         site,
         host,

@@ -115,10 +115,8 @@ fn charge<'v>(
     value_of: impl Fn(&LimitKey) -> Option<Cow<'v, [u8]>>,
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
-    let (limiter, client) = (
-        &context.connection.pipeline.limiter,
-        request.visitor().address.client,
-    );
+    let limiter = &context.connection.pipeline.limiter;
+    let client = request.visitor().address.client;
     limiter
         .charge(
             limits,
@@ -132,10 +130,8 @@ fn charge<'v>(
 
 fn refusal(exceeded: ExceededLimit, context: &RequestContext<'_>) -> Box<Refusal> {
     const RATE: &str = "rate limit exceeded";
-    let (status, reason) = (
-        exceeded.status(&context.settings.settings),
-        exceeded.reason(),
-    );
+    let status = exceeded.status(&context.settings.settings);
+    let reason = exceeded.reason();
     match exceeded {
         ExceededLimit::Requests => Refusal::with_status(status, reason, RATE),
         ExceededLimit::Connections => Refusal::with_status(

@@ -30,7 +30,8 @@ pub async fn check(
         Ok(found) => found,
         Err(fault) => return RuleOutcome::Challenge(invalid(&fault)),
     };
-    let (mut fields, mut removed) = (Vec::new(), Vec::new());
+    let mut fields = Vec::new();
+    let mut removed = Vec::new();
     if let Some(token) = found.token {
         let pipeline = &request.visitor().connection.pipeline;
         // A token in another place is one for other rules.
@@ -78,13 +79,11 @@ impl<'a> Found<'a> {
         tokens: &'a MeshTokens,
     ) -> Result<Self, &'static str> {
         const SEVERAL: &str = "the request has more than one token";
-        let (mut found, query) = (
-            Self {
-                token: None,
-                sources: Vec::new(),
-            },
-            request.uri().query().unwrap_or_default(),
-        );
+        let mut found = Self {
+            token: None,
+            sources: Vec::new(),
+        };
+        let query = request.uri().query().unwrap_or_default();
         for (rule, (_, usage)) in tokens.rules.iter().enumerate() {
             let in_fields = usage
                 .sources
@@ -116,7 +115,8 @@ async fn verify(
     sources: &[(usize, Option<&HeaderName>)],
 ) -> Result<Rc<MeshToken>, VerifyError> {
     let text = str::from_utf8(token).map_err(|_| TokenError::Malformed)?;
-    let (mut candidates, mut error) = (Vec::new(), VerifyError::Invalid(TokenError::Issuer));
+    let mut candidates = Vec::new();
+    let mut error = VerifyError::Invalid(TokenError::Issuer);
     {
         let parsed = Token::parse(text)?;
         let rules = tokens
@@ -172,7 +172,8 @@ fn accept(
         .fields
         .iter()
         .filter_map(|(name, claim)| Some((name.clone(), claims.field_value(claim)?)));
-    let (fields, mut claims) = (fields.chain(payload).collect(), claims.clone());
+    let fields = fields.chain(payload).collect();
+    let mut claims = claims.clone();
     usage
         .word_lists
         .iter()

@@ -76,7 +76,8 @@ async fn with_provider(
     context: &mut RequestContext<'_>,
     allowing: &mut Option<Rc<OpenSession>>,
 ) -> RuleOutcome {
-    let (pipeline, client) = (&request.visitor().connection.pipeline, &login.client);
+    let pipeline = &request.visitor().connection.pipeline;
+    let client = &login.client;
     if let Ok(open) = &found
         && let Some(tokens) = &open.session.tokens
         && renewal::is_due(
@@ -145,10 +146,8 @@ pub fn session(
     // The backend of another namespace cannot request a page in the name of the user.
     let cookies = cookies
         .filter(|_| redirected.is_none_or(|it| it.namespace == login.client.provider.namespace));
-    let (cache, host) = (
-        &request.visitor().connection.pipeline.sessions,
-        request.host().unwrap_or_default(),
-    );
+    let cache = &request.visitor().connection.pipeline.sessions;
+    let host = request.host().unwrap_or_default();
     judge(
         request,
         login,
@@ -215,7 +214,8 @@ async fn start(
     login: &OidcLogin,
     cookies: Option<&HeaderValue>,
 ) -> RuleOutcome {
-    let (client, mut new_cookies) = (&login.client, SetCookies::default());
+    let client = &login.client;
+    let mut new_cookies = SetCookies::default();
     let metadata =
         providers::metadata(&request.visitor().connection.pipeline, &client.provider).await;
     let page = metadata.and_then(|metadata| {

@@ -111,7 +111,8 @@ impl Passwords {
         let _waiting = self.waiting.take(namespace, 1, MAX_WAITING)?;
         let _turn = self.turn_of(namespace).acquire_owned().await.ok()?;
         let permit = self.permit.clone().acquire_owned().await.ok()?;
-        let (hash, password) = (hash.clone(), password.clone());
+        let hash = hash.clone();
+        let password = password.clone();
         // If the client disconnects, the permit is kept until the check has finished.
         let check = spawn_blocking(move || {
             let is_valid = hash.verify(&password);

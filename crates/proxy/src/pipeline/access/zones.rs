@@ -54,10 +54,12 @@ fn in_force<'a>(
     is_dry_by_default: bool,
 ) -> Vec<InForce<'a>> {
     let stated = blocks(route, scripted).filter_map(|(rates, _)| rates.is_dry_run);
-    let (innermost, is_ever_off) = (stated.clone().next(), stated.clone().any(|is_on| !is_on));
+    let innermost = stated.clone().next();
+    let is_ever_off = stated.clone().any(|is_on| !is_on);
     let mut rules: Vec<(bool, InForce<'_>)> = Vec::new();
     for (rates, is_of_host) in blocks(route, scripted) {
-        let (inner, is_of_owner) = (rules.len(), is_of_host && scripted.of_owner.is_some());
+        let inner = rules.len();
+        let is_of_owner = is_of_host && scripted.of_owner.is_some();
         for rule in rates.rules.iter().rev() {
             let is_replaced = rules
                 .iter()
@@ -91,10 +93,8 @@ pub async fn admit(
     let Some(scripted) = context.scripted.as_deref() else {
         return Ok(());
     };
-    let (settings, limiter) = (
-        &context.settings.settings,
-        &context.connection.pipeline.limiter,
-    );
+    let settings = &context.settings.settings;
+    let limiter = &context.connection.pipeline.limiter;
     let definitions = settings.http_snippet.definitions();
     let status = blocks(route, scripted)
         .find_map(|(rates, _)| rates.status)
@@ -108,7 +108,8 @@ pub async fn admit(
         ..values
     };
     let of_owner = scripted.of_owner.as_ref().map(|(variables, _)| variables);
-    let (mut counted, mut delay) = (Vec::new(), Duration::ZERO);
+    let mut counted = Vec::new();
+    let mut delay = Duration::ZERO;
     let rules = in_force(route, scripted, definitions.is_some_and(|it| it.is_dry_run));
     for &InForce {
         rule,

@@ -36,7 +36,8 @@ pub async fn send(
     if let Some(tunnel) = &connection.tunnel {
         prepare_guard(guard, tunnel, request, client_fields);
     }
-    let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);
+    let cluster = backend.cluster;
+    let mtls = backend.policy.backend_mtls;
     let admit = |endpoint: &Endpoint| admit(&pipeline.worker, guard, cluster, mtls, endpoint);
     // Only requests on a route have statistics.
     let bound = backend

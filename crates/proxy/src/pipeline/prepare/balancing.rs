@@ -46,7 +46,8 @@ impl ByLoad {
         }
         // Power of two choices, as in ingress-nginx: the best endpoint overall would get every request until its
         // next response.
-        let (first, others) = (candidates().next()?, candidates().skip(1).count());
+        let first = candidates().next()?;
+        let others = candidates().skip(1).count();
         let second = (others > 0)
             .then(|| candidates().nth(1 + fastrand::usize(..others)))
             .flatten();

@@ -91,7 +91,8 @@ impl Destination {
     /// `is_split` if the route has a canary that sessions stick to.
     #[inline(never)]
     fn prefer(&mut self, request: &ClientRequest<'_>, scripted: Option<&Scripted>, is_split: bool) {
-        let (policy, visitor) = (&self.route.policy, request.visitor());
+        let policy = &self.route.policy;
+        let visitor = request.visitor();
         let shared = self
             .cluster
             .balancing
@@ -209,7 +210,8 @@ pub fn choose(
     scripted: Option<&Scripted>,
     record: &mut Record,
 ) -> Result<Destination, Box<Refusal>> {
-    let (visitor, headers) = (request.visitor(), request.headers());
+    let visitor = request.visitor();
+    let headers = request.headers();
     let is_split = main
         .canary
         .as_ref()

@@ -91,7 +91,8 @@ fn to_url(
         &HOST,
         host.or_else(|| subrequest::host_field(&url, &request.visitor().settings.settings)),
     );
-    let (method, target) = (request.method().clone(), subrequest::target_of(&url));
+    let method = request.method().clone();
+    let target = subrequest::target_of(&url);
     let outgoing = Outgoing {
         method,
         target,

@@ -47,7 +47,8 @@ pub async fn send(
     provider: &Provider,
     request: Request<Bytes>,
 ) -> Result<Response<Bytes>, ProviderError> {
-    let (call, started) = (Call::try_from(request)?, Instant::now());
+    let call = Call::try_from(request)?;
+    let started = Instant::now();
     let host = call.url.host();
     let resolving = timeout(
         TIMEOUT,

@@ -44,7 +44,8 @@ impl ClientAddress {
         headers: &Fields,
         settings: &RequestSettings,
     ) -> (Self, Option<Box<ForwardedInfo>>) {
-        let (field, settings) = (&settings.forwarded_for, &settings.settings);
+        let field = &settings.forwarded_for;
+        let settings = &settings.settings;
         let mut address = Self {
             client: peer,
             claimed: Box::default(),

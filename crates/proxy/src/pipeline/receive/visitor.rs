@@ -109,7 +109,8 @@ impl<'a> Visitor<'a> {
         is_grpc: bool,
         identified: impl FnOnce(Option<Value<'_>>),
     ) -> Rc<ClientFields> {
-        let (connection, settings) = (self.connection, &self.settings.settings);
+        let connection = self.connection;
+        let settings = &self.settings.settings;
         let upgrade = strip_request(fields, settings.enable_underscores_in_headers || is_grpc);
         if let Some(protocol) = upgrade.filter(|_| version >= Version::HTTP_11) {
             fields.insert(UPGRADE, protocol);

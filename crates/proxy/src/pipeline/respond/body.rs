@@ -56,8 +56,9 @@ impl RecordedBody {
     ) -> Self {
         match body {
             ResponseBody::Upgraded(backend) => {
-                let (guard, slot, open) =
-                    (record.guard.take(), record.slot.take(), record.open.take());
+                let guard = record.guard.take();
+                let slot = record.slot.take();
+                let open = record.open.take();
                 Self::Tunnel(Some(Box::new(UpgradeTunnel {
                     backend: *backend,
                     guard,

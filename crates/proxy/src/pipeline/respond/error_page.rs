@@ -102,7 +102,8 @@ impl ErrorPage {
                 .cloned()
                 .collect()
         });
-        let (route, method) = (route.clone(), request.method().clone());
+        let route = route.clone();
+        let method = request.method().clone();
         Some(Box::new(Self {
             pages,
             route,

@@ -36,7 +36,8 @@ pub fn record(sent: Option<(&Fields, Option<u64>)>, context: &mut RequestContext
         .as_ref()
         .map(|rules| rules.upstreams.values())
         .unwrap_or_default();
-    let (status, duration) = (Some(record.status), record.started().elapsed());
+    let status = Some(record.status);
+    let duration = record.started().elapsed();
     let response = ResponseValues {
         status,
         sent: sent.as_deref(),

@@ -34,7 +34,8 @@ impl RequestContext<'_> {
         request: &ClientRequest<'_>,
         forwarding: Option<&Arc<Route>>,
     ) {
-        let (scripted, matched) = (self.scripted.as_deref(), self.record.route.as_ref());
+        let scripted = self.scripted.as_deref();
+        let matched = self.record.route.as_ref();
         let is_answered_by_host = scripted.is_some_and(|it| it.is_answered_by_host || it.is_barred);
         let rules = match forwarding.or(matched).filter(|_| !is_answered_by_host) {
             Some(route) => route.policy.headers.clone(),

@@ -190,7 +190,8 @@ impl ResponseRules {
                 |error| (error.status(), Fields::new()),
                 |(status, it)| (status, it.clone()),
             );
-            let (address, duration) = (guard.authorization().endpoint, Some(sent.elapsed()));
+            let address = guard.authorization().endpoint;
+            let duration = Some(sent.elapsed());
             self.upstreams.push(
                 Upstream {
                     status,
@@ -226,7 +227,8 @@ impl ResponseRules {
 
     #[inline(never)]
     pub fn apply(&mut self, response: &mut Response<ResponseBody<RequestBody>>, record: &Record) {
-        let (status, headers) = (response.status(), response.headers_mut());
+        let status = response.status();
+        let headers = response.headers_mut();
         for (rule, value) in &self.rules {
             let value = match value {
                 Value::Known(value) => value.clone(),

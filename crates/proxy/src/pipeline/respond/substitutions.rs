@@ -97,7 +97,8 @@ impl Substitutions {
         response: &mut Response<ResponseBody<RequestBody>>,
         of_backend: ResponseValues<'_>,
     ) {
-        let (status, headers) = (response.status(), response.headers_mut());
+        let status = response.status();
+        let headers = response.headers_mut();
         let media_type = media_type(headers).unwrap_or_default();
         let is_fixed = status == StatusCode::PARTIAL_CONTENT
             || status.is_informational()

@@ -18,7 +18,8 @@ pub fn find<'a>(
 ) -> (RouteView<'a>, Option<&'a Arc<Route>>) {
     match &request.visitor().connection.subrequest {
         Some(subrequest) => {
-            let (rules, listener) = (Some(&subrequest.rules), subrequest.listener.as_ref());
+            let rules = Some(&subrequest.rules);
+            let listener = subrequest.listener.as_ref();
             let has_variants = !subrequest.rules.guard_index.with_variants.is_empty();
             (
                 RouteView {
@@ -42,7 +43,8 @@ pub fn find_path<'a>(
     snapshot: &'a Snapshot,
     path: &str,
 ) -> (RouteView<'a>, Option<&'a Arc<Route>>) {
-    let (site, host) = (request.visitor().connection.site, request.host());
+    let site = request.visitor().connection.site;
+    let host = request.host();
     let view = |rules, listener, has_variants| RouteView {
         request,
         snapshot,

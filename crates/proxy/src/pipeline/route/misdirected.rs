@@ -24,7 +24,8 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
         // No listener has the host: 404.
         return Ok(());
     }
-    let (sni, host) = (view.connection().sni(), view.request.host());
+    let sni = view.connection().sni();
+    let host = view.request.host();
     let covered = match host {
         Some(host) if sni == Some(host) || view.listener.is_some() => true,
         Some(host) => {

@@ -14,11 +14,9 @@ use crate::pipeline::scripted;
 
 #[cold]
 pub fn start(view: &RouteView<'_>, route: Option<&Route>) -> Option<Box<Trace>> {
-    let (settings, traces, headers) = (
-        view.settings(),
-        &view.snapshot.traces,
-        view.request.headers(),
-    );
+    let settings = view.settings();
+    let traces = &view.snapshot.traces;
+    let headers = view.request.headers();
     let queue = view
         .connection()
         .pipeline

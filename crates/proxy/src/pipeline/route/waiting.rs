@@ -40,7 +40,9 @@ async fn select_after_guards(
     context: &mut RequestContext<'_>,
 ) -> Result<Matched, Box<Refusal>> {
     const MAX_ROUNDS: usize = 4;
-    let (of_client, mut rounds, mut filters) = (request.headers().clone(), 0.., None);
+    let of_client = request.headers().clone();
+    let mut rounds = 0..;
+    let mut filters = None;
     let matched = loop {
         match selection {
             Selection::Matched(matched) => break matched,

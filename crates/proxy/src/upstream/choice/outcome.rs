@@ -58,7 +58,8 @@ impl Choice<'_> {
             client.address().map(network_of).hash(&mut hasher);
             hasher.finish()
         };
-        let (backend, endpoint) = (&self.cluster.key, self.endpoint);
+        let backend = &self.cluster.key;
+        let endpoint = self.endpoint;
         match self
             .cluster
             .record(self.at, self.role, outcome, client, Moment::now())

@@ -55,7 +55,9 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
             .map_or("", |authority| authority.as_str());
         write_field(out, "host", authority.as_bytes());
     }
-    let (mut upgrade, mut te, mut expect) = (false, false, false);
+    let mut upgrade = false;
+    let mut te = false;
+    let mut expect = false;
     for (name, value) in parts.headers.iter() {
         if *name == header::UPGRADE {
             // Header rules can set the field after that of the client was checked.

@@ -206,7 +206,8 @@ struct HopByHop {
 impl HopByHop {
     /// Leaves only the fields that are forwarded.
     fn take(headers: &mut Fields, status: StatusCode) -> Result<Self, FailureReason> {
-        let (mut all, mut lengths) = (Self::default(), 0);
+        let mut all = Self::default();
+        let mut lengths = 0;
         for value in headers.get_all(header::CONTENT_LENGTH) {
             let length =
                 parse_length(value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;

@@ -42,7 +42,8 @@ pub struct Activity {
 impl Activity {
     pub fn new(state: ClientState, probe: Option<Probe>, deadlines: Deadlines) -> Self {
         let (open, last_received, is_blocked, has_moved, is_overdue) = Default::default();
-        let (state, probe) = (RefCell::new(state), Cell::new(probe));
+        let state = RefCell::new(state);
+        let probe = Cell::new(probe);
         Self {
             state,
             open,
@@ -95,7 +96,8 @@ impl PingTimer {
         if self.activity.open.get() == 0 {
             return Poll::Pending;
         }
-        let (now, last_received) = (self.deadline.now(), self.activity.last_received.get());
+        let now = self.deadline.now();
+        let last_received = self.activity.last_received.get();
         let due = match self.last.filter(|last| *last >= last_received) {
             Some(last) => PING_AGAIN.checked_sub(now.since(last)),
             None => PING_INTERVAL.checked_sub(now.since(last_received)),

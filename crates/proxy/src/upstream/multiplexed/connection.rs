@@ -47,7 +47,9 @@ impl SharedConnection {
         tokio::task::spawn_local(Driver::start(stream, window, activity.clone()).await?.run());
         let now = deadlines.now();
         activity.last_received.set(now);
-        let (last_used, streams, unresponsive) = (Cell::new(now), Cell::new(0), Cell::new(None));
+        let last_used = Cell::new(now);
+        let streams = Cell::new(0);
+        let unresponsive = Cell::new(None);
         Ok(Rc::new(Self {
             activity,
             last_used,

@@ -61,7 +61,8 @@ impl Lease {
         method: &Method,
         encode: impl FnOnce(&mut Encoder, &mut Vec<u8>),
     ) -> Result<(), Http2Error> {
-        let (mut state, has_body) = (self.connection.state(), self.size != UploadSize::None);
+        let mut state = self.connection.state();
+        let has_body = self.size != UploadSize::None;
         let (id, key) = state.open(method, !has_body, encode)?;
         (self.key, self.upload) = (key, has_body.then_some(id));
         if has_body {

@@ -77,10 +77,8 @@ impl ClientState {
         encode: impl FnOnce(&mut Encoder, &mut Vec<u8>),
     ) -> Result<(u32, usize), Http2Error> {
         self.refusal.clone().map_or(Ok(()), Err)?;
-        let (id, flags) = (
-            self.next_id,
-            if is_complete { frame::END_STREAM } else { 0 },
-        );
+        let id = self.next_id;
+        let flags = if is_complete { frame::END_STREAM } else { 0 };
         self.next_id += 2;
         if self.next_id > MAX_STREAM_ID {
             self.refusal = Some(Http2Error::GoAway {
@@ -171,7 +169,8 @@ impl ClientState {
     /// The most that the next DATA frame of the stream can have, in bytes. Never 0.
     pub fn poll_room(&mut self, key: usize, cx: &Context<'_>) -> Poll<Result<usize, Http2Error>> {
         let id = self.writable(key)?;
-        let (own, shared) = (self.windows.of_stream(id), self.shared_room());
+        let own = self.windows.of_stream(id);
+        let shared = self.shared_room();
         if own > 0 && shared > 0 {
             return Poll::Ready(Ok(own.min(shared)));
         }

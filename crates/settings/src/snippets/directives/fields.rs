@@ -40,7 +40,8 @@ impl Reader<'_> {
             ("add_header", [name, value, ..])
                 if name.eq_ignore_ascii_case("set-cookie") && self.is_login_cookie(value) => {}
             ("add_header", [name, value, rest @ ..]) if matches!(rest, [] | ["always"]) => {
-                let (name, value) = (name.parse().ok()?, self.text(value)?);
+                let name = name.parse().ok()?;
+                let value = self.text(value)?;
                 rules.push(ResponseRule::Add {
                     name,
                     value,

@@ -27,7 +27,8 @@ impl Reader<'_> {
             .split_once("://")
             .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
         let (authority, target) = rest.split_at(rest.find(['/', '?', '$']).unwrap_or(rest.len()));
-        let (is_https, namespace) = (scheme == "https", self.scope.namespace?);
+        let is_https = scheme == "https";
+        let namespace = self.scope.namespace?;
         let server = match authority {
             BALANCER => None,
             _ => Some((
@@ -70,7 +71,8 @@ impl Reader<'_> {
     }
 
     pub(super) fn access(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
-        let (proxy, is_location) = (&mut self.snippet.proxy, self.context == Context::Location);
+        let proxy = &mut self.snippet.proxy;
+        let is_location = self.context == Context::Location;
         match (name, arguments) {
             ("allow" | "deny", [who]) => self.snippet.access.add(name == "allow", who)?,
             // Elsewhere there is nothing to turn off: nginx rejects a second directive beside that of an annotation.
@@ -89,9 +91,8 @@ impl Reader<'_> {
         let ([value], Some(_)) = (arguments, self.scope.namespace) else {
             return None;
         };
-        let (proxy, time) = (&mut self.snippet.proxy, || {
-            units::time(value).filter(|time| !time.is_zero())
-        });
+        let proxy = &mut self.snippet.proxy;
+        let time = || units::time(value).filter(|time| !time.is_zero());
         match name {
             "client_max_body_size" => proxy.max_body = Some(units::size(value)?),
             "proxy_connect_timeout" => proxy.connect_timeout = Some(time()?),
@@ -107,10 +108,8 @@ impl Reader<'_> {
 
     /// Directives for TLS, which have the effect of an annotation.
     pub(super) fn tls(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
-        let (is_for_grpc, name) = (
-            name.starts_with("grpc_"),
-            &*name.replacen("grpc_ssl_", "proxy_ssl_", 1),
-        );
+        let is_for_grpc = name.starts_with("grpc_");
+        let name = &*name.replacen("grpc_ssl_", "proxy_ssl_", 1);
         let is_number = |text: &str| text.parse::<u8>().is_ok_and(|number| number > 0);
         let annotation = match (name, arguments) {
             // The default behavior.

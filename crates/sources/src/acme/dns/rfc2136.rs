@@ -37,7 +37,8 @@ impl Rfc2136 {
         name: &Name,
         value: &str,
     ) -> anyhow::Result<()> {
-        let (key, server) = (self.key()?, &self.server);
+        let key = self.key()?;
+        let server = &self.server;
         let mut request = update(zone, change, name, value)?;
         request.finalize(&key, clock::seconds())?;
         let mac = request

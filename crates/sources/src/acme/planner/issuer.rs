@@ -116,7 +116,9 @@ impl Queue {
 
 impl Issuer {
     pub fn new(account: Rc<AccountConfig>) -> Self {
-        let (orders, checks, impatient) = (Queue::new(), Queue::new(), BTreeSet::new());
+        let orders = Queue::new();
+        let checks = Queue::new();
+        let impatient = BTreeSet::new();
         Self {
             account,
             orders,

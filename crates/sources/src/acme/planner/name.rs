@@ -201,10 +201,8 @@ impl Name {
         }
 
         let current = self.current(issuers);
-        let (due_at, urgent_at) = (
-            self.due_at(current.as_ref(), now),
-            self.urgent_at(current.as_ref()),
-        );
+        let due_at = self.due_at(current.as_ref(), now);
+        let urgent_at = self.urgent_at(current.as_ref());
         let mut decision = Decision {
             is_due: due_at <= now,
             ..Decision::default()
@@ -230,7 +228,8 @@ impl Name {
                 // The CA may have moved the renewal.
                 (true, true) if due_at > i64::MIN && now < urgent_at => {
                     if issuers[current.issuer].checks_from() <= now {
-                        let (step, depends_on) = (check(Lane::Renewal), Some(current.issuer));
+                        let step = check(Lane::Renewal);
+                        let depends_on = Some(current.issuer);
                         return Decision {
                             step,
                             depends_on,

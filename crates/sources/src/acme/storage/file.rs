@@ -39,11 +39,9 @@ impl Files {
         json: Json,
         version: Option<&str>,
     ) -> anyhow::Result<Option<String>> {
-        let (folder, path, version) = (
-            self.folder.clone(),
-            self.path(place),
-            version.map(str::to_owned),
-        );
+        let folder = self.folder.clone();
+        let path = self.path(place);
+        let version = version.map(str::to_owned);
         let write = move || {
             let staged = state_files::stage(&folder, &json)?;
             let lock = File::create(folder.join("lock"))?;

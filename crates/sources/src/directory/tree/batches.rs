@@ -183,7 +183,8 @@ impl Tree {
             .iter()
             .filter(|it| self.unknown.first(it) == Some(place))
         {
-            let (kind, api_version) = (quoted(&unknown.kind), quoted(&unknown.api_version));
+            let kind = quoted(&unknown.kind);
+            let api_version = quoted(&unknown.api_version);
             let message = format!(
                 "objects of kind {kind} ({api_version}) are not read (reported once per kind)"
             );

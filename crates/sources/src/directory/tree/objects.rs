@@ -302,7 +302,8 @@ fn secrets(objects: &[(ObjectId, u64)]) -> Vec<ObjectName> {
 
 /// Takes the stand-ins that the store needs. `before` are the previous objects of the file.
 fn stand_ins(place: &Place, content: &mut Content, before: &[(ObjectId, u64)]) -> Vec<Defined> {
-    let (mut all, unnamed) = (take(&mut content.stand_ins), take(&mut content.unnamed));
+    let mut all = take(&mut content.stand_ins);
+    let unnamed = take(&mut content.unnamed);
     if all.is_empty() && unnamed.is_empty() {
         return all;
     }

@@ -16,7 +16,8 @@ impl Tree {
         if self.units.len() + self.folders.count() <= budget {
             return self.scan(now);
         }
-        let (roots, mut places) = (self.roots.clone(), Vec::new());
+        let roots = self.roots.clone();
+        let mut places = Vec::new();
         for (root, top) in roots.paths().iter().enumerate() {
             if self.folders.is_unchanged(top) {
                 self.folders.hold(top, false);

@@ -49,7 +49,8 @@ pub(super) fn flatten<'a>(nodes: &'a [Node<'a>]) -> Option<Vec<Token<'a>>> {
         }
     };
     let keys: Vec<_> = KEYS.split_whitespace().collect();
-    let (mut tokens, mut bytes) = (Vec::new(), 0);
+    let mut tokens = Vec::new();
+    let mut bytes = 0;
     // Each with its key, the key of its parent, and its depth.
     let mut pending: Vec<_> = lenient::roots(nodes)
         .into_iter()
@@ -65,7 +66,8 @@ pub(super) fn flatten<'a>(nodes: &'a [Node<'a>]) -> Option<Vec<Token<'a>>> {
                 nearest(key, keys.iter().copied()).unwrap_or(key)
             }
         };
-        let (key, text) = (Option::map(written, corrected), text_of(node));
+        let key = Option::map(written, corrected);
+        let text = text_of(node);
         bytes += key.map_or(0, str::len) + text.map_or(0, str::len);
         if tokens.len() + pending.len() > MAX_TOKENS || bytes > MAX_BYTES || depth > MAX_DEPTH {
             return None;
@@ -136,7 +138,9 @@ pub(super) fn items<'t, 'a>(list: &'t [Token<'a>], single: &str) -> Vec<&'t [Tok
     let Some((first, tokens)) = list.split_first() else {
         return Vec::new();
     };
-    let (mut starts, mut has_single, length) = (Vec::new(), false, with_content(list).len() - 1);
+    let mut starts = Vec::new();
+    let mut has_single = false;
+    let length = with_content(list).len() - 1;
     for (at, token) in tokens.iter().enumerate() {
         let is_item = token.key.is_none() && token.depth == first.depth + 1 && at < length;
         if at == 0 || is_item || has_single && token.is(single) {
@@ -172,7 +176,8 @@ pub(super) fn value(tokens: &[Token<'_>]) -> Value {
             .filter(|_| first.is("port"))
             .map_or_else(|| text.into(), Value::from);
     }
-    let (mut items, mut entries) = (Vec::new(), Map::new());
+    let mut items = Vec::new();
+    let mut entries = Map::new();
     while let Some(child) = rest.first() {
         match child.key {
             Some(key) => _ = entries.insert(key.into(), value(rest)),

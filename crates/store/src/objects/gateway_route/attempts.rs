@@ -54,7 +54,8 @@ pub(super) fn duration(field: &Field<'_>, key: &str) -> Result<Option<Duration>,
 
 /// Numbers of up to five digits with the units `h`, `m`, `s` and `ms`, such as `1m30s`.
 fn parse_duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut total) = (text, Duration::ZERO);
+    let mut rest = text;
+    let mut total = Duration::ZERO;
     while !rest.is_empty() {
         let digits = rest.find(|char: char| !char.is_ascii_digit())?;
         let (number, unit) = rest.split_at_checked(digits)?;

@@ -21,7 +21,8 @@ pub fn of_listener(
     listener: &Field<'_>,
     namespace: &str,
 ) -> Result<Vec<AuthFilterRef>, Unsupported> {
-    let (phases, mut all) = (listener.member("filters"), Vec::new());
+    let phases = listener.member("filters");
+    let mut all = Vec::new();
     let requests = phases.member("requests");
     for item in list(&requests) {
         if !matches!(text(listener, "protocol"), Some("HTTP" | "HTTPS")) {
@@ -123,7 +124,9 @@ fn backend(reference: &Field<'_>, namespace: &str) -> Result<BackendRef, Unsuppo
     let to = to
         .filter(|_| port.is_some())
         .ok_or_else(|| format!("{reference} needs a name and a port"))?;
-    let (group, kind, name) = (to.group, to.kind, to.name);
+    let group = to.group;
+    let kind = to.kind;
+    let name = to.name;
     Ok(BackendRef {
         group,
         kind,

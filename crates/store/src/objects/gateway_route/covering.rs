@@ -103,11 +103,9 @@ fn grpc_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     let Some(call) = meant(item, "method") else {
         return vec![RuleMatch::new(PathMatch::Prefix, "/")];
     };
-    let (kind, service, method) = (
-        text(call, "type"),
-        text(call, "service"),
-        text(call, "method"),
-    );
+    let kind = text(call, "type");
+    let service = text(call, "service");
+    let method = text(call, "method");
     let is_unread = |key, text: Option<&str>| text.is_none() && meant(call, key).is_some();
     if !matches!(call, Element::Map(_))
         || is_unread("service", service)

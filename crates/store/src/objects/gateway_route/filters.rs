@@ -87,16 +87,15 @@ pub(super) fn decode_filters(
         return Ok(());
     };
     filters.size = listed.element().size();
-    let (mut headers, mut edits) = (HeaderRules::default(), Vec::new());
+    let mut headers = HeaderRules::default();
+    let mut edits = Vec::new();
     for item in list(&listed) {
         let kind = text(&item, "type").unwrap_or_default();
         match kind {
             "RequestHeaderModifier" => {
                 let modifier = item.member("requestHeaderModifier");
-                let (set, added) = (
-                    named_values(&modifier, "set")?,
-                    named_values(&modifier, "add")?,
-                );
+                let set = named_values(&modifier, "set")?;
+                let added = named_values(&modifier, "add")?;
                 let removed = header_names(&modifier.member("remove"))?;
                 headers.request.extend(
                     set.iter()

@@ -55,7 +55,8 @@ fn redirects(owner: &Field<'_>) -> bool {
 }
 
 fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagnostics) {
-    let (filters, mut seen) = (owner.member("filters"), HashSet::new());
+    let filters = owner.member("filters");
+    let mut seen = HashSet::new();
     for filter in list(&filters) {
         let kind = text(&filter, "type").unwrap_or_default();
         if !matches!(kind, "ExternalAuth" | "RequestMirror") && !seen.insert(kind) {

@@ -166,7 +166,8 @@ pub(super) fn method(name: &str) -> Result<Method, Unsupported> {
 
 fn decode_conditions(item: &Field<'_>, patterns: &PatternText) -> Result<Conditions, Unsupported> {
     let method = text(item, "method").map(method).transpose()?;
-    let (mut query, mut seen) = (Vec::new(), HashSet::new());
+    let mut query = Vec::new();
+    let mut seen = HashSet::new();
     for item in list(&item.member("queryParams")) {
         let name: Box<str> = text(&item, "name").unwrap_or_default().into();
         if seen.insert(name.clone()) {
@@ -185,7 +186,8 @@ fn decode_headers(
     item: &Field<'_>,
     patterns: &PatternText,
 ) -> Result<Box<[(HeaderName, ValueMatch)]>, Unsupported> {
-    let (mut headers, mut seen) = (Vec::new(), HashSet::new());
+    let mut headers = Vec::new();
+    let mut seen = HashSet::new();
     for item in list(&item.member("headers")) {
         let name = header_name(text(&item, "name").unwrap_or_default())?;
         if seen.insert(name.clone()) {

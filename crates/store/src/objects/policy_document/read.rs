@@ -55,7 +55,8 @@ pub fn decode(document: &Element<'_>) -> Result<Authorization, DocumentError> {
 /// `scope` may be misspelt.
 pub fn reach(document: &Element<'_>) -> Option<(Scope, bool)> {
     const BESIDE_SCOPE: [&str; 5] = ["name", "namespace", "action", "groups", "dryRun"];
-    let (mut diagnostics, mut of_dry_run) = (Diagnostics::new(), Diagnostics::new());
+    let mut diagnostics = Diagnostics::new();
+    let mut of_dry_run = Diagnostics::new();
     diagnostics.be_strict();
     of_dry_run.be_strict();
     let root = Field::root(document);

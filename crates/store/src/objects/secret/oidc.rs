@@ -38,7 +38,8 @@ fn credentials(
         text.filter(|text| !text.is_empty())
             .ok_or(CredentialsError::Missing(key))
     };
-    let (client_id, client_secret) = (text("client-id")?.as_str().into(), text("client-secret")?);
+    let client_id = text("client-id")?.as_str().into();
+    let client_secret = text("client-secret")?;
     let mut cookie_secrets = Vec::new();
     for key in [COOKIE_SECRET, PREVIOUS_COOKIE_SECRET] {
         match value(key).unwrap_or_default() {

@@ -142,10 +142,8 @@ impl Values {
 
     /// Rules that spread the pods of ingress-nginx would keep the new pods off its nodes, and not spread them.
     fn replace_selectors(&mut self) -> Vec<Diagnostic> {
-        let (name, labels) = (
-            string(self.get("nameOverride")),
-            self.get("controller.podLabels").clone(),
-        );
+        let name = string(self.get("nameOverride"));
+        let labels = self.get("controller.podLabels").clone();
         let mut found = Vec::new();
         for path in [
             "controller.affinity",

@@ -415,7 +415,8 @@ pub fn passthrough_backend_tls(case: &Case<'_>) -> Option<String> {
         .trim()
         .to_ascii_uppercase();
     let is_affected = |it: &Served<'_>| {
-        let (policy, host) = (&it.route.policy, it.host);
+        let policy = &it.route.policy;
+        let host = it.host;
         matches!(
             policy.protocol,
             BackendProtocol::Https | BackendProtocol::Grpcs

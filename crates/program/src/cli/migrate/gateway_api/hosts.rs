@@ -92,7 +92,8 @@ pub(super) struct Converter<'a> {
 
 impl<'a> Converter<'a> {
     pub fn new(examined: &'a Examined) -> Self {
-        let (store, snapshot) = (&examined.store, &examined.compiled.snapshot);
+        let store = &examined.store;
+        let snapshot = &examined.compiled.snapshot;
         let annotations: HashMap<_, _> = examined
             .ingresses
             .iter()
@@ -232,7 +233,8 @@ impl<'a> Converter<'a> {
         for set in sets
             .filter(|set| !set.is_canary() && is_served(self.store, &self.snapshot.settings, set))
         {
-            let (name, certificates) = (set.name(), &set.host_effects.client_certificates);
+            let name = set.name();
+            let certificates = &set.host_effects.client_certificates;
             let is_host_wide = set.host_effects.snippet.is_some()
                 || set.host_effects.ciphers.is_some()
                 || !set.tls.is_empty() && !host.has_tls && host.pattern != HostPattern::Any;

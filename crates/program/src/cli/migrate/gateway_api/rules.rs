@@ -120,7 +120,8 @@ fn canary_headers(rules: &CanaryRules) -> Vec<(Value, bool)> {
 }
 
 pub(super) fn backend(store: &Store, route: &Route) -> Result<Value, String> {
-    let (ingress, path) = (&route.owner, &route.path);
+    let ingress = &route.owner;
+    let path = &route.path;
     let key = match &route.action {
         RouteAction::Forward(key) if key.service.namespace == ingress.namespace => key,
         _ => {

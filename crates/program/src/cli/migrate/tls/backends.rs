@@ -34,7 +34,8 @@ struct Backend<'a> {
 pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
     let mut ingresses: Vec<_> = Served::by_ingress(snapshot).into_iter().collect();
     ingresses.sort_by_key(|(name, _)| *name);
-    let (mut seen, unverified) = (HashSet::new(), ClientTls::unverified());
+    let mut seen = HashSet::new();
+    let unverified = ClientTls::unverified();
     let routes = ingresses
         .iter()
         .flat_map(|(ingress, routes)| routes.iter().map(move |served| (*ingress, served)));

@@ -34,11 +34,9 @@ struct Row {
 
 pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
     let failed = || format!("cannot read {}", path.display());
-    let (mut file, mut line, mut counts) = (
-        BufReader::new(File::open(path).with_context(failed)?),
-        Vec::new(),
-        Counts::default(),
-    );
+    let mut file = BufReader::new(File::open(path).with_context(failed)?);
+    let mut line = Vec::new();
+    let mut counts = Counts::default();
     let is_gzip = file
         .fill_buf()
         .with_context(failed)?

@@ -44,7 +44,8 @@ impl ForwardedBody {
         if request.head().body().size_hint().lower() > limit {
             return Err(refusal(&RequestBodyError::TooLarge));
         }
-        let (mut kept, mut memory) = (Vec::new(), budgets.take_buffer(namespace));
+        let mut kept = Vec::new();
+        let mut memory = budgets.take_buffer(namespace);
         let (mut body, counted) = request.take_body().limited(Some(limit));
         record.counted = Some(counted);
         while let Some(frame) = body.frame().await {

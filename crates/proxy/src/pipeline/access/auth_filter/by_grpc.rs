@@ -93,8 +93,10 @@ fn describe(
     headers: &Fields,
     allowed: &[HeaderName],
 ) -> CheckRequest {
-    let (visitor, now) = (request.visitor(), clock::since_epoch());
-    let (connection, client) = (visitor.connection, visitor.address.client);
+    let visitor = request.visitor();
+    let now = clock::since_epoch();
+    let connection = visitor.connection;
+    let client = visitor.address.client;
     let text = |name: &HeaderName| {
         let value = joined(headers, name, b",");
         value

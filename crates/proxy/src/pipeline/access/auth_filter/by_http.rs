@@ -127,7 +127,8 @@ pub async fn verdict(
         })),
         _ if status.is_server_error() => Err(Failure::Status(status)),
         _ => {
-            let (fields, page) = (Fields::new(), Default::default());
+            let fields = Fields::new();
+            let page = Default::default();
             Ok(Verdict::Deny(Denial {
                 reason: Reason::AuthFilterNot200,
                 status,

@@ -17,7 +17,8 @@ pub fn page(
     metadata: &Metadata,
     flow: &Flow,
 ) -> Option<HeaderValue> {
-    let (options, issuer) = (&client.options, &*client.provider.issuer);
+    let options = &client.options;
+    let issuer = &*client.provider.issuer;
     // Keycloak issues a refresh token without it. With it, the token would outlast the logout there.
     let is_offline = options.renewal.is_some()
         && options.scopes.is_none()

@@ -91,7 +91,8 @@ impl SessionCache {
             .map(|values| 1 + values.len())
             .sum::<usize>();
         let size = OVERHEAD + 4 * sealed.len() + 64 * values;
-        let (fields, seal) = (Cell::default(), client.sessions.clone());
+        let fields = Cell::default();
+        let seal = client.sessions.clone();
         let opened = Rc::new(OpenSession {
             session,
             fields,

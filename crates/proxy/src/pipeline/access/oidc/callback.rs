@@ -83,10 +83,8 @@ impl Callback {
         routes: &[Arc<Route>],
         context: &mut RequestContext<'_>,
     ) -> Result<(Self, Arc<OidcLogin>), Box<Refusal>> {
-        let (host, origin) = (
-            request.host().unwrap_or_default(),
-            request.callback_origin(),
-        );
+        let host = request.host().unwrap_or_default();
+        let origin = request.callback_origin();
         let state = form::parameter(query, "state").unwrap_or_default();
         let id = state.split('.').next().unwrap_or_default();
         let mut all = routes
@@ -112,10 +110,8 @@ impl Callback {
                 "the login started in another browser, or this one refuses cookies",
             ));
         }
-        let (code, error) = (
-            form::parameter(query, "code"),
-            form::parameter(query, "error"),
-        );
+        let code = form::parameter(query, "code");
+        let error = form::parameter(query, "error");
         let sessions = &context.connection.pipeline.sessions;
         let open = context
             .own_cookies
@@ -297,7 +293,8 @@ fn to_page(flow: &Flow, origin: &str, cookies: SetCookies, reason: Reason) -> Bo
 
 /// The URL has the code, and the request for the icon of an error would repeat it in `Referer`.
 fn without_referrer(refusal: Refusal) -> Box<Refusal> {
-    let (reason, mut response) = (refusal.reason, refusal.into_response(None));
+    let reason = refusal.reason;
+    let mut response = refusal.into_response(None);
     if !response.status().is_redirection() {
         response
             .headers_mut()

@@ -251,8 +251,10 @@ impl Exchange<'_> {
         parameters: &[(&str, &str)],
         is_in_body: bool,
     ) -> Result<Response<Bytes>, ProviderError> {
-        let (credentials, mut parameters) = (&self.client.credentials, parameters.to_vec());
-        let (id, secret) = (&*credentials.client_id, credentials.client_secret.as_str());
+        let credentials = &self.client.credentials;
+        let mut parameters = parameters.to_vec();
+        let id = &*credentials.client_id;
+        let secret = credentials.client_secret.as_str();
         let mut request = Request::post(endpoint)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .header(ACCEPT, JSON);
@@ -328,10 +330,8 @@ impl Exchange<'_> {
 
     /// For a fault of the provider or of the client's registration.
     pub fn failed(&self, error: impl Display) -> Box<Refusal> {
-        let (issuer, client_id) = (
-            &*self.client.provider.issuer,
-            &*self.client.credentials.client_id,
-        );
+        let issuer = &*self.client.provider.issuer;
+        let client_id = &*self.client.credentials.client_id;
         tracing::warn!(issuer, client_id, %error, "login failed");
         Refusal::new(Reason::LoginFailed, format!("the login failed: {error}"))
     }

@@ -127,7 +127,8 @@ fn browser_cookies(cookies: Option<&HeaderValue>) -> impl Iterator<Item = (&str,
         .into_iter()
         .flat_map(|it| own_cookies::of(it.as_value()))
         .filter_map(move |(name, value)| {
-            let (name, value) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
+            let name = str::from_utf8(name).ok()?;
+            let value = str::from_utf8(value).ok()?;
             (is_hex(name.strip_prefix(COOKIE)?, 8) && is_hex(value, 32)).then_some((name, value))
         })
 }

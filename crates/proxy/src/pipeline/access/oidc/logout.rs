@@ -38,10 +38,8 @@ fn hint_name(client: &OidcClient) -> String {
 }
 
 fn hint(cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<String> {
-    let (name, mut all) = (
-        hint_name(client),
-        own_cookies::with_prefix(cookies.as_value(), PATH_PREFIX),
-    );
+    let name = hint_name(client);
+    let mut all = own_cookies::with_prefix(cookies.as_value(), PATH_PREFIX);
     let (_, sealed) = all.find(|(other, _)| *other == name.as_bytes())?;
     String::from_utf8(client.hints.open(host, sealed)?).ok()
 }
@@ -58,10 +56,8 @@ pub fn answer(
     routes: &[Arc<Route>],
     context: &RequestContext<'_>,
 ) -> Box<Refusal> {
-    let (cookies, host) = (
-        context.own_cookies.as_ref(),
-        request.host().unwrap_or_default(),
-    );
+    let cookies = context.own_cookies.as_ref();
+    let host = request.host().unwrap_or_default();
     let mut deletion = session::deletion(cookies);
     let mut logins = routes
         .iter()

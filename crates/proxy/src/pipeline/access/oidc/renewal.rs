@@ -79,7 +79,9 @@ pub async fn renew(
     host: &str,
     mut open: Rc<OpenSession>,
 ) -> Result<Renewed, Box<Refusal>> {
-    let (client, renewals, mut cookies) = (&login.client, &pipeline.providers.renewals, None);
+    let client = &login.client;
+    let renewals = &pipeline.providers.renewals;
+    let mut cookies = None;
     let routes = pipeline
         .worker
         .with_snapshot(|snapshot| sharing::on_all_ports(snapshot, Some(host)));
@@ -221,11 +223,10 @@ async fn attempt(
     host: String,
     old: Session,
 ) -> Option<Renewal> {
-    let (client, before) = (&logins.last()?.client, old.tokens.clone()?);
-    let (issuer, metadata) = (
-        &*client.provider.issuer,
-        providers::metadata(&pipeline, &client.provider).await?,
-    );
+    let client = &logins.last()?.client;
+    let before = old.tokens.clone()?;
+    let issuer = &*client.provider.issuer;
+    let metadata = providers::metadata(&pipeline, &client.provider).await?;
     let exchange = Exchange {
         pipeline: &pipeline,
         client,

@@ -155,10 +155,8 @@ impl Session {
 
     /// The field for `oidc-access-token-header`.
     pub fn token_field(&self, client: &OidcClient) -> Option<(HeaderName, HeaderValue)> {
-        let (name, token) = (
-            client.options.token_field.as_ref()?,
-            self.tokens.as_ref()?.access.as_ref()?,
-        );
+        let name = client.options.token_field.as_ref()?;
+        let token = self.tokens.as_ref()?.access.as_ref()?;
         let scheme = if name == AUTHORIZATION { "Bearer " } else { "" };
         let mut value = HeaderValue::try_from(format!("{scheme}{token}")).ok()?;
         value.set_sensitive(true);
@@ -180,7 +178,8 @@ impl Session {
 
 /// The first part starts with the number of parts, so that those of an earlier session are ignored.
 pub fn cookies(sealed: &str, client: &OidcClient, seconds: u64) -> SetCookies {
-    let (mut cookies, count) = (SetCookies::default(), sealed.len().div_ceil(PART_SIZE));
+    let mut cookies = SetCookies::default();
+    let count = sealed.len().div_ceil(PART_SIZE);
     for (part, number) in sealed
         .as_bytes()
         .chunks(PART_SIZE)

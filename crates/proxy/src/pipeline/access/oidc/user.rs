@@ -124,10 +124,8 @@ pub fn session(
     // A backend would read a name with a comma as two groups.
     let groups: Vec<_> = groups.iter().map(|group| list_item(group)).collect();
     let text = |name| claims.text(name).filter(|it| is_field_value(it));
-    let (address, name) = (
-        address.map_or("", |(address, _)| address),
-        text("preferred_username").unwrap_or_default(),
-    );
+    let address = address.map_or("", |(address, _)| address);
+    let name = text("preferred_username").unwrap_or_default();
     session.user = [
         text("sub")?.into(),
         address.into(),

@@ -20,8 +20,10 @@ const MONTHS: [&str; 12] = [
 
 impl Facts<ConnectionFact> for ClientRequest<'_> {
     fn write(&self, fact: ConnectionFact, out: &mut Vec<u8>) {
-        let (visitor, connection) = (&self.visitor, self.visitor.connection);
-        let (settings, certificate) = (&visitor.settings.settings, connection.client_certificate());
+        let visitor = &self.visitor;
+        let connection = self.visitor.connection;
+        let settings = &visitor.settings.settings;
+        let certificate = connection.client_certificate();
         let generated = || visitor.request_id.get_or_init(request_id::unpredictable);
         let mut field =
             |value: Option<&HeaderValue>| out.write_all(value.map_or(&[], HeaderValue::as_bytes));

@@ -48,7 +48,8 @@ pub fn prepare(
             host: scripted.host.clone(),
             ..Scripted::default()
         };
-        let (page, is_for_owner) = (page.clone(), of_owner.is_some());
+        let page = page.clone();
+        let is_for_owner = of_owner.is_some();
         let reply = statements::run(request, route, &page, page.script(false), &mut own).err();
         let reply = reply.unwrap_or_else(Refusal::no_route);
         let rules = matches!(rule.page, Page::Named(_)).then(|| {

@@ -30,17 +30,16 @@ pub fn route_for(
     is_of_host: bool,
     scripted: &mut Scripted,
 ) -> Result<Arc<Route>, Box<Refusal>> {
-    let (pass, is_in_location) = (scripted.pass().cloned(), !scripted.locations.is_empty());
+    let pass = scripted.pass().cloned();
+    let is_in_location = !scripted.locations.is_empty();
     if !is_in_location && pass.is_none() && scripted.course.backend.is_none() {
         return Ok(base.clone());
     }
-    let (mut route, mut policy) = (
-        Route {
-            canary: None,
-            ..Route::clone(base)
-        },
-        RoutePolicy::clone(&base.policy),
-    );
+    let mut route = Route {
+        canary: None,
+        ..Route::clone(base)
+    };
+    let mut policy = RoutePolicy::clone(&base.policy);
     let server = pass.as_ref().and_then(|pass| pass.server.as_ref());
     let backend = server
         .map(|(service, _)| service)
@@ -178,7 +177,8 @@ fn target(
         // After `rewrite … break`.
         PassedTarget::Prefix { .. } if scripted.is_final => return Ok(None),
         PassedTarget::Prefix { from, to } => {
-            let (path, decoded) = (scripted.path(request), decoded_path(scripted.path(request)));
+            let path = scripted.path(request);
+            let decoded = decoded_path(scripted.path(request));
             let rest = path
                 .strip_prefix(&**from)
                 .or_else(|| decoded.strip_prefix(&**from));
