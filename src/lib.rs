@@ -19,7 +19,7 @@ pub use portcullis_kube as api_server;
 pub use portcullis_net::{self as net, control_port};
 pub use portcullis_program::{app, cli, demo, supervisor};
 pub use portcullis_proxy::{self as proxy, health_checks, http2, http3};
-pub use portcullis_settings::{self as settings, snippets};
+pub use portcullis_snippets as snippets;
 pub use portcullis_sources::{acme, local_ca};
 pub use portcullis_store::{annotations, routes};
 
@@ -55,4 +55,9 @@ pub mod tls {
     pub use portcullis_certs::crypto::install_provider;
     pub use portcullis_certs::{keys, ocsp};
     pub use portcullis_tls::*;
+}
+
+pub mod settings {
+    pub use portcullis_settings::*;
+    pub use portcullis_snippets::{self as snippets, modsecurity, name_pattern};
 }

@@ -7,9 +7,9 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_settings::snippets::Snippet;
 use portcullis_snapshot::hosts::RoutePolicy;
 use portcullis_snapshot::split::WeightedShare;
+use portcullis_snippets::Snippet;
 
 /// Compares by address, and keeps the address in use.
 pub(crate) struct Identity(Arc<dyn Any>);

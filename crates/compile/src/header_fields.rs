@@ -6,10 +6,11 @@ use http::HeaderName;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::error::Causes;
-use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
-use portcullis_settings::snippets::places::{self, Place};
-use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snippets::error::Causes;
+use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};
+use portcullis_snippets::places;
+use portcullis_snippets::places::Place;
+use portcullis_snippets::request_text::RequestText;
 use portcullis_store::Store;
 
 /// Limits for a ConfigMap in an annotation: each object that refers to it has a copy.

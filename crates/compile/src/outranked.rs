@@ -11,27 +11,27 @@ mod winner;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use detours::Detour;
+use examples::Example;
+use guarded::{GuardedHost, SAME_RULES, guards, has_guards, warning};
 use imbl::OrdSet;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::work::{self, Allowance};
-use portcullis_settings::snippets::Snippet;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::SiteKey;
 use portcullis_snapshot::host_tree::HostTree;
 use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route};
 use portcullis_snapshot::paths::PathMatch;
+use portcullis_snippets::Snippet;
 use portcullis_store::Store;
+use winner::{Via, Winner};
 
 use super::Compiled;
 use super::gateways::GatewayState;
 use super::report::Subject;
 use super::subrequests::example_name;
-use detours::Detour;
-use examples::Example;
-use guarded::{GuardedHost, SAME_RULES, guards, has_guards, warning};
-use winner::{Via, Winner};
 
 /// For one host.
 const MAX_REPORTED: usize = 50;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use http::HeaderName;
 use portcullis_base::names::canonical_host;
+use portcullis_snippets::places::Place;
+use portcullis_snippets::{geoip, places};
 
 use super::Settings;
 use super::choices::{ForwardClientCert, TlsVersion};
 use super::schema::{FIELDS, field};
-use super::snippets::geoip;
-use super::snippets::places::{self, Place};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BrokenRule {

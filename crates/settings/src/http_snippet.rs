@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use portcullis_snippets::definitions::Definitions;
+use portcullis_snippets::geoip::DatabaseFile;
+use portcullis_snippets::{Context, Origin, Snippet, geoip, syntax};
 use serde_json::Value as Json;
 
 use super::Settings;
 use super::ingress_nginx::{HttpParts, Treatment, is_harmless};
 use super::value::{Invalid, Raw, Unit, Value};
-use crate::snippets::definitions::Definitions;
-use crate::snippets::geoip::{self, DatabaseFile};
-use crate::snippets::{Context, Origin, Snippet, syntax};
 
 /// Snippets with the same text are equal.
 #[derive(Clone, Debug, Default)]

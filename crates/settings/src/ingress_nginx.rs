@@ -10,12 +10,11 @@ mod snippet;
 use std::borrow::Cow;
 
 pub(super) use flags::{DEFAULTS, Takes, all as all_flags};
+use portcullis_snippets::{modsecurity, name_pattern};
 pub(super) use snippet::{HttpParts, is_harmless};
 
 use super::field::Unit;
-use super::modsecurity;
 use super::value::{Raw, Scalar};
-use crate::name_pattern;
 
 /// Handling of a key or flag.
 #[derive(Clone, Debug, PartialEq, Eq)]

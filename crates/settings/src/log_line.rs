@@ -1,11 +1,11 @@
 //! Access log format with variables, like `log_format` in nginx.
 
 use http::HeaderName;
+use portcullis_snippets::request_text::RequestText;
+use portcullis_snippets::syntax;
 use serde_json::Value as Json;
 
 use super::field::Unit;
-use super::snippets::request_text::RequestText;
-use super::snippets::syntax;
 use super::value::Scalar;
 
 /// The default format of ingress-nginx.

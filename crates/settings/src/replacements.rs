@@ -1,7 +1,8 @@
 //! The settings `proxy-redirect-*` and `proxy-cookie-*`.
 
+use portcullis_snippets::replacements::{Replacement, ResponsePart, is_off};
+
 use super::Settings;
-use crate::snippets::replacements::{Replacement, ResponsePart, is_off};
 
 impl Settings {
     /// The replacements for all routes. An error is the key of an invalid value.

@@ -3,15 +3,15 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use portcullis_snippets::definitions::Definitions;
+use portcullis_snippets::request_text::variable_names;
+use portcullis_snippets::{Context, Origin, Snippet};
 use serde_json::Value as Json;
 
 use super::Settings;
 use super::http_snippet::HttpSnippet;
 use super::ingress_nginx::is_harmless;
 use super::value::{Invalid, Raw, Unit, Value};
-use crate::snippets::definitions::Definitions;
-use crate::snippets::request_text::variable_names;
-use crate::snippets::{Context, Origin, Snippet};
 
 /// A server or location snippet. Snippets with the same text are equal.
 #[derive(Clone, Debug, Default)]

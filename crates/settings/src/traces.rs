@@ -1,9 +1,9 @@
 //! Types of the settings for traces.
 
+use portcullis_snippets::request_text::{RequestText, RequestValues, UnknownVariable};
 use serde_json::Value as Json;
 
 use super::value::{Scalar, Unit};
-use crate::snippets::request_text::{RequestText, RequestValues, UnknownVariable};
 
 /// A number from 0 to 1.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -5,7 +5,7 @@
 //! class of ingress-nginx a value for the [ring](super::clusters::ring).
 
 use http::HeaderName;
-use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snippets::request_text::RequestText;
 
 use super::split::WeightedShare;
 
@@ -151,8 +151,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::clusters::Cluster;
-    use crate::clusters::{ClusterKey, Endpoint};
+    use crate::clusters::{Cluster, ClusterKey, Endpoint};
 
     fn cluster(service: &str, hosts: impl IntoIterator<Item = u8>) -> Cluster {
         let key = ClusterKey {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_settings::snippets::access_rules::Satisfy;
+use portcullis_snippets::access_rules::Satisfy;
 
 use super::api_keys::ApiKeyAuth;
 use super::external_auth::ExternalAuth;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderName, Method, StatusCode};
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::request_text::RequestText;
 
 use super::redirects::Location;
 use super::subrequests::server::Server;

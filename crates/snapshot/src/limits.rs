@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snippets::request_text::RequestText;
 use portcullis_tokens::claims::ClaimName;
 
 use super::access::Networks;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snippets::request_text::RequestText;
 
 use super::clusters::ClusterKey;
 use super::redirects::Location;

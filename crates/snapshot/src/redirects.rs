@@ -1,7 +1,7 @@
 //! Redirects of a route: a status, and a location with variables.
 
 use http::{StatusCode, Uri};
-use portcullis_settings::snippets::request_text::{RequestText, RequestValues, split_name};
+use portcullis_snippets::request_text::{RequestText, RequestValues, split_name};
 
 use super::path_change::PathChange;
 use super::paths::assembled_path;

@@ -10,7 +10,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use http::HeaderValue;
-use portcullis_settings::snippets::request_text::{RequestText, RequestValues, split_name};
+use portcullis_snippets::request_text::{RequestText, RequestValues, split_name};
 
 pub use self::url::UrlTarget;
 use super::path_change::PathChange;

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use portcullis_settings::snippets::facts::{Facts, RouteFact};
+use portcullis_snippets::facts::{Facts, RouteFact};
 
 use super::hosts::{Route, RouteAction};
 

@@ -7,9 +7,9 @@ use http::HeaderName;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::LoadBalance;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::access_rules::Satisfy;
-use portcullis_settings::snippets::header_rules::HeaderRules;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::access_rules::Satisfy;
+use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_tls::client::ClientTls;
 
 use super::access::SourceRanges;

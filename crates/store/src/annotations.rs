@@ -47,17 +47,18 @@ mod without_effect;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
-use portcullis_settings::snippets::places::Place;
-use portcullis_snapshot::closure::Cause;
-
 pub use balancing::balancing;
 pub use documentation::documentation;
 pub(crate) use external_auth::identity_field;
 pub use external_auth::{global_login, service_of_url};
 pub use health_check::{health_check, health_check_of_grpc};
+use mistakes::Annotated;
 pub use options::{AnnotationOptions, NGINX_PREFIX};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_snapshot::closure::Cause;
+use portcullis_snippets::places::Place;
 pub use row::Annotation;
+use row::{AnnotationValue, Invalid};
 use service_row::ServiceAnnotation;
 pub(crate) use snippets::{ForeignVariables, foreign_variables};
 pub(crate) use spelling::may_restrict;
@@ -65,8 +66,6 @@ pub use stated::Stated;
 pub use without_effect::{Treatment, WITHOUT_EFFECT};
 
 use crate::routes::{Reference, RouteSet};
-use mistakes::Annotated;
-use row::{AnnotationValue, Invalid};
 
 /// Prefix of Portcullis. Annotations of ingress-nginx are supported under it too.
 pub const OWN_PREFIX: &str = "portcullis.dev";

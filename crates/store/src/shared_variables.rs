@@ -14,7 +14,7 @@ use ahash::HashMap;
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::request_text::unknown_variables;
+use portcullis_snippets::request_text::unknown_variables;
 
 use crate::Store;
 use crate::annotations::{ForeignVariables, foreign_variables};

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::access_rules::Satisfy;
 use portcullis_snapshot::access::SourceRanges;
 use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::closure::{Cause, Closure};
 use portcullis_snapshot::from_gateway::{FromGateway, StatedDefault};
 use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::tokens::TokenAuth;
+use portcullis_snippets::access_rules::Satisfy;
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::ForRoutes;
 use portcullis_store::routes::RouteSet;

@@ -6,9 +6,9 @@ use ahash::HashSet;
 use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::access_rules::Satisfy;
-use portcullis_settings::snippets::locations::LocationPath;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::access_rules::Satisfy;
+use portcullis_snippets::locations::LocationPath;
 use portcullis_store::annotations;
 use portcullis_store::routes::RouteSet;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::script::{RewriteFlag, Statement};
 use portcullis_snapshot::closure::Cause;
 use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::script::{RewriteFlag, Statement};
 use portcullis_store::routes::RouteSet;
 
 use crate::derived::Derived;

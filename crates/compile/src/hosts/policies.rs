@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::header_rules::HeaderRules;
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::closure::Cause;
 use portcullis_snapshot::external_auth::ExternalAuth;
 use portcullis_snapshot::hosts::{HttpsRedirect, RoutePolicy};
 use portcullis_snapshot::paths::patterns::PathPattern;
+use portcullis_snippets::header_rules::HeaderRules;
+use portcullis_snippets::request_text::RequestText;
 use portcullis_store::Store;
 use portcullis_store::routes::effects::{Effects, RouteDefaults};
 

@@ -7,11 +7,11 @@ use http::{HeaderValue, Method};
 use portcullis_base::message::Request;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::work;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::locations::LocationPath;
 use portcullis_snapshot::conditions::ValueMatch;
 use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::paths::PathMatch;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::locations::LocationPath;
 
 /// Segments that no rule names.
 const BELOW: &str = "/q0/q1";

@@ -3,12 +3,12 @@
 use std::iter::successors;
 use std::sync::Arc;
 
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::locations::{self, LocationBlock, LocationPath};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{Host, HttpsRedirect, Passthrough, Route, RouteAction};
+use portcullis_snippets::locations::{LocationBlock, LocationPath};
+use portcullis_snippets::{Snippet, locations};
 
 use super::examples::Example;
 

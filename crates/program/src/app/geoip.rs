@@ -11,7 +11,7 @@ use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::state_files;
 use portcullis_net::memory;
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::geoip::Database;
+use portcullis_snippets::geoip::Database;
 
 /// In the state directory.
 const COPIES: &str = "last-good-geoip";

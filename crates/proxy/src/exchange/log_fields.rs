@@ -9,10 +9,10 @@ use portcullis_base::fields::{Fields, Value};
 use portcullis_base::message::Request;
 use portcullis_base::names::HostName;
 use portcullis_settings::log_line::{LogLineFormat, Variable};
-use portcullis_settings::snippets::facts::Upstream;
-use portcullis_settings::snippets::variables::{decoded_path, user};
 use portcullis_snapshot::oidc::CALLBACK_PATH;
 use portcullis_snapshot::paths::canonical_path;
+use portcullis_snippets::facts::Upstream;
+use portcullis_snippets::variables::{decoded_path, user};
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::access_log::custom::NamedValues;
 

@@ -8,12 +8,12 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::fields::{Fields, Value};
 use portcullis_base::work;
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::header_rules::{HeaderRules, InputRule};
-use portcullis_settings::snippets::request_text::{RequestText, RequestValues};
-use portcullis_settings::snippets::variables::KEPT_BYTE_COST;
 use portcullis_snapshot::auth_filter::FieldEdit;
 use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::oidc::USER_FIELDS;
+use portcullis_snippets::header_rules::{HeaderRules, InputRule};
+use portcullis_snippets::request_text::{RequestText, RequestValues};
+use portcullis_snippets::variables::KEPT_BYTE_COST;
 
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::{is_spelling_of, stays_here};

@@ -26,7 +26,7 @@ use http_body::Body;
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
 use portcullis_base::message::{Request, Response};
-use portcullis_settings::snippets::facts::Upstream;
+use portcullis_snippets::facts::Upstream;
 use portcullis_telemetry::reasons::Reason;
 
 use self::body::RecordedBody;

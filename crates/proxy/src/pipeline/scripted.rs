@@ -5,13 +5,13 @@ use std::ptr;
 use std::sync::Arc;
 
 use http::Uri;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
-use portcullis_settings::snippets::proxying::ProxyPass;
-use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
-use portcullis_settings::snippets::script::Course;
-use portcullis_settings::snippets::variables::{Inherited, OwnerVariables};
 use portcullis_snapshot::hosts::Route;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};
+use portcullis_snippets::proxying::ProxyPass;
+use portcullis_snippets::request_text::{Assigned, RequestValues};
+use portcullis_snippets::script::Course;
+use portcullis_snippets::variables::{Inherited, OwnerVariables};
 
 use super::accel::Redirected;
 use super::receive::request::ClientRequest;

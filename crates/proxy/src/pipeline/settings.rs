@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::access::Networks;
+use portcullis_snippets::request_text::RequestText;
 
 use super::access::blocked::BlockedFields;
 use super::respond::alt_svc::AltSvc;

@@ -1,7 +1,8 @@
 //! nginx configuration in ConfigMap keys, which is never executed. If it may restrict access, all routes are closed.
 
+use portcullis_snippets::name_pattern;
+
 use super::Treatment;
-use crate::name_pattern;
 use crate::value::Raw;
 
 /// Directives that do not restrict access. Names can end with `*`.

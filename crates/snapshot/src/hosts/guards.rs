@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use crate::closure::Cause;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::access_rules::Satisfy;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::access_rules::Satisfy;
 
 use super::{Host, Route, RouteAction, RoutePolicy};
 use crate::access::SourceRanges;
 use crate::auth_filter::AuthService;
 use crate::authentication::AuthRule;
 use crate::client_auth::ClientAuth;
+use crate::closure::Cause;
 use crate::limits::Limits;
 use crate::paths::PathMap;
 

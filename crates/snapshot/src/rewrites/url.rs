@@ -1,6 +1,6 @@
 //! `rewrite-target` with a URL, which redirects the client.
 
-use portcullis_settings::snippets::request_text::{RequestText, RequestValues};
+use portcullis_snippets::request_text::{RequestText, RequestValues};
 
 use super::TemplateError;
 use crate::paths::patterns::{Captures, MAX_GROUPS};

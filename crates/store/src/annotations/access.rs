@@ -1,12 +1,11 @@
 //! Access control: client addresses and passwords.
 
-use portcullis_settings::snippets::access_rules::Satisfy;
+use portcullis_snippets::access_rules::Satisfy;
 
 use super::readers::{NETWORKS, NETWORKS_EXAMPLE, ROUTE_SECRET, SWITCH};
-use super::row::{
-    Access, Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader,
-    annotations,
-};
+use super::row::Access::Guard;
+use super::row::OnInvalid::{Closes, Ignored};
+use super::row::{Access, Annotation, Invalid, Reader, annotations};
 
 const IS_DIGEST: Reader<bool> = Reader {
     expects: "`basic` or `digest`",

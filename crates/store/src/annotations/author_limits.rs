@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use portcullis_base::diagnostics::quoted;
+use portcullis_settings::Settings;
 use portcullis_settings::choices::Risk;
-use portcullis_settings::{Settings, name_pattern};
+use portcullis_snippets::name_pattern;
 
 use super::{ISSUE_CERTIFICATE, OWN_PREFIX};
 

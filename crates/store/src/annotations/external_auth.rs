@@ -5,17 +5,16 @@ use std::time::Duration;
 use http::{HeaderName, Method, StatusCode};
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::places;
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::auth_filter::is_control_field;
 use portcullis_snapshot::clusters::Endpoint;
 use portcullis_snapshot::redirects::Location;
+use portcullis_snippets::places;
+use portcullis_snippets::request_text::RequestText;
 
 use super::readers::{CONFIG_MAP, SWITCH, TEXT, entries, location, token};
-use super::row::{
-    Access, Access::Guard, Annotation, AnnotationValue, Invalid, OnInvalid::Closes,
-    OnInvalid::Ignored, Reader, annotations,
-};
+use super::row::Access::Guard;
+use super::row::OnInvalid::{Closes, Ignored};
+use super::row::{Access, Annotation, AnnotationValue, Invalid, Reader, annotations};
 use super::snippets;
 use super::stated::{Lifetimes, Stated};
 use crate::routes::ServiceBackend;

@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use portcullis_settings::field::Unit;
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_settings::value::Scalar;
 use portcullis_snapshot::limits::{Credential, LimitKey};
+use portcullis_snippets::request_text::RequestText;
 use portcullis_tokens::claims::ClaimName;
 
 use super::readers::{NETWORKS, NETWORKS_EXAMPLE, SWITCH, whole};
-use super::row::{
-    Access, Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader,
-    annotations,
-};
+use super::row::Access::Guard;
+use super::row::OnInvalid::{Closes, Ignored};
+use super::row::{Access, Annotation, Invalid, Reader, annotations};
 
 const LIMIT: Reader<u32> = Reader {
     expects: "a number, or `0` for no limit",

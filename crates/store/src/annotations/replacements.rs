@@ -1,9 +1,10 @@
 //! Replacements in the redirects and cookies of backends.
 
-use portcullis_settings::snippets::replacements::{Replacement, ResponsePart, Search, is_off};
-use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snippets::replacements::{Replacement, ResponsePart, Search, is_off};
+use portcullis_snippets::request_text::RequestText;
 
-use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, Invalid, Reader, annotations};
 
 const PAIR: &str = "`off`, or the old and the new value, separated by a space";
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::HostPattern;
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::closure::Cause;
 use portcullis_snapshot::rewrites::{PathTarget, Template, TemplateError, UrlTarget};
+use portcullis_snippets::request_text::RequestText;
 
 use super::readers::{CONFIG_MAP, SWITCH};
-use super::row::CLOSES;
-use super::row::{Annotation, Invalid, OnInvalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, CLOSES, Invalid, OnInvalid, Reader, annotations};
 use crate::routes::backend_host::{BackendHost, BackendHostError};
 use crate::routes::effects::PathSyntax;
 

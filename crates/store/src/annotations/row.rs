@@ -3,10 +3,10 @@
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::regex::RegexError;
-use portcullis_settings::snippets::SnippetError;
-use portcullis_settings::snippets::places::{self, Place};
-use portcullis_settings::snippets::request_text::{UnknownVariable, replace_variables};
 use portcullis_snapshot::closure::Cause;
+use portcullis_snippets::places::Place;
+use portcullis_snippets::request_text::{UnknownVariable, replace_variables};
+use portcullis_snippets::{SnippetError, places};
 
 use super::stated::Stated;
 use crate::routes::Reference;

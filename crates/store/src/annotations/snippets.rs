@@ -1,20 +1,19 @@
-//! Snippets of nginx configuration, parsed by [`portcullis_settings::snippets`]. Unsupported ones close the routes, because they may
+//! Snippets of nginx configuration, parsed by [`portcullis_snippets`]. Unsupported ones close the routes, because they may
 //! restrict access.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
-use portcullis_settings::snippets::places::Place;
-use portcullis_settings::snippets::proxying::ServicePort;
-use portcullis_settings::snippets::request_text::unknown_variables;
-use portcullis_settings::snippets::{Context, Origin, Snippet};
 use portcullis_snapshot::client_auth::VerifyClient;
 use portcullis_snapshot::closure::Cause;
+use portcullis_snippets::places::Place;
+use portcullis_snippets::proxying::ServicePort;
+use portcullis_snippets::request_text::unknown_variables;
+use portcullis_snippets::{Context, Origin, Snippet};
 
-use super::row::{
-    Access::Guard, Access::OptionOf, Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid,
-    OnInvalid::Closes, Reader, annotations,
-};
+use super::row::Access::{Guard, OptionOf};
+use super::row::OnInvalid::Closes;
+use super::row::{Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, Reader, annotations};
 use super::stated::Stated;
 use super::{backend_tls, client_certificates};
 use crate::routes::ServiceBackend;

@@ -1,7 +1,7 @@
 //! Annotations of ingress-nginx that have no effect.
 
 use portcullis_base::diagnostics::{Reason, Severity};
-use portcullis_settings::modsecurity;
+use portcullis_snippets::modsecurity;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Treatment {

@@ -12,10 +12,6 @@ use portcullis_base::regex::{BoundedRegex, RegexError};
 use portcullis_net::proxy_protocol::ProxyVersion;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::{HttpVersion, TlsVersion};
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::header_rules::HeaderRules;
-use portcullis_settings::snippets::replacements::{Replacement, ResponsePart};
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::access::SourceRanges;
 use portcullis_snapshot::affinity::{Affinity, Hashing};
 use portcullis_snapshot::client_auth::VerifyClient;
@@ -33,13 +29,18 @@ use portcullis_snapshot::route_policy::{
     BackendProtocol, HttpsRedirect, Persistence, RoutePolicy, StatedPolicy,
 };
 use portcullis_snapshot::traces::TraceOptions;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::header_rules::HeaderRules;
+use portcullis_snippets::replacements::{Replacement, ResponsePart};
+use portcullis_snippets::request_text::RequestText;
 use portcullis_tls::policy::CipherPreference;
 
+use super::ServiceBackend;
 use super::backend_host::BackendHost;
 use super::oidc::StatedOidc;
+use super::references::SecretNameError;
 pub use super::tokens::StatedProvider;
 use super::tokens::StatedToken;
-use super::{ServiceBackend, references::SecretNameError};
 
 /// Options for the requests of a rule.
 #[derive(Clone, Debug, Default, PartialEq)]

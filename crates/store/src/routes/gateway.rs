@@ -6,7 +6,6 @@ use http::{HeaderValue, StatusCode};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::{Kind, Traffic};
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
-use portcullis_settings::snippets::header_rules::HeaderRules;
 use portcullis_snapshot::affinity::Affinity;
 use portcullis_snapshot::auth_filter::{AuthFilter, FieldEdit};
 use portcullis_snapshot::clusters::ClusterKey;
@@ -17,6 +16,7 @@ use portcullis_snapshot::path_change::PathChange;
 use portcullis_snapshot::paths::PathMatch;
 use portcullis_snapshot::paths::patterns::PathPattern;
 use portcullis_snapshot::retries::AttemptRules;
+use portcullis_snippets::header_rules::HeaderRules;
 use serde::{Deserialize, Serialize};
 
 use super::effects::Effects;

@@ -3,7 +3,7 @@
 use http::HeaderName;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::log_line::{LogLineFormat, Piece, Variable};
-use portcullis_settings::snippets::facts::Upstream;
+use portcullis_snippets::facts::Upstream;
 
 use super::times::Time;
 use super::{AccessLogEntry, Escape, digits};

@@ -1,7 +1,7 @@
 //! The address lists of a route, and `allow` and `deny` of snippets.
 
-use portcullis_settings::snippets::access_rules::Satisfy;
 use portcullis_snapshot::hosts::Route;
+use portcullis_snippets::access_rules::Satisfy;
 
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::Scripted;

@@ -11,9 +11,9 @@ use http::header::{CACHE_CONTROL, EXPIRES, SET_COOKIE, VARY};
 use http::{HeaderName, StatusCode, Uri};
 use portcullis_base::fields::{Fields, Value};
 use portcullis_net::deadlines::Tick;
-use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::external_auth::AuthCache;
 use portcullis_snapshot::hosts::Route;
+use portcullis_snippets::request_text::RequestValues;
 
 use super::bounded_map::BoundedMap;
 
@@ -216,9 +216,8 @@ fn stated_lifetime(headers: &Fields) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_settings::snippets::request_text::RequestText;
-
     use http::HeaderValue;
+    use portcullis_snippets::request_text::RequestText;
 
     use super::*;
 

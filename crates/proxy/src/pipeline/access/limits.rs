@@ -7,9 +7,9 @@ use http::header::{CONTENT_LENGTH, RETRY_AFTER};
 use http_body::Body;
 use portcullis_base::work;
 use portcullis_net::subscriber::network_of;
-use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_snapshot::limits::{Credential, LimitKey, Limits};
+use portcullis_snippets::request_text::RequestValues;
 use portcullis_telemetry::reasons::Reason;
 
 use super::identities::Identities;

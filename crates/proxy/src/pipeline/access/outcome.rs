@@ -2,7 +2,7 @@
 
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderName, HeaderValue, StatusCode};
-use portcullis_settings::snippets::access_rules::Satisfy;
+use portcullis_snippets::access_rules::Satisfy;
 use portcullis_telemetry::reasons::Reason;
 
 use crate::exchange::own_cookies::SetCookies;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use portcullis_net::subscriber::network_of;
-use portcullis_settings::snippets::rate_rules::{RateRule, RateRules};
-use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::limits::Rate;
+use portcullis_snippets::rate_rules::{RateRule, RateRules};
+use portcullis_snippets::request_text::RequestValues;
 use portcullis_telemetry::reasons::Reason;
 
 use crate::exchange::limiter::ExceededLimit;

@@ -6,11 +6,11 @@ use http::header::SET_COOKIE;
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::Fields;
 use portcullis_settings::choices::LoadBalance;
-use portcullis_settings::snippets::variables::{Assigned, RequestValues, decoded_path};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::{Cluster, hash, ring};
 use portcullis_snapshot::fixed_response::FixedResponse;
 use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snippets::variables::{Assigned, RequestValues, decoded_path};
 use portcullis_telemetry::reasons::Reason;
 
 use super::affinity::Session;

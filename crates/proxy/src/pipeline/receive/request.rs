@@ -13,11 +13,11 @@ use portcullis_base::fields::{AsValue, Fields, Value};
 use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
 use portcullis_base::work;
-use portcullis_settings::snippets::header_rules::InputRule;
-use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
-use portcullis_settings::snippets::variables::{Inherited, OwnerVariables};
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::redirects::RequestedUrl;
+use portcullis_snippets::header_rules::InputRule;
+use portcullis_snippets::request_text::{Assigned, RequestValues};
+use portcullis_snippets::variables::{Inherited, OwnerVariables};
 use portcullis_telemetry::reasons::Reason;
 
 use super::sender::Sender;

@@ -13,8 +13,8 @@ use http::{HeaderValue, StatusCode, Version};
 use portcullis_base::fields::Fields;
 use portcullis_base::message::{Request, Response};
 use portcullis_settings::Settings;
-use portcullis_settings::snippets::body_rules::BodyRules;
 use portcullis_settings::user_agents::UserAgents;
+use portcullis_snippets::body_rules::BodyRules;
 
 use self::encoder::BodyEncoder;
 use crate::exchange::budgets::EncoderFallback;
@@ -287,10 +287,11 @@ pub(super) fn weaken_tag(headers: &mut Fields) {
 
 #[cfg(test)]
 mod tests {
+    use http::header::ACCEPT_ENCODING;
+
     use super::*;
     use crate::exchange::budgets::shares::Shares;
     use crate::testing::fields::name;
-    use http::header::ACCEPT_ENCODING;
 
     fn compression(change: impl FnOnce(&mut Settings)) -> Compression {
         let mut settings = Settings {

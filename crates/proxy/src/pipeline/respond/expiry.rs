@@ -6,7 +6,7 @@ use http::HeaderValue;
 use http::header::{CACHE_CONTROL, EXPIRES};
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
-use portcullis_settings::snippets::header_rules::Expiry;
+use portcullis_snippets::header_rules::Expiry;
 
 /// The values of nginx for `max`: the end of 2037, and ten years.
 const LATEST: Duration = Duration::from_secs(2_145_916_555);

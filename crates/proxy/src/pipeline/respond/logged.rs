@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use http::HeaderValue;
 use http::header::CONTENT_LENGTH;
 use portcullis_base::fields::Fields;
-use portcullis_settings::snippets::facts::ResponseValues;
+use portcullis_snippets::facts::ResponseValues;
 
 use super::plan::ResponsePlan;
 use crate::pipeline::context::RequestContext;

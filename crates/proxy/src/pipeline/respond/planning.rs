@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::hosts::Route;
+use portcullis_snippets::request_text::RequestText;
 
 use super::error_page::ErrorPage;
 use super::rules::ResponseRules;

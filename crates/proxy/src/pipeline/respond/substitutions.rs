@@ -4,10 +4,10 @@ use http::StatusCode;
 use http::header::{ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, LAST_MODIFIED};
 use portcullis_base::message::Response;
 use portcullis_base::work;
-use portcullis_settings::snippets::body_rules::{BodyRules, MediaTypes};
-use portcullis_settings::snippets::facts::ResponseValues;
-use portcullis_settings::snippets::request_text::{RequestText, RequestValues};
-use portcullis_settings::snippets::variables::KEPT_BYTE_COST;
+use portcullis_snippets::body_rules::{BodyRules, MediaTypes};
+use portcullis_snippets::facts::ResponseValues;
+use portcullis_snippets::request_text::{RequestText, RequestValues};
+use portcullis_snippets::variables::KEPT_BYTE_COST;
 
 use super::compression::{covers, media_type, weaken_tag};
 use crate::client::body::RequestBody;

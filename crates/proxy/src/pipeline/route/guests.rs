@@ -1,7 +1,7 @@
 //! Restrictions of a host's owner for the routes of other namespaces. In nginx, the options of a route replace them.
 
-use portcullis_settings::snippets::script::Statement;
 use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snippets::script::Statement;
 
 use super::view::RouteView;
 use crate::pipeline::access::certificate;

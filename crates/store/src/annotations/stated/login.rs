@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use http::{HeaderName, Method, StatusCode};
 use portcullis_base::names::object::ObjectName;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::external_auth::AuthCache;
 use portcullis_snapshot::redirects::Location;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::request_text::RequestText;
 
 use crate::routes::effects::{Login, LoginServer};
 

@@ -1,7 +1,7 @@
 //! Values of the mirror annotations.
 
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::redirects::Location;
+use portcullis_snippets::request_text::RequestText;
 
 use crate::routes::effects::{LoginServer, StatedMirror};
 

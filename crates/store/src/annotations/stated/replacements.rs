@@ -1,7 +1,7 @@
 //! Values of the annotations that replace text in the redirects and cookies of backends.
 
-use portcullis_settings::snippets::replacements::{Replacement, ResponsePart, Search};
-use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snippets::replacements::{Replacement, ResponsePart, Search};
+use portcullis_snippets::request_text::RequestText;
 
 use crate::routes::effects::Replacements;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::affinity::{Affinity, AffinityMode, Hashing, SessionCookie};
+use portcullis_snippets::request_text::RequestText;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sessions {

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use http::HeaderValue;
 use http::header::CONTENT_LENGTH;
 use portcullis_base::clock;
-use portcullis_settings::snippets::facts::{ConnectionFact, Facts};
+use portcullis_snippets::facts::{ConnectionFact, Facts};
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_tls::client_auth::ClientCertificate;
 

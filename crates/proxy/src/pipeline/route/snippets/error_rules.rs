@@ -1,8 +1,8 @@
 //! Prepares the responses of `error_page`. The request may be gone when the error occurs.
 
 use http::StatusCode;
-use portcullis_settings::snippets::error_rules::{ErrorRule, Page, PageStatus};
 use portcullis_snapshot::hosts::Route;
+use portcullis_snippets::error_rules::{ErrorRule, Page, PageStatus};
 
 use super::statements;
 use crate::pipeline::receive::request::ClientRequest;

@@ -1,10 +1,10 @@
 //! Enters the `location` blocks of snippets. As in nginx, only the statements of the innermost block run.
 
 use http::StatusCode;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::locations::{self, LocationBlock, LocationPath};
-use portcullis_settings::snippets::variables::decoded_path;
 use portcullis_snapshot::hosts::Route;
+use portcullis_snippets::locations::{LocationBlock, LocationPath};
+use portcullis_snippets::variables::decoded_path;
+use portcullis_snippets::{Snippet, locations};
 
 use super::statements::{self, Step};
 use crate::pipeline::accel::Redirected;

@@ -4,11 +4,11 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use portcullis_base::message::Response;
 use portcullis_base::work;
-use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::request_text::RequestValues;
-use portcullis_settings::snippets::script::{Run, ScriptOutcome, Statement};
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::paths::assembled_path;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::request_text::RequestValues;
+use portcullis_snippets::script::{Run, ScriptOutcome, Statement};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::pipeline::receive::request::ClientRequest;

@@ -3,11 +3,11 @@
 //! Every reader of a text with variables reports them through this table. A variable that is empty in nginx too, such
 //! as `$upstream_http_NAME` in `proxy_set_header`, has no row.
 
+use Place::{Body, Log, LoginResult, Replacement, Request, ResponseField, SpanName};
+
 use super::error::Causes;
 use super::request_text::{unknown_variables, variable_names};
 use crate::name_pattern;
-
-use Place::{Body, Log, LoginResult, Replacement, Request, ResponseField, SpanName};
 
 pub(super) const UNKNOWN: &str = "use one that docs/snippets.md lists, or assign it with `set`";
 
@@ -215,7 +215,7 @@ fn named<'a>(names: impl Iterator<Item = &'a str>, instead: &'static str) -> Cau
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snippets::error::Cause;
+    use crate::error::Cause;
 
     fn names(causes: Causes) -> String {
         let name = |cause| {

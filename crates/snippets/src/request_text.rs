@@ -306,7 +306,7 @@ pub fn unknown_variables<'a>(text: &'a str, own: &'a [Box<str>]) -> impl Iterato
 }
 
 /// Without `$`.
-pub(crate) fn variable_names(text: &str) -> impl Iterator<Item = &str> {
+pub fn variable_names(text: &str) -> impl Iterator<Item = &str> {
     text.split('$')
         .skip(1)
         .map(|part| split_name(part).0)

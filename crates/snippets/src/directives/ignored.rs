@@ -1,7 +1,6 @@
 //! Directives without an equivalent that restrict no access.
 
-use crate::name_pattern;
-use crate::snippets::Context;
+use crate::{Context, name_pattern};
 
 /// They tune nginx, with no effect on what clients or backends get. Names can end with `*`.
 const TUNING: &[&str] = &[

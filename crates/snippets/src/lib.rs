@@ -15,22 +15,21 @@ pub mod facts;
 pub mod geoip;
 pub mod header_rules;
 pub mod locations;
+pub mod modsecurity;
+pub mod name_pattern;
 pub mod places;
 pub mod proxying;
 pub mod rate_rules;
 pub mod replacements;
 pub mod request_text;
 pub mod script;
-pub(crate) mod syntax;
+pub mod syntax;
 #[cfg(test)]
 mod tests;
 pub mod variables;
 
 use std::net::IpAddr;
 use std::sync::Arc;
-
-use http::{HeaderName, Method};
-use portcullis_base::regex::BoundedRegex;
 
 use access_rules::{AccessRules, MethodRule};
 use cookie_flags::Cookies;
@@ -39,7 +38,9 @@ use error::Causes;
 pub use error::SnippetError;
 use error_rules::{ErrorRule, Page};
 use header_rules::HeaderRules;
+use http::{HeaderName, Method};
 use locations::{LocationBlock, LocationPath};
+use portcullis_base::regex::BoundedRegex;
 use proxying::{ProxyOptions, ProxyPass, ServicePort};
 use rate_rules::RateRules;
 use replacements::Replacement;

@@ -4,11 +4,11 @@ use http::StatusCode;
 
 use super::Reader;
 use super::declarations::named_groups;
-use crate::snippets::Context;
-use crate::snippets::proxying::ServicePort;
-use crate::snippets::request_text::{RequestText, replace_variables};
-use crate::snippets::script::{Reply, RewriteDirective, RewriteFlag, Statement};
-use crate::snippets::variables::is_reserved;
+use crate::Context;
+use crate::proxying::ServicePort;
+use crate::request_text::{RequestText, replace_variables};
+use crate::script::{Reply, RewriteDirective, RewriteFlag, Statement};
+use crate::variables::is_reserved;
 
 impl Reader<'_> {
     pub(super) fn statement(&mut self, name: &str, arguments: &[&str]) -> Option<()> {

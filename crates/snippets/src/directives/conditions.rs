@@ -1,7 +1,7 @@
 //! Conditions of `if`.
 
 use super::Reader;
-use crate::snippets::script::Condition;
+use crate::script::Condition;
 
 /// Reads the words between `if` and its block: `($variable)`, or `($variable OPERATOR value)`. `None` for tests of
 /// files.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use super::{Findings, Reader};
-use crate::snippets::error_rules::{ErrorRule, Page, PageStatus};
-use crate::snippets::header_rules::HeaderRules;
-use crate::snippets::script::{Reply, RewriteFlag, Statement};
-use crate::snippets::syntax::Directive;
-use crate::snippets::{Context, Snippet};
+use crate::error_rules::{ErrorRule, Page, PageStatus};
+use crate::header_rules::HeaderRules;
+use crate::script::{Reply, RewriteFlag, Statement};
+use crate::syntax::Directive;
+use crate::{Context, Snippet};
 
 /// Each one runs for every request.
 const MAX_RULES: usize = 16;

@@ -2,15 +2,15 @@
 
 use regex_syntax::ast::{self, Ast, GroupKind};
 
-use crate::snippets::SnippetError;
-use crate::snippets::syntax::Directive;
-use crate::snippets::variables::is_reserved;
+use crate::SnippetError;
+use crate::syntax::Directive;
+use crate::variables::is_reserved;
 
 /// Each use of a variable searches the list of all.
 const MAX_VARIABLES: usize = 256;
 
 #[derive(Default)]
-pub(in crate::snippets) struct Declarations {
+pub(crate) struct Declarations {
     pub names: Vec<Box<str>>,
     /// For each name, its value if only one `set` assigns it, outside of `if` and without variables.
     constants: Vec<Option<String>>,
@@ -112,7 +112,7 @@ impl Declarations {
 }
 
 /// The names of the groups 1 to 9, with their numbers.
-pub(in crate::snippets) fn named_groups(pattern: &str) -> Vec<(String, u32)> {
+pub(crate) fn named_groups(pattern: &str) -> Vec<(String, u32)> {
     struct Names(Vec<(String, u32)>);
     impl ast::Visitor for Names {
         type Output = Vec<(String, u32)>;

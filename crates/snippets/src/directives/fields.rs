@@ -4,12 +4,12 @@ use http::HeaderName;
 use http::header::{CONNECTION, HOST, UPGRADE};
 
 use super::{Reader, units};
-use crate::snippets::Context;
-use crate::snippets::cookie_flags::{CookieFlags, Cookies};
-use crate::snippets::header_rules::{Expiry, InputRule, ResponseRule};
-use crate::snippets::replacements::{self, Replacement, ResponsePart};
-use crate::snippets::request_text::RequestText;
-use crate::snippets::variables::is_reserved;
+use crate::cookie_flags::{CookieFlags, Cookies};
+use crate::header_rules::{Expiry, InputRule, ResponseRule};
+use crate::replacements::{Replacement, ResponsePart};
+use crate::request_text::RequestText;
+use crate::variables::is_reserved;
+use crate::{Context, replacements};
 
 impl Reader<'_> {
     /// The directives for responses that are also allowed inside `if`.

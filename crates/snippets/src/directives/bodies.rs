@@ -1,7 +1,7 @@
 //! Directives for the bodies of responses.
 
 use super::{Reader, units};
-use crate::snippets::body_rules::MediaTypes;
+use crate::body_rules::MediaTypes;
 
 /// In one block, as in nginx.
 const MAX_SUBSTITUTIONS: usize = 255;

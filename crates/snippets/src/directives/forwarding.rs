@@ -1,10 +1,10 @@
 //! Directives for the way to the backend, and for access to it.
 
 use super::{Reader, units};
-use crate::snippets::Context;
-use crate::snippets::access_rules::Satisfy;
-use crate::snippets::proxying::{BALANCER, PassedTarget, ProxyPass, ServicePort};
-use crate::snippets::request_text::replace_variables;
+use crate::Context;
+use crate::access_rules::Satisfy;
+use crate::proxying::{BALANCER, PassedTarget, ProxyPass, ServicePort};
+use crate::request_text::replace_variables;
 
 /// The public CAs in the image of ingress-nginx.
 const SYSTEM_ROOTS: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/ssl/cert.pem"];

@@ -188,7 +188,7 @@ const EDITIONS: &[(&str, &[&str])] = &[
 ];
 
 /// The block that `use-geoip2` stands for. `None` if the edition has no variables.
-pub(crate) fn block_for(edition: &str, folder: &Path) -> Option<Directive> {
+pub fn block_for(edition: &str, folder: &Path) -> Option<Directive> {
     let (_, rows) = EDITIONS
         .iter()
         .find(|(end, _)| edition.ends_with(end) && !edition.contains('/'))?;
