@@ -22,6 +22,7 @@ pub mod handshake_cause;
 pub mod http_exchange;
 pub mod message;
 pub mod names;
+pub mod object_status;
 pub mod outgoing;
 pub mod pem;
 pub mod pod;

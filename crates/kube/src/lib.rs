@@ -13,7 +13,6 @@ mod discovery;
 mod lines;
 mod list;
 mod object;
-mod object_status;
 mod port_forward;
 mod transport;
 mod user;
@@ -24,26 +23,25 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use backoff::Retries;
+pub use collection::Collection;
+use credentials::RenewingClient;
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use kube::client::Body;
 use kube::config::AuthInfo;
 use kube::{Client, Config};
-use secrecy::ExposeSecret;
-use serde::Deserialize;
-use tokio::time::timeout;
-use zeroize::Zeroizing;
-
-pub use backoff::Retries;
-pub use collection::Collection;
-use credentials::RenewingClient;
 use lines::Lines;
 pub use list::{List, Page};
 pub use object::ApiObject;
-pub use object_status::ObjectStatus;
+pub use portcullis_base::object_status::ObjectStatus;
+use secrecy::ExposeSecret;
+use serde::Deserialize;
+use tokio::time::timeout;
 pub use user::{Overrides, connect_as_user};
 pub use watch::{Watch, WatchEvent};
+use zeroize::Zeroizing;
 
 /// The path of the keys that sign ServiceAccount tokens.
 pub const KEY_SET: &str = "/openid/v1/jwks";

@@ -17,10 +17,10 @@ use portcullis_certs::keys::CaCertificate;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::stapler::OcspSettings;
 use portcullis_store::Event;
+use portcullis_store::batch::Batch;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
-use crate::Batch;
 use crate::revocation::context::Task;
 use crate::revocation::http::{self, Get};
 

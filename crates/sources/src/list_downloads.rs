@@ -15,6 +15,7 @@ use http::{HeaderValue, StatusCode};
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::{clock, pem};
 use portcullis_certs::stapler::OcspSettings;
+use portcullis_store::batch::Batch;
 use portcullis_store::list_downloads::{Download, ListKey};
 use portcullis_store::{Event, Store};
 use portcullis_tls::client_auth::ClientAuthorities;
@@ -24,7 +25,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::Batch;
 use crate::revocation::budget::Budget;
 use crate::revocation::context::Task;
 use crate::revocation::http::{Get, get};

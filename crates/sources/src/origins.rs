@@ -6,12 +6,10 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_certs::keys::Part;
+pub use portcullis_store::batch::ObjectOrigin;
 use portcullis_store::objects::PairFields;
 
 use super::directory::unit::Unit;
-
-/// An object and the file that defines it now; `None` if it was removed.
-pub type ObjectOrigin = (ObjectRef, Option<Arc<PathBuf>>);
 
 #[derive(Debug, Default)]
 pub struct Origins(HashMap<ObjectRef, Arc<PathBuf>>);

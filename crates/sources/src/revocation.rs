@@ -21,22 +21,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_certs::map::Certificate;
-use portcullis_certs::revocation::CrlAnswer;
-use portcullis_certs::revocation::certificate::RevocationFacts;
-use tokio::sync::mpsc;
-use tokio::task::coop::consume_budget;
-use tokio::time::sleep;
-
-use crate::Batch;
 use ari::Directories;
 pub use context::Environment;
 use context::{Context, Task};
 use lists::{Lists, Membership};
 pub use metrics::RevocationMetrics;
 pub use options::{Options, private_roots};
+use portcullis_certs::map::Certificate;
+use portcullis_certs::revocation::CrlAnswer;
+use portcullis_certs::revocation::certificate::RevocationFacts;
+use portcullis_store::batch::Batch;
 pub use renewal_info::RenewalInfo;
 use results::{Leaf, Results};
+use tokio::sync::mpsc;
+use tokio::task::coop::consume_budget;
+use tokio::time::sleep;
 
 pub enum Update {
     /// Adds a certificate, or replaces the one with the same leaf.

@@ -4,6 +4,7 @@
 //! cost of a compile depends on the size of the change, not on the number of objects.
 
 pub mod annotations;
+pub mod batch;
 pub mod budget;
 mod changes;
 #[cfg(any(test, feature = "testing"))]
@@ -30,18 +31,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Diagnostic;
-use portcullis_base::names::HostPattern;
-use portcullis_certs::keys::CaCertificate;
-use portcullis_certs::ocsp::OcspStatus;
-use portcullis_certs::revocation::{RevocationStatus, Verdict};
-use portcullis_certs::stapler::StapleEvent;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::providers::ClusterIssuer;
-
-use crate::annotations::AnnotationOptions;
-use crate::routes::streams::StreamServices;
-use crate::routes::{Reference, RouteSet};
 use budget::Ledger;
 pub use changes::Changes;
 use gateways::GatewayObjects;
@@ -53,8 +42,20 @@ use objects::{
     RequestAuthentication, Secret, Service,
 };
 pub use policies::PolicyTable;
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::HostPattern;
+use portcullis_certs::keys::CaCertificate;
+use portcullis_certs::ocsp::OcspStatus;
+use portcullis_certs::revocation::{RevocationStatus, Verdict};
+use portcullis_certs::stapler::StapleEvent;
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::providers::ClusterIssuer;
 use shared_variables::SharedVariables;
 use table::Table;
+
+use crate::annotations::AnnotationOptions;
+use crate::routes::streams::StreamServices;
+use crate::routes::{Reference, RouteSet};
 
 /// ConfigMap key with the root certificates of a mesh, as istiod writes it.
 pub const ROOT_CERTIFICATES: &str = "root-cert.pem";

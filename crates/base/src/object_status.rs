@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use portcullis_base::names::kind::Kind;
-use portcullis_base::names::object::ObjectName;
+use crate::names::kind::Kind;
+use crate::names::object::ObjectName;
 
 /// The status of an object on the API server. It is separate from the object, so that status updates cause no
 /// compile.

@@ -1,0 +1,99 @@
+//! The updates that sources and issuers send to the owner of the store.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::object_status::ObjectStatus;
+use portcullis_base::text::SecretText;
+
+use crate::objects::{Kind, ObjectName};
+use crate::{Event, Unreadable};
+
+/// One consistent update: everything in it is applied before the next compile.
+#[derive(Debug, Default)]
+pub struct Batch {
+    /// Only changes since the previous batch.
+    pub events: Vec<Event>,
+    /// Objects whose defining file has changed.
+    pub origins: Vec<ObjectOrigin>,
+    /// Replaces the earlier diagnostics of these files.
+    pub diagnostics: Vec<FileDiagnostics>,
+    /// Replaces the earlier diagnostics of these API objects.
+    pub object_diagnostics: Vec<ObjectDiagnostics>,
+    /// The current status of changed objects, for kinds whose status the gateway writes.
+    pub statuses: Vec<ObjectStatus>,
+    /// Changed states of watches.
+    pub states: Vec<WatchState>,
+    /// Changed health of a source without watches.
+    pub health: Option<Health>,
+    /// The last good versions of all unusable manifests, if this set has changed.
+    pub outdated: Option<Vec<LastGood>>,
+    /// Replaces the earlier value.
+    pub unreadable: Option<Unreadable>,
+    /// Names of watches that have stopped.
+    pub ended: Vec<Arc<str>>,
+    /// The source has listed all objects at least once.
+    pub synced: bool,
+}
+
+/// An object and the file that defines it now; `None` if it was removed.
+pub type ObjectOrigin = (ObjectRef, Option<Arc<PathBuf>>);
+
+/// All diagnostics of one file. Empty if it was repaired or deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileDiagnostics {
+    pub file: Arc<PathBuf>,
+    pub diagnostics: Vec<Diagnostic>,
+}
+
+/// The last usable text of a manifest. Its objects are still served, and the next generation cannot read them from
+/// the file.
+#[derive(Clone, Debug)]
+pub struct LastGood {
+    pub path: PathBuf,
+    pub text: Arc<SecretText>,
+}
+
+/// All decoding diagnostics of one object. Empty if it was repaired or deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObjectDiagnostics {
+    pub about: ObjectRef,
+    pub diagnostics: Vec<Diagnostic>,
+}
+
+impl ObjectDiagnostics {
+    pub fn cleared(kind: Kind, name: &ObjectName) -> Self {
+        Self {
+            about: ObjectRef::new(kind, name),
+            diagnostics: Vec::new(),
+        }
+    }
+}
+
+/// Health of a whole source. A failure is also reported as a diagnostic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Health {
+    #[default]
+    Healthy,
+    /// Objects may be outdated or missing, for this reason.
+    Unhealthy(String),
+}
+
+/// State of one watch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WatchState {
+    pub name: Arc<str>,
+    /// It has listed everything at least once.
+    pub synced: bool,
+    /// The API server does not support the kind. This is not an error.
+    pub absent: bool,
+    /// A setting needs the kind, so its absence is reported.
+    pub is_requested: bool,
+    /// `None` while the watch works.
+    pub last_error: Option<String>,
+    /// Unix time in seconds of the last state change.
+    pub since: i64,
+    /// Set while objects come from the on-disk cache: the time at which they were last current.
+    pub stale_since: Option<i64>,
+}
