@@ -15,12 +15,12 @@ pub use portcullis_base::{
 };
 pub use portcullis_ca as ca;
 pub use portcullis_compile as compile;
+pub use portcullis_issuers::{acme, local_ca};
 pub use portcullis_kube as api_server;
 pub use portcullis_net::{self as net, control_port};
 pub use portcullis_program::{app, cli, demo, supervisor};
 pub use portcullis_proxy::{self as proxy, health_checks, http2, http3};
 pub use portcullis_snippets as snippets;
-pub use portcullis_sources::{acme, local_ca};
 pub use portcullis_store::{annotations, routes};
 
 pub mod node {
@@ -35,6 +35,7 @@ pub mod snapshot {
 
 pub mod sources {
     pub use portcullis_certs::stapler as ocsp;
+    pub use portcullis_issuers::{acme, chain_completion, list_downloads, local_ca, revocation};
     pub use portcullis_sources::*;
 }
 

@@ -5,13 +5,14 @@ pub use portcullis_admin::fuzz::admin_query;
 pub use portcullis_base::fuzz::{host, proxy_variables};
 pub use portcullis_ca::fuzz::{root_bundle, signing_request};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
+pub use portcullis_issuers::fuzz::renewal_info;
 pub use portcullis_net::fuzz::proxy_header;
 pub use portcullis_proxy::fuzz::{
     backend_frames, check_response, chunked_body, http2_frames, http3_frames, login_request,
     passwords, qpack_block, request_head,
 };
 pub use portcullis_snapshot::fuzz::path;
-pub use portcullis_sources::fuzz::{manifests, renewal_info};
+pub use portcullis_sources::fuzz::manifests;
 pub use portcullis_store::fuzz::{annotation, plain_yaml, setting_snippets};
 pub use portcullis_telemetry::fuzz::{otlp_reply, traceparent};
 pub use portcullis_tls::fuzz::{certificate_path, client_hello, spiffe_id};

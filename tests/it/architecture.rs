@@ -26,9 +26,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("store", &["snapshot"]),
     ("compile", &["store"]),
     ("sources", &["store", "kube"]),
+    ("issuers", &["store", "kube"]),
     ("ca", &["store", "kube"]),
     ("admin", &["compile", "proxy", "kube"]),
-    ("program", &["admin", "ca", "sources"]),
+    ("program", &["admin", "ca", "issuers", "sources"]),
     ("portcullis", &["program"]),
 ];
 

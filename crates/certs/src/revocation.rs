@@ -1,5 +1,5 @@
 //! One verdict for each served certificate, from OCSP, its CRL and the renewal information of its CA (ARI, RFC 9773).
-//! The requests for the last two are in `portcullis_sources::revocation`. Times are in Unix seconds.
+//! The requests for the last two are in `portcullis_issuers::revocation`. Times are in Unix seconds.
 
 pub mod certificate;
 pub mod crl;

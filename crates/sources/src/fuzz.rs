@@ -8,7 +8,6 @@ use serde::Deserialize;
 
 use crate::directory::content::decode_manifest;
 use crate::refusals;
-use crate::revocation::renewal_info::{self, RenewalInfo};
 
 /// Encoding a valid policy and decoding it again must return the same policy.
 pub fn manifests(bytes: &[u8]) {
@@ -22,14 +21,5 @@ pub fn manifests(bytes: &[u8]) {
             let again = policy_document::decode(&read).expect("its own document");
             assert_eq!(again, *policy);
         }
-    }
-}
-
-/// The input is a directory of an ACME CA, or its renewal information.
-pub fn renewal_info(bytes: &[u8]) {
-    let _ = renewal_info::endpoint(bytes);
-    if let Some(info) = RenewalInfo::parse(bytes) {
-        let answer = info.answer(&(1_800_000_000..1_800_086_400), 1_800_000_000);
-        assert!(!answer.window.is_empty() && answer.explanation.is_none_or(|url| url.is_ascii()));
     }
 }

@@ -1,19 +1,14 @@
 //! Sources of objects. Each is a task on the control runtime that sends [`Batch`]es to the owner of the store. No
 //! data flows back into a source.
 
-pub mod acme;
-pub mod chain_completion;
 pub mod directory;
 pub mod foreign_policies;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod kubernetes;
-pub mod list_downloads;
-pub mod local_ca;
 pub mod mesh_files;
 pub mod origins;
 mod refusals;
-pub mod revocation;
 
 pub use portcullis_base::object_status::ObjectStatus;
 pub use portcullis_store::batch::{

@@ -18,10 +18,9 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
 use portcullis_compile::issuance::{Requester, issued_secret};
-use portcullis_sources::acme::{
-    self, AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted,
-};
-use portcullis_sources::local_ca::{self, CurrentCa, LocalCa};
+use portcullis_issuers::acme::{AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted};
+use portcullis_issuers::local_ca::{CurrentCa, LocalCa};
+use portcullis_issuers::{acme, local_ca};
 use portcullis_store::objects::{Kind, Metadata, Object, Secret};
 use portcullis_store::{Changes, Event, Store};
 use tokio::sync::{mpsc, watch};

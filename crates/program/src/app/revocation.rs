@@ -7,13 +7,13 @@ use portcullis_certs::ocsp::{OcspState, OcspStatus};
 use portcullis_certs::revocation::CrlAnswer;
 use portcullis_compile::bundles::WantedLists;
 use portcullis_compile::staples::Demand;
-use portcullis_settings::Settings;
-use portcullis_sources::Batch;
-use portcullis_sources::chain_completion::ChainCompletion;
-use portcullis_sources::list_downloads::ListDownloads;
-use portcullis_sources::revocation::{
+use portcullis_issuers::chain_completion::ChainCompletion;
+use portcullis_issuers::list_downloads::ListDownloads;
+use portcullis_issuers::revocation::{
     Environment, Options, RevocationMetrics, Update, private_roots, run,
 };
+use portcullis_settings::Settings;
+use portcullis_sources::Batch;
 use portcullis_store::{Event, Store};
 use tokio::sync::mpsc;
 

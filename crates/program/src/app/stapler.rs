@@ -14,9 +14,9 @@ use portcullis_certs::stapler::{
     Cache, Environment, HttpFetch, OcspSettings, StapleEvent, StapleRequest, Update, run,
 };
 use portcullis_compile::staples::Demand;
+use portcullis_issuers::revocation::private_roots;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
-use portcullis_sources::revocation::private_roots;
 use portcullis_store::Event;
 use portcullis_tls::client::ClientTls;
 use tokio::sync::mpsc;

@@ -10,9 +10,9 @@ use clap::Args;
 use portcullis_base::causes::with_causes;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::text::printable;
+use portcullis_issuers::acme;
 use portcullis_settings::load::{Inputs, LoadError, Loaded, Notice};
 use portcullis_settings::value::Raw;
-use portcullis_sources::acme;
 use serde::Serialize;
 
 use super::examine::{Examined, examine};

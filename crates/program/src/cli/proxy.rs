@@ -18,28 +18,28 @@ use anyhow::{Context, bail};
 use aws_lc_rs::digest::{SHA256, digest};
 use clap::{Args, value_parser};
 use data_encoding::HEXLOWER;
+use login::{Login, LoginArgs};
 use portcullis_base::names::domains::{is_for_development, is_within};
 use portcullis_base::outgoing::lookup::loopback_addresses;
 use portcullis_base::state_files;
+use portcullis_issuers::local_ca;
+use portcullis_issuers::local_ca::LocalCa;
 use portcullis_settings::Settings;
 use portcullis_snapshot::oidc::CALLBACK_PATH;
-use portcullis_sources::local_ca::{self, LocalCa};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
+use sharing::{Client, Offer, Options, Server, Sites};
+use site::{Shared, Site};
 use tokio::io::AsyncReadExt;
 
 use super::output::{is_terminal, print_error, wrong_usage};
 use super::serve::Serve;
 use super::trust::TrustArgs;
-use crate::container;
 use crate::running::{self, Registry};
-use crate::runtime;
 use crate::supervisor::Shutdown;
-use login::{Login, LoginArgs};
-use sharing::{Client, Offer, Options, Server, Sites};
-use site::{Shared, Site};
+use crate::{container, runtime};
 
 /// Serve hosts over HTTPS and forward their requests, without any configuration file
 ///

@@ -9,10 +9,10 @@ use std::process::ExitCode;
 use anyhow::ensure;
 use clap::{Args, ValueEnum};
 use portcullis_base::state_files;
-use portcullis_sources::local_ca::{DOMAINS, LocalCa};
+use portcullis_issuers::local_ca::{DOMAINS, LocalCa};
+use stores::{Step, TrustStore};
 
 use super::output::{Text, exit_code, print_error};
-use stores::{Step, TrustStore};
 
 /// Install the root certificate of the local CA in the trust stores of the system and of browsers
 #[derive(Args, Debug, Default)]

@@ -9,10 +9,11 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::state_files;
+use portcullis_issuers::acme;
+use portcullis_issuers::acme::{Storage, Subject};
 use portcullis_kube::Collection;
 use portcullis_settings::Settings;
 use portcullis_settings::load::ConfigMapSettings;
-use portcullis_sources::acme::{self, Storage, Subject};
 use serde_json::Value;
 
 use crate::cli::own_container;

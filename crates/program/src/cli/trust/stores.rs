@@ -6,7 +6,7 @@ use std::process::Command;
 use std::{fmt, fs};
 
 use anyhow::{Context, ensure};
-use portcullis_sources::local_ca::LocalCa;
+use portcullis_issuers::local_ca::LocalCa;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 

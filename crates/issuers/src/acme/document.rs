@@ -10,13 +10,13 @@ mod tests;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use room::Usage;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::Confidential;
 use super::record::{Delay, Record, WEEK};
 use super::setback::{Cause, Scope, Setback};
 use super::subject::{Subject, Wanted};
-use room::Usage;
 
 /// Part of the stored format, and of the Role that names the Secrets.
 pub const SHARDS: u8 = 64;

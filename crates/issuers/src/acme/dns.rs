@@ -16,16 +16,15 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use hickory_proto::rr::Name;
+use hook::Hook;
 use portcullis_base::names::HostName;
 use portcullis_base::names::domains::is_within;
 use portcullis_base::text;
-use serde::de::Error;
-use serde::{Deserialize, Deserializer};
-
-use hook::Hook;
 use record::{Change, absolute, shown};
 use resolver::Resolver;
 use rfc2136::Rfc2136;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 use server::Server;
 
 const ALL_NAMESPACES: &str = "*";

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::Context;
+pub use current::CurrentCa;
 use data_encoding::HEXLOWER;
 use portcullis_base::names::HostPattern;
 pub use portcullis_base::names::domains::PRIVATE_DOMAINS as DOMAINS;
@@ -20,8 +21,6 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
-
-pub use current::CurrentCa;
 
 const FOLDER: &str = "local-ca";
 /// Key and certificate are one file, so that two processes cannot each write a half.

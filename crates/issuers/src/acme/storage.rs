@@ -9,12 +9,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use file::Files;
 use futures_util::future::join_all;
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
 use portcullis_base::state_files;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
+use secret::Secrets;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
@@ -23,8 +25,6 @@ use super::document::{Claim, Claimed, Document, Place, SHARDS, Stored};
 use super::format;
 use super::planner::Arrival;
 use super::subject::Subject;
-use file::Files;
-use secret::Secrets;
 
 const MAX_CONFLICTS: usize = 20;
 const RETRY: Duration = Duration::from_secs(5);

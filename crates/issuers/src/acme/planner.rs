@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use ahash::AHashMap;
+use issuer::{Issuer, Work};
+use name::{Name, Step};
 
 use super::accounts::{AccountConfig, Accounts};
 use super::certificate::{Certificate, Fingerprint};
@@ -20,8 +22,6 @@ use super::record::{Entry, Record};
 use super::renewal::Suggestion;
 use super::setback::Setback;
 use super::subject::{Request, Subject, Wanted};
-use issuer::{Issuer, Work};
-use name::{Name, Step};
 
 /// Seconds until a name for which the storage has no room is tried again.
 const STORAGE_RETRY: i64 = 60;

@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use anyhow::bail;
+use approvals::Approvals;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{HeaderMap, Method, StatusCode};
@@ -21,7 +22,6 @@ use super::endpoint::Endpoint;
 use super::record::Record;
 use super::storage::Storage;
 use super::subject::{Subject, Wanted};
-use approvals::Approvals;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);

@@ -1,8 +1,7 @@
 //! Why an exchange with a CA ended without a result, and whom that concerns.
 
-use portcullis_base::names::HostName;
 use portcullis_base::names::domains::is_within;
-use portcullis_base::names::parent_of;
+use portcullis_base::names::{HostName, parent_of};
 
 use super::subject::Subject;
 

@@ -7,8 +7,7 @@ use data_encoding::BASE64;
 use hickory_proto::op::{Message, OpCode, Query, ResponseCode, UpdateMessage};
 use hickory_proto::rr::rdata::TXT;
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType, TSigner};
-use portcullis_base::clock;
-use portcullis_base::text;
+use portcullis_base::{clock, text};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 

@@ -7,7 +7,9 @@ mod replica;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ca::Ca;
 use fastrand::Rng;
+use replica::{Process, Step};
 
 use super::accounts::Accounts;
 use super::certificate::{Certificate, Fingerprint};
@@ -15,8 +17,6 @@ use super::document::{Place, Stored};
 use super::record::{DAY, HOUR};
 use super::subject::{Subject, Wanted};
 use super::testing::{subject, wanted};
-use ca::Ca;
-use replica::{Process, Step};
 
 const START: i64 = 1_800_000_000;
 const END: i64 = START + 365 * DAY;
