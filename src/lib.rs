@@ -8,13 +8,14 @@
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-pub use portcullis_admin::{self as admin, admission, monitor, status};
+pub use portcullis_admin::monitor;
 pub use portcullis_base::{
     clock, crash_marks, diagnostics, http_exchange, names, pem, pod, regex as search, state_files,
     text,
 };
 pub use portcullis_ca as ca;
 pub use portcullis_compile as compile;
+pub use portcullis_controller::{admission, status};
 pub use portcullis_issuers::{acme, local_ca};
 pub use portcullis_kube as api_server;
 pub use portcullis_net::{self as net, control_port};
@@ -61,4 +62,9 @@ pub mod tls {
 pub mod settings {
     pub use portcullis_settings::*;
     pub use portcullis_snippets::{self as snippets, modsecurity, name_pattern};
+}
+
+pub mod admin {
+    pub use portcullis_admin::*;
+    pub use portcullis_controller::{admission, status};
 }

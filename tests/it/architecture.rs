@@ -28,8 +28,12 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("sources", &["store", "kube"]),
     ("issuers", &["store", "kube"]),
     ("ca", &["store", "kube"]),
-    ("admin", &["compile", "proxy", "kube"]),
-    ("program", &["admin", "ca", "issuers", "sources"]),
+    ("controller", &["compile", "kube"]),
+    ("admin", &["compile", "proxy"]),
+    (
+        "program",
+        &["admin", "ca", "controller", "issuers", "sources"],
+    ),
     ("portcullis", &["program"]),
 ];
 

@@ -1,12 +1,10 @@
-//! Admin port: health checks, metrics, a JSON API and a status page, all read-only. Also what the gateway reports
-//! elsewhere: [`status`] and Events of objects, and the replies of the [`admission`] webhook.
+//! Admin port: health checks, metrics, a JSON API and a status page, all read-only.
 //!
 //! The app runs [`serve`] on a thread of its own, so that it neither delays traffic nor waits for a compile. There is
 //! no authentication: the port listens on the loopback address by default, rejects unknown host names, and returns no
 //! private keys or Secret values.
 
 mod access;
-pub mod admission;
 mod api;
 mod certificates;
 mod changes;
@@ -33,7 +31,6 @@ mod rfc3339;
 mod routes;
 mod scrape;
 mod server;
-pub mod status;
 #[cfg(test)]
 mod tests;
 mod verdicts;

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portcullis_admin::status::Rotation;
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::{Binding, Certificate, CertificateMap, HostCertificates};
 use portcullis_compile::Compiled;
+use portcullis_controller::status::Rotation;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::{Listener, SiteKey};
 use portcullis_store::Changes;

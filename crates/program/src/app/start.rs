@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use portcullis_admin::status::Outbox;
 use portcullis_base::state_files;
+use portcullis_controller::status::Outbox;
 use portcullis_proxy::health_checks;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;

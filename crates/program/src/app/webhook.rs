@@ -5,11 +5,12 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_admin::admission::certificate_files::CertificateFiles;
-use portcullis_admin::admission::{self, Admission, ReviewRequest, judge};
 use portcullis_base::clock::now;
 use portcullis_ca::webhook::WebhookIdentity;
 use portcullis_compile::Compiled;
+use portcullis_controller::admission;
+use portcullis_controller::admission::certificate_files::CertificateFiles;
+use portcullis_controller::admission::{Admission, ReviewRequest, judge};
 use portcullis_net::control_port::{Stop, stopped};
 use portcullis_settings::Settings;
 use portcullis_store::Store;

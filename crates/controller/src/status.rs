@@ -32,6 +32,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use addresses::Addresses;
+use ingresses::LoadBalancer;
 use kube::Client;
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, Reason};
 use portcullis_base::pod::PodIdentity;
@@ -42,16 +44,13 @@ use portcullis_kube::lease::Election;
 use portcullis_settings::Settings;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{Changes, Event, Store};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
-use tokio::time::timeout;
-
-use addresses::Addresses;
-use ingresses::LoadBalancer;
 use replicas::Replicas;
 use rights::general;
 use rotations::PendingRotations;
 pub use rotations::Rotation;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 use wanted::DesiredStatus;
 use writer::Writer;
 

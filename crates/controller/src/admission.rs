@@ -17,16 +17,15 @@ mod service;
 
 use std::sync::Arc;
 
+pub use decision::{AdmissionDecision, Candidate, judge};
 use portcullis_base::fair_queue::Slot;
 use portcullis_net::control_port::Stop;
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_tls::services::ServiceTls;
-use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
-
-pub use decision::{AdmissionDecision, Candidate, judge};
 pub use review::{Review, ReviewError};
 use service::Service;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
 
 pub struct ReviewRequest {
     pub candidate: Candidate,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ALLOW, HeaderValue};
+use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use http_body::Body;
 use http_body_util::Full;
@@ -15,7 +15,6 @@ use tokio::time::timeout;
 use super::body::{Bodies, BodyError};
 use super::listener::CONNECTIONS;
 use super::{AdmissionDecision, Candidate, Review, ReviewRequest};
-use crate::response;
 
 const PATH: &str = "/networking/v1/ingresses";
 const PATH_OF_SECRETS: &str = "/core/v1/secrets";
@@ -126,6 +125,15 @@ impl Service {
             Full::from(review.answer(&decision)),
         )
     }
+}
+
+fn response<B>(status: StatusCode, content_type: &'static str, body: B) -> Response<B> {
+    let mut answer = Response::new(body);
+    *answer.status_mut() = status;
+    answer
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    answer
 }
 
 fn text(status: StatusCode, message: impl Into<String>) -> Answer {
