@@ -14,12 +14,13 @@ pub use portcullis_base::{
     text,
 };
 pub use portcullis_ca as ca;
+pub use portcullis_cli::{self as cli, demo};
 pub use portcullis_compile as compile;
 pub use portcullis_controller::{admission, status};
+pub use portcullis_daemon::{app, supervisor};
 pub use portcullis_issuers::{acme, local_ca};
 pub use portcullis_kube as api_server;
 pub use portcullis_net::{self as net, control_port};
-pub use portcullis_program::{app, cli, demo, supervisor};
 pub use portcullis_proxy::{self as proxy, health_checks, http2, http3};
 pub use portcullis_snippets as snippets;
 pub use portcullis_store::{annotations, routes};

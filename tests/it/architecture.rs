@@ -31,10 +31,11 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("controller", &["compile", "kube"]),
     ("admin", &["compile", "proxy"]),
     (
-        "program",
+        "daemon",
         &["admin", "ca", "controller", "issuers", "sources"],
     ),
-    ("portcullis", &["program"]),
+    ("cli", &["daemon"]),
+    ("portcullis", &["cli"]),
 ];
 
 /// Modules of `proxy`, and the others that they must not import.
@@ -173,13 +174,13 @@ fn no_modules_import_each_other() {
 }
 
 #[test]
-fn no_parts_of_the_program_import_each_other() {
+fn no_parts_of_the_daemon_import_each_other() {
     let rule = |workspace: &Workspace| {
         let part_of = |module: &String| module.split("::").nth(1).unwrap_or_default().to_owned();
         let mut parts = imports::Imports::new();
         for (module, named) in imports::of(workspace)
             .iter()
-            .filter(|(it, _)| is_within(it, "program"))
+            .filter(|(it, _)| is_within(it, "daemon"))
         {
             let others = named
                 .iter()
@@ -191,7 +192,7 @@ fn no_parts_of_the_program_import_each_other() {
     };
     check(
         rule,
-        &[|it| it.add("program::supervisor", "use crate::cli::serve::Serve;")],
+        &[|it| it.add("daemon::supervisor", "use crate::app::NoManifests;")],
     );
 }
 
@@ -259,9 +260,9 @@ fn only_net_and_pss_signatures_may_be_unsafe() {
 #[test]
 fn only_the_modules_for_output_print() {
     const ALLOWED: [&str; 4] = [
-        "program::cli::output",
-        "program::demo::terminal",
-        "program::app::workers",
+        "cli::output",
+        "cli::demo::terminal",
+        "daemon::app::workers",
         "telemetry",
     ];
     let rule = |workspace: &Workspace| {
@@ -283,10 +284,7 @@ fn only_the_modules_for_output_print() {
         });
         found
     };
-    check(
-        rule,
-        &[|it| it.add("program::cli::check", "eprintln!(\"{name}\");")],
-    );
+    check(rule, &[|it| it.add("cli::check", "eprintln!(\"{name}\");")]);
 }
 
 #[test]

@@ -1,0 +1,293 @@
+//! Client of the admin port, for the commands that query a running gateway.
+
+use std::io;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::{Args, ValueEnum};
+use http::header::HOST;
+use http::{HeaderValue, Request, StatusCode};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use portcullis_base::outgoing::connect_directly;
+use portcullis_base::pod::PodIdentity;
+use portcullis_daemon::{running, runtime};
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
+
+use super::output::Text;
+use super::own_container;
+
+#[derive(Args, Clone, Debug)]
+pub struct AdminArgs {
+    /// Address of the admin port [default: that of this container, 127.0.0.1:10254, or else your newest running proxy or demo]
+    #[arg(long, value_name = "ADDRESS")]
+    pub(super) admin: Option<String>,
+    /// The address that responded first, so that a command never changes its gateway.
+    #[arg(skip)]
+    selected: OnceLock<String>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub output: Output,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Output {
+    Table,
+    Json,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum AdminError {
+    #[error(
+        "cannot connect to the admin port at {address}: {source}. Start a gateway with portcullis serve, proxy or \
+         demo, or name its admin port with --admin ADDRESS. For the pods of a cluster, use kubectl portcullis or kubectl exec."
+    )]
+    Connect { address: String, source: io::Error },
+    #[error("no response from {0} within {limit} s: check the address of the admin port", limit = TIMEOUT.as_secs())]
+    Timeout(String),
+    #[error(
+        "unexpected response from {address}: {problem}. Check that --admin is the address of the admin port."
+    )]
+    Answer { address: String, problem: String },
+    #[error("another pod answers at {0}")]
+    OtherPod(String),
+    /// The gateway rejects an argument.
+    #[error("{0}")]
+    Usage(String),
+    #[error("cannot write the output: {0}")]
+    Write(#[from] io::Error),
+}
+
+pub(super) const PORT: u16 = 10254;
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Enough for 100,000 certificates.
+const MAX_BODY: usize = 256 * 1024 * 1024;
+/// With `share-ports`, each connection reaches one of the pods of the node at random.
+const ATTEMPTS_FOR_POD: usize = 32;
+
+pub(super) struct Reply {
+    pub status: StatusCode,
+    pod: Option<HeaderValue>,
+    body: Bytes,
+}
+
+impl AdminArgs {
+    /// Returns the JSON document at `path`.
+    pub fn get(&self, path: &str) -> Result<Value, AdminError> {
+        self.request(path)?
+            .json(self.selected.get().map_or("", String::as_str))
+    }
+
+    pub(super) fn request(&self, path: &str) -> Result<Reply, AdminError> {
+        let own_pod = PodIdentity::from_environment()
+            .pod()
+            .filter(|_| self.admin.is_none());
+        let get = |address: &str| get(address, path, own_pod.as_ref().map(|pod| &*pod.name));
+        if let Some(address) = self.selected.get() {
+            return get(address);
+        }
+        let mut address = self.admin.as_deref().map_or_else(default_address, address);
+        let mut answer = get(&address);
+        if self.admin.is_none()
+            && matches!(answer, Err(AdminError::Connect { .. }))
+            && let Some(gateway) = newest_gateway()
+        {
+            address = local(gateway.admin_port);
+            errln!(
+                "info: showing portcullis {}, with its admin port at {address}",
+                gateway.command
+            );
+            answer = get(&address);
+        }
+        self.selected.get_or_init(|| address);
+        answer
+    }
+
+    /// Prints `answer` as JSON or as a table.
+    pub(super) fn print(
+        &self,
+        answer: &Value,
+        table: impl FnOnce(&Value) -> Text,
+    ) -> Result<(), AdminError> {
+        let text = match self.output {
+            Output::Json => Text::json(answer)?,
+            Output::Table => table(answer),
+        };
+        Ok(text.print()?)
+    }
+}
+
+fn local(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
+
+/// That of a gateway that was started in the same container or environment.
+fn default_address() -> String {
+    if let Some(address) =
+        own_container::gateway_settings().and_then(|it| it.admin_addresses(false).last())
+    {
+        return if address.ip().is_unspecified() {
+            local(address.port())
+        } else {
+            address.to_string()
+        };
+    }
+    local(
+        std::env::var("PORTCULLIS_ADMIN_PORT")
+            .ok()
+            .and_then(|port| port.parse().ok())
+            .unwrap_or(PORT),
+    )
+}
+
+fn newest_gateway() -> Option<running::Gateway> {
+    let all = running::list(&running::default_state_dir()?);
+    all.into_iter()
+        .map(|(_, gateway)| gateway)
+        .find(|gateway| gateway.admin_port != 0)
+}
+
+fn get(address: &str, path: &str, pod: Option<&str>) -> Result<Reply, AdminError> {
+    let connect = |source| AdminError::Connect {
+        address: address.into(),
+        source,
+    };
+    let runtime = runtime::current_thread().map_err(connect)?;
+    let attempt = async || {
+        let stream = connect_directly(address).await.map_err(connect)?;
+        // The admin port accepts every IP address in the Host header, but not every name.
+        let host = stream.peer_addr().map_err(connect)?.to_string();
+        let reply = exchange(stream, &host, path).await;
+        reply.map_err(|problem| AdminError::Answer {
+            address: address.into(),
+            problem,
+        })
+    };
+    runtime.block_on(async {
+        let reply = timeout(TIMEOUT, reply_of(pod, attempt)).await;
+        reply
+            .map_err(|_| AdminError::Timeout(address.into()))??
+            .ok_or_else(|| AdminError::OtherPod(address.into()))
+    })
+}
+
+/// Repeats `attempt` while another pod than `pod` answers. `None` if that lasts.
+pub(super) async fn reply_of<E>(
+    pod: Option<&str>,
+    attempt: impl AsyncFn() -> Result<Reply, E>,
+) -> Result<Option<Reply>, E> {
+    for _ in 0..ATTEMPTS_FOR_POD {
+        let reply = attempt().await?;
+        if reply
+            .pod
+            .as_ref()
+            .zip(pod)
+            .is_none_or(|(found, wanted)| found == wanted)
+        {
+            return Ok(Some(reply));
+        }
+    }
+    Ok(None)
+}
+
+/// For the value of a query parameter.
+pub fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+/// Returns host and port of a URL or an address without a port.
+fn address(written: &str) -> String {
+    let bare = written
+        .strip_prefix("http://")
+        .unwrap_or(written)
+        .trim_end_matches('/');
+    if let Ok(port) = bare.strip_prefix(':').unwrap_or(bare).parse() {
+        return local(port);
+    }
+    let has_port = match bare.rsplit_once(':') {
+        Some((host, _)) => !host.contains(':') || host.ends_with(']'),
+        None => false,
+    };
+    match bare.parse::<std::net::Ipv6Addr>() {
+        Ok(address) => format!("[{address}]:{PORT}"),
+        Err(_) if has_port => bare.into(),
+        Err(_) => format!("{bare}:{PORT}"),
+    }
+}
+
+/// Sends one request on `stream`.
+pub(super) async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    host: &str,
+    path: &str,
+) -> Result<Reply, String> {
+    let exchange = async {
+        let request = Request::get(path)
+            .header(HOST, host)
+            .body(Empty::<Bytes>::new())?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        let (mut head, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, MAX_BODY).collect().await?.to_bytes();
+        Ok(Reply {
+            status: head.status,
+            pod: head.headers.remove(portcullis_admin::POD),
+            body,
+        })
+    };
+    exchange
+        .await
+        .map_err(|error: Box<dyn std::error::Error + Send + Sync>| error.to_string())
+}
+
+impl Reply {
+    pub fn excerpt(&self) -> String {
+        String::from_utf8_lossy(&self.body)
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(200)
+            .collect()
+    }
+
+    pub fn json(&self, address: &str) -> Result<Value, AdminError> {
+        let unexpected = |problem: String| AdminError::Answer {
+            address: address.into(),
+            problem,
+        };
+        match self.status {
+            StatusCode::OK => {
+                serde_json::from_slice(&self.body).map_err(|error| unexpected(error.to_string()))
+            }
+            StatusCode::BAD_REQUEST if self.body.starts_with(b"invalid ") => {
+                Err(AdminError::Usage(self.excerpt()))
+            }
+            status => Err(unexpected(format!("{status}: {}", self.excerpt()))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepts_urls_and_missing_ports() {
+        for (written, read) in [
+            ("127.0.0.1:9000", "127.0.0.1:9000"),
+            ("127.0.0.1", "127.0.0.1:10254"),
+            ("9000", "127.0.0.1:9000"),
+            (":9000", "127.0.0.1:9000"),
+            ("localhost", "localhost:10254"),
+            ("::1", "[::1]:10254"),
+            ("[::1]:9000", "[::1]:9000"),
+            ("http://localhost:9000/", "localhost:9000"),
+        ] {
+            assert_eq!(address(written), read);
+        }
+    }
+}

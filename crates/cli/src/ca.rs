@@ -1,0 +1,332 @@
+//! `portcullis ca`: commands for the root, certificates and the CSR service.
+//!
+//! They use a state directory or the objects of a cluster. Exit codes: 0 success, 1 error or negative result, 2 wrong
+//! usage.
+
+pub(super) mod citadel;
+mod csr;
+mod issue;
+mod metrics_server;
+mod namespace;
+mod output;
+mod root;
+mod serve;
+mod unsupported;
+mod verify;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::builder::BoolishValueParser;
+use clap::{Arg, ArgAction, Args, Subcommand, ValueEnum};
+use portcullis_base::text;
+use portcullis_ca::authority::Authority;
+use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::certificate::Fingerprint;
+use portcullis_ca::distribution::RootConfigMaps;
+use portcullis_ca::identity;
+use portcullis_ca::key::KeyAlgorithm;
+use portcullis_ca::published::Published;
+use portcullis_ca::roots::{self, NextRoot, RootOptions, SelfSignedRoot};
+use portcullis_ca::signing_ca::{self, CaSource};
+use portcullis_ca::store::any::AnyStore;
+use portcullis_ca::store::directory::DirectoryStore;
+use portcullis_ca::store::kubernetes::KubernetesStore;
+use portcullis_daemon::runtime;
+use portcullis_settings::value::parse_duration_up_to;
+use time::OffsetDateTime;
+
+use self::output::Printer;
+use super::output::Format;
+
+#[derive(Args)]
+pub struct CaArgs {
+    #[command(flatten)]
+    common: Common,
+    #[command(subcommand)]
+    command: Box<Command>,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Create the self-signed root certificate, or show the existing one.
+    Init,
+    /// Create the storage namespace in the cluster if it is missing. The Helm chart runs this before an installation.
+    CreateNamespace,
+    /// Show the root certificate, the trusted roots and the state of a key replacement.
+    Show(root::ShowArgs),
+    /// Renew the root certificate with the same key and subject.
+    Rotate(root::RotateArgs),
+    /// Start the next phase of replacing the CA key: trust the next root, sign with it, remove the old one.
+    RotateKey(root::RotateKeyArgs),
+    /// Let workloads trust further roots besides the self-signed one, such as that of your company before it signs.
+    Trust(root::TrustArgs),
+    /// Issue a certificate with a new key.
+    Issue(issue::IssueArgs),
+    /// Request a certificate from a running CSR service, with a token or a certificate to renew.
+    Csr(csr::CsrArgs),
+    /// Verify a certificate chain against the trusted roots.
+    Verify(verify::VerifyArgs),
+    /// Run the CA: CSR service, Secrets for ServiceAccounts, ConfigMaps with the roots, renewal.
+    #[command(args_override_self = true)]
+    Serve(Box<serve::CaServeArgs>),
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Options of all ca commands")]
+struct Common {
+    /// Where the CA reads and writes its objects.
+    #[arg(long, global = true, value_enum, env = "PORTCULLIS_SOURCE", default_value_t = Source::Directory)]
+    source: Source,
+    /// Kubeconfig file. Default: the ServiceAccount of the pod, then ~/.kube/config.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        alias = "kube-config",
+        env = "PORTCULLIS_KUBECONFIG"
+    )]
+    kubeconfig: Option<PathBuf>,
+    /// Directory for Secrets and ConfigMaps, with --source directory.
+    #[arg(
+        long,
+        global = true,
+        value_name = "DIR",
+        env = "PORTCULLIS_STATE_DIR",
+        default_value = "portcullis-state"
+    )]
+    state_dir: PathBuf,
+    /// Directory with manifests of ServiceAccounts, Namespaces and Ingresses.
+    #[arg(long, global = true, value_name = "DIR")]
+    manifests: Vec<PathBuf>,
+    /// Directory with a plugged-in CA (ca-cert.pem, ca-key.pem, cert-chain.pem, root-cert.pem; or tls.crt, tls.key,
+    /// ca.crt).
+    #[arg(long, global = true, value_name = "DIR")]
+    ca_dir: Option<PathBuf>,
+    /// SPIFFE trust domain. Default: cluster.local; `rotate-key` keeps the subject of the root.
+    #[arg(long, global = true, value_name = "NAME")]
+    trust_domain: Option<String>,
+    /// Namespace of the CA's own Secret.
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAMESPACE",
+        alias = "citadel-storage-namespace",
+        default_value = "istio-system"
+    )]
+    storage_namespace: String,
+    /// Key algorithm of a new root certificate. Default: ecdsa-p256; `rotate-key` keeps that of the root.
+    #[arg(long, global = true, value_enum)]
+    key_algorithm: Option<KeyAlgorithm>,
+    /// Lifetime of a new root certificate, such as 3650d.
+    #[arg(long, global = true, value_name = "DURATION", value_parser = duration, default_value = "3650d")]
+    #[arg(
+        alias = "self-signed-ca-cert-ttl",
+        env = "CITADEL_SELF_SIGNED_CA_CERT_TTL"
+    )]
+    ca_ttl: Duration,
+    /// PEM file with additional root certificates that workloads should trust.
+    #[arg(long, global = true, value_name = "FILE")]
+    root_cert: Option<PathBuf>,
+    /// SHA-256 fingerprint of a published root that `init` and `serve` give up to start over. Running workloads then
+    /// trust no new certificate.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FINGERPRINT",
+        env = "PORTCULLIS_CA_REPLACE_ROOT"
+    )]
+    replace_root: Option<Fingerprint>,
+    /// Output format.
+    #[arg(long, global = true, value_enum, default_value_t = Format::Text)]
+    output: Format,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Source {
+    /// A state directory and directories with manifests.
+    Directory,
+    /// The Kubernetes API.
+    Kubernetes,
+}
+
+impl CaArgs {
+    /// # Errors
+    ///
+    /// The command failed and the output format is text. With JSON, the error is printed here.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let output = Printer(self.common.output);
+        execute(self, output).or_else(|error| output.report_error(error))
+    }
+}
+
+fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
+    let runtime = runtime::current_thread()?;
+    runtime.block_on(async {
+        if let Command::Serve(serve) = &*args.command {
+            serve.unsupported.check()?;
+        }
+        let mut context = Context::new(args.common).await?;
+        let manages_root = matches!(
+            *args.command,
+            Command::Init
+                | Command::Show(_)
+                | Command::Rotate(_)
+                | Command::RotateKey(_)
+                | Command::Trust(_)
+        );
+        if manages_root && context.ca_source == CaSource::Store {
+            context.root = roots::locate(&context.store, &context.root).await?;
+        }
+        match *args.command {
+            Command::Init => root::init(&context, output).await,
+            Command::CreateNamespace => namespace::create(&context).await,
+            Command::Show(args) => root::show(&context, args, output).await,
+            Command::Rotate(args) => root::rotate(&context, args, output).await,
+            Command::RotateKey(args) => root::rotate_key(&context, args, output).await,
+            Command::Trust(args) => root::trust(&context, args, output).await,
+            Command::Issue(args) => issue::issue(&context, args, output).await,
+            Command::Csr(args) => csr::csr(&context, args, output).await,
+            Command::Verify(args) => verify::verify(&context, args, output).await,
+            Command::Serve(args) => serve::serve(context, *args).await,
+        }
+    })
+}
+
+struct Context {
+    store: AnyStore,
+    kubeconfig: Option<PathBuf>,
+    root: RootOptions,
+    ca_source: CaSource,
+    root_cert: Option<PathBuf>,
+    maps: RootConfigMaps,
+}
+
+impl Context {
+    async fn new(common: Common) -> anyhow::Result<Self> {
+        let trust_domain = identity::trust_domain(
+            common
+                .trust_domain
+                .as_deref()
+                .unwrap_or(identity::DEFAULT_TRUST_DOMAIN),
+        )?;
+        let extra_roots = common
+            .root_cert
+            .as_deref()
+            .map(read_roots)
+            .transpose()?
+            .unwrap_or_default();
+        let root = RootOptions {
+            storage_namespace: common.storage_namespace,
+            trust_domain: trust_domain.clone(),
+            key: common.key_algorithm.unwrap_or_default(),
+            next: NextRoot {
+                organization: common.trust_domain.map(|_| trust_domain.clone()),
+                key: common.key_algorithm,
+            },
+            lifetime: common.ca_ttl,
+            extra_roots,
+            replaced_root: common.replace_root,
+            ..RootOptions::default()
+        };
+        let store = match common.source {
+            Source::Directory => {
+                AnyStore::Directory(DirectoryStore::new(common.state_dir, common.manifests))
+            }
+            Source::Kubernetes => AnyStore::Kubernetes(KubernetesStore::new(
+                portcullis_kube::connect(common.kubeconfig.as_deref()).await?,
+            )),
+        };
+        let ca_source = common.ca_dir.map_or(CaSource::Store, CaSource::Directory);
+        Ok(Self {
+            store,
+            kubeconfig: common.kubeconfig,
+            root,
+            ca_source,
+            root_cert: common.root_cert,
+            maps: RootConfigMaps::default(),
+        })
+    }
+
+    /// Returns an error for a plugged-in CA, which these commands must not change.
+    async fn self_signed(&self) -> anyhow::Result<SelfSignedRoot> {
+        anyhow::ensure!(
+            self.plugged().await?.is_none(),
+            "the CA is plugged in: change its files or its Secret instead"
+        );
+        self.published()
+            .await?
+            .complete_backup(&self.store, &self.root, None, now())
+            .await?;
+        Ok(roots::load(&self.store, &self.root, now()).await?)
+    }
+
+    async fn published(&self) -> anyhow::Result<Published> {
+        Ok(Published::read(&self.store, &self.root.storage_namespace).await?)
+    }
+
+    /// The plugged-in CA if there is one, otherwise the self-signed root.
+    async fn authority(&self) -> anyhow::Result<Arc<Authority>> {
+        match self.plugged().await? {
+            Some(authority) => Ok(Arc::new(authority)),
+            None => {
+                let root = roots::locate(&self.store, &self.root).await?;
+                Ok(roots::load(&self.store, &root, now()).await?.authority)
+            }
+        }
+    }
+
+    /// From `--ca-dir`, or from the Secret `cacerts`.
+    async fn plugged(&self) -> anyhow::Result<Option<Authority>> {
+        let published = self.published().await?;
+        let found =
+            signing_ca::select_plugged(&self.store, &self.ca_source, &self.root, &published, now())
+                .await?;
+        Ok(found.map(|(_, authority)| authority))
+    }
+}
+
+fn now() -> OffsetDateTime {
+    OffsetDateTime::now_utc()
+}
+
+fn read_roots(path: &Path) -> anyhow::Result<RootBundle> {
+    let roots = RootBundle::from_pem(&read(path)?).with_context(|| path.display().to_string())?;
+    anyhow::ensure!(
+        !roots.is_empty(),
+        "{} contains no certificate",
+        path.display()
+    );
+    Ok(roots)
+}
+
+fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
+    text::read(path).with_context(|| path.display().to_string())
+}
+
+/// The syntax of the settings, with a limit that suits root certificates.
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    const MAX: Duration = Duration::from_secs(1000 * 366 * 24 * 3600);
+    parse_duration_up_to(text, MAX)
+        .ok_or("expected a duration such as 90d, 24h or 1h30m, up to 1000 years")
+}
+
+/// Boolean flags as in Go programs: `--flag`, `--flag=true` or `--flag=false`.
+trait Switch {
+    fn switch(self) -> Self;
+}
+
+impl Switch for Arg {
+    fn switch(self) -> Self {
+        self.action(ArgAction::Set)
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true")
+            .value_name("BOOL")
+            .value_parser(BoolishValueParser::new())
+            .hide_possible_values(true)
+    }
+}

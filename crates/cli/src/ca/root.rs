@@ -1,0 +1,424 @@
+//! `ca init`, `show`, `rotate`, `rotate-key` and `trust`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use portcullis_ca::authority::Authority;
+use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::distribution::{self, Role};
+use portcullis_ca::plugged_in::PluggedInCa;
+use portcullis_ca::roots::rollover::{self, Phase, Readiness};
+use portcullis_ca::roots::{self, RolloverState, RootError, SelfSignedRoot};
+use portcullis_ca::signing_ca::{self, CaSource};
+use serde::Serialize;
+
+use super::output::{CertificateView, Printer, rfc3339};
+use super::{Context, duration, now, read_roots};
+use crate::output::Text;
+
+const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
+
+/// The default maximum TTL of a CSR service.
+const MIN_SETTLE_TIME: Duration = Duration::from_secs(90 * 24 * 3600);
+
+#[derive(Args)]
+pub struct ShowArgs {
+    #[command(flatten)]
+    settle: SettleArgs,
+}
+
+#[derive(Args)]
+pub struct RotateArgs {
+    /// Renew only if the root is in the last 20 % of its lifetime.
+    #[arg(long)]
+    if_due: bool,
+}
+
+#[derive(Args)]
+pub struct RotateKeyArgs {
+    #[command(flatten)]
+    settle: SettleArgs,
+    /// Start the next phase even if not all workloads have the result of the current one.
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Args)]
+pub struct TrustArgs {
+    /// PEM file with the root certificates.
+    file: PathBuf,
+    /// Remove them from the trusted roots instead.
+    #[arg(long)]
+    remove: bool,
+}
+
+#[derive(Args)]
+struct SettleArgs {
+    /// How long clients of the CSR service may use certificates of the previous phase. Default: the highest maximum
+    /// TTL that the service ever had, at least 90 days.
+    #[arg(long = "settle", value_name = "DURATION", value_parser = duration)]
+    duration: Option<Duration>,
+}
+
+impl SettleArgs {
+    fn resolve(&self, root: &SelfSignedRoot) -> Duration {
+        let noted = root.material.max_workload_ttl().unwrap_or_default();
+        self.duration.unwrap_or_else(|| noted.max(MIN_SETTLE_TIME))
+    }
+}
+
+#[derive(Serialize)]
+struct RootView {
+    mode: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<String>,
+    signing: CertificateView,
+    chain: Vec<CertificateView>,
+    roots: Vec<CertificateView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rollover: Option<RolloverView>,
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct RolloverView {
+    phase: Phase,
+    since: String,
+    waiting_for: Vec<String>,
+}
+
+pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode> {
+    let published = context.published().await?;
+    let replaced = published
+        .is_replaced(&context.root)
+        .then(|| published.roots());
+    if let Some(authority) = context.plugged().await? {
+        published.admit(&authority, None, &context.root, now())?;
+        let needless =
+            "the CA is plugged in and has its own root certificate: `ca init` is not needed";
+        distribute(
+            context,
+            &authority,
+            replaced.ok_or(anyhow::anyhow!(needless))?,
+        )
+        .await?;
+        return print(context, output, &authority, None, Readiness::default());
+    }
+    let root = signing_ca::self_signed(
+        &context.store,
+        &CaSource::Store,
+        &context.root,
+        &published,
+        now(),
+    )
+    .await?;
+    distribute(
+        context,
+        &root.authority,
+        replaced.unwrap_or(&root.material.roots),
+    )
+    .await?;
+    print(
+        context,
+        output,
+        &root.authority,
+        Some(&root),
+        Readiness::default(),
+    )
+}
+
+pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow::Result<ExitCode> {
+    let published = context.published().await?;
+    let refusal = |authority: &Authority| {
+        let reason = published
+            .admit(authority, None, &context.root, now())
+            .err()?;
+        Some(format!(
+            "the CA does not sign with {}: {reason}",
+            authority.signer().subject_text
+        ))
+    };
+    if let Some(stored) = context.plugged().await? {
+        let found = Readiness {
+            warnings: Vec::from_iter(refusal(&stored)),
+            ..Readiness::default()
+        };
+        let authority = published.continued(
+            &Arc::new(stored),
+            &RootBundle::default(),
+            &context.root,
+            now(),
+        );
+        return print(context, output, &authority, None, found);
+    }
+    let root = match roots::load(&context.store, &context.root, now()).await {
+        Err(error @ RootError::Missing(_)) => {
+            published.admit_new_root(&context.root, now())?;
+            return Err(error.into());
+        }
+        other => other?,
+    };
+    let mut found = readiness(context, args.settle.resolve(&root)).await?;
+    let early =
+        PluggedInCa::load_secret(&context.store, &context.root.storage_namespace, now()).await?;
+    found.warnings.extend(
+        early
+            .iter()
+            .map(|(_, it)| it)
+            .chain([&*root.authority])
+            .filter_map(refusal),
+    );
+    print(context, output, &root.authority, Some(&root), found)
+}
+
+pub async fn rotate(
+    context: &Context,
+    args: RotateArgs,
+    output: Printer,
+) -> anyhow::Result<ExitCode> {
+    let mut root = context.self_signed().await?;
+    if !args.if_due || roots::is_due(root.authority.signer(), context.root.grace_percent, now()) {
+        root = roots::rotate(&context.store, &context.root, now()).await?;
+    }
+    distribute(context, &root.authority, &root.material.roots).await?;
+    print(
+        context,
+        output,
+        &root.authority,
+        Some(&root),
+        Readiness::default(),
+    )
+}
+
+pub async fn rotate_key(
+    context: &Context,
+    args: RotateKeyArgs,
+    output: Printer,
+) -> anyhow::Result<ExitCode> {
+    let before = context.self_signed().await?;
+    let settle = args.settle.resolve(&before);
+    let advanced = rollover::advance(
+        &context.store,
+        &context.root,
+        &context.maps,
+        settle,
+        args.force,
+        now(),
+    )
+    .await;
+    let root = advanced?;
+    distribute(context, &root.authority, &before.material.roots).await?;
+    let waiting = readiness(context, settle).await?;
+    print(context, output, &root.authority, Some(&root), waiting)
+}
+
+pub async fn trust(
+    context: &Context,
+    args: TrustArgs,
+    output: Printer,
+) -> anyhow::Result<ExitCode> {
+    let before = context.self_signed().await?;
+    let named = read_roots(&args.file)?;
+    let none = RootBundle::default();
+    let file = args.file.display();
+    if let Some(other) = named
+        .iter()
+        .find(|it| !args.remove && (!it.permissions.is_ca || !it.is_valid_at(now())))
+    {
+        anyhow::bail!(
+            "{file}: {} is no CA certificate, or is not valid now",
+            other.subject_text
+        );
+    }
+    let signs = |it| named.has_key_of(it);
+    let has_next = matches!(&before.rollover, RolloverState::Trust { next, .. } if signs(next));
+    anyhow::ensure!(
+        !args.remove || !(signs(before.authority.signer()) || has_next),
+        "{file} has a root of this CA: use `ca rotate-key` to replace it"
+    );
+    let change = if args.remove {
+        (&none, &named)
+    } else {
+        (&named, &none)
+    };
+    let root = roots::change_trusted(&context.store, &context.root, change, now()).await?;
+    distribute(context, &root.authority, &before.material.roots).await?;
+    print(
+        context,
+        output,
+        &root.authority,
+        Some(&root),
+        Readiness::default(),
+    )
+}
+
+async fn distribute(
+    context: &Context,
+    authority: &Authority,
+    previous: &RootBundle,
+) -> anyhow::Result<()> {
+    let namespace = &context.root.storage_namespace;
+    let done = distribution::distribute(
+        &context.store,
+        authority,
+        namespace,
+        &context.maps,
+        Role::Command { previous },
+    )
+    .await?;
+    for (name, other) in &done.contested {
+        tracing::warn!("cannot update ConfigMap {name}: {other}");
+    }
+    match done.failed.into_iter().next() {
+        Some((name, error)) => Err(anyhow::Error::new(error).context(format!("ConfigMap {name}"))),
+        None => Ok(()),
+    }
+}
+
+async fn readiness(context: &Context, settle: Duration) -> anyhow::Result<Readiness> {
+    Ok(rollover::readiness(&context.store, &context.root, &context.maps, settle, now()).await?)
+}
+
+fn print(
+    context: &Context,
+    output: Printer,
+    authority: &Authority,
+    root: Option<&SelfSignedRoot>,
+    Readiness {
+        missing,
+        mut warnings,
+    }: Readiness,
+) -> anyhow::Result<ExitCode> {
+    let now = now();
+    let view = |certificate| CertificateView::new(certificate, now);
+    let rollover = root
+        .map(|root| &root.rollover)
+        .and_then(|state| rollover_view(state, missing));
+    let ends = authority.expires_at();
+    if ends - now < EXPIRY_WARNING_PERIOD {
+        warnings.push(format!(
+            "the CA certificate expires at {}; renew it now",
+            rfc3339(ends)
+        ));
+    }
+    warnings.extend(
+        authority
+            .concerns(now)
+            .iter()
+            .map(|concern| format!("the CA {concern}")),
+    );
+    let view = RootView {
+        mode: if root.is_some() {
+            "self-signed"
+        } else {
+            "plugged-in"
+        },
+        secret: root.map(|_| context.root.secret_name().to_string()),
+        signing: view(authority.signer()),
+        chain: authority.chain().iter().map(view).collect(),
+        roots: authority.roots().iter().map(view).collect(),
+        rollover,
+        warnings,
+    };
+    output.print(&view, text)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn rollover_view(state: &RolloverState, waiting_for: Vec<String>) -> Option<RolloverView> {
+    let since = rfc3339(state.since()?);
+    Some(RolloverView {
+        phase: state.phase(),
+        since,
+        waiting_for,
+    })
+}
+
+fn text(view: &RootView) -> Text {
+    let mut lines = vec![format!("CA:       {}", view.mode)];
+    lines.extend(
+        view.secret
+            .iter()
+            .map(|secret| format!("Secret:   {secret}")),
+    );
+    lines.push(format!("Signing:  {}", view.signing.line()));
+    let above = view
+        .chain
+        .iter()
+        .filter(|link| link.serial != view.signing.serial);
+    lines.extend(above.map(|link| format!("Chain:    {}", link.line())));
+    lines.extend(
+        view.roots
+            .iter()
+            .map(|root| format!("Trusted:  {}", root.line())),
+    );
+    if let Some(rollover) = &view.rollover {
+        let phase = match rollover.phase {
+            Phase::Trust => "1 of 3, trust: the next root is being distributed, the old key signs",
+            Phase::Sign => "2 of 3, sign: the new key signs, the old root is still trusted",
+            Phase::Steady => "none",
+        };
+        lines.push(format!("Rollover: phase {phase}; since {}", rollover.since));
+        lines.extend(
+            rollover
+                .waiting_for
+                .iter()
+                .map(|missing| format!("  waits:  {missing}")),
+        );
+        if rollover.waiting_for.is_empty() {
+            lines.push("  ready for the next phase".to_owned());
+        }
+    }
+    lines.extend(
+        view.warnings
+            .iter()
+            .map(|warning| format!("WARNING:  {warning}")),
+    );
+    lines.iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_ca::roots::{RootCheck, RootOptions};
+    use portcullis_ca::store::memory::MemoryStore;
+
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[tokio::test]
+    async fn the_settle_time_covers_the_maximum_ttl() {
+        let store = MemoryStore::default();
+        let mut root = roots::load_or_create(&store, &RootOptions::default(), now())
+            .await
+            .unwrap();
+        let default = SettleArgs { duration: None };
+        assert_eq!(default.resolve(&root), MIN_SETTLE_TIME);
+        for (lifetime, settle) in [
+            (24 * HOUR, MIN_SETTLE_TIME),
+            (365 * 24 * HOUR, 365 * 24 * HOUR),
+        ] {
+            let options = RootOptions {
+                max_workload_ttl: Some(lifetime),
+                ..RootOptions::default()
+            };
+            let RootCheck::Reloaded(next) = roots::check(&store, &options, &root, true, now())
+                .await
+                .unwrap()
+            else {
+                panic!("the maximum TTL is stored");
+            };
+            root = *next;
+            assert_eq!(default.resolve(&root), settle);
+        }
+        assert_eq!(
+            SettleArgs {
+                duration: Some(HOUR)
+            }
+            .resolve(&root),
+            HOUR
+        );
+    }
+}

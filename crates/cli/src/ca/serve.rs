@@ -1,0 +1,424 @@
+//! `ca serve`: runs the CA in the foreground.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::pin::pin;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::Args;
+use portcullis_base::pod::PodIdentity;
+use portcullis_ca::accounts::AccountOptions;
+use portcullis_ca::authn::impersonation::Impersonation;
+use portcullis_ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
+use portcullis_ca::authority::{Concern, TtlPolicy};
+use portcullis_ca::controller::ControllerOptions;
+use portcullis_ca::hosts::HostOptions;
+use portcullis_ca::identity::CustomDnsNames;
+use portcullis_ca::instance::{CaProblem, Instance, InstanceOptions, Listeners};
+use portcullis_ca::key::KeyAlgorithm;
+use portcullis_ca::metrics::Metrics;
+use portcullis_ca::pod_certificates::{PodCertificateOptions, SignerName};
+use portcullis_ca::renewal::GracePeriod;
+use portcullis_ca::roots::RootOptions;
+use portcullis_ca::store::any::AnyStore;
+use portcullis_daemon::runtime::termination;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::{LogFormat, LogLevel};
+use portcullis_telemetry::logging::Logging;
+use prometheus_client::registry::Registry;
+use tokio::sync::{Notify, watch};
+
+use super::citadel::CitadelArgs;
+use super::unsupported::UnsupportedFlags;
+use super::{Context, Switch as _, duration, metrics_server, read_roots};
+
+const DEFAULT_GRPC_ADDRESS: &str = "127.0.0.1:8060";
+
+#[derive(Args)]
+pub struct CaServeArgs {
+    /// Address and port of the CSR service. Default: --grpc-port, otherwise 127.0.0.1:8060.
+    #[arg(long, value_name = "ADDRESS")]
+    grpc_address: Option<String>,
+    /// Address and port for /metrics, /healthz and /readyz. Default: --monitoring-port, otherwise disabled.
+    #[arg(long, value_name = "ADDRESS")]
+    admin_address: Option<String>,
+    /// Port of the SPIFFE bundle endpoint. Default: disabled.
+    #[arg(long, value_name = "PORT")]
+    bundle_port: Option<u16>,
+    /// Address for --grpc-port, --monitoring-port and --bundle-port. Default: all.
+    #[arg(long, value_name = "IP", env = "PORTCULLIS_CA_BIND_ADDRESS")]
+    bind_address: Option<IpAddr>,
+    /// DNS names and IP addresses in the certificate of the CSR service. Default: localhost, and the Services
+    /// istio-ca, istio-citadel and istiod in the storage namespace.
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    grpc_host_identities: Vec<String>,
+    /// Accepted token issuer (`iss`); may be repeated, each with its own --jwks.
+    #[arg(long, value_name = "ISSUER", requires = "jwks")]
+    jwt_issuer: Vec<String>,
+    /// Key set (JWKS) of that issuer: a file, reloaded on change, or an https URL, fetched every 5 minutes.
+    #[arg(long, value_name = "FILE|URL", requires = "jwt_issuer")]
+    jwks: Vec<String>,
+    /// PEM file with the roots for https URLs in --jwks. Default: the public roots and those of the machine.
+    #[arg(long, value_name = "FILE", requires = "jwks")]
+    jwks_roots: Option<PathBuf>,
+    /// Accepted token audiences; a token needs one of them.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "NAMES",
+        default_value = "istio-ca"
+    )]
+    token_audiences: Vec<String>,
+    /// ID of this cluster in requests; an empty ID is accepted as well.
+    #[arg(long, value_name = "NAME", default_value = "Kubernetes")]
+    cluster_id: String,
+    /// Accounts that may request certificates for workloads on their node, as NAMESPACE/ACCOUNT,…
+    #[arg(
+        long,
+        value_name = "LIST",
+        default_value = "",
+        env = "CA_TRUSTED_NODE_ACCOUNTS"
+    )]
+    trusted_node_accounts: String,
+    /// Lifetime of certificates in Secrets, and default lifetime of requested ones. Default: 90d and 24h.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    workload_cert_ttl: Option<Duration>,
+    /// Maximum lifetime of requested certificates.
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "90d")]
+    max_workload_cert_ttl: Duration,
+    /// Lifetime of certificates in Secrets, if it differs from --workload-cert-ttl.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    secret_cert_ttl: Option<Duration>,
+    /// Fraction of the lifetime, 0 to 1, before expiry in which certificates in Secrets are renewed.
+    #[arg(long, value_name = "RATIO", default_value_t = 0.5)]
+    workload_cert_grace_period_ratio: f64,
+    /// Key algorithm of certificates in Secrets.
+    #[arg(long, value_enum, default_value_t = KeyAlgorithm::EcdsaP256)]
+    workload_key_algorithm: KeyAlgorithm,
+    /// Additional DNS names of ServiceAccounts, as ACCOUNT.NAMESPACE:DNSNAME,…
+    #[arg(long, value_name = "LIST", default_value = "")]
+    custom_dns_names: String,
+    /// Remove DNS names that are not configured from Secrets. Default: a valid certificate keeps its names.
+    #[arg(long)]
+    prune_dns_names: bool,
+    /// Run the CSR service without creating Secrets for ServiceAccounts.
+    #[arg(long, switch(), default_value_t = false)]
+    server_only: bool,
+    /// Sign the PodCertificateRequests for this signer name, such as portcullis.dev/workload, and publish its
+    /// ClusterTrustBundle. Requires Kubernetes 1.37.
+    #[arg(long, value_name = "NAME")]
+    pod_certificate_signer: Option<SignerName>,
+    /// Create TLS Secrets for Ingresses with the annotation portcullis.dev/issue-certificate.
+    #[arg(long)]
+    ingress_certificates: bool,
+    /// Interval of checking all objects without a detected change.
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
+    resync: Duration,
+    /// Minimum severity of log lines: error, warn, info, debug or trace.
+    #[arg(long, value_name = "LEVEL", env = "PORTCULLIS_LOG_LEVEL", default_value_t = LogLevel::Info)]
+    log_level: LogLevel,
+    /// Format of log lines: text or json.
+    #[arg(long, value_name = "FORMAT", env = "PORTCULLIS_LOG_FORMAT", default_value_t = LogFormat::Text)]
+    log_format: LogFormat,
+    #[command(flatten)]
+    citadel: CitadelArgs,
+    #[command(flatten)]
+    pub unsupported: UnsupportedFlags,
+}
+
+pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCode> {
+    let log_level = args.citadel.log_output_level.unwrap_or(args.log_level);
+    let log_format = if args.citadel.log_as_json {
+        LogFormat::Json
+    } else {
+        args.log_format
+    };
+    let _logging = Logging::start(&Settings {
+        log_level,
+        log_format,
+        ..Settings::default()
+    })?;
+    args.unsupported.log();
+    let setup = setup(&context, &args)?;
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
+    metrics.register(&mut registry);
+    let termination = termination()?;
+    let (stop, stopped) = watch::channel(false);
+    tokio::spawn(async move {
+        termination.await;
+        stop.send_replace(true);
+    });
+    let waits = Notify::new();
+    let mut stop_starting = stopped.clone();
+    let mut starting = pin!(async {
+        let start = Instance::start(context.store, setup, metrics, |problems| {
+            log(problems);
+            waits.notify_one();
+        });
+        tokio::select! {
+            instance = start => anyhow::Ok(Some((instance?, listeners(&args)?))),
+            _ = stop_starting.wait_for(|stop| *stop) => Ok(None),
+        }
+    });
+    // The admin port opens last, unless it has to show that the CA waits.
+    let at_once = tokio::select! {
+        started = &mut starting => Some(started?),
+        () = waits.notified() => None,
+    };
+    let mut admin = None;
+    let is_ready = Arc::new(AtomicBool::new(at_once.is_some()));
+    if let Some(listener) = listen(
+        args.admin_address.as_deref(),
+        args.bind_address,
+        args.citadel.monitoring_port,
+    )? {
+        listener.set_nonblocking(true)?;
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        outln!("serving /metrics on {}", listener.local_addr()?);
+        admin = Some(tokio::spawn(metrics_server::serve(
+            listener,
+            registry,
+            is_ready.clone(),
+            stopped.clone(),
+        )));
+    }
+    let started = if let Some(started) = at_once {
+        started
+    } else {
+        starting.await?
+    };
+    if let Some((instance, listeners)) = started {
+        is_ready.store(true, Ordering::Relaxed);
+        if let Some(listener) = &listeners.csr {
+            outln!(
+                "serving istio.v1.auth.IstioCertificateService on {}",
+                listener.local_addr()?
+            );
+        }
+        if let Some(listener) = &listeners.bundle {
+            outln!("serving the SPIFFE bundle on {}", listener.local_addr()?);
+        }
+        instance.run(listeners, stopped, log).await?;
+    }
+    if let Some(admin) = admin {
+        admin.await?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn log(problems: &[CaProblem]) {
+    for problem in problems {
+        match problem {
+            // The controller logs it.
+            CaProblem::Root(_) => {}
+            CaProblem::Trust(concern) if !matches!(concern, Concern::Revoked(_)) => {
+                tracing::warn!("the CA {problem}")
+            }
+            _ => tracing::error!("the CA {problem}"),
+        }
+    }
+}
+
+fn listeners(args: &CaServeArgs) -> anyhow::Result<Listeners> {
+    let default = args
+        .citadel
+        .grpc_port
+        .is_none()
+        .then_some(DEFAULT_GRPC_ADDRESS);
+    let csr = listen(
+        args.grpc_address.as_deref().or(default),
+        args.bind_address,
+        args.citadel.grpc_port,
+    )?;
+    Ok(Listeners {
+        csr,
+        bundle: listen(None, args.bind_address, args.bundle_port)?,
+    })
+}
+
+/// Listens on `address`, otherwise on `port` unless that is 0.
+fn listen(
+    address: Option<&str>,
+    ip: Option<IpAddr>,
+    port: Option<u16>,
+) -> anyhow::Result<Option<TcpListener>> {
+    if let Some(address) = address {
+        return TcpListener::bind(address)
+            .map(Some)
+            .with_context(|| format!("cannot listen on {address}"));
+    }
+    let Some(port @ 1..) = port else {
+        return Ok(None);
+    };
+    // The second address is for machines without IPv6.
+    let all = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
+    let addresses = all.map(|any| SocketAddr::new(ip.unwrap_or(any), port));
+    TcpListener::bind(addresses.as_slice())
+        .map(Some)
+        .with_context(|| format!("cannot listen on port {port}"))
+}
+
+fn host_identities(context: &Context, args: &CaServeArgs) -> Vec<String> {
+    let namespace = &context.root.storage_namespace;
+    let mut names = args.grpc_host_identities.clone();
+    if names.is_empty() {
+        names.extend(["istio-ca", "istio-citadel", "localhost", "127.0.0.1"].map(str::to_owned));
+        names.extend(
+            ["istio-ca", "istio-citadel", "istiod"].map(|name| format!("{name}.{namespace}.svc")),
+        );
+    }
+    // Citadel adds this name to any list.
+    if args.citadel.self_signed_ca.is_some() {
+        names.push(format!("istio-citadel.{namespace}.svc.cluster.local"));
+    }
+    names
+}
+
+fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOptions> {
+    anyhow::ensure!(
+        args.jwt_issuer.len() == args.jwks.len(),
+        "each --jwt-issuer needs its own --jwks, in the same order"
+    );
+    let issuer = |(issuer, keys): (&String, &String)| {
+        let keys =
+            KeySource::parse(keys).map_err(|reason| anyhow::anyhow!("--jwks {keys}: {reason}"))?;
+        Ok(IssuerOptions {
+            issuer: issuer.clone(),
+            keys,
+        })
+    };
+    let issuer_roots = args.jwks_roots.as_deref().map(read_roots).transpose()?;
+    let namespaces = args.citadel.namespaces();
+    if !namespaces.is_empty() {
+        anyhow::ensure!(
+            matches!(context.store, AnyStore::Kubernetes(_)),
+            "--listened-namespaces requires --source kubernetes"
+        );
+        anyhow::ensure!(
+            !args.ingress_certificates,
+            "--ingress-certificates checks hosts against all namespaces: remove --listened-namespaces"
+        );
+    }
+    anyhow::ensure!(
+        args.pod_certificate_signer.is_none() || matches!(context.store, AnyStore::Kubernetes(_)),
+        "--pod-certificate-signer requires --source kubernetes"
+    );
+    let has_grpc = args.grpc_address.is_some() || args.citadel.grpc_port != Some(0);
+    anyhow::ensure!(
+        !args.server_only || has_grpc || args.pod_certificate_signer.is_some(),
+        "--server-only requires a --grpc-port other than 0"
+    );
+    let default_ttl = args
+        .workload_cert_ttl
+        .unwrap_or(TtlPolicy::default().default);
+    anyhow::ensure!(
+        default_ttl.as_secs() > 0,
+        "--workload-cert-ttl must be at least 1s"
+    );
+    let accounts = account_options(context, args)?;
+    let pod_certificates =
+        args.pod_certificate_signer
+            .clone()
+            .map(|signer| PodCertificateOptions {
+                signer,
+                accounts: accounts.clone(),
+                kubeconfig: context.kubeconfig.clone(),
+            });
+    Ok(InstanceOptions {
+        max_connections: portcullis_net::files::FileLimit::of_process().0 / 4 * 3,
+        controller: controller_options(context, args, accounts),
+        source: args.citadel.ca_source(context)?,
+        namespaces,
+        pod_certificates,
+        token_review: args.citadel.sds_enabled,
+        ttl: TtlPolicy {
+            default: default_ttl,
+            max: args.max_workload_cert_ttl,
+        },
+        hosts: host_identities(context, args),
+        issuers: args
+            .jwt_issuer
+            .iter()
+            .zip(&args.jwks)
+            .map(issuer)
+            .collect::<anyhow::Result<_>>()?,
+        issuer_roots,
+        fetched_keys: FetchedKeys::default(),
+        audiences: args.token_audiences.clone(),
+        trusted: Impersonation::parse_trusted(&args.trusted_node_accounts)
+            .map_err(anyhow::Error::msg)?,
+        cluster: args.cluster_id.clone(),
+        own: None,
+        pod: PodIdentity::from_environment(),
+        resync: args.resync,
+    })
+}
+
+fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<AccountOptions> {
+    let (dns_names, faults) = CustomDnsNames::parse(&args.custom_dns_names);
+    for fault in faults {
+        tracing::warn!(%fault, "ignored an entry of --custom-dns-names");
+    }
+    anyhow::ensure!(
+        args.secret_cert_ttl
+            .is_none_or(|ttl| ttl >= Duration::from_secs(3600)),
+        "--secret-cert-ttl must be at least 1h, because certificates are renewed well before they expire"
+    );
+    let citadel = &args.citadel;
+    let dns_names = citadel
+        .append_dns_names
+        .then(|| dns_names.with_webhooks(&context.root.storage_namespace));
+    let lifetime = args
+        .secret_cert_ttl
+        .or(args.workload_cert_ttl)
+        .unwrap_or(AccountOptions::default().lifetime);
+    let grace = GracePeriod {
+        ratio: args.workload_cert_grace_period_ratio,
+        minimum: citadel.workload_cert_min_grace_period,
+        ..GracePeriod::default()
+    };
+    grace.check()?;
+    Ok(AccountOptions {
+        trust_domain: context.root.trust_domain.clone(),
+        storage_namespace: context.root.storage_namespace.clone(),
+        key: args.workload_key_algorithm,
+        lifetime,
+        grace,
+        dns_names: dns_names.unwrap_or_default(),
+        prune_dns_names: args.prune_dns_names,
+        enable_by_default: citadel.enable_namespaces_by_default || !citadel.namespaces().is_empty(),
+        pkcs1: !citadel.pkcs8_keys,
+        dual_use: citadel.experimental_dual_use,
+    })
+}
+
+fn controller_options(
+    context: &Context,
+    args: &CaServeArgs,
+    accounts: AccountOptions,
+) -> ControllerOptions {
+    let hosts = HostOptions {
+        storage_namespace: context.root.storage_namespace.clone(),
+        key: args.workload_key_algorithm,
+        lifetime: accounts.lifetime,
+        grace: accounts.grace,
+        reserved: host_identities(context, args),
+    };
+    let hosts = args.ingress_certificates.then_some(hosts);
+    let root = RootOptions {
+        grace_percent: args.citadel.root_grace_percent(),
+        max_workload_ttl: Some(args.max_workload_cert_ttl),
+        ..context.root.clone()
+    };
+    ControllerOptions {
+        root,
+        accounts: (!args.server_only).then_some(accounts),
+        hosts,
+        maps: context.maps,
+    }
+}

@@ -1,0 +1,312 @@
+//! `portcullis certs wait`: waits until all replicas serve the certificate that a Secret has now.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use aws_lc_rs::digest::{SHA256, digest};
+use clap::Args;
+use data_encoding::{BASE64, HEXLOWER};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::pem;
+use portcullis_kube::{ApiError, ApiObject, Collection};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use crate::admin::encoded;
+use crate::cluster::pods::Replica;
+use crate::cluster::{CONCURRENT, Cluster, ClusterArgs, duration};
+use crate::fields::{list, string};
+use crate::output::Text;
+use crate::tickets::secret_name;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// A failure must last this long. The replica may still report the previous content of the Secret.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// Wait until every ready replica in a cluster serves the certificate of a Secret
+///
+/// Exits with 1 if no replica is ready, or if one does not answer, holds the certificate back or does not serve it in
+/// time.
+#[derive(Args, Clone, Debug)]
+pub struct WaitArgs {
+    /// NAMESPACE/NAME, or a name in the namespace of -n or of the context; the gateway may then be in any namespace
+    secret: String,
+    /// Time to wait
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Progress {
+    /// With the serial number.
+    Serves(String),
+    Behind(String),
+    Failed(String),
+}
+
+struct Wanted {
+    secret: ObjectName,
+    /// Of all certificates in the Secret, because the gateway sorts a chain.
+    fingerprints: Vec<String>,
+}
+
+impl WaitArgs {
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let mut cluster = Cluster::connect(&self.cluster)?;
+        let name = self
+            .secret
+            .strip_prefix("secret/")
+            .filter(|_| cluster.namespace.is_some())
+            .unwrap_or(&self.secret);
+        let full = if name.contains('/') {
+            name.to_owned()
+        } else {
+            let namespace = cluster.namespace.take();
+            format!(
+                "{}/{name}",
+                namespace
+                    .as_deref()
+                    .unwrap_or(cluster.api.client().default_namespace())
+            )
+        };
+        let secret =
+            secret_name(&full).map_err(|why| anyhow::anyhow!("invalid Secret {full}: {why}"))?;
+        cluster.run(self.wait(&cluster, secret))
+    }
+
+    async fn wait(&self, cluster: &Cluster, secret: ObjectName) -> anyhow::Result<ExitCode> {
+        let started = Instant::now();
+        let mut failing = BTreeMap::new();
+        loop {
+            // The Secret may change again.
+            let wanted = Wanted::read(cluster, &secret).await?;
+            let ready = cluster
+                .replicas()
+                .await?
+                .into_iter()
+                .filter(|replica| replica.is_ready);
+            let all = stream::iter(ready).map(async |it| {
+                wanted
+                    .progress(cluster, &it)
+                    .await
+                    .map(|found| (it.pod, found))
+            });
+            let all: BTreeMap<_, _> = all.buffered(CONCURRENT).try_collect().await?;
+            let serving = all
+                .values()
+                .filter(|it| matches!(it, Progress::Serves(_)))
+                .count();
+            let Some(first) = all.values().next() else {
+                bail!("no replica is ready: see kubectl portcullis status")
+            };
+            if let (Progress::Serves(serial), true) = (first, serving == all.len()) {
+                let replicas = if serving == 1 {
+                    "The ready replica serves".into()
+                } else {
+                    format!("All {serving} ready replicas serve")
+                };
+                outln!("{replicas} certificate {serial} of Secret {secret}.");
+                return Ok(ExitCode::SUCCESS);
+            }
+            let failed = all
+                .iter()
+                .filter(|(_, it)| matches!(it, Progress::Failed(_)))
+                .map(|(pod, _)| pod);
+            failing = failed
+                .map(|pod| {
+                    (
+                        pod.clone(),
+                        failing.get(pod).copied().unwrap_or_else(Instant::now),
+                    )
+                })
+                .collect();
+            if started.elapsed() >= self.timeout
+                || failing.values().any(|since| since.elapsed() >= GRACE)
+            {
+                let mut text = Text::from_line(format!(
+                    "error: {serving} of {} ready replicas serve the certificate of Secret {secret}",
+                    all.len()
+                ));
+                for (pod, progress) in &all {
+                    if let Progress::Behind(why) | Progress::Failed(why) = progress {
+                        text.line(format_args!("  {pod} {why}"));
+                    }
+                }
+                text.print_to_stderr();
+                return Ok(ExitCode::FAILURE);
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+impl Wanted {
+    async fn read(cluster: &Cluster, secret: &ObjectName) -> anyhow::Result<Self> {
+        let path = Collection::new(&["v1"], "secrets")
+            .in_namespace(&secret.namespace)
+            .path_of(&secret.name);
+        let text = match cluster.api.get(&path).await {
+            Err(ApiError::Refused { code: 404, .. }) => {
+                bail!("Secret {secret} does not exist: check its namespace (-n)")
+            }
+            Err(ApiError::Refused {
+                code: 403, message, ..
+            }) => {
+                bail!(
+                    "this command requires the verb get on secrets in namespace {}: {message}",
+                    secret.namespace
+                )
+            }
+            text => text?,
+        };
+        let object = ApiObject::parse(&text)?;
+        let chain = object
+            .document
+            .text_at(["data", "tls.crt"])
+            .and_then(|it| BASE64.decode(it.as_bytes()).ok());
+        let chain = chain
+            .and_then(|it| pem::certificates(&it).ok())
+            .filter(|it| !it.is_empty());
+        let chain = chain
+            .with_context(|| format!("tls.crt of Secret {secret} has no certificate in PEM"))?;
+        let fingerprints = chain
+            .iter()
+            .map(|it| HEXLOWER.encode(digest(&SHA256, it).as_ref()))
+            .collect();
+        Ok(Self {
+            secret: secret.clone(),
+            fingerprints,
+        })
+    }
+
+    async fn progress(&self, cluster: &Cluster, replica: &Replica) -> anyhow::Result<Progress> {
+        let name = encoded(&self.secret.to_string());
+        let paths = [
+            format!("/api/v1/certificates?secret={name}"),
+            "/api/v1/diagnostics".into(),
+        ];
+        let [certificates, diagnostics] = paths.each_ref().map(|path| cluster.get(replica, path));
+        Ok(match tokio::try_join!(certificates, diagnostics)? {
+            (Ok(certificates), Ok(diagnostics)) => self.judge(&certificates, &diagnostics),
+            (Err(silence), _) | (_, Err(silence)) => {
+                Progress::Failed(format!("is silent: {silence}"))
+            }
+        })
+    }
+
+    fn judge(&self, certificates: &Value, diagnostics: &Value) -> Progress {
+        let name = self.secret.to_string();
+        let served: Vec<_> = list(certificates, "certificates")
+            .iter()
+            .filter(|it| it["secret"] == name)
+            .collect();
+        let is_new = |it: &&Value| {
+            self.fingerprints
+                .iter()
+                .any(|new| it["fingerprint"] == **new)
+        };
+        let names_secret = |it: &&Value| {
+            let mut words = string(it, "message").split_whitespace();
+            words.any(|word| word.trim_end_matches([':', ';', ',', '.']) == name)
+        };
+        let mut about = list(diagnostics, "diagnostics").iter().filter(names_secret);
+        let old = served.iter().copied().find(|it| !is_new(it));
+        if !served.is_empty() && served.iter().all(|it| it["passed_through"] == true) {
+            return Progress::Failed(
+                "passes TLS through to the backends of its hosts: rotate the certificate there"
+                    .into(),
+            );
+        }
+        if let Some(reason) = served.iter().find_map(|it| it["held"].as_str()) {
+            let details = about
+                .min_by_key(|it| it["reason"] != reason)
+                .map(|it| format!(": {}", string(it, "message")));
+            return Progress::Failed(format!(
+                "holds it back ({reason}){}",
+                details.unwrap_or_default()
+            ));
+        }
+        match (
+            served.first(),
+            old,
+            about.find(|it| it["severity"] == "error" && it["reason"] != "SecretNotFound"),
+        ) {
+            (Some(new), None, _) => Progress::Serves(string(new, "serial").into()),
+            (.., Some(error)) => Progress::Failed(format!(
+                "does not use it ({}): {}",
+                string(error, "reason"),
+                string(error, "message")
+            )),
+            (_, Some(old), None) => Progress::Behind(format!(
+                "still serves certificate {}",
+                string(old, "serial")
+            )),
+            (None, None, None) => Progress::Behind(
+                "serves it for no host: check that an Ingress or Gateway names it".into(),
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_host_must_have_the_new_certificate() {
+        let wanted = Wanted {
+            secret: ObjectName::new("shop", "tls"),
+            fingerprints: vec!["new".into()],
+        };
+        let judge = |certificates: Value, diagnostics: Value| {
+            wanted.judge(
+                &json!({ "certificates": certificates }),
+                &json!({ "diagnostics": diagnostics }),
+            )
+        };
+        let served = |it, held: Option<&str>| json!({ "secret": "shop/tls", "fingerprint": it, "serial": it, "held": held });
+        let error = |secret| json!({ "severity": "error", "reason": "KeyMismatch", "message": format!("Secret {secret}: no") });
+        let (new, old) = (served("new", None), served("old", None));
+
+        assert_eq!(
+            judge(json!([new]), json!([error("shop/tls")])),
+            Progress::Serves("new".into())
+        );
+        let behind = Progress::Behind("still serves certificate old".into());
+        assert_eq!(
+            judge(json!([new, old]), json!([error("shop/tls-2")])),
+            behind
+        );
+        let held = Progress::Failed("holds it back (KeyMismatch): Secret shop/tls: no".into());
+        assert_eq!(
+            judge(
+                json!([new, served("old", Some("KeyMismatch"))]),
+                json!([error("shop/tls")])
+            ),
+            held
+        );
+        assert!(matches!(
+            judge(json!([]), json!([error("shop/tls")])),
+            Progress::Failed(_)
+        ));
+        let passed = json!({ "secret": "shop/tls", "fingerprint": "new", "passed_through": true });
+        assert!(matches!(
+            judge(json!([passed]), json!([])),
+            Progress::Failed(_)
+        ));
+        assert!(matches!(
+            judge(
+                json!([{ "secret": "shop/copy", "fingerprint": "new" }]),
+                json!([])
+            ),
+            Progress::Behind(_)
+        ));
+    }
+}

@@ -1,0 +1,304 @@
+//! `portcullis check PATH…`: validates manifests as the gateway would, without serving them.
+//!
+//! Exit codes: 0 without errors, 1 with errors, 2 for wrong usage.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use portcullis_base::causes::with_causes;
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::text::printable;
+use portcullis_daemon::app::GeoFiles;
+use portcullis_issuers::acme;
+use portcullis_settings::load::{Inputs, LoadError, Loaded, Notice};
+use portcullis_settings::value::Raw;
+use serde::Serialize;
+
+use super::examine::{Examined, examine};
+use super::output::{Format, Text, Tone, colors, counted, exit_code};
+
+/// Validate manifests and print problems
+#[derive(Debug, Args)]
+pub struct Check {
+    /// Folders or files with manifests and PEM key pairs
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    output: Format,
+    /// Settings file of the gateway
+    #[arg(long, value_name = "FILE")]
+    settings: Option<PathBuf>,
+    /// Name of the IngressClass that the gateway serves
+    #[arg(long, value_name = "NAME")]
+    ingress_class: Option<String>,
+    /// Controller name of the gateway in IngressClasses
+    #[arg(long, value_name = "NAME")]
+    controller_class: Option<String>,
+    /// Namespace of the Secrets that PEM key pairs represent
+    #[arg(long, value_name = "NAMESPACE")]
+    pem_namespace: Option<String>,
+}
+
+struct CheckResult {
+    objects: usize,
+    diagnostics: Vec<Diagnostic>,
+}
+
+impl Check {
+    /// Prints the diagnostics to standard output.
+    ///
+    /// # Errors
+    /// The settings are invalid, or the output cannot be written.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let loaded = self.settings()?;
+        super::mistakes::warn_about_paths(&self.paths);
+        super::mistakes::warn_about_root(&self.paths);
+        let CheckResult {
+            objects,
+            diagnostics,
+        } = check(self.paths, loaded)?;
+        let json = Json {
+            diagnostics: &diagnostics,
+        };
+        self.output
+            .render(&json, |_| text(&diagnostics, objects, colors()))?
+            .print()?;
+        Ok(exit_code(
+            diagnostics.iter().all(|it| it.severity != Severity::Error),
+        ))
+    }
+
+    fn settings(&self) -> Result<Loaded, LoadError> {
+        let flags = [
+            ("ingress-class", &self.ingress_class),
+            ("controller-class", &self.controller_class),
+            ("pem-namespace", &self.pem_namespace),
+        ];
+        let given =
+            |(key, value): (&'static str, &Option<String>)| Some((key, Raw::Text(value.clone()?)));
+        let flags = flags.into_iter().filter_map(given).collect();
+        let inputs = Inputs {
+            flags,
+            file: self.settings.clone(),
+            ..Inputs::default()
+        };
+        inputs.load()
+    }
+}
+
+fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
+    let Loaded { settings, notices } = loaded;
+    let of_files = acme::check_files(&settings).map(|error| {
+        Diagnostic::general(
+            Severity::Error,
+            "",
+            Reason::IssuerUnavailable,
+            with_causes(&error),
+        )
+    });
+    let mut databases = GeoFiles::default();
+    databases.refresh(&settings, None);
+    let of_files: Vec<_> = of_files.chain(databases.diagnostics()).collect();
+    let Examined {
+        objects,
+        diagnostics,
+        ..
+    } = examine(paths, settings)?;
+    let mut diagnostics: Vec<_> = notices
+        .iter()
+        .map(Notice::diagnostic)
+        .chain(of_files)
+        .chain(diagnostics)
+        .collect();
+    diagnostics.sort();
+    Ok(CheckResult {
+        objects,
+        diagnostics,
+    })
+}
+
+#[derive(Serialize)]
+struct Json<'a> {
+    diagnostics: &'a [Diagnostic],
+}
+
+/// Diagnostics by file, sorted by severity, and a summary.
+fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
+    let mut files: BTreeMap<Option<&Path>, Vec<&Diagnostic>> = BTreeMap::new();
+    for diagnostic in diagnostics {
+        files
+            .entry(diagnostic.file.as_ref().map(|file| file.as_path()))
+            .or_default()
+            .push(diagnostic);
+    }
+    let mut text = Text::default();
+    for (file, mut diagnostics) in files {
+        text.line(file.unwrap_or(Path::new("objects")).display());
+        diagnostics.sort_by(|a, b| b.severity.cmp(&a.severity).then_with(|| a.cmp(b)));
+        let rows: Vec<_> = diagnostics
+            .iter()
+            .map(|it| (it, printable(subject(it))))
+            .collect();
+        let width = |text: &dyn Fn(&(&&Diagnostic, String)) -> usize| {
+            rows.iter().map(text).max().unwrap_or(0)
+        };
+        let reasons = width(&|(it, _)| it.reason.as_str().len());
+        let subjects = width(&|(_, subject)| subject.chars().count()).min(MAX_SUBJECT_WIDTH);
+        for (it, subject) in &rows {
+            let (word, tone) = match it.severity {
+                Severity::Error => ("error  ", Tone::Bad),
+                Severity::Warning => ("warning", Tone::Warning),
+                Severity::Info => ("info   ", Tone::Faint),
+            };
+            let reason = it.reason;
+            let space = if subject.is_empty() && subjects == 0 {
+                ""
+            } else {
+                "  "
+            };
+            text.push("  ");
+            text.push_colored(word, tone, colors);
+            text.line(format!(
+                "  {reason:<reasons$}{space}{subject:<subjects$}  {}",
+                it.message
+            ));
+        }
+        text.line("");
+    }
+    let count = |severity| {
+        diagnostics
+            .iter()
+            .filter(|it| it.severity == severity)
+            .count()
+    };
+    let [errors, warnings, infos] = [Severity::Error, Severity::Warning, Severity::Info].map(count);
+    text.line(format!(
+        "{} read, {}, {}, {}",
+        counted(objects, "object"),
+        counted(errors, "error"),
+        counted(warnings, "warning"),
+        counted(infos, "info")
+    ));
+    text
+}
+
+/// Longer subjects shift only their own message.
+const MAX_SUBJECT_WIDTH: usize = 60;
+
+fn subject(diagnostic: &Diagnostic) -> String {
+    let object = diagnostic
+        .object
+        .as_ref()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    match &*diagnostic.field {
+        "" => object,
+        field if object.is_empty() => field.to_owned(),
+        field => format!("{object} {field}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_settings::Settings;
+
+    use super::*;
+
+    #[test]
+    fn text_is_grouped_by_file_and_aligned() {
+        let folder = tempfile::tempdir().unwrap();
+        let ingress = "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {name: web}\nspec:\n  typo: 1\n  \
+                       rules: [{host: a b}, {host: a.test}]\n";
+        std::fs::write(folder.path().join("a.yaml"), ingress).unwrap();
+        std::fs::write(folder.path().join("b.yaml"), "x: [").unwrap();
+        let loaded = Loaded {
+            settings: Settings::default(),
+            notices: Vec::new(),
+        };
+        let found = check(vec![folder.path().into()], loaded).unwrap();
+        let text = text(&found.diagnostics, found.objects, false);
+        let expected = "\
+DIR/a.yaml
+  error    InvalidHost   Ingress default/web spec.rules[0].host        \"a b\": the host name has an invalid character: only letters, digits, '-', '_' and '.' are allowed
+  warning  EmptyRule     Ingress default/web spec.rules[1].http.paths  The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend.
+  warning  UnknownField  Ingress default/web spec.typo                 unknown field, which is ignored; expected one of ingressClassName, defaultBackend, tls, rules
+
+DIR/b.yaml
+  error    InvalidYaml  line 1: invalid YAML: check indentation, quotes and tabs
+
+1 object read, 2 errors, 2 warnings, 0 infos
+";
+        assert_eq!(
+            text.replace(&folder.path().display().to_string(), "DIR"),
+            expected
+        );
+    }
+
+    #[test]
+    fn reports_an_invalid_key_once_with_its_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let pair = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
+        std::fs::write(folder.path().join("a.crt"), pair.cert.pem()).unwrap();
+        std::fs::write(folder.path().join("a.key"), "no key").unwrap();
+        let loaded = Loaded {
+            settings: Settings::default(),
+            notices: Vec::new(),
+        };
+        let found = check(vec![folder.path().into()], loaded).unwrap();
+        let [diagnostic] = &found.diagnostics[..] else {
+            panic!("{:?}", found.diagnostics)
+        };
+        assert_eq!(
+            diagnostic.file.as_deref(),
+            Some(&folder.path().join("a.key"))
+        );
+        assert_eq!(diagnostic.reason.as_str(), "KeyMissing");
+    }
+
+    #[test]
+    fn reports_an_invalid_file_of_dns_providers() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("providers");
+        let messages = || {
+            let settings = Settings {
+                acme_dns: Some(file.clone()),
+                ..Settings::default()
+            };
+            let found = check(
+                vec![folder.path().into()],
+                Loaded {
+                    settings,
+                    notices: Vec::new(),
+                },
+            )
+            .unwrap();
+            found
+                .diagnostics
+                .into_iter()
+                .map(|it| it.message)
+                .collect::<String>()
+        };
+        assert!(!messages().contains("acme-dns"));
+        std::fs::write(&file, "- timeout: 30s").unwrap();
+        assert!(messages().contains("expected seconds"), "{}", messages());
+    }
+
+    #[test]
+    fn exit_code_is_1_with_errors() {
+        let folder = tempfile::tempdir().unwrap();
+        let check = || Check {
+            paths: vec![folder.path().into()],
+            output: Format::Json,
+            settings: None,
+            ingress_class: None,
+            controller_class: None,
+            pem_namespace: None,
+        };
+        assert_eq!(check().run().unwrap(), ExitCode::SUCCESS);
+        std::fs::write(folder.path().join("a.yaml"), "x: [").unwrap();
+        assert_eq!(check().run().unwrap(), ExitCode::FAILURE);
+    }
+}

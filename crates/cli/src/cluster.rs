@@ -1,0 +1,202 @@
+//! Asks the replicas of a gateway in a cluster, through port-forwarding (`docs/adr/0073-a-kubectl-plugin.md`).
+
+mod aspects;
+pub mod comparison;
+pub mod pods;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::Args;
+use portcullis_daemon::runtime;
+use portcullis_kube::{Api, ApiError, Overrides, connect_as_user};
+use portcullis_settings::value::parse_duration_up_to;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+use tokio::time::timeout;
+
+use self::pods::Replica;
+use super::admin::{AdminError, exchange, reply_of};
+
+/// Replicas that are asked at the same time.
+pub const CONCURRENT: usize = 16;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Args, Clone, Default)]
+#[command(next_help_heading = "Options for a cluster")]
+pub struct ClusterArgs {
+    /// Ask all replicas in the cluster of the kubeconfig, or in the named one; the flags below imply it
+    #[arg(long, value_name = "NAME", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    #[arg(overrides_with = "cluster")]
+    cluster: Option<String>,
+    /// Namespace of the gateway's pods [default: any]
+    #[arg(short, long, value_name = "NAME")]
+    pub namespace: Option<String>,
+    #[arg(short = 'A', long, hide = true, conflicts_with = "namespace")]
+    all_namespaces: bool,
+    /// Labels of the gateway's pods, if the cluster has several gateways
+    #[arg(short = 'l', long, value_name = "LABELS")]
+    selector: Option<String>,
+    /// Kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// Context of the kubeconfig. These flags of kubectl also work: --as, --as-group, --user, --token, --server,
+    /// --certificate-authority, --insecure-skip-tls-verify
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
+    /// Time for the answer of a replica [default: 10s]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    request_timeout: Option<Duration>,
+    #[arg(long = "as", hide = true)]
+    as_user: Option<String>,
+    #[arg(long, hide = true)]
+    as_group: Vec<String>,
+    #[arg(long, hide = true)]
+    user: Option<String>,
+    #[arg(long, hide = true)]
+    token: Option<String>,
+    #[arg(short, long, hide = true)]
+    server: Option<http::Uri>,
+    #[arg(long, hide = true)]
+    certificate_authority: Option<PathBuf>,
+    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    insecure_skip_tls_verify: Option<bool>,
+}
+
+/// Hides the token.
+impl std::fmt::Debug for ClusterArgs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ClusterArgs").finish_non_exhaustive()
+    }
+}
+
+impl ClusterArgs {
+    pub fn is_used(&self) -> bool {
+        let names = [
+            &self.cluster,
+            &self.namespace,
+            &self.selector,
+            &self.context,
+            &self.as_user,
+            &self.user,
+        ];
+        names.iter().any(|it| it.is_some())
+            || self.all_namespaces
+            || self.kubeconfig.is_some()
+            || self.server.is_some()
+    }
+}
+
+pub fn duration(text: &str) -> Result<Duration, &'static str> {
+    parse_duration_up_to(text, Duration::from_secs(7 * 24 * 3600))
+        .ok_or("expected a duration such as 30s or 2m")
+}
+
+pub struct Cluster {
+    runtime: Runtime,
+    pub api: Api,
+    /// Of the gateway's pods.
+    pub namespace: Option<String>,
+    selector: Option<String>,
+    timeout: Duration,
+}
+
+/// Why a replica has not answered.
+pub type Silence = String;
+
+impl Cluster {
+    pub fn connect(args: &ClusterArgs) -> anyhow::Result<Self> {
+        let args = args.clone();
+        let overrides = Overrides {
+            kubeconfig: args.kubeconfig,
+            context: args.context,
+            cluster: args.cluster.filter(|name| !name.is_empty()),
+            user: args.user,
+            server: args.server,
+            token: args.token,
+            certificate_authority: args.certificate_authority,
+            skips_verification: args.insecure_skip_tls_verify == Some(true),
+            impersonated_user: args.as_user,
+            impersonated_groups: args.as_group,
+        };
+        let runtime = runtime::current_thread()?;
+        let api = runtime.block_on(connect_as_user(overrides))?;
+        // For kubectl, 0 means no limit.
+        let timeout =
+            args.request_timeout.map_or(
+                TIMEOUT,
+                |time| if time.is_zero() { Duration::MAX } else { time },
+            );
+        Ok(Self {
+            runtime,
+            api,
+            namespace: args.namespace,
+            selector: args.selector,
+            timeout,
+        })
+    }
+
+    pub fn run<T>(&self, task: impl Future<Output = T>) -> T {
+        self.runtime.block_on(task)
+    }
+
+    /// The JSON document at `path` of the admin port of `replica`.
+    ///
+    /// # Errors
+    /// No replica can answer, because a permission is missing or an argument is invalid.
+    pub async fn get(
+        &self,
+        replica: &Replica,
+        path: &str,
+    ) -> anyhow::Result<Result<Value, Silence>> {
+        if let Some(phase) = &replica.not_running {
+            return Ok(Err(format!("the pod is {phase}")));
+        }
+        let attempt = async || {
+            let (stream, failure) = self
+                .api
+                .forward_port(&replica.pod, replica.admin_port)
+                .await?;
+            tokio::select! {
+                biased;
+                Some(failure) = failure => Err(Failure::Port(failure)),
+                reply = exchange(stream, "localhost", path) => reply.map_err(Failure::Port),
+            }
+        };
+        Ok(
+            match timeout(self.timeout, reply_of(Some(&replica.pod.name), attempt)).await {
+                Ok(Ok(Some(reply))) => match reply.json("") {
+                    Ok(answer) => Ok(answer),
+                    Err(AdminError::Answer { problem, .. }) => {
+                        Err(format!("unexpected response: {problem}"))
+                    }
+                    Err(usage) => bail!(usage),
+                },
+                Ok(Ok(None)) => Err("another pod answers on its admin port".into()),
+                Ok(Err(Failure::Api(ApiError::Refused {
+                    code: 403, message, ..
+                }))) => bail!(
+                    "this command requires the verbs get and create on pods/portforward in namespace {}: {message}",
+                    replica.pod.namespace
+                ),
+                Ok(Err(Failure::Api(error))) => Err(error.to_string()),
+                Ok(Err(Failure::Port(error))) => {
+                    Err(format!("port {}: {error}", replica.admin_port))
+                }
+                Err(_) => Err(format!("no response within {:?}", self.timeout)),
+            },
+        )
+    }
+}
+
+enum Failure {
+    Api(ApiError),
+    Port(String),
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        Self::Api(error)
+    }
+}

@@ -1,0 +1,396 @@
+//! The answers of all replicas: one that stands for them, and the replicas that differ from it or are silent.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde_json::{Value, json};
+
+pub use super::aspects::Aspect;
+use super::aspects::Facts;
+use super::pods::Replica;
+use super::{CONCURRENT, Cluster, Silence};
+use crate::fields::{list, number, string};
+use crate::output::{Text, Tone, colors};
+use crate::table::{Cell, Table};
+
+/// Replicas that differ are asked again after this time, because a change may be on its way.
+const SETTLE: Duration = Duration::from_secs(1);
+/// Differences that are printed for one replica.
+const MAX_SHOWN: usize = 5;
+
+pub struct Comparison {
+    aspect: Aspect,
+    replicas: Vec<(Replica, Result<Answer, Silence>)>,
+}
+
+struct Answer {
+    document: Value,
+    status: Value,
+    facts: Facts,
+    /// The starts of validity of its certificates from Secrets, the latest first.
+    issued: Vec<String>,
+}
+
+impl Answer {
+    async fn of(
+        cluster: &Cluster,
+        replica: &Replica,
+        path: &str,
+        aspect: Aspect,
+    ) -> anyhow::Result<Result<Self, Silence>> {
+        let certificates = async {
+            let is_wanted = aspect.includes_certificates();
+            if is_wanted {
+                cluster.get(replica, "/api/v1/certificates").await
+            } else {
+                Ok(Ok(Value::Null))
+            }
+        };
+        let all = tokio::try_join!(
+            cluster.get(replica, path),
+            cluster.get(replica, "/api/v1/status"),
+            certificates
+        )?;
+        Ok(match all {
+            (Ok(document), Ok(status), Ok(certificates)) => {
+                Ok(Self::new(aspect, document, status, &certificates))
+            }
+            (Err(silence), ..) | (_, Err(silence), _) | (.., Err(silence)) => Err(silence),
+        })
+    }
+
+    fn new(aspect: Aspect, document: Value, status: Value, certificates: &Value) -> Self {
+        let mut facts = Facts::new();
+        aspect.add_facts(&document, &mut facts);
+        Aspect::Certificates.add_facts(certificates, &mut facts);
+        let all = list(&document, "certificates")
+            .iter()
+            .chain(list(certificates, "certificates"));
+        let mut issued: Vec<String> = all
+            .filter(|it| it["secret"].is_string())
+            .map(|it| string(it, "not_before").into())
+            .collect();
+        issued.sort_unstable_by(|a, b| b.cmp(a));
+        Self {
+            document,
+            status,
+            facts,
+            issued,
+        }
+    }
+
+    /// The error of a watch, which keeps changes from the replica.
+    fn source_error(&self) -> Option<&str> {
+        list(&self.status, "sources")
+            .iter()
+            .find_map(|source| source["last_error"].as_str())
+    }
+
+    fn differences(&self, reference: &Self) -> Vec<String> {
+        let only_there = reference
+            .facts
+            .keys()
+            .filter(|subject| !self.facts.contains_key(*subject));
+        let describe = |answer: &Self, subject| match answer.facts.get(subject) {
+            Some(statements) => statements
+                .iter()
+                .map(String::as_str)
+                .collect::<Vec<_>>()
+                .join(", "),
+            None => "none".into(),
+        };
+        let differing = self
+            .facts
+            .keys()
+            .chain(only_there)
+            .filter(|it| self.facts.get(*it) != reference.facts.get(*it));
+        differing
+            .map(|it| {
+                format!(
+                    "{it}: {} instead of {}",
+                    describe(self, it),
+                    describe(reference, it)
+                )
+            })
+            .collect()
+    }
+}
+
+impl Comparison {
+    pub fn of(cluster: &Cluster, path: &str, aspect: Aspect) -> anyhow::Result<Self> {
+        let ask = async || {
+            let answers = stream::iter(cluster.replicas().await?).map(async |replica| {
+                Answer::of(cluster, &replica, path, aspect)
+                    .await
+                    .map(|answer| (replica, answer))
+            });
+            anyhow::Ok(Self {
+                aspect,
+                replicas: answers.buffered(CONCURRENT).try_collect().await?,
+            })
+        };
+        cluster.run(async {
+            let first = ask().await?;
+            if first.agrees() || first.answered().count() < first.replicas.len() {
+                return Ok(first);
+            }
+            tokio::time::sleep(SETTLE).await;
+            ask().await
+        })
+    }
+
+    pub fn agrees(&self) -> bool {
+        let first = self.answered().next().map(|(_, answer)| &answer.facts);
+        self.replicas
+            .iter()
+            .all(|(_, answer)| answer.as_ref().is_ok_and(|it| Some(&it.facts) == first))
+    }
+
+    pub fn answers(&self) -> impl Iterator<Item = &Value> {
+        self.answered().map(|(_, answer)| &answer.document)
+    }
+
+    pub fn json(&self) -> Value {
+        let reference = self.reference().map(|(_, answer)| answer);
+        let replicas = self.replicas.iter().map(|(replica, answer)| {
+            let (
+                Replica {
+                    pod,
+                    node,
+                    is_ready,
+                    ..
+                },
+                mut row,
+            ) = (replica, serde_json::Map::new());
+            let mut add = |key: &str, value: Value| row.insert(key.into(), value);
+            add("pod", json!(*pod.name));
+            add("namespace", json!(*pod.namespace));
+            add("node", json!(node));
+            add("ready", json!(is_ready));
+            match answer {
+                Ok(answer) => {
+                    add(
+                        "differences",
+                        json!(reference.map(|it| answer.differences(it))),
+                    );
+                    add("answer", answer.document.clone())
+                }
+                Err(silence) => add("error", json!(silence)),
+            };
+            row
+        });
+        json!({ "agree": self.agrees(), "replicas": replicas.collect::<Vec<_>>() })
+    }
+
+    pub fn text(&self, table: &dyn Fn(&Value) -> Text) -> Text {
+        let mut text = Text::default();
+        let reference = self.reference();
+        if let Some((shown, answer)) = reference {
+            let mut merged = answer.document.clone();
+            let others = self.answered().filter(|(replica, _)| *replica != shown);
+            others.for_each(|(_, other)| self.aspect.merge(&mut merged, &other.document));
+            text = table(&merged);
+            text.line("");
+        }
+        let is_fine = self.agrees()
+            && self
+                .answered()
+                .all(|(_, answer)| answer.source_error().is_none());
+        match self.replicas.len() {
+            _ if !is_fine || self.aspect == Aspect::Status => text.append(&self.table(reference)),
+            1 => text.line("The gateway has 1 replica."),
+            count => text.line(format_args!("All {count} replicas agree.")),
+        }
+        text
+    }
+
+    fn table(&self, reference: Option<(&Replica, &Answer)>) -> Text {
+        let mut table = Table::new(["REPLICA", "NODE", "STATE", "DETAILS"]);
+        for (replica, answer) in &self.replicas {
+            let (state, details) = match (answer, reference) {
+                (Ok(answer), Some((shown, reference))) => {
+                    self.describe(answer, reference, replica == shown)
+                }
+                (Err(silence), _) => (Cell::new("silent", Tone::Bad), vec![silence.clone()]),
+                (Ok(_), None) => continue,
+            };
+            let mut details = details.into_iter();
+            let first = details.next().unwrap_or_default();
+            table.add([
+                replica.pod.to_string().into(),
+                (&replica.node).into(),
+                state,
+                first.into(),
+            ]);
+            details.for_each(|line| table.add(["".into(), "".into(), "".into(), line.into()]));
+        }
+        table.render(colors())
+    }
+
+    fn describe(&self, answer: &Answer, reference: &Answer, is_shown: bool) -> (Cell, Vec<String>) {
+        let mut details = answer.differences(reference);
+        let state = match details.len() {
+            _ if is_shown => "shown".into(),
+            0 => Cell::new("agrees", Tone::Good),
+            _ => Cell::new("differs", Tone::Bad),
+        };
+        let more = details.drain(MAX_SHOWN.min(details.len())..).count();
+        details.extend((more > 0).then(|| format!("{more} more differences are in --output json")));
+        details.extend(
+            answer
+                .source_error()
+                .map(|error| format!("it misses changes: {error}")),
+        );
+        details.extend(
+            answer.status["not_ready_because"]
+                .as_str()
+                .map(|why| format!("not ready: {why}")),
+        );
+        if self.aspect == Aspect::Status {
+            let status = &answer.status;
+            let role = if answer.status["leader"] == true {
+                ", leader"
+            } else {
+                ""
+            };
+            details.push(format!(
+                "version {}, {} requests{role}",
+                string(status, "version"),
+                number(status, "requests")
+            ));
+        }
+        (state, details)
+    }
+
+    /// The replica that is most probably right: its watches work, most others agree, it has the newest certificates, and it
+    /// holds the Lease.
+    fn reference(&self) -> Option<(&Replica, &Answer)> {
+        self.answered().rev().max_by_key(|(_, answer)| {
+            let agreeing = self
+                .answered()
+                .filter(|(_, other)| other.facts == answer.facts)
+                .count();
+            (
+                answer.status["ready"] == true,
+                answer.source_error().is_none(),
+                agreeing,
+                &answer.issued,
+                answer.status["leader"] == true,
+            )
+        })
+    }
+
+    fn answered(&self) -> impl DoubleEndedIterator<Item = (&Replica, &Answer)> {
+        self.replicas
+            .iter()
+            .filter_map(|(replica, answer)| Some((replica, answer.as_ref().ok()?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Replicas with their problems, the serial number that they serve, and their status.
+    fn compare(all: &[Option<(Value, &str, Value)>]) -> (bool, String) {
+        let replicas = all.iter().zip('a'..).map(|(it, name)| {
+            let container = json!({ "image": "portcullis", "args": ["serve"] });
+            let pod = json!({ "metadata": { "namespace": "edge", "name": name }, "spec": { "containers": [container] } });
+            let replica = Replica::of(&pod).unwrap();
+            let answer = it.clone().map(|(diagnostics, serial, status)| {
+                let served = json!({ "certificates": [{ "secret": "shop/tls", "serial": serial, "not_before": serial }, { "serial": name }] });
+                Answer::new(Aspect::Problems, json!({ "diagnostics": diagnostics }), status, &served)
+            });
+            (replica, answer.ok_or_else(|| "no response".into()))
+        });
+        let comparison = Comparison {
+            aspect: Aspect::Problems,
+            replicas: replicas.collect(),
+        };
+        let reasons = |answer: &Value| {
+            list(answer, "diagnostics")
+                .iter()
+                .map(|it| string(it, "reason"))
+                .collect()
+        };
+        (
+            comparison.agrees(),
+            comparison
+                .text(&reasons)
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" "),
+        )
+    }
+
+    #[test]
+    fn the_majority_is_shown_and_the_others_are_named() {
+        let serving = |serial| Some((json!([]), serial, json!({})));
+        assert_eq!(
+            compare(&[serving("02"), serving("02")]),
+            (true, "All 2 replicas agree.".into())
+        );
+        let (agrees, text) = compare(&[serving("01"), serving("02"), None, serving("02")]);
+        assert!(
+            !agrees && text.contains("edge/a differs Secret shop/tls: serial 01"),
+            "{text}"
+        );
+        assert!(
+            text.ends_with("edge/b shown edge/c silent no response edge/d agrees"),
+            "{text}"
+        );
+        assert!(!compare(&[None]).0);
+    }
+
+    #[test]
+    fn a_replica_with_working_watches_is_right() {
+        let cut_off = Some((
+            json!([]),
+            "01",
+            json!({ "sources": [{ "last_error": "timed out" }] }),
+        ));
+        let (_, text) = compare(&[cut_off.clone(), cut_off, Some((json!([]), "02", json!({})))]);
+        assert!(
+            text.ends_with("it misses changes: timed out edge/c shown"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn of_two_replicas_the_one_with_the_newer_certificate_is_right() {
+        let (_, text) = compare(&[
+            Some((json!([]), "01", json!({ "leader": true }))),
+            Some((json!([]), "02", json!({}))),
+        ]);
+        assert!(text.ends_with("edge/b shown"), "{text}");
+    }
+
+    #[test]
+    fn problems_of_any_replica_are_listed_once() {
+        let with = |reasons: &[&str]| {
+            Some((
+                reasons.iter().map(|it| json!({ "reason": it })).collect(),
+                "01",
+                json!({}),
+            ))
+        };
+        let all = compare(&[
+            with(&["SeenLate"]),
+            with(&["SeenLate", "AddressNotPublished"]),
+        ]);
+        assert_eq!(
+            all,
+            (
+                true,
+                "SeenLate AddressNotPublished All 2 replicas agree.".into()
+            )
+        );
+        let (agrees, text) = compare(&[with(&[]), with(&["MemoryLimit"])]);
+        assert!(
+            !agrees
+                && text.starts_with("MemoryLimit")
+                && text.ends_with("MemoryLimit instead of none"),
+            "{text}"
+        );
+    }
+}

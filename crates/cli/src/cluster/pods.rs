@@ -1,0 +1,222 @@
+//! Finds the pods of a gateway. Values of the chart can change any name and label, so their containers decide.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{anyhow, bail};
+use portcullis_base::names::object::ObjectName;
+use portcullis_kube::{ApiError, Collection};
+use serde_json::Value;
+
+use super::Cluster;
+use crate::admin::PORT;
+use crate::arguments::CONTROLLER;
+use crate::fields::{list, string};
+
+/// The manifests and the chart set at least one of these.
+const LABELS: [&str; 2] = [
+    "app.kubernetes.io/name=portcullis",
+    "app.kubernetes.io/component=controller",
+];
+const INSTANCE: &str = "app.kubernetes.io/instance";
+/// Searched after that of the context, for a user who may not list the pods of all namespaces.
+const USUAL_NAMESPACES: [&str; 2] = ["portcullis", "ingress-nginx"];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replica {
+    pub pod: ObjectName,
+    pub node: String,
+    pub is_ready: bool,
+    /// The phase of the pod, unless it runs.
+    pub not_running: Option<String>,
+    pub admin_port: u16,
+    /// The Helm release. Empty without one.
+    instance: String,
+}
+
+impl Cluster {
+    /// The pods of the only gateway, except those that terminate or have ended. Sorted by name.
+    pub async fn replicas(&self) -> anyhow::Result<Vec<Replica>> {
+        let found = match (self.list(self.namespace.as_deref()).await, &self.namespace) {
+            (Err(ApiError::Refused { code: 403, message, .. }), Some(namespace)) => {
+                bail!("this command requires the verb list on pods in namespace {namespace}: {message}")
+            }
+            (Err(ApiError::Refused { code: 403, message, .. }), None) => self.guess().await.ok_or_else(|| {
+                anyhow!("this command requires the verb list on pods; name the gateway's namespace with -n: {message}")
+            })?,
+            (found, _) => found?,
+        };
+        let gateways: BTreeSet<_> = found.iter().map(Replica::flags).collect();
+        match gateways.len() {
+            1 => Ok(found),
+            0 => bail!(
+                "no pod of a gateway was found in {}: check the context, or select the pods with -n NAMESPACE and -l LABELS",
+                self.namespace
+                    .as_ref()
+                    .map_or("the cluster".into(), |name| format!("namespace {name}"))
+            ),
+            _ => bail!(
+                "the cluster has several gateways: select one with {}. With certs wait, also write the Secret as NAMESPACE/NAME",
+                Vec::from_iter(gateways).join(", or ")
+            ),
+        }
+    }
+
+    async fn guess(&self) -> Option<Vec<Replica>> {
+        for namespace in [self.api.client().default_namespace()]
+            .into_iter()
+            .chain(USUAL_NAMESPACES)
+        {
+            if let Ok(found @ [_, ..]) = self.list(Some(namespace)).await.as_deref() {
+                return Some(found.to_vec());
+            }
+        }
+        None
+    }
+
+    async fn list(&self, namespace: Option<&str>) -> Result<Vec<Replica>, ApiError> {
+        let mut found = BTreeMap::new();
+        for labels in self
+            .selector
+            .as_deref()
+            .map_or(LABELS.to_vec(), |selector| vec![selector])
+        {
+            let pods = Collection::new(&["v1"], "pods").with_labels(labels);
+            let pods = namespace.into_iter().fold(pods, Collection::in_namespace);
+            let page: Value = serde_json::from_slice(&self.api.get(&pods.path(&[])).await?)
+                .map_err(|_| ApiError::Unreadable)?;
+            found.extend(
+                list(&page, "items")
+                    .iter()
+                    .filter_map(Replica::of)
+                    .map(|it| (it.pod.clone(), it)),
+            );
+        }
+        Ok(found.into_values().collect())
+    }
+}
+
+impl Replica {
+    pub(super) fn of(pod: &Value) -> Option<Self> {
+        let (metadata, status, phase) = (
+            &pod["metadata"],
+            &pod["status"],
+            string(&pod["status"], "phase"),
+        );
+        if metadata["deletionTimestamp"].is_string() || matches!(phase, "Succeeded" | "Failed") {
+            return None;
+        }
+        let container = list(&pod["spec"], "containers")
+            .iter()
+            .find(|it| is_gateway(it))?;
+        Some(Self {
+            pod: ObjectName::new(string(metadata, "namespace"), string(metadata, "name")),
+            node: string(&pod["spec"], "nodeName").into(),
+            is_ready: list(status, "conditions")
+                .iter()
+                .any(|it| it["type"] == "Ready" && it["status"] == "True"),
+            not_running: (phase != "Running").then(|| phase.into()),
+            admin_port: admin_port(container).unwrap_or(PORT),
+            instance: string(&metadata["labels"], INSTANCE).into(),
+        })
+    }
+
+    /// The flags that select its gateway.
+    fn flags(&self) -> String {
+        match self.instance.as_str() {
+            "" => format!("-n {} -l '!{INSTANCE}'", self.pod.namespace),
+            instance => format!("-n {} -l {INSTANCE}={instance}", self.pod.namespace),
+        }
+    }
+}
+
+fn arguments(container: &Value) -> Vec<&str> {
+    list(container, "command")
+        .iter()
+        .chain(list(container, "args"))
+        .filter_map(Value::as_str)
+        .collect()
+}
+
+fn is_gateway(container: &Value) -> bool {
+    let arguments = arguments(container);
+    let is_our_image = string(container, "image").contains("portcullis");
+    match arguments.as_slice() {
+        ["serve", ..] => is_our_image || arguments.contains(&"--source=kubernetes"),
+        [program, "serve", ..] => program.ends_with("portcullis"),
+        [CONTROLLER, ..] => is_our_image,
+        _ => false,
+    }
+}
+
+fn admin_port(container: &Value) -> Option<u16> {
+    let words: Vec<_> = arguments(container)
+        .into_iter()
+        .flat_map(|word| word.splitn(2, '='))
+        .collect();
+    let flag = words.windows(2).rev().find_map(|pair| match pair {
+        ["--admin-port" | "--healthz-port", port] => port.parse().ok(),
+        _ => None,
+    });
+    let named = |key, name: &str| list(container, key).iter().find(|it| it["name"] == name);
+    flag.or_else(|| {
+        string(named("env", "PORTCULLIS_ADMIN_PORT")?, "value")
+            .parse()
+            .ok()
+    })
+    .or_else(|| {
+        named("ports", "admin")?["containerPort"]
+            .as_u64()?
+            .try_into()
+            .ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn port(container: &Value) -> Option<u16> {
+        let sidecar = json!({ "image": "other", "args": ["serve", "--admin-port=1"] });
+        let pod = json!({ "spec": { "containers": [sidecar, container] }, "status": { "phase": "Running" } });
+        Replica::of(&pod).map(|it| it.admin_port)
+    }
+
+    #[test]
+    fn gateways_are_recognized_by_their_container() {
+        let ports = json!([{ "name": "admin", "containerPort": 9002 }]);
+        for (container, expected) in [
+            (
+                json!({ "image": "edge:1", "args": ["serve", "--source=kubernetes"] }),
+                Some(10254),
+            ),
+            (
+                json!({ "image": "portcullis", "args": ["serve", "--admin-port=1", "--admin-port", "9000"] }),
+                Some(9000),
+            ),
+            (
+                json!({ "image": "portcullis", "args": [CONTROLLER, "--healthz-port=9001"] }),
+                Some(9001),
+            ),
+            (
+                json!({ "command": ["/usr/bin/portcullis"], "args": ["serve"], "ports": ports }),
+                Some(9002),
+            ),
+            (
+                json!({ "image": "ingress-nginx/controller", "args": [CONTROLLER] }),
+                None,
+            ),
+            (
+                json!({ "image": "portcullis", "args": ["ca", "serve", "--source=kubernetes"] }),
+                None,
+            ),
+            (
+                json!({ "image": "portcullis", "args": ["tickets", "rotate"] }),
+                None,
+            ),
+        ] {
+            assert_eq!(port(&container), expected, "{container}");
+        }
+    }
+}

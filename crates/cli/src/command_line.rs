@@ -1,0 +1,145 @@
+//! Parses the command line and runs its command.
+
+#[cfg(test)]
+mod reference;
+
+use std::process::ExitCode;
+
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use portcullis_telemetry::version;
+
+use super::arguments::{arguments, is_plugin};
+use super::output::{WRONG_USAGE, print_error, wrong_usage};
+use super::{
+    ca, certs, check, diff, explain, generation, hosts, manual, migrate, mistakes, own_container,
+    policy, problems, proxy, restart, serve, status, tickets, trust,
+};
+use crate::demo_command as demo;
+
+/// A TLS ingress gateway with dynamic certificates
+#[derive(Parser)]
+#[command(
+    name = "portcullis",
+    version = version::full(),
+    bin_name = "portcullis",
+    after_help = "Examples:
+  portcullis proxy app.localhost 3000    HTTPS for your server on port 3000
+  portcullis serve site --local-ca       the manifests in the folder site"
+)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    Proxy(proxy::ProxyArgs),
+    Trust(trust::TrustArgs),
+    Serve(Box<serve::Serve>),
+    // Older supervisors start this program with the old name.
+    #[command(hide = true, alias = "worker")]
+    Generation(Box<generation::GenerationArgs>),
+    Demo(demo::Demo),
+    Check(check::Check),
+    Diff(diff::DiffArgs),
+    Migrate(Box<migrate::MigrateArgs>),
+    /// Compile, evaluate and explain mTLS policies
+    Policy(policy::PolicyArgs),
+    /// Run and inspect the workload CA
+    Ca(ca::CaArgs),
+    Certs(certs::CertsArgs),
+    Hosts(hosts::HostsArgs),
+    Problems(problems::ProblemsArgs),
+    Explain(explain::ExplainArgs),
+    Status(status::StatusArgs),
+    Restart(restart::RestartArgs),
+    Tickets(tickets::TicketsArgs),
+    Completions(manual::CompletionsArgs),
+    Man(manual::ManArgs),
+}
+
+/// Help would print the values of variables without escapes.
+fn without_values_of_variables(command: clap::Command) -> clap::Command {
+    let hide = |arg: clap::Arg| {
+        if arg.get_env().is_some() {
+            arg.hide_env_values(true)
+        } else {
+            arg
+        }
+    };
+    command
+        .mut_args(hide)
+        .mut_subcommands(without_values_of_variables)
+}
+
+fn parse() -> Result<Command, ExitCode> {
+    let arguments = arguments();
+    if let Some(advice) = super::arguments::misuse_of_plugin(&arguments) {
+        return Err(wrong_usage(advice));
+    }
+    let mut definition =
+        own_container::with_defaults(without_values_of_variables(Cli::command()), &arguments);
+    if is_plugin(&arguments) {
+        definition = definition.bin_name("kubectl portcullis");
+    }
+    let matches = definition.try_get_matches_from_mut(&arguments);
+    let error = match matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches)) {
+        Ok(cli) => return Ok(cli.command),
+        Err(error) => error,
+    };
+    if let Some(advice) = mistakes::single_dash(&definition, &arguments) {
+        return Err(wrong_usage(advice));
+    }
+    if !error.use_stderr() {
+        // Help or the version. The reader may exit early.
+        let _ = error.print();
+        return Err(ExitCode::SUCCESS);
+    }
+    let advice = mistakes::about_arguments(&error, &definition, &arguments);
+    mistakes::describe(error, advice).print_to_stderr();
+    Err(ExitCode::from(WRONG_USAGE))
+}
+
+pub fn run() -> ExitCode {
+    // The command still runs after a failure, because most of its work does not depend on this.
+    if let Err(error) = portcullis_net::secure_execution::undo_side_effects() {
+        print_error(&anyhow::Error::new(error).context(
+            "cannot use the file capability of the program, so TMPDIR is ignored: mount /proc, and allow the \
+             system calls capset and prctl",
+        ));
+    }
+
+    let command = match parse() {
+        Ok(command) => command,
+        Err(code) => return code,
+    };
+    // The supervisor does not use TLS, and saves the memory.
+    if !matches!(command, Command::Serve(_)) {
+        portcullis_certs::crypto::install_provider();
+    }
+    let result = match command {
+        Command::Proxy(args) => args.run(),
+        Command::Trust(args) => args.run(),
+        Command::Serve(args) => args.run(),
+        Command::Generation(args) => args.run(),
+        Command::Demo(args) => args.run(),
+        Command::Check(args) => args.run(),
+        Command::Diff(args) => args.run(),
+        Command::Migrate(args) => args.run(),
+        Command::Policy(args) => args.run(),
+        Command::Ca(args) => args.run(),
+        Command::Certs(args) => args.run(),
+        Command::Hosts(args) => args.run(),
+        Command::Problems(args) => args.run(),
+        Command::Explain(args) => args.run(),
+        Command::Status(args) => args.run(),
+        Command::Restart(args) => args.run(),
+        Command::Tickets(args) => args.run(),
+        Command::Completions(args) => args.run(&Cli::command()),
+        Command::Man(args) => args.run(Cli::command()),
+    };
+    result.unwrap_or_else(|error| {
+        print_error(&error);
+        ExitCode::FAILURE
+    })
+}

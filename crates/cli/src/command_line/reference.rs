@@ -1,0 +1,200 @@
+//! Generates `docs/commands.md`.
+
+use std::path::Path;
+
+use clap::{Arg, Command, CommandFactory};
+use portcullis_base::text::wrap_markdown;
+use portcullis_settings::flags::FLAGS;
+
+use super::Cli;
+
+const INTRODUCTION: &str = "# Commands
+
+<!-- Generated from the definitions in crates/cli/src by `cargo xtask generate pages`. -->
+
+`portcullis COMMAND --help` prints the same in a terminal. Unless a command says otherwise, it exits with 0 on success, 1 on an error and 2 on wrong usage. Control characters in names, files and responses are printed as escapes, such as `\\u{1b}`.
+
+| command | purpose |
+|---|---|
+";
+
+/// The visible commands below `command`, depth first, with their full names.
+fn commands<'a>(command: &'a Command, name: &str) -> Vec<(String, &'a Command)> {
+    let visible = command
+        .get_subcommands()
+        .filter(|it| !it.is_hide_set() && it.get_name() != "help");
+    let with_children = |child: &'a Command| {
+        let name = format!("{name} {}", child.get_name()).trim().to_owned();
+        let children = commands(child, &name);
+        [(name, child)].into_iter().chain(children)
+    };
+    visible.flat_map(with_children).collect()
+}
+
+fn markdown() -> String {
+    let mut root = Cli::command();
+    root.build();
+    let all = commands(&root, "");
+    let mut page = INTRODUCTION.to_owned();
+    for (name, command) in &all {
+        let purpose = cell(command.get_about());
+        page += &format!(
+            "| [`{name}`](#{}) | {} |\n",
+            name.replace(' ', "-"),
+            purpose.trim_end_matches('.')
+        );
+    }
+    all.iter()
+        .for_each(|(name, command)| page += &section(name, command));
+    page
+}
+
+fn section(name: &str, command: &Command) -> String {
+    let is_nested = name.contains(' ');
+    let about = command
+        .get_long_about()
+        .or(command.get_about())
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let about: Vec<_> = about
+        .split("\n\n")
+        .map(|it| format!("{}.", it.trim_end_matches('.')))
+        .collect();
+    let usage = command
+        .clone()
+        .render_usage()
+        .to_string()
+        .replace("Usage:", "");
+    let examples = command
+        .get_after_help()
+        .map(|it| format!("\n{it}").replace("Examples:\n", ""))
+        .unwrap_or_default();
+    let usage: Vec<_> = usage
+        .lines()
+        .chain(examples.lines())
+        .map(str::trim)
+        .collect();
+    let mut text = format!(
+        "\n{} {name}\n\n{}\n```text\n{}\n```\n",
+        if is_nested { "###" } else { "##" },
+        wrap_markdown(&about.join("\n\n")),
+        usage.join("\n")
+    );
+    // Global flags stand with the parent.
+    let is_listed = |arg: &&Arg| {
+        !(arg.is_hide_set()
+            || ["help", "version"].contains(&arg.get_id().as_str())
+            || is_nested && arg.is_global_set())
+    };
+    let rows: String = command
+        .get_arguments()
+        .filter(is_listed)
+        .map(|arg| row(name, arg))
+        .collect();
+    if !rows.is_empty() {
+        text += &format!("\n| argument | meaning |\n|---|---|\n{rows}");
+    }
+    text
+}
+
+fn row(command: &str, arg: &Arg) -> String {
+    let value = arg
+        .get_value_names()
+        .and_then(<[_]>::first)
+        .filter(|_| arg.get_action().takes_values());
+    let value = value.map(ToString::to_string).unwrap_or_default();
+    let short = arg
+        .get_short()
+        .map(|short| format!("-{short}, "))
+        .unwrap_or_default();
+    let name = match arg.get_long() {
+        None => value,
+        Some(long) if arg.is_require_equals_set() => format!("--{long}[=BOOL]"),
+        Some(long) => format!("{short}--{long} {value}").trim_end().to_owned(),
+    };
+    if let Some(key) = arg
+        .get_long()
+        .filter(|long| command == "serve" && FLAGS.contains(long))
+    {
+        return format!("| `{name}` | The setting [`{key}`](settings.md#{key}). |\n");
+    }
+    let mut meaning = cell(arg.get_long_help().or(arg.get_help()))
+        .trim_end_matches('.')
+        .to_owned()
+        + ".";
+    let takes_value = arg.get_action().takes_values();
+    let choices = arg
+        .get_possible_values()
+        .into_iter()
+        .filter(|_| takes_value && !arg.is_require_equals_set());
+    let defaults = arg.get_default_values().iter().filter(|_| takes_value);
+    for (label, words) in [
+        (
+            "Values",
+            choices
+                .filter(|it| !it.is_hide_set())
+                .map(|it| it.get_name().to_owned())
+                .collect::<Vec<_>>(),
+        ),
+        (
+            "Default",
+            defaults.map(|it| it.display().to_string()).collect(),
+        ),
+        (
+            "Variable",
+            arg.get_env()
+                .iter()
+                .map(|it| it.display().to_string())
+                .collect(),
+        ),
+    ] {
+        if !words.is_empty() {
+            meaning += &format!(" {label}: `{}`.", words.join("`, `"));
+        }
+    }
+    format!("| `{name}` | {meaning} |\n")
+}
+
+fn cell(text: Option<&impl ToString>) -> String {
+    let text = text.map(ToString::to_string).unwrap_or_default();
+    let text = text
+        .replace(" [default: ", ". Default: ")
+        .replace(" [env: ", ". Variable: ");
+    let text = if text.contains('[') {
+        &text
+    } else {
+        text.trim_end_matches(']')
+    };
+    text.split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .replace('|', "\\|")
+        .replace('<', "&lt;")
+}
+
+#[test]
+fn documentation_is_up_to_date() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/commands.md");
+    let page = markdown();
+    let (head, rest) = page.split_at(page.find("| command |").unwrap());
+    let expected = wrap_markdown(head) + rest;
+    if std::env::var_os("PORTCULLIS_UPDATE_DOCS").is_some() {
+        std::fs::write(&path, &expected).unwrap();
+    }
+    let found = std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(
+        found == expected,
+        "docs/commands.md is stale: run cargo xtask generate pages"
+    );
+}
+
+#[test]
+fn every_command_and_argument_is_described() {
+    let root = Cli::command();
+    for (name, command) in commands(&root, "") {
+        assert!(command.get_about().is_some(), "{name}");
+        for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
+            assert!(arg.get_help().is_some(), "{name} {}", arg.get_id());
+        }
+    }
+}

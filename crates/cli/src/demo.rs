@@ -1,0 +1,155 @@
+//! `portcullis demo`: a gateway with a demo environment, which replaces a certificate under load, with good and
+//! with bad renewals.
+//!
+//! The CA, backends, OCSP responder and clients run in this process; the gateway is `portcullis serve` in a child
+//! process.
+
+mod accidents;
+mod backend;
+mod ca;
+mod files;
+mod gateway;
+mod load;
+mod responder;
+mod terminal;
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use accidents::Accident;
+use ca::{DemoCa, KeyType};
+use files::{DemoFiles, ROTATED};
+use gateway::Gateway;
+pub use gateway::{GatewayFailure, Ports};
+use load::Clients;
+use portcullis_daemon::running;
+use portcullis_daemon::runtime::{termination, wait_until};
+use terminal::Terminal;
+use tokio::task::{JoinSet, spawn_local};
+use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
+
+pub struct DemoOptions {
+    pub ports: Ports,
+    /// Interval of certificate rotations.
+    pub rotate_every: Duration,
+    /// `None` runs until a signal.
+    pub duration: Option<Duration>,
+}
+
+/// Interval of updating the status line.
+const REFRESH: Duration = Duration::from_millis(200);
+/// A rotation that takes longer counts as failed.
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns whether the demo ran without any failure.
+///
+/// # Errors
+///
+/// The demo could not start, or the gateway exited early.
+pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
+    let mut termination = pin!(termination()?);
+    let authority = Rc::new(DemoCa::new()?);
+    let backends = [
+        backend::start_echo("web-1").await?,
+        backend::start_echo("web-2").await?,
+    ];
+    let issuer = authority.clone();
+    let responder =
+        backend::start(move |request| responder::answer(issuer.clone(), request)).await?;
+    let files = DemoFiles::create(&authority, &backends, &format!("http://{responder}"))?;
+
+    let terminal = Terminal::new();
+    let mut gateway = Gateway::start(&files, options.ports)?;
+    let clients = Rc::new(Clients::new(gateway.https(), authority.der().clone()));
+    let first_serial = gateway.until_ready(&clients).await?;
+    // Only for commands such as `problems`, so the demo also runs without a home directory.
+    let _entry = running::default_state_dir().and_then(|folder| {
+        running::Registry::lock(&folder)
+            .ok()?
+            .add("demo", gateway.admin().port())
+            .ok()
+    });
+    terminal.print_introduction(&files, &gateway, options.rotate_every);
+
+    let mut load = JoinSet::new();
+    load.spawn_local(clients.clone().send_on_one_connection());
+    load.spawn_local(clients.clone().send_on_new_connections());
+    load.spawn_local(clients.clone().send_on_new_connections());
+
+    let mut rotations = Rotations {
+        serials: (0, first_serial),
+        ..Rotations::default()
+    };
+    let mut rotation = interval_at(Instant::now() + options.rotate_every, options.rotate_every);
+    rotation.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut accidents = Accident::ALL.into_iter();
+    let mut refresh = interval(REFRESH);
+    let started = Instant::now();
+    loop {
+        tokio::select! {
+            () = &mut termination => break,
+            () = wait_until(options.duration.map(|duration| started + duration)) => break,
+            status = gateway.wait_for_exit() => return Err(gateway.failure(format!("exited unexpectedly ({status})"))),
+            _ = rotation.tick() => {
+                rotations.rotate(&authority, &files, &clients).await?;
+                terminal.print_rotation(&rotations, &clients.stats);
+                if let Some(accident) = accidents.next() {
+                    let reason = accident.try_on(&authority, &files, gateway.admin()).await?;
+                    rotations.held += u64::from(reason.is_some());
+                    rotations.not_held += u64::from(reason.is_none());
+                    terminal.print_accident(accident, reason.as_deref());
+                }
+            }
+            _ = refresh.tick() => terminal.refresh(&rotations, &clients.stats),
+        }
+    }
+    // Before the gateway stops, so that its shutdown does not count as a failure.
+    load.shutdown().await;
+    let ended_well = gateway.stop().await?;
+    terminal.print_summary(&rotations, &clients.stats, started.elapsed());
+    Ok(ended_well && rotations.failed + rotations.not_held == 0 && clients.stats.is_clean())
+}
+
+#[derive(Default)]
+struct Rotations {
+    /// From renaming the file to the first handshake with the new certificate.
+    latencies: Vec<Duration>,
+    failed: u64,
+    /// Bad renewals, each of which stays stored until the next rotation.
+    held: u64,
+    not_held: u64,
+    /// Before and after the last rotation.
+    serials: (u64, u64),
+}
+
+impl Rotations {
+    async fn rotate(
+        &mut self,
+        authority: &DemoCa,
+        files: &DemoFiles,
+        clients: &Rc<Clients>,
+    ) -> anyhow::Result<()> {
+        let pair = authority.issue(ROTATED, KeyType::Ecdsa, None)?;
+        files.rotate(&pair)?;
+        let renamed = Instant::now();
+        self.serials = (self.serials.1, pair.serial);
+        // In a separate task, so that the other clients continue.
+        let clients = clients.clone();
+        let probe = spawn_local(async move {
+            while renamed.elapsed() < ROTATION_TIMEOUT {
+                if let Ok((_, serial)) = clients.connect(ROTATED).await
+                    && serial == pair.serial
+                {
+                    return Some(renamed.elapsed());
+                }
+            }
+            None
+        });
+        match probe.await? {
+            Some(latency) => self.latencies.push(latency),
+            None => self.failed += 1,
+        }
+        Ok(())
+    }
+}

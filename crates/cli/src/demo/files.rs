@@ -1,0 +1,169 @@
+//! Temporary directory of the demo, with certificates, manifests and settings. Deleted on drop.
+
+use std::fmt::Write;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use portcullis_base::state_files;
+use tempfile::TempDir;
+
+use super::ca::{CertificateAndKey, DemoCa, KeyType};
+
+/// The host whose certificate is rotated.
+pub const ROTATED: &str = "shop.demo.test";
+pub const RSA: &str = "rsa.demo.test";
+/// Has an ECDSA and an RSA certificate.
+pub const BOTH: &str = "both.demo.test";
+/// Matches the wildcard host.
+pub const WILD: &str = "any.wild.demo.test";
+pub const OCSP: &str = "ocsp.demo.test";
+/// Its certificate comes from a pair of PEM files.
+pub const FILES: &str = "files.demo.test";
+
+pub struct DemoFiles {
+    folder: TempDir,
+}
+
+impl DemoFiles {
+    /// `backends` are the endpoints of the Service; `responder` is the URL of the OCSP responder.
+    pub fn create(
+        authority: &DemoCa,
+        backends: &[SocketAddr],
+        responder: &str,
+    ) -> anyhow::Result<Self> {
+        let files = Self {
+            folder: tempfile::Builder::new()
+                .prefix("portcullis-demo-")
+                .tempdir()?,
+        };
+        fs::create_dir_all(files.manifests().join("secrets"))?;
+        fs::write(files.root_certificate(), authority.pem())?;
+        fs::write(files.settings(), SETTINGS)?;
+        fs::write(files.manifests().join("web.yaml"), service("web", backends))?;
+        for (name, host, key, url) in [
+            ("shop", ROTATED, KeyType::Ecdsa, None),
+            ("rsa", RSA, KeyType::Rsa, None),
+            ("both-ecdsa", BOTH, KeyType::Ecdsa, None),
+            ("both-rsa", BOTH, KeyType::Rsa, None),
+            ("wild", "*.wild.demo.test", KeyType::Ecdsa, None),
+            ("ocsp", OCSP, KeyType::Ecdsa, Some(responder)),
+        ] {
+            files.write_secret(name, &authority.issue(host, key, url)?)?;
+        }
+        let ingresses = [
+            ingress("shop", ROTATED, &["shop"]),
+            ingress("rsa", RSA, &["rsa"]),
+            ingress("both", BOTH, &["both-ecdsa", "both-rsa"]),
+            ingress("wild", "*.wild.demo.test", &["wild"]),
+            ingress("ocsp", OCSP, &["ocsp"]),
+            ingress("files", FILES, &[]),
+        ];
+        fs::write(files.manifests().join("ingresses.yaml"), ingresses.concat())?;
+        // The file names of certbot.
+        let pair = authority.issue(FILES, KeyType::Ecdsa, None)?;
+        let folder = files.manifests().join(FILES);
+        fs::create_dir(&folder)?;
+        fs::write(folder.join("fullchain.pem"), pair.certificate)?;
+        fs::write(folder.join("privkey.pem"), pair.key)?;
+        Ok(files)
+    }
+
+    pub fn manifests(&self) -> PathBuf {
+        self.folder.path().join("manifests")
+    }
+
+    pub fn root_certificate(&self) -> PathBuf {
+        self.folder.path().join("ca.crt")
+    }
+
+    pub fn settings(&self) -> PathBuf {
+        self.folder.path().join("settings.yaml")
+    }
+
+    pub fn log(&self) -> PathBuf {
+        self.folder.path().join("gateway.log")
+    }
+
+    pub fn rotate(&self, pair: &CertificateAndKey) -> io::Result<()> {
+        self.write_secret("shop", pair)
+    }
+
+    /// Replaces the file atomically.
+    fn write_secret(&self, name: &str, pair: &CertificateAndKey) -> io::Result<()> {
+        let draft = self.folder.path().join(name);
+        let staged = state_files::stage_unsynced_at(&draft, 0o666, secret(name, pair).as_bytes())?;
+        staged.persist(
+            self.manifests()
+                .join("secrets")
+                .join(name)
+                .with_extension("yaml"),
+        )?;
+        Ok(())
+    }
+}
+
+/// OCSP requests to loopback addresses must be allowed explicitly.
+const SETTINGS: &str = "\
+log-level: warn
+access-log: false
+ocsp-allowed-cidrs: [127.0.0.0/8]
+worker-shutdown-timeout: 5s
+";
+
+fn service(name: &str, endpoints: &[SocketAddr]) -> String {
+    let mut yaml = format!(
+        "apiVersion: v1\nkind: Service\nmetadata: {{name: {name}, namespace: demo}}\n\
+         spec:\n  ports: [{{name: http, port: 80}}]\n"
+    );
+    for (number, endpoint) in endpoints.iter().enumerate() {
+        let _ = write!(
+            yaml,
+            "---\napiVersion: discovery.k8s.io/v1\nkind: EndpointSlice\n\
+             metadata:\n  name: {name}-{number}\n  namespace: demo\n  labels: {{kubernetes.io/service-name: {name}}}\n\
+             addressType: IPv4\nports: [{{name: http, port: {}}}]\nendpoints: [{{addresses: [{}]}}]\n",
+            endpoint.port(),
+            endpoint.ip()
+        );
+    }
+    yaml
+}
+
+fn ingress(name: &str, host: &str, secrets: &[&str]) -> String {
+    let mut tls = String::new();
+    for secret in secrets {
+        let _ = writeln!(tls, "  - {{hosts: [\"{host}\"], secretName: {secret}}}");
+    }
+    if !tls.is_empty() {
+        tls.insert_str(0, "  tls:\n");
+    }
+    format!(
+        "---\napiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {{name: {name}, namespace: demo}}\nspec:\n\
+         {tls}  rules:\n  - host: \"{host}\"\n    http:\n      paths:\n      - path: /\n        pathType: Prefix\n        \
+         backend: {{service: {{name: web, port: {{number: 80}}}}}}\n"
+    )
+}
+
+fn secret(name: &str, pair: &CertificateAndKey) -> String {
+    format!(
+        "apiVersion: v1\nkind: Secret\nmetadata: {{name: {name}, namespace: demo}}\ntype: kubernetes.io/tls\n\
+         stringData:\n  tls.crt: |\n{}  tls.key: |\n{}",
+        indented(&pair.certificate),
+        indented(&pair.key)
+    )
+}
+
+fn indented(pem: &str) -> String {
+    pem.lines().map(|line| format!("    {line}\n")).collect()
+}
+
+/// Quotes the path for a shell if necessary.
+pub fn shell(path: &Path) -> String {
+    let text = portcullis_base::text::printable(path.display());
+    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
+    if text.chars().all(plain) {
+        text
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}

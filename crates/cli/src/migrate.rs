@@ -1,0 +1,184 @@
+//! `portcullis migrate PATH…`: reports what changes for each Ingress when Portcullis replaces ingress-nginx.
+//!
+//! Annotations are read by the same code as in the gateway. `differences` lists behavior that differs by design.
+
+mod alike;
+mod causes;
+mod chart;
+mod closures;
+mod compare;
+mod compatibility;
+mod controller;
+mod differences;
+mod gateway_api;
+mod input;
+mod installation;
+mod policies;
+mod report;
+mod served;
+mod settings;
+mod tls;
+mod unread;
+mod verdict;
+
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use chart::Values;
+use clap::{Args, Subcommand, ValueEnum};
+use compatibility::Judge;
+use input::Input;
+use installation::Installation;
+use portcullis_base::diagnostics::{Diagnostic, Reason};
+use portcullis_daemon::runtime;
+use report::Report;
+use tokio::task::LocalSet;
+
+use self::differences::GENERAL;
+use super::examine::Examined;
+use super::output::{Text, colors, exit_code};
+
+/// Report what changes for the Ingresses of ingress-nginx
+///
+/// Exits with 1 if an Ingress or a setting is refused, if a handshake with a backend fails, or if a part of the input
+/// cannot be read. With --to, exits with 1
+/// if a host is not converted, or if the conversion causes an error.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct MigrateArgs {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// Folders or files with Ingresses, the objects that they refer to, and the Deployment of ingress-nginx
+    #[arg(
+        required_unless_present = "cluster",
+        conflicts_with = "cluster",
+        value_name = "PATH"
+    )]
+    paths: Vec<PathBuf>,
+    /// Read the objects from the current cluster of kubectl, without changing anything
+    #[arg(long)]
+    cluster: bool,
+    /// Kubeconfig file for --cluster
+    #[arg(long, value_name = "FILE", requires = "cluster")]
+    kubeconfig: Option<PathBuf>,
+    /// Chart values of ingress-nginx
+    #[arg(long, value_name = "FILE")]
+    values: Option<PathBuf>,
+    /// Create a values file that installs Portcullis beside ingress-nginx
+    #[arg(long, value_name = "FILE")]
+    write_values: Option<PathBuf>,
+    /// IngressClass of ingress-nginx [default: that of its Deployment, or nginx]
+    #[arg(long, value_name = "NAME")]
+    ingress_class: Option<String>,
+    /// Controller name in its IngressClass [default: that of its Deployment, or k8s.io/ingress-nginx]
+    #[arg(long, value_name = "NAME")]
+    controller_class: Option<String>,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Output::Text)]
+    output: Output,
+    #[command(flatten)]
+    tls: tls::TlsArgs,
+    #[command(flatten)]
+    convert: gateway_api::ConvertArgs,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Compare(compare::CompareArgs),
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Output {
+    Text,
+    Markdown,
+    Json,
+}
+
+impl MigrateArgs {
+    /// Prints the report to standard output.
+    ///
+    /// # Errors
+    /// The cluster or the values cannot be read, or the output cannot be written.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        if let Some(Command::Compare(args)) = self.command {
+            return args.run();
+        }
+        let runtime = runtime::current_thread()?;
+        let (installation, examined) = LocalSet::new().block_on(&runtime, self.read())?;
+        if let Some(file) = &self.write_values {
+            let values = installation.values(&examined.store)?;
+            let written =
+                File::create_new(file).and_then(|mut file| file.write_all(values.as_bytes()));
+            written.with_context(|| format!("cannot create {}", file.display()))?;
+        }
+        let is_unenforced = |it: &&Diagnostic| {
+            [
+                Reason::MisplacedAnnotation,
+                Reason::EmptyAnnotation,
+                Reason::GuardOutranked,
+                Reason::UnenforcedPolicy,
+            ]
+            .contains(&it.reason)
+        };
+        let unenforced: Vec<_> = examined
+            .diagnostics
+            .iter()
+            .filter(is_unenforced)
+            .cloned()
+            .collect();
+        let unread = unread::unread(&examined, self.values.as_deref());
+        if self.convert.to.is_some() {
+            unenforced.iter().for_each(|it| errln!("warning: {it}"));
+            return self.convert.run(examined, &unread);
+        }
+        let Installation {
+            controller,
+            mut differences,
+            ..
+        } = installation;
+        differences.extend(settings::of_objects(&examined));
+        differences.extend(tls::of_groups(&controller));
+        let peers = runtime.block_on(self.tls.run(&examined.compiled.snapshot))?;
+        let (ingresses, skipped) = Judge::new(&examined, &controller, &differences).all();
+        let causes = causes::count(&ingresses);
+        let report = Report {
+            causes,
+            ingresses,
+            skipped,
+            settings: differences,
+            general: GENERAL,
+            unread,
+            unenforced,
+            peers,
+        };
+        let text = match self.output {
+            Output::Text => report.to_text(colors()),
+            Output::Markdown => Text::document(&report.to_markdown()),
+            Output::Json => Text::json(&report)?,
+        };
+        text.print()?;
+        Ok(exit_code(!report.is_failure()))
+    }
+
+    async fn read(&self) -> anyhow::Result<(Installation, Examined)> {
+        let values = self.values.as_deref().map(Values::read).transpose()?;
+        let input = if self.cluster {
+            Input::Cluster(portcullis_kube::connect(self.kubeconfig.as_deref()).await?)
+        } else {
+            Input::Folders(self.paths.clone())
+        };
+        let class = self.ingress_class.clone();
+        let controller = self.controller_class.clone();
+        let installation = Installation::read(&input, values, class, controller).await?;
+        let policies = match &input {
+            Input::Cluster(api) => policies::in_cluster(api).await,
+            Input::Folders(_) => Vec::new(),
+        };
+        let mut examined = installation.examine(input).await?;
+        examined.diagnostics.extend(policies);
+        Ok((installation, examined))
+    }
+}

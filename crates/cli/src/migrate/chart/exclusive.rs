@@ -1,0 +1,302 @@
+//! Values that belong to the installation of ingress-nginx. In a second installation they would take its traffic, or
+//! refer to its pods.
+
+use std::net::IpAddr;
+
+use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
+use serde_json::{Value, json};
+
+use super::{Values, is_set};
+use crate::migrate::controller::{difference, is_template, string};
+
+/// Values that refer to the image of ingress-nginx, or to something that only one installation can have.
+const EXCLUSIVE: [&str; 12] = [
+    "nameOverride",
+    "fullnameOverride",
+    "namespaceOverride",
+    "controller.image",
+    "controller.electionID",
+    "controller.hostNetwork",
+    "controller.hostPort",
+    // Addresses of the node, at which the kubelet would not reach a pod without `hostNetwork`.
+    "controller.healthCheckHost",
+    "controller.startupProbe.httpGet.host",
+    "controller.livenessProbe.httpGet.host",
+    "controller.readinessProbe.httpGet.host",
+    "controller.publishService.pathOverride",
+];
+
+/// Fields of `controller.image` that apply to any image.
+const OF_ANY_IMAGE: [&str; 3] = ["runAsUser", "runAsGroup", "seccompProfile"];
+
+const SERVICES: [&str; 5] = [
+    "controller.service",
+    "controller.service.internal",
+    "controller.metrics.service",
+    "controller.admissionWebhooks.service",
+    "defaultBackend.service",
+];
+
+/// Fields of a Service that only one Service can have.
+const ADDRESSES: [&str; 7] = [
+    "clusterIP",
+    "clusterIPs",
+    "externalIPs",
+    "loadBalancerIP",
+    "nodePort",
+    "nodePorts",
+    "healthCheckNodePort",
+];
+
+const ANNOTATIONS: [&str; 4] = [
+    "controller.service.annotations",
+    "controller.service.internal.annotations",
+    "controller.metrics.service.annotations",
+    "controller.podAnnotations",
+];
+
+/// Last words of annotations that name a DNS record, an address or a load balancer.
+const IDENTITIES: &str = "address addresses allocations dnsnames domainname eip fqdn hostname hostnames id ids ip \
+                          ipaddrs ips ipv4 ipv6 key loadbalancerips name names neg vip";
+
+/// Words of annotations about things that load balancers share. Without them, the new one could be more open.
+const SHARED: &str = "acl allowed allowlist backend bucket cert certificate certificates check firewall flavor group \
+                      groups health healthcheck network policy pool profile project proxy range ranges resolver \
+                      security source ssl subnet subnets tls vpc vswitch whitelist zone";
+
+const SELECTOR_LABELS: [&str; 3] = [
+    "app.kubernetes.io/name",
+    "app.kubernetes.io/instance",
+    "app.kubernetes.io/component",
+];
+
+impl Values {
+    /// Removes or replaces these values, and returns a difference for each.
+    pub(super) fn separate(&mut self) -> Vec<Diagnostic> {
+        let mut found = self.replace_selectors();
+        let mut left_out = |field, why: &str| {
+            let message = format!("{why}, so --write-values leaves it out");
+            found.push(difference(field, Reason::ExclusiveValue, message));
+        };
+        let image = self
+            .get_mut("controller.image")
+            .and_then(Value::as_object_mut);
+        let kept = image.map(|image| OF_ANY_IMAGE.map(|field| image.remove_entry(field)));
+        let addresses = SERVICES
+            .iter()
+            .flat_map(|service| ADDRESSES.map(|field| format!("{service}.{field}")));
+        for path in EXCLUSIVE.map(String::from).into_iter().chain(addresses) {
+            if is_set(self.get(&path)) {
+                left_out(path.clone(), "belongs to the installation of ingress-nginx");
+            }
+            self.remove(&path);
+        }
+        for (field, value) in kept.into_iter().flatten().flatten() {
+            self.set(&format!("controller.image.{field}"), value);
+        }
+        for path in ANNOTATIONS {
+            let of_pods = path.ends_with("podAnnotations");
+            let claims = |key: &str, value: &str| {
+                if of_pods {
+                    key.starts_with("external-dns.")
+                } else {
+                    claims_identity(key, value)
+                }
+            };
+            for field in self.remove_entries(path, claims) {
+                left_out(
+                    field,
+                    "would take a DNS name, an address or the load balancer from ingress-nginx",
+                );
+            }
+        }
+        let identifies =
+            |key: &str, value: &str| SELECTOR_LABELS.contains(&key) || value.contains("nginx");
+        for path in ["commonLabels", "controller.labels", "controller.podLabels"] {
+            for field in self.remove_entries(path, identifies) {
+                left_out(
+                    field,
+                    "would let a Service of ingress-nginx select the new pods",
+                );
+            }
+        }
+        found
+    }
+
+    /// Returns the fields of the removed entries of a mapping.
+    fn remove_entries(
+        &mut self,
+        path: &str,
+        is_removed: impl Fn(&str, &str) -> bool,
+    ) -> Vec<String> {
+        let mut fields = Vec::new();
+        if let Some(Value::Object(entries)) = self.get_mut(path) {
+            entries.retain(|key, value| {
+                let is_removed = is_removed(key, &string(value));
+                fields.extend(is_removed.then(|| format!("{path}[{}]", quoted(key))));
+                !is_removed
+            });
+        }
+        fields
+    }
+
+    /// Rules that spread the pods of ingress-nginx would keep the new pods off its nodes, and not spread them.
+    fn replace_selectors(&mut self) -> Vec<Diagnostic> {
+        let name = string(self.get("nameOverride"));
+        let labels = self.get("controller.podLabels").clone();
+        let mut found = Vec::new();
+        for path in [
+            "controller.affinity",
+            "controller.topologySpreadConstraints",
+        ] {
+            let mut selectors = Vec::new();
+            self.get_mut(path)
+                .into_iter()
+                .for_each(|value| find_selectors(value, &mut selectors));
+            selectors
+                .retain(|it| selects_controller(it, &name, &labels, path.ends_with("Constraints")));
+            if !selectors.is_empty() {
+                let message = "selects the pods of ingress-nginx, so --write-values selects the new ones instead";
+                found.push(difference(
+                    path.into(),
+                    Reason::ReplacedSelector,
+                    message.into(),
+                ));
+            }
+            for selector in selectors {
+                let [name, instance, component] = SELECTOR_LABELS;
+                *selector = json!({"matchLabels": {
+                    name: r#"{{ include "portcullis.name" . }}"#, instance: "{{ .Release.Name }}", component: "controller",
+                }});
+            }
+        }
+        found
+    }
+}
+
+/// Providers have no common names for these annotations, so the words of the key and the value decide.
+fn claims_identity(key: &str, value: &str) -> bool {
+    if key.starts_with("external-dns.") {
+        return true;
+    }
+    let name = key.rsplit('/').next().unwrap_or(key).to_ascii_lowercase();
+    let words: Vec<_> = name
+        .split(|char: char| !char.is_ascii_alphanumeric())
+        .collect();
+    let is_in = |list: &str, word: &str| list.split(' ').any(|it| it == word);
+    let is_switch = ["", "true", "false"].contains(&value) && !name.contains("shared-ip");
+    !is_switch
+        && !words.iter().any(|word| is_in(SHARED, word))
+        && (words.last().is_some_and(|word| is_in(IDENTITIES, word))
+            || value
+                .split(',')
+                .all(|it| it.trim().parse::<IpAddr>().is_ok()))
+}
+
+fn find_selectors<'a>(value: &'a mut Value, found: &mut Vec<&'a mut Value>) {
+    match value {
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| find_selectors(item, found)),
+        Value::Object(entries) => {
+            for (key, entry) in entries {
+                if key == "labelSelector" {
+                    found.push(entry)
+                } else {
+                    find_selectors(entry, found)
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// `name` is `nameOverride`. A selector that spreads pods is about the controller itself, whatever its labels.
+fn selects_controller(selector: &Value, name: &str, pod_labels: &Value, spreads: bool) -> bool {
+    let labels = selector["matchLabels"].as_object().into_iter().flatten();
+    let expressions = selector["matchExpressions"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let of_expressions = expressions
+        .filter(|it| it["operator"] == "In")
+        .flat_map(|it| {
+            it["values"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|value| (string(&it["key"]), string(value)))
+        });
+    let all: Vec<_> = labels
+        .map(|(key, value)| (key.clone(), string(value)))
+        .chain(of_expressions)
+        .collect();
+    let is_old = |(key, value): &(String, String)| {
+        let is_own = value.contains("nginx") || value == name || pod_labels[key] == *value;
+        is_own && !is_template(value)
+    };
+    let is_controller = all
+        .iter()
+        .any(|(key, value)| key.ends_with("/component") && value == "controller");
+    let is_other_chart = !spreads && all.iter().any(|(key, _)| key.ends_with("/name"));
+    let is_literal = !all.is_empty() && !all.iter().any(|(_, value)| is_template(value));
+    all.iter().any(is_old) || is_literal && (spreads || is_controller && !is_other_chart)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_addresses_are_exclusive_and_restrictions_are_not() {
+        let beta = |name: &str| format!("service.beta.kubernetes.io/{name}");
+        for (key, value, expected) in [
+            (
+                "external-dns.alpha.kubernetes.io/hostname".into(),
+                "a.example",
+                true,
+            ),
+            ("metallb.io/loadBalancerIPs".into(), "${ADDRESS}", true),
+            ("metallb.io/allow-shared-ip".into(), "true", true),
+            ("lbipam.cilium.io/sharing-key".into(), "edge", true),
+            ("load-balancer.hetzner.cloud/name".into(), "edge", true),
+            (
+                "kubernetes.digitalocean.com/load-balancer-id".into(),
+                "1a",
+                true,
+            ),
+            (
+                "networking.gke.io/load-balancer-ip-addresses".into(),
+                "edge",
+                true,
+            ),
+            ("a.example/fixed".into(), "192.0.2.1, 2001:db8::1", true),
+            (
+                beta("aws-load-balancer-eip-allocations"),
+                "eipalloc-1",
+                true,
+            ),
+            (beta("azure-dns-label-name"), "edge", true),
+            (beta("azure-load-balancer-ipv4"), "192.0.2.1", true),
+            (beta("aws-load-balancer-scheme"), "internal", false),
+            (beta("aws-load-balancer-internal"), "0.0.0.0/0", false),
+            (
+                beta("aws-load-balancer-access-log-s3-bucket-name"),
+                "logs",
+                false,
+            ),
+            (beta("azure-allowed-ip-ranges"), "192.0.2.1", false),
+            (beta("do-loadbalancer-certificate-id"), "1a", false),
+            (
+                "load-balancer.hetzner.cloud/use-private-ip".into(),
+                "true",
+                false,
+            ),
+            ("loadbalancer.openstack.org/subnet-id".into(), "1a", false),
+            ("metallb.io/address-pool".into(), "inner", false),
+        ] {
+            let key: String = key;
+            assert_eq!(claims_identity(&key, value), expected, "{key}");
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! `portcullis migrate compare --old URL --new URL FILE…`: sends the same requests to two gateways and compares the
+//! responses.
+//!
+//! Requests only go to these two addresses: redirects are not followed. Number, rate and duration are limited.
+
+mod gateway;
+mod requests;
+
+use std::collections::{BTreeSet, HashSet};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use clap::{Args, value_parser};
+use gateway::{Gateway, NO_RESPONSE, Parts};
+use http::HeaderName;
+use portcullis_admin::monitor::problem::plural;
+use portcullis_base::text;
+use portcullis_daemon::runtime;
+use portcullis_tls::client::{ClientTls, Roots};
+use requests::{Line, SafeRequest};
+use serde::Serialize;
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::output::{Format, Text, Tone, colors, exit_code};
+use crate::table::{Cell, Table};
+
+/// Send the same GET and HEAD requests to two gateways and compare the responses
+///
+/// Exits with 0 if all responses are equal, with 1 if one is different or missing.
+#[derive(Debug, Args)]
+pub struct CompareArgs {
+    /// The current gateway, such as https://203.0.113.5
+    #[arg(long, value_name = "URL", value_parser = Gateway::parse)]
+    old: Gateway,
+    /// The gateway to compare with
+    #[arg(long, value_name = "URL", value_parser = Gateway::parse)]
+    new: Gateway,
+    /// Lists of paths or URLs, one per line, or access logs; - is standard input
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Host for requests without one, as in the access log of ingress-nginx
+    #[arg(long, value_name = "HOST")]
+    host: Option<String>,
+    /// Additional response header to compare
+    #[arg(long = "header", value_name = "NAME")]
+    headers: Vec<HeaderName>,
+    /// Maximum number of different requests
+    #[arg(long, value_name = "COUNT", default_value_t = 1000)]
+    limit: usize,
+    /// Requests per second to each gateway
+    #[arg(long, value_name = "COUNT", default_value_t = 10, value_parser = value_parser!(u32).range(1..=1000))]
+    rate: u32,
+    /// Maximum duration in seconds
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    time: u64,
+    /// PEM file with the roots to verify both gateways; the default is the public roots and those of the machine
+    #[arg(long, value_name = "FILE", conflicts_with = "insecure")]
+    cacert: Option<PathBuf>,
+    /// Accept any certificate
+    #[arg(long)]
+    insecure: bool,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    output: Format,
+}
+
+/// Response headers that are always compared.
+const COMPARED: [&str; 12] = [
+    "access-control-allow-credentials",
+    "access-control-allow-origin",
+    "allow",
+    "cache-control",
+    "content-encoding",
+    "content-security-policy",
+    "content-type",
+    "location",
+    "strict-transport-security",
+    "www-authenticate",
+    "x-content-type-options",
+    "x-frame-options",
+];
+
+#[derive(Debug, Default, Serialize)]
+struct Comparison {
+    compared: usize,
+    /// Lines with a method other than GET and HEAD.
+    unsafe_requests: usize,
+    /// Lines without a valid request.
+    unreadable: usize,
+    /// Requests omitted because of `--limit` or `--time`.
+    left_out: usize,
+    differences: Vec<Difference>,
+}
+
+#[derive(Debug, Serialize)]
+struct Difference {
+    request: String,
+    part: String,
+    /// `None` if the response does not have the part.
+    old: Option<String>,
+    new: Option<String>,
+}
+
+impl CompareArgs {
+    /// Prints the differences to standard output.
+    ///
+    /// # Errors
+    /// A file cannot be read, or the output cannot be written.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let tls = self.tls()?;
+        let (mut comparison, requests) = self.requests()?;
+        runtime::current_thread()?.block_on(self.replay(&requests, &tls, &mut comparison));
+        self.output
+            .render(&comparison, Comparison::to_text)?
+            .print()?;
+        Ok(exit_code(comparison.differences.is_empty()))
+    }
+
+    fn tls(&self) -> anyhow::Result<ClientTls> {
+        let Some(file) = &self.cacert else {
+            let verified = || ClientTls::verified(Roots::Default);
+            return Ok(if self.insecure {
+                ClientTls::unverified()
+            } else {
+                verified()?
+            });
+        };
+        let roots = text::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+        let unusable = || format!("{}: no certificates in PEM", file.display());
+        ClientTls::verified(Roots::Pem(&roots)).with_context(unusable)
+    }
+
+    /// Returns each request once, in the order of the files.
+    fn requests(&self) -> anyhow::Result<(Comparison, Vec<SafeRequest>)> {
+        let mut comparison = Comparison::default();
+        let mut requests = Vec::new();
+        let mut seen = HashSet::new();
+        for file in &self.files {
+            for line in lines(file).with_context(|| format!("cannot read {}", file.display()))? {
+                let line = line.with_context(|| format!("cannot read {}", file.display()))?;
+                match Line::parse(&String::from_utf8_lossy(&line)) {
+                    Line::Request(mut request) => {
+                        request.host = request.host.or_else(|| self.host.clone());
+                        if requests.len() == self.limit && !seen.contains(&request) {
+                            comparison.left_out += 1;
+                        } else if seen.insert(request.clone()) {
+                            requests.push(request);
+                        }
+                    }
+                    Line::Unsafe => comparison.unsafe_requests += 1,
+                    Line::Unreadable => comparison.unreadable += 1,
+                    Line::Empty => {}
+                }
+            }
+        }
+        Ok((comparison, requests))
+    }
+
+    async fn replay(&self, requests: &[SafeRequest], tls: &ClientTls, comparison: &mut Comparison) {
+        let fields = COMPARED
+            .into_iter()
+            .map(HeaderName::from_static)
+            .chain(self.headers.iter().cloned());
+        let fields: Vec<_> = fields.collect();
+        let end = Instant::now() + Duration::from_secs(self.time);
+        let mut turns = interval(Duration::from_secs(1) / self.rate);
+        // Requests are not sent faster after a slow response.
+        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        for (index, request) in requests.iter().enumerate() {
+            turns.tick().await;
+            if Instant::now() >= end {
+                comparison.left_out += requests.len() - index;
+                break;
+            }
+            let respond = async |gateway: &Gateway| gateway.respond(request, &fields, tls).await;
+            let (old, new) = tokio::join!(respond(&self.old), respond(&self.new));
+            comparison.compared += 1;
+            let mut different = differing(&old, &new);
+            if !different.is_empty() && !old.contains_key(NO_RESPONSE) {
+                // Responses with a timestamp or token differ for each request.
+                turns.tick().await;
+                let unstable = differing(&old, &respond(&self.old).await);
+                different.retain(|part| !unstable.contains(part));
+            }
+            comparison
+                .differences
+                .extend(different.into_iter().map(|part| Difference {
+                    request: request.to_string(),
+                    old: old.get(&part).cloned(),
+                    new: new.get(&part).cloned(),
+                    part,
+                }));
+        }
+    }
+}
+
+/// Lines may contain invalid UTF-8.
+fn lines(file: &Path) -> io::Result<Box<dyn Iterator<Item = io::Result<Vec<u8>>>>> {
+    if file == Path::new("-") {
+        return Ok(Box::new(io::stdin().lock().split(b'\n')));
+    }
+    Ok(Box::new(BufReader::new(File::open(file)?).split(b'\n')))
+}
+
+/// Returns the names of different parts. Two failed responses also differ.
+fn differing(old: &Parts, new: &Parts) -> BTreeSet<String> {
+    if old.contains_key(NO_RESPONSE) || new.contains_key(NO_RESPONSE) {
+        return [NO_RESPONSE.to_owned()].into();
+    }
+    old.keys()
+        .chain(new.keys())
+        .filter(|part| old.get(*part) != new.get(*part))
+        .cloned()
+        .collect()
+}
+
+impl Comparison {
+    fn to_text(&self) -> Text {
+        let mut table = Table::new(["REQUEST", "DIFFERS IN", "OLD", "NEW"]);
+        let mut previous = "";
+        for difference in &self.differences {
+            let value = |value: &Option<String>| match value {
+                Some(value) => Cell::from(value),
+                None => Cell::new("-", Tone::Faint),
+            };
+            // The request is only printed in its first row.
+            let request = if previous == difference.request {
+                ""
+            } else {
+                &*difference.request
+            };
+            previous = &difference.request;
+            let part = Cell::new(&difference.part, Tone::Warning);
+            table.add([
+                request.into(),
+                part,
+                value(&difference.old),
+                value(&difference.new),
+            ]);
+        }
+        let mut text = Text::default();
+        if !self.differences.is_empty() {
+            text = table.render(colors());
+            text.line("");
+        }
+        let differing: BTreeSet<_> = self.differences.iter().map(|it| &it.request).collect();
+        let compared = plural(self.compared, "request");
+        let verb = if differing.len() == 1 {
+            "differs"
+        } else {
+            "differ"
+        };
+        text.line(format!("{compared} compared, {} {verb}", differing.len()));
+        for (count, noun, what) in [
+            (
+                self.unsafe_requests,
+                "line",
+                "skipped: the method is not GET or HEAD",
+            ),
+            (self.unreadable, "line", "skipped: no valid request"),
+            (
+                self.left_out,
+                "request",
+                "omitted because of --limit or --time",
+            ),
+        ] {
+            if count > 0 {
+                text.line(format!("{} {what}", plural(count, noun)));
+            }
+        }
+        text
+    }
+}

@@ -1,0 +1,356 @@
+//! Judges each Ingress: by what its compiled routes and the settings do, by the diagnostics of the compiler, and by
+//! known differences in behavior.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_compile::is_served;
+use portcullis_store::objects::{Ingress, IngressPath, IngressRule, Kind, ObjectName};
+use portcullis_store::routes::{Class, RouteSet};
+use serde::Serialize;
+
+use super::alike::is_alike;
+use super::closures::{Closure, ServedPaths, prevents_requests};
+use super::controller::Controller;
+use super::differences::{Case, OF_INGRESSES};
+use super::served::{Served, short, url};
+use super::verdict::Compatibility::{Differs, Refused, Unchanged};
+use super::verdict::{Cause, IngressReport, ReportedDifference};
+use super::{causes, settings};
+use crate::examine::Examined;
+
+/// Limit for the requests that the diagnostics of one Ingress list together.
+const MAX_REQUESTS: usize = 10_000;
+/// Limit for the requests of any other difference.
+const MAX_EXAMPLES: usize = 100;
+
+/// An Ingress of another class.
+#[derive(Debug, Serialize)]
+pub(super) struct Skipped {
+    #[serde(flatten)]
+    pub name: ObjectName,
+    /// Empty if it has none.
+    pub class: String,
+}
+
+pub(super) struct Judge<'a> {
+    examined: &'a Examined,
+    controller: &'a Controller,
+    /// Settings with a different effect.
+    settings: &'a [Diagnostic],
+    /// Of each Ingress that has any, also of invalid ones.
+    diagnostics: BTreeMap<ObjectName, Vec<&'a Diagnostic>>,
+}
+
+impl<'a> Judge<'a> {
+    pub fn new(
+        examined: &'a Examined,
+        controller: &'a Controller,
+        settings: &'a [Diagnostic],
+    ) -> Self {
+        let mut diagnostics = BTreeMap::<_, Vec<_>>::new();
+        for diagnostic in &examined.diagnostics {
+            if let Some(ObjectRef {
+                kind: Kind::Ingress,
+                id,
+            }) = &diagnostic.object
+            {
+                diagnostics.entry(id.clone()).or_default().push(diagnostic);
+            }
+        }
+        Self {
+            examined,
+            controller,
+            settings,
+            diagnostics,
+        }
+    }
+
+    /// Returns a report for each Ingress of the class, refused ones first, and the other Ingresses.
+    pub fn all(&self) -> (Vec<IngressReport>, Vec<Skipped>) {
+        let store = &self.examined.store;
+        let snapshot = &self.examined.compiled.snapshot;
+        let served = Served::by_ingress(snapshot);
+        let paths = ServedPaths::new(served.values().flatten());
+        let mut reports = Vec::new();
+        let mut skipped = Vec::new();
+        let mut culprits = HashMap::new();
+        for ingress in &self.examined.ingresses {
+            let name = &ingress.metadata.name;
+            let Some(set) = store.routes_of(name) else {
+                continue;
+            };
+            if !is_served(store, &snapshot.settings, set) {
+                skipped.push(Skipped {
+                    name: name.clone(),
+                    class: class(set),
+                });
+                continue;
+            }
+            let routes = served.get(name).map_or(&[][..], Vec::as_slice);
+            let case = Case {
+                ingress,
+                set,
+                routes,
+                store,
+                settings: &snapshot.settings,
+                controller: self.controller,
+            };
+            let mut found = self.of_routes(&case, &mut culprits);
+            if !set.is_canary() && found.iter().all(|it| it.verdict != Refused) {
+                found.extend(without_route(paths.missing(ingress)));
+            }
+            found.extend(self.of_settings(routes).chain(of_behavior(&case)));
+            reports.push(self.report(name, found));
+        }
+        for (name, diagnostics) in self
+            .diagnostics
+            .iter()
+            .filter(|(name, _)| store.routes_of(name).is_none())
+        {
+            let errors = diagnostics
+                .iter()
+                .filter(|it| it.severity == Severity::Error);
+            let found: Vec<_> = errors
+                .map(|it| ReportedDifference {
+                    verdict: Refused,
+                    ..reported(it)
+                })
+                .collect();
+            reports.extend((!found.is_empty()).then(|| self.report(name, found)));
+        }
+        reports.sort_by(|a, b| {
+            (a.compatibility, &a.namespace, &a.name).cmp(&(b.compatibility, &b.namespace, &b.name))
+        });
+        skipped.sort_by(|a, b| (&a.class, &a.name).cmp(&(&b.class, &b.name)));
+        (reports, skipped)
+    }
+
+    fn report(&self, name: &ObjectName, mut differences: Vec<ReportedDifference>) -> IngressReport {
+        differences.sort_by_key(|it| it.verdict);
+        let file = self
+            .examined
+            .origins
+            .file_of(&ObjectRef::new(Kind::Ingress, name));
+        IngressReport {
+            compatibility: differences.first().map_or(Unchanged, |it| it.verdict),
+            namespace: name.namespace.clone(),
+            name: name.name.clone(),
+            file: file
+                .cloned()
+                .or_else(|| self.about(name).iter().find_map(|it| it.file.clone())),
+            differences,
+        }
+    }
+
+    fn about(&self, ingress: &ObjectName) -> &[&'a Diagnostic] {
+        self.diagnostics.get(ingress).map_or(&[], Vec::as_slice)
+    }
+
+    /// The diagnostics of the Ingress, and the closed routes that they do not explain.
+    fn of_routes(&self, case: &Case<'_>, culprits: &mut Culprits<'a>) -> Vec<ReportedDifference> {
+        let mut closed = BTreeMap::<_, Vec<_>>::new();
+        for route in case.routes {
+            for closure in Closure::all_of(route, &self.examined.compiled.snapshot) {
+                closed.entry(closure).or_default().push(route);
+            }
+        }
+        let own = self.about(case.set.name());
+        let different: Vec<_> = own
+            .iter()
+            .copied()
+            .filter(|it| !is_alike(it, Some(case.ingress)))
+            .collect();
+        let listed = (MAX_REQUESTS / different.len().max(1)).max(1);
+        let mut found = Vec::new();
+        for diagnostic in different {
+            // A route records only one of the annotations that close it.
+            let closes_too =
+                diagnostic.severity == Severity::Error && diagnostic.message.contains(" 503");
+            let refuses = prevents_requests(diagnostic)
+                || closed
+                    .keys()
+                    .any(|closure| closes_too || closure.is_explained_by(diagnostic));
+            let mut row = ReportedDifference {
+                verdict: if refuses { Refused } else { Differs },
+                ..reported(diagnostic)
+            };
+            match path_at(case.ingress, &diagnostic.field) {
+                Some((rule, path)) => {
+                    let host = HostPattern::parse(rule.host.as_deref().unwrap_or_default());
+                    row.requests.push(url(
+                        &host.unwrap_or(HostPattern::Any),
+                        !case.ingress.tls.is_empty(),
+                        &path.path,
+                    ));
+                }
+                None if diagnostic.field.starts_with("spec.rules[") && refuses => {}
+                None => row = with_requests(row, case.routes.iter(), listed),
+            }
+            found.push(row);
+        }
+        for (closure, routes) in closed {
+            if !own.iter().any(|it| closure.is_explained_by(it)) {
+                let row = self.closed_by_other(closure, &routes, culprits);
+                found.extend(row.map(|row| with_requests(row, routes.into_iter(), MAX_EXAMPLES)));
+            }
+        }
+        found
+    }
+
+    /// `None` if ingress-nginx closes the routes for the same reason.
+    fn closed_by_other(
+        &self,
+        closure: Closure<'_>,
+        routes: &[&Served<'_>],
+        culprits: &mut Culprits<'a>,
+    ) -> Option<ReportedDifference> {
+        let (reason, field, message) = closure.describe();
+        let mut row = ReportedDifference::new(Refused, reason, field, message);
+        let hosts: BTreeSet<_> = routes.iter().map(|it| &it.host.pattern).collect();
+        let mut explaining = Vec::new();
+        for host in hosts {
+            let errors = culprits
+                .entry(host.clone())
+                .or_insert_with(|| self.errors_on(host));
+            explaining.extend(
+                errors
+                    .iter()
+                    .copied()
+                    .filter(|it| closure.is_explained_by(it)),
+            );
+        }
+        match explaining.iter().find(|it| !is_alike(it, None)) {
+            None if !explaining.is_empty() => return None,
+            None => {}
+            Some(culprit) => {
+                row.message.extend(
+                    culprit
+                        .object
+                        .iter()
+                        .map(|object| format!(" The cause is in {object}.")),
+                );
+                row.causes = causes::of_diagnostic(culprit);
+            }
+        }
+        Some(row)
+    }
+
+    /// The errors of all Ingresses of a host.
+    fn errors_on(&self, host: &HostPattern) -> Vec<&'a Diagnostic> {
+        let store = &self.examined.store;
+        let aliasing = store.routes_with_alias(host);
+        let hosts = aliasing
+            .iter()
+            .flat_map(|set| set.named_hosts())
+            .chain([host]);
+        let all = hosts
+            .flat_map(|host| store.routes_for(host))
+            .flat_map(|set| self.about(set.name()));
+        all.copied()
+            .filter(|it| it.severity == Severity::Error)
+            .collect()
+    }
+
+    fn of_settings(&self, routes: &[Served<'_>]) -> impl Iterator<Item = ReportedDifference> {
+        self.settings.iter().filter_map(move |setting| {
+            let affected: Vec<_> = routes
+                .iter()
+                .filter(|it| settings::affects(setting, self.controller, it))
+                .collect();
+            let message = format!(
+                "The setting {} has a different effect: see its row.",
+                setting.field
+            );
+            let row = ReportedDifference::new(Differs, "SettingDiffers", &setting.field, message);
+            (!affected.is_empty()).then(|| with_requests(row, affected.into_iter(), MAX_EXAMPLES))
+        })
+    }
+}
+
+/// Results of [`Judge::errors_on`], which all Ingresses of a host share.
+type Culprits<'a> = HashMap<HostPattern, Vec<&'a Diagnostic>>;
+
+fn class(set: &RouteSet) -> String {
+    match &set.class {
+        Class::Named(class) | Class::Annotated(class) => class.to_string(),
+        Class::None => String::new(),
+    }
+}
+
+fn of_behavior(case: &Case<'_>) -> impl Iterator<Item = ReportedDifference> {
+    OF_INGRESSES.iter().filter_map(move |it| {
+        Some(ReportedDifference {
+            requests: vec![(it.request)(case)?],
+            causes: vec![Cause {
+                reason: it.reason,
+                subject: it.subject.into(),
+            }],
+            ..ReportedDifference::new(Differs, it.reason, "", it.message.into())
+        })
+    })
+}
+
+fn without_route(mut requests: Vec<String>) -> Option<ReportedDifference> {
+    let more_requests = requests.len().saturating_sub(MAX_EXAMPLES);
+    requests.truncate(MAX_EXAMPLES);
+    let row = ReportedDifference::new(
+        Refused,
+        "PathNotServed",
+        "spec.rules",
+        "The path has no route.".into(),
+    );
+    (!requests.is_empty()).then_some(ReportedDifference {
+        requests,
+        more_requests,
+        ..row
+    })
+}
+
+fn reported(diagnostic: &Diagnostic) -> ReportedDifference {
+    let Diagnostic {
+        reason,
+        field,
+        message,
+        ..
+    } = diagnostic;
+    let row = ReportedDifference::new(Differs, reason.as_str(), short(field), message.clone());
+    ReportedDifference {
+        causes: causes::of_diagnostic(diagnostic),
+        ..row
+    }
+}
+
+/// Names at most `listed` of the routes, and counts the others.
+fn with_requests<'a>(
+    row: ReportedDifference,
+    routes: impl ExactSizeIterator<Item = &'a Served<'a>>,
+    listed: usize,
+) -> ReportedDifference {
+    let more_requests = routes.len().saturating_sub(listed);
+    ReportedDifference {
+        requests: routes.take(listed).map(Served::own_url).collect(),
+        more_requests,
+        ..row
+    }
+}
+
+/// The path that contains a field such as `spec.rules[0].http.paths[1].backend`.
+fn path_at<'a>(ingress: &'a Ingress, field: &str) -> Option<(&'a IngressRule, &'a IngressPath)> {
+    let (rule, rest) = field
+        .strip_prefix("spec.rules[")?
+        .split_once("].http.paths[")?;
+    let (rule, path): (usize, usize) = (rule.parse().ok()?, rest.split_once(']')?.0.parse().ok()?);
+    let rule = ingress.rules.get(
+        ingress
+            .rules
+            .binary_search_by_key(&rule, |it| it.index)
+            .ok()?,
+    )?;
+    Some((
+        rule,
+        rule.paths
+            .get(rule.paths.binary_search_by_key(&path, |it| it.index).ok()?)?,
+    ))
+}

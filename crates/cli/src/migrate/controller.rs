@@ -1,0 +1,191 @@
+//! The installation of ingress-nginx: its flags and ConfigMap, from its Deployment or from its chart values.
+
+use std::collections::BTreeMap;
+
+use anyhow::bail;
+use clap::{Args, Command, FromArgMatches};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::flags::{INGRESS_NGINX_DEFAULTS, ServeArgs};
+use portcullis_settings::load::{ConfigMapSettings, Loaded};
+use serde_json::Value;
+
+use crate::arguments::CONTROLLER;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Controller {
+    /// Without dashes.
+    pub flags: BTreeMap<String, String>,
+    /// `data` of the ConfigMap.
+    pub config: BTreeMap<String, String>,
+    /// Major and minor version in the tag of its image.
+    pub version: Option<(u32, u32)>,
+}
+
+impl Controller {
+    /// Finds the Deployment or DaemonSet that runs ingress-nginx, for `class` if it is set.
+    pub fn find(objects: &[Value], class: Option<&str>) -> anyhow::Result<Option<Self>> {
+        let all = objects.iter().filter_map(Self::of_workload);
+        let found: Vec<_> = all
+            .filter(|it| class.is_none_or(|class| class == it.class()))
+            .collect();
+        if let [first, others @ ..] = &found[..]
+            && let Some(other) = others.iter().find(|other| other.class() != first.class())
+        {
+            let first = first.class();
+            let other = other.class();
+            bail!(
+                "ingress-nginx is installed for the classes {first:?} and {other:?}: select one with --ingress-class"
+            );
+        }
+        Ok(found.into_iter().next())
+    }
+
+    fn of_workload(workload: &Value) -> Option<Self> {
+        let namespace = workload["metadata"]["namespace"]
+            .as_str()
+            .unwrap_or("default");
+        workload
+            .pointer("/spec/template/spec/containers")?
+            .as_array()?
+            .iter()
+            .find_map(|container| {
+                let words = ["command", "args"]
+                    .into_iter()
+                    .filter_map(|list| container[list].as_array());
+                let mut words = words.flatten().filter_map(Value::as_str).peekable();
+                words.find(|word| *word == CONTROLLER)?;
+                let mut flags = BTreeMap::new();
+                while let Some(word) = words.next() {
+                    let separate = || {
+                        (
+                            word,
+                            words
+                                .next_if(|next| !next.starts_with('-'))
+                                .unwrap_or("true"),
+                        )
+                    };
+                    let (name, value) = word.split_once('=').unwrap_or_else(separate);
+                    flags.insert(
+                        name.trim_start_matches('-').to_owned(),
+                        value.replace("$(POD_NAMESPACE)", namespace),
+                    );
+                }
+                Some(Self {
+                    flags,
+                    config: BTreeMap::new(),
+                    version: container["image"].as_str().and_then(version),
+                })
+            })
+    }
+
+    /// Whether the defaults of its version forbid snippet annotations, which the gateway allows by default.
+    pub fn forbids_snippets(&self) -> bool {
+        let has_level = self.config.contains_key("annotations-risk-level");
+        !self.config.contains_key("allow-snippet-annotations") && self.version >= Some((1, 9))
+            || !has_level && self.version >= Some((1, 12))
+    }
+
+    fn class(&self) -> &str {
+        self.flags
+            .get("ingress-class")
+            .map_or("nginx", String::as_str)
+    }
+
+    /// The object that a flag such as `configmap` refers to.
+    pub fn object(&self, flag: &str) -> Option<ObjectName> {
+        let (namespace, name) = self.flags.get(flag)?.split_once('/')?;
+        Some(ObjectName::new(namespace, name))
+    }
+
+    /// Returns the settings that the gateway would have, the flags and keys that are not part of them, and the notices
+    /// about the others. Removes flags that would prevent its start.
+    pub fn load(&mut self) -> anyhow::Result<(Loaded, Vec<Diagnostic>)> {
+        let mut differences = Vec::new();
+        self.flags.retain(|name, value| {
+            let Err(error) = parse([(name, &*value)]) else {
+                return true;
+            };
+            let message = format!(
+                "{}. Remove or correct the flag: it prevents the start.",
+                error.kind()
+            );
+            differences.push(difference(
+                format!("--{name}"),
+                Reason::UnsupportedFlag,
+                message,
+            ));
+            false
+        });
+        let mut inputs = parse(&self.flags)?.inputs([]);
+        let name = self
+            .object("configmap")
+            .unwrap_or_else(|| ObjectName::new("", "controller.config"));
+        let (templates, data): (BTreeMap<_, _>, _) = self
+            .config
+            .clone()
+            .into_iter()
+            .partition(|(_, value)| is_template(value));
+        let message = "contains a template, which only Helm expands, so its effect is not part of this report";
+        differences.extend(
+            templates
+                .into_keys()
+                .map(|key| difference(key, Reason::TemplateNotExpanded, message.into())),
+        );
+        if self.flags.contains_key("publish-status-address") {
+            let message = "has the addresses of ingress-nginx, so --write-values leaves it out";
+            differences.push(difference(
+                "--publish-status-address".into(),
+                Reason::ExclusiveValue,
+                message.into(),
+            ));
+        }
+        inputs.config_map = Some(ConfigMapSettings { name, data });
+        Ok((inputs.load()?, differences))
+    }
+}
+
+fn version(image: &str) -> Option<(u32, u32)> {
+    let (_, tag) = image.split('@').next()?.rsplit_once(":v")?;
+    let mut numbers = tag.split('.').map(|it| it.parse().ok());
+    numbers.next()?.zip(numbers.next()?)
+}
+
+fn parse<'a>(
+    flags: impl IntoIterator<Item = (&'a String, &'a String)>,
+) -> Result<ServeArgs, clap::Error> {
+    let flags = flags
+        .into_iter()
+        .map(|(name, value)| format!("--{name}={value}"));
+    let arguments = ["serve".to_owned(), format!("--{INGRESS_NGINX_DEFAULTS}")]
+        .into_iter()
+        .chain(flags);
+    ServeArgs::from_arg_matches(
+        &ServeArgs::augment_args(Command::new("serve")).try_get_matches_from(arguments)?,
+    )
+}
+
+pub(super) fn difference(field: String, reason: Reason, message: String) -> Diagnostic {
+    Diagnostic::general(Severity::Warning, field, reason, message)
+}
+
+pub(super) fn is_template(value: &str) -> bool {
+    value.contains("{{")
+}
+
+/// The entries of a mapping as strings, as Helm writes them into flags and ConfigMaps.
+pub(super) fn strings(map: &Value) -> BTreeMap<String, String> {
+    map.as_object()
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key.clone(), string(value)))
+        .collect()
+}
+
+pub(super) fn string(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,107 @@
+//! `portcullis migrate --to gateway-api`: prints Gateway API objects that serve the same requests as the Ingresses.
+//!
+//! The input is the compiled snapshot, in which conflicts, aliases, default backends and canaries are resolved. A host
+//! is converted completely or not at all: without one of its paths, a shorter path could expose the requests.
+
+mod backend_tls;
+mod documents;
+mod hosts;
+mod rules;
+mod self_check;
+
+use std::process::ExitCode;
+
+use clap::{Args, ValueEnum};
+use documents::Documents;
+use hosts::Converter;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::{ObjectName, is_label, is_subdomain};
+
+use super::served::sorted_hosts;
+use crate::examine::Examined;
+use crate::output::Text;
+
+#[derive(Debug, Args)]
+pub(super) struct ConvertArgs {
+    /// Print equivalent objects of another API instead of the report
+    #[arg(long, value_enum, value_name = "API", conflicts_with = "output")]
+    pub to: Option<Api>,
+    /// Gateway to create, with --to
+    #[arg(long, value_name = "NAMESPACE/NAME", default_value = "portcullis/portcullis", value_parser = object_name, requires = "to")]
+    gateway: ObjectName,
+    /// GatewayClass of the Gateway, with --to
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "portcullis",
+        requires = "to"
+    )]
+    gateway_class: String,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum Api {
+    GatewayApi,
+}
+
+fn object_name(text: &str) -> Result<ObjectName, &'static str> {
+    let parts = text
+        .split_once('/')
+        .filter(|(namespace, name)| is_label(namespace) && is_subdomain(name));
+    parts
+        .map(|(namespace, name)| ObjectName::new(namespace, name))
+        .ok_or("expected NAMESPACE/NAME")
+}
+
+impl ConvertArgs {
+    /// Prints the objects to standard output and problems to standard error.
+    pub fn run(self, examined: Examined, unread: &[Diagnostic]) -> anyhow::Result<ExitCode> {
+        // An unreadable file or Ingress may contain paths of any host.
+        if let Some(unread) = unread
+            .iter()
+            .find(|it| it.object.as_ref().is_none_or(|it| it.kind == Kind::Ingress))
+        {
+            anyhow::bail!("{unread}");
+        }
+        let snapshot = &examined.compiled.snapshot;
+        let hosts = sorted_hosts(snapshot);
+        let class = &snapshot.settings.ingress_class;
+        anyhow::ensure!(
+            !hosts.is_empty(),
+            "no Ingress of class {class} found: check the paths and --ingress-class"
+        );
+
+        let converter = Converter::new(&examined);
+        let mut documents = Documents::new(self.gateway, &self.gateway_class);
+        let mut code = ExitCode::SUCCESS;
+        for host in hosts {
+            match converter.convert(host) {
+                Ok(converted) => {
+                    converted
+                        .warnings
+                        .iter()
+                        .for_each(|it| errln!("warning: host {}: {it}", host.pattern));
+                    documents.add(&host.pattern, converted)?;
+                }
+                Err(reason) => {
+                    errln!("error: host {} is not converted: {reason}", host.pattern);
+                    code = ExitCode::FAILURE;
+                }
+            }
+        }
+        let yaml = documents.into_yaml()?;
+        Text::document(&yaml).print()?;
+        // An error of the input, such as a missing Service, is one of the output too.
+        let was_valid = examined
+            .diagnostics
+            .iter()
+            .all(|it| it.severity < Severity::Error);
+        let problems = self_check::problems(examined, &yaml, &self.gateway_class);
+        self_check::print(&problems);
+        if was_valid && problems.iter().any(|it| it.severity == Severity::Error) {
+            code = ExitCode::FAILURE;
+        }
+        Ok(code)
+    }
+}

@@ -1,0 +1,81 @@
+//! Converts `proxy-ssl-*` to BackendTLSPolicies where these have the same effect.
+
+use std::collections::BTreeMap;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_store::Store;
+
+use crate::migrate::served::sorted_hosts;
+
+#[derive(Clone, PartialEq)]
+pub(super) struct Validation {
+    pub hostname: Box<str>,
+    /// PEM; `None` for the public roots.
+    pub authorities: Option<String>,
+}
+
+/// A policy applies to all routes to its Service, so they must agree.
+pub(super) fn by_service(store: &Store, snapshot: &Snapshot) -> BTreeMap<ObjectName, Validation> {
+    let mut services = BTreeMap::new();
+    for main in sorted_hosts(snapshot)
+        .into_iter()
+        .flat_map(|host| host.routes.iter())
+    {
+        let own = validation(store, main);
+        for route in main.canary.iter().map(|canary| &canary.route).chain([main]) {
+            let RouteAction::Forward(key) = &route.action else {
+                continue;
+            };
+            let common = services
+                .entry(key.service.clone())
+                .or_insert_with(|| own.clone());
+            if *common != own {
+                *common = None;
+            }
+        }
+    }
+    services
+        .into_iter()
+        .filter_map(|(service, validation)| Some((service, validation?)))
+        .collect()
+}
+
+/// `None` if the route uses an option that a policy does not have.
+fn validation(store: &Store, route: &Route) -> Option<Validation> {
+    let hostname = route
+        .policy
+        .backend_tls
+        .as_ref()
+        .filter(|_| route.canary.is_none())?
+        .name
+        .clone()?;
+    let tls = store
+        .routes_of(&route.owner)?
+        .effects
+        .backend
+        .tls
+        .as_ref()?;
+    if !tls.verify
+        || tls.hides_name
+        || tls.depth.is_some()
+        || !tls.versions.is_empty()
+        || !tls.ciphers.is_empty()
+    {
+        return None;
+    }
+    let Some(name) = &tls.secret else {
+        return Some(Validation {
+            hostname,
+            authorities: None,
+        });
+    };
+    let secret = store
+        .secret(name.as_ref().ok()?)
+        .filter(|secret| secret.pair.is_none())?;
+    Some(Validation {
+        hostname,
+        authorities: Some(secret.client_ca.as_ref()?.public_pem()?.to_owned()),
+    })
+}

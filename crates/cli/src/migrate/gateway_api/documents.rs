@@ -1,0 +1,201 @@
+//! Names the converted objects and prints them as YAML.
+
+use std::collections::BTreeMap;
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_store::objects::gateway::DEFAULT_CERTIFICATE;
+use portcullis_store::routes::gateway::ObjectKey;
+use serde_json::{Value, json};
+
+use super::backend_tls::Validation;
+use super::hosts::{Annotations, ConvertedHost, TlsListener};
+
+/// Limit of the API for one ListenerSet.
+const MAX_LISTENERS: usize = 64;
+
+pub(super) struct Documents {
+    gateway: ObjectName,
+    /// Null for `routes`.
+    objects: BTreeMap<ObjectKey, Value>,
+    /// As YAML, which takes a tenth of the memory.
+    routes: BTreeMap<ObjectKey, String>,
+    /// The number at which the search for a free name continues.
+    numbers: BTreeMap<ObjectKey, usize>,
+}
+
+impl Documents {
+    pub fn new(gateway: ObjectName, class: &str) -> Self {
+        let mut documents = Self {
+            gateway: gateway.clone(),
+            objects: BTreeMap::new(),
+            routes: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+        };
+        documents.object(Kind::Gateway, &gateway, &Annotations::new())["spec"] = json!({
+            "gatewayClassName": class,
+            "allowedListeners": all_namespaces(),
+            "listeners": [{ "name": "http", "protocol": "HTTP", "port": 80, "allowedRoutes": all_namespaces() }],
+        });
+        documents
+    }
+
+    pub fn add(&mut self, host: &HostPattern, converted: ConvertedHost) -> anyhow::Result<()> {
+        let ConvertedHost {
+            listener,
+            routes,
+            tls_policies,
+            ..
+        } = converted;
+        let secure = listener.map(|listener| {
+            let is_shared = routes
+                .iter()
+                .any(|route| route.ingress.namespace != listener.set.namespace);
+            let kind = if listener.is_passthrough {
+                Kind::TlsRoute
+            } else {
+                Kind::HttpRoute
+            };
+            (kind, self.add_listener(host, &listener, is_shared))
+        });
+        let plain = (Kind::HttpRoute, json!(self.gateway));
+        for route in routes {
+            let parents = [&plain]
+                .into_iter()
+                .chain(&secure)
+                .filter(|(kind, _)| *kind == route.kind);
+            let mut spec = json!({ "parentRefs": parents.map(|(_, it)| it).collect::<Vec<_>>(), "rules": route.rules });
+            if *host != HostPattern::Any {
+                spec["hostnames"] = json!([host.to_string()]);
+            }
+            let name = self.free_name(route.kind, &route.ingress, |_| false);
+            let mut object = self.object(route.kind, &name, &route.annotations).take();
+            object["spec"] = spec;
+            self.routes.insert((route.kind, name), document(&object)?);
+        }
+        tls_policies
+            .iter()
+            .for_each(|(service, validation)| self.add_tls_policy(service, validation));
+        Ok(())
+    }
+
+    /// Returns the reference for routes.
+    fn add_listener(
+        &mut self,
+        host: &HostPattern,
+        listener: &TlsListener,
+        is_shared: bool,
+    ) -> Value {
+        let section = host.to_string().replace('*', "wildcard");
+        let secrets: Vec<_> = listener
+            .secrets
+            .iter()
+            .map(|secret| json!({ "name": secret.name }))
+            .collect();
+        let (protocol, tls) = match secrets[..] {
+            _ if listener.is_passthrough => ("TLS", json!({ "mode": "Passthrough" })),
+            [] => (
+                "HTTPS",
+                json!({ "options": { DEFAULT_CERTIFICATE: "true" } }),
+            ),
+            _ => ("HTTPS", json!({ "certificateRefs": secrets })),
+        };
+        let mut entry = json!({ "name": section, "hostname": host.to_string(), "port": 443, "protocol": protocol, "tls": tls });
+        if is_shared {
+            entry["allowedRoutes"] = all_namespaces();
+        }
+        let has_room = |set: &Value| set["spec"]["listeners"].get(MAX_LISTENERS - 1).is_none();
+        let name = self.free_name(Kind::ListenerSet, &listener.set, has_room);
+        let parent = json!(self.gateway);
+        let spec = &mut self.object(Kind::ListenerSet, &name, &listener.annotations)["spec"];
+        match spec.get_mut("listeners") {
+            Some(Value::Array(listeners)) => listeners.push(entry),
+            _ => *spec = json!({ "parentRef": parent, "listeners": [entry] }),
+        }
+        json!({ "kind": "ListenerSet", "namespace": name.namespace, "name": name.name, "sectionName": section })
+    }
+
+    fn add_tls_policy(
+        &mut self,
+        service: &ObjectName,
+        Validation {
+            hostname,
+            authorities,
+        }: &Validation,
+    ) {
+        let reference = |kind: Kind, name: &ObjectName| json!([{ "group": "", "kind": kind, "name": name.name }]);
+        let mut validation = json!({ "hostname": hostname });
+        if let Some(pem) = authorities {
+            let name = ObjectName::new(
+                service.namespace.clone(),
+                format!("{}-backend-ca", service.name),
+            );
+            self.object(Kind::ConfigMap, &name, &Annotations::new())["data"] =
+                json!({ "ca.crt": pem });
+            validation["caCertificateRefs"] = reference(Kind::ConfigMap, &name);
+        } else {
+            validation["wellKnownCACertificates"] = "System".into();
+        }
+        self.object(Kind::BackendTlsPolicy, service, &Annotations::new())["spec"] =
+            json!({ "targetRefs": reference(Kind::Service, service), "validation": validation });
+    }
+
+    /// `wanted`, with a number if an object without room has that name.
+    fn free_name(
+        &mut self,
+        kind: Kind,
+        wanted: &ObjectName,
+        has_room: impl Fn(&Value) -> bool,
+    ) -> ObjectName {
+        let number = self.numbers.entry((kind, wanted.clone())).or_insert(1);
+        loop {
+            let mut name = wanted.clone();
+            if *number > 1 {
+                name = ObjectName::new(
+                    wanted.namespace.clone(),
+                    format!("{:.240}-{number}", wanted.name),
+                );
+            }
+            if self
+                .objects
+                .get(&(kind, name.clone()))
+                .is_none_or(&has_room)
+            {
+                return name;
+            }
+            *number += 1;
+        }
+    }
+
+    fn object(&mut self, kind: Kind, name: &ObjectName, annotations: &Annotations) -> &mut Value {
+        let new =
+            || json!({ "apiVersion": kind.api_versions().first(), "kind": kind, "metadata": name });
+        let object = self.objects.entry((kind, name.clone())).or_insert_with(new);
+        for (key, value) in annotations {
+            object["metadata"]["annotations"][key] = value.as_str().into();
+        }
+        object
+    }
+
+    /// Routes come last, so that kubectl creates their listeners and policies first.
+    pub fn into_yaml(self) -> anyhow::Result<String> {
+        let others = self
+            .objects
+            .values()
+            .filter(|object| !object.is_null())
+            .map(document);
+        others.chain(self.routes.into_values().map(Ok)).collect()
+    }
+}
+
+fn document(object: &Value) -> anyhow::Result<String> {
+    Ok(format!(
+        "---\n{}",
+        crate::output::printable_yaml(serde_saphyr::to_string(object)?, object)?
+    ))
+}
+
+fn all_namespaces() -> Value {
+    json!({ "namespaces": { "from": "All" } })
+}

@@ -1,0 +1,462 @@
+//! Converts one host: its listener, and routes for the paths of each Ingress.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_compile::is_served;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::closure::Cause;
+use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
+use portcullis_store::Store;
+use portcullis_store::annotations::{self, OWN_PREFIX};
+use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::ClientCertificates;
+use portcullis_store::routes::gateway::alternative_to;
+use serde_json::{Value, json};
+
+use super::backend_tls::{self, Validation};
+use super::rules;
+use crate::examine::Examined;
+use crate::migrate::closures::Closure;
+use crate::migrate::served::Served;
+
+/// Limit of the API for one HTTPRoute.
+const MAX_RULES: usize = 16;
+
+/// Limit for the paths of an Ingress times the bytes of its annotations.
+const MAX_REPEATED: usize = 16 << 20;
+/// Parts of the names of annotations that apply to a TLSRoute.
+const ON_CONNECTIONS: [&str; 6] = [
+    "-source-range",
+    "/limit-",
+    "/proxy-protocol",
+    "/proxy-connect-timeout",
+    "/service-upstream",
+    "external-dns.",
+];
+
+pub(super) type Annotations = BTreeMap<String, String>;
+
+#[derive(Default)]
+pub(super) struct ConvertedHost {
+    pub listener: Option<TlsListener>,
+    pub routes: Vec<ConvertedRoute>,
+    pub tls_policies: BTreeMap<ObjectName, Validation>,
+    pub warnings: BTreeSet<&'static str>,
+}
+
+pub(super) struct TlsListener {
+    /// Listeners with the same Secret share a ListenerSet, so that cert-manager issues one certificate for them.
+    pub set: ObjectName,
+    pub is_passthrough: bool,
+    /// Empty for TLS passthrough and for the default certificate.
+    pub secrets: Vec<ObjectName>,
+    pub annotations: Annotations,
+}
+
+impl TlsListener {
+    fn without_secrets(set: ObjectName) -> Self {
+        Self {
+            set,
+            is_passthrough: false,
+            secrets: Vec::new(),
+            annotations: Annotations::new(),
+        }
+    }
+}
+
+pub(super) struct ConvertedRoute {
+    pub kind: Kind,
+    pub ingress: ObjectName,
+    pub annotations: Annotations,
+    pub rules: Vec<Value>,
+}
+
+pub(super) struct Converter<'a> {
+    store: &'a Store,
+    snapshot: &'a Snapshot,
+    diagnostics: &'a [Diagnostic],
+    /// By Ingress: those that routes can have, by their name without the prefix.
+    supported: HashMap<&'a ObjectName, BTreeMap<&'a str, &'a String>>,
+    /// Ingresses beyond [`MAX_REPEATED`].
+    oversized: HashSet<&'a ObjectName>,
+    annotations: HashMap<&'a ObjectName, &'a Annotations>,
+    defaults: Annotations,
+    tls_policies: BTreeMap<ObjectName, Validation>,
+}
+
+impl<'a> Converter<'a> {
+    pub fn new(examined: &'a Examined) -> Self {
+        let store = &examined.store;
+        let snapshot = &examined.compiled.snapshot;
+        let annotations: HashMap<_, _> = examined
+            .ingresses
+            .iter()
+            .map(|it| (&it.metadata.name, &it.metadata.annotations))
+            .collect();
+        let prefix = &snapshot.settings.annotations_prefix;
+        let supported = annotations
+            .iter()
+            .map(|(name, all)| (*name, supported(all, prefix)))
+            .collect();
+        let is_oversized = |(name, routes): &(&ObjectName, Vec<Served<'_>>)| {
+            let all = annotations.get(name).copied().into_iter().flatten();
+            let copied = all.filter(|(key, _)| !key.ends_with("/server-alias"));
+            routes.len()
+                * copied
+                    .map(|(key, value)| key.len() + value.len())
+                    .sum::<usize>()
+                > MAX_REPEATED
+        };
+        let oversized = Served::by_ingress(snapshot)
+            .into_iter()
+            .filter(is_oversized)
+            .map(|(name, _)| name)
+            .collect();
+        Self {
+            store,
+            snapshot,
+            diagnostics: &examined.diagnostics,
+            supported,
+            oversized,
+            annotations,
+            defaults: defaults(&snapshot.settings),
+            tls_policies: backend_tls::by_service(store, snapshot),
+        }
+    }
+
+    pub fn convert(&self, host: &Host) -> Result<ConvertedHost, String> {
+        self.check_host_annotations(host)?;
+        let mut converted = ConvertedHost {
+            listener: self.listener(host)?,
+            ..ConvertedHost::default()
+        };
+        let siblings = rules::Siblings::of(host);
+        for (kind, _, route) in host.routes.entries() {
+            if self.oversized.contains(&route.owner) {
+                return Err(format!(
+                    "the paths of Ingress {} would repeat more than {} MiB of annotations: write its routes by hand",
+                    route.owner,
+                    MAX_REPEATED >> 20
+                ));
+            }
+            if let Some(cause) = route.action.cause() {
+                return Err(self.refusal(route, cause));
+            }
+            let rules = rules::convert(self.store, &siblings, kind, route)?;
+            let mut annotations = self.route_annotations(host, route);
+            if self
+                .value(&route.owner, "issue-certificate")
+                .is_some_and(|it| it != "false")
+            {
+                converted
+                    .warnings
+                    .insert("issue-certificate renews the Secret only while the Ingress exists");
+            }
+            if self.snapshot.traces.contains_key(&route.owner) {
+                converted
+                    .warnings
+                    .insert("tracing annotations have no effect on routes: use the settings");
+            }
+            if let RouteAction::Forward(key) = &route.action
+                && let Some(policy) = self.tls_policies.get(&key.service)
+            {
+                annotations.retain(|key, _| !key.contains("/proxy-ssl-"));
+                converted
+                    .tls_policies
+                    .insert(key.service.clone(), policy.clone());
+                let warning = "the CA of proxy-ssl-secret is copied to a ConfigMap, which must be renewed separately";
+                converted
+                    .warnings
+                    .extend(policy.authorities.is_some().then_some(warning));
+            }
+            converted.add(ConvertedRoute {
+                kind: Kind::HttpRoute,
+                ingress: route.owner.clone(),
+                annotations,
+                rules,
+            });
+        }
+        if let Some(passthrough) = &host.passthrough {
+            if let Some(annotation) = passthrough.closed_by.as_ref().map(|it| it.cause.name()) {
+                return Err(format!(
+                    "{annotation} cannot be enforced with ssl-passthrough: remove one of them"
+                ));
+            }
+            let route = &passthrough.route;
+            let rules = vec![json!({ "backendRefs": [rules::backend(self.store, route)?] })];
+            let mut annotations = self.route_annotations(host, route);
+            annotations.retain(|key, _| ON_CONNECTIONS.iter().any(|part| key.contains(part)));
+            converted.add(ConvertedRoute {
+                kind: Kind::TlsRoute,
+                ingress: route.owner.clone(),
+                annotations,
+                rules,
+            });
+        }
+        if !matches!(host.pattern, HostPattern::Exact(_)) {
+            converted.warnings.insert(
+                "the routes also match deeper subdomains, and unmatched paths of other routes' hosts",
+            );
+        }
+        Ok(converted)
+    }
+
+    fn refusal(&self, route: &Route, cause: Cause) -> String {
+        let object = Some(ObjectRef::new(Kind::Ingress, &route.owner));
+        let name = cause.name();
+        let mut own = self.diagnostics.iter().filter(|it| it.object == object);
+        let why = own
+            .find(|it| Closure::Field(cause).is_explained_by(it))
+            .map(|it| it.message.as_str());
+        let why = why.unwrap_or("run without --to for details");
+        format!(
+            "{name} of Ingress {} closes the path {}: {why}",
+            route.owner, route.path
+        )
+    }
+
+    /// Annotations for a whole host need a route that carries them, and must not depend on the age of Ingresses.
+    fn check_host_annotations(&self, host: &Host) -> Result<(), String> {
+        let aliasing = self.store.routes_with_alias(&host.pattern);
+        let names = aliasing
+            .iter()
+            .flat_map(|set| set.named_hosts())
+            .chain([&host.pattern]);
+        let sets = names.flat_map(|name| self.store.routes_for(name));
+        let mut first = None;
+        for set in sets
+            .filter(|set| !set.is_canary() && is_served(self.store, &self.snapshot.settings, set))
+        {
+            let name = set.name();
+            let certificates = &set.host_effects.client_certificates;
+            let is_host_wide = set.host_effects.snippet.is_some()
+                || set.host_effects.ciphers.is_some()
+                || !set.tls.is_empty() && !host.has_tls && host.pattern != HostPattern::Any;
+            if is_host_wide
+                && host
+                    .routes
+                    .iter()
+                    .any(|it| it.owner.namespace != name.namespace)
+            {
+                return Err(format!(
+                    "server-snippet, ssl-ciphers or spec.tls of Ingress {name} depends on the namespace that owns the \
+                     host: write the routes by hand, and create those of the owner first"
+                ));
+            }
+            let verifies = *certificates != ClientCertificates::default();
+            if verifies && *first.get_or_insert(certificates) != certificates {
+                return Err(format!(
+                    "auth-tls-* of Ingress {name} differs from another Ingress of the host: remove one"
+                ));
+            }
+            if (verifies || set.host_effects.snippet.is_some())
+                && host.routes.iter().all(|it| it.owner != *name)
+            {
+                return Err(format!(
+                    "Ingress {name} has no path: move its annotations to an Ingress that has one"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn listener(&self, host: &Host) -> Result<Option<TlsListener>, String> {
+        if let Some(passthrough) = &host.passthrough {
+            let set = passthrough.route.owner.clone();
+            return Ok(Some(TlsListener {
+                is_passthrough: true,
+                ..TlsListener::without_secrets(set)
+            }));
+        }
+        if !host.has_tls && host.client_auth.is_none() {
+            return Ok(None);
+        }
+        let secrets = self.secrets(&host.pattern);
+        let Some(&(ingress, set)) = secrets.first() else {
+            if host.pattern == HostPattern::Any {
+                return Err("rules without a host require client certificates: add a host".into());
+            }
+            let owner = host.routes.iter().min_by_key(|route| route.age_order());
+            let set = owner
+                .map(|route| ObjectName::new(route.owner.namespace.clone(), "default-certificate"));
+            return Ok(set.map(TlsListener::without_secrets));
+        };
+        let secrets = secrets
+            .iter()
+            .map(|(_, it)| (*it).clone())
+            .filter(|it| it.namespace == set.namespace)
+            .collect();
+        Ok(Some(TlsListener {
+            set: set.clone(),
+            is_passthrough: false,
+            secrets,
+            annotations: self.copied(ingress, "cert-manager.io/"),
+        }))
+    }
+
+    /// Secrets with their Ingress: those in use, or the first one for the host if the input has no Secrets.
+    fn secrets(&self, host: &HostPattern) -> Vec<(&'a ObjectName, &'a ObjectName)> {
+        if let Some(bindings) = self.snapshot.certificates.get(host) {
+            return bindings
+                .iter()
+                .filter_map(|it| it.ingress.as_ref().zip(it.certificate.secret.as_ref()))
+                .collect();
+        }
+        let sets = [
+            self.store.routes_for(host),
+            self.store.routes_with_alias(host),
+            self.store.routes_redirecting(host),
+        ];
+        let sets = sets
+            .into_iter()
+            .flatten()
+            .filter(|set| is_served(self.store, &self.snapshot.settings, set));
+        let names = [Some(host.clone()), host.wildcard(), Some(HostPattern::Any)];
+        let first = |set: &'a Arc<RouteSet>| {
+            let entries = names
+                .iter()
+                .flatten()
+                .filter_map(|name| set.tls.naming(name).find(|it| it.secret.name().is_some()));
+            Some((
+                set.name(),
+                entries.min_by_key(|entry| entry.index)?.secret.name()?,
+            ))
+        };
+        sets.filter_map(first).take(1).collect()
+    }
+
+    /// Annotations of another controller.
+    fn copied(&self, ingress: &ObjectName, prefix: &str) -> Annotations {
+        let all = self.annotations.get(ingress).copied().into_iter().flatten();
+        all.filter(|(key, _)| key.starts_with(prefix))
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect()
+    }
+
+    /// The annotations of the Ingress that apply to one of its paths.
+    fn route_annotations(&self, host: &Host, route: &Route) -> Annotations {
+        let generated = self.generated_redirect(host, route);
+        let applies = |name: &&str| match *name {
+            "app-root" | "ssl-redirect" => false,
+            "rewrite-target" => route
+                .rewrite
+                .as_ref()
+                .is_some_and(|it| it.target.is_some() || it.redirect.is_some()),
+            "server-snippet" => host.snippet.is_some(),
+            "temporal-redirect" | "relative-redirects" => generated.is_none(),
+            name if name.starts_with("auth-tls-") => host.client_auth.is_some(),
+            name => alternative_to(name).is_none(),
+        };
+        let mut result = self.copied(&route.owner, "external-dns.");
+        result.extend(self.defaults.clone());
+        let supported = self.supported.get(&route.owner).into_iter().flatten();
+        result.extend(
+            supported
+                .filter(|(name, _)| applies(name))
+                .map(|(name, value)| (own(name), (*value).clone())),
+        );
+        if route.policy.redirect == HttpsRedirect::IfTls && host.has_tls {
+            result.insert(own("ssl-redirect"), "true".into());
+        }
+        if let Some((location, status)) = generated {
+            result.extend([
+                (own("permanent-redirect"), location),
+                (own("permanent-redirect-code"), status),
+            ]);
+        }
+        result
+    }
+
+    fn value(&self, ingress: &ObjectName, name: &str) -> Option<&String> {
+        self.supported.get(ingress)?.get(name).copied()
+    }
+
+    /// Location and status of a redirect without a path in the Ingress: `app-root`, `www.` or a trailing slash.
+    fn generated_redirect(&self, host: &Host, route: &Route) -> Option<(String, String)> {
+        let RouteAction::Redirect(redirect) = &route.action else {
+            return None;
+        };
+        let set = self.store.routes_of(&route.owner)?;
+        let is = |other: &Option<Arc<_>>| {
+            other
+                .as_ref()
+                .is_some_and(|other| Arc::ptr_eq(other, redirect))
+        };
+        let location = match &host.pattern {
+            _ if is(&set.effects.redirect) => return None,
+            _ if is(&set.host_effects.app_root) => self.value(&route.owner, "app-root")?.clone(),
+            HostPattern::Exact(name)
+                if self
+                    .store
+                    .routes_redirecting(&host.pattern)
+                    .iter()
+                    .any(|it| Arc::ptr_eq(it, set)) =>
+            {
+                format!(
+                    "$scheme://{}$request_uri",
+                    name.with_or_without_www()?.as_str()
+                )
+            }
+            _ => format!("{}/$is_args$args", route.path),
+        };
+        Some((location, redirect.status.as_str().to_owned()))
+    }
+}
+
+impl ConvertedHost {
+    /// Paths of an Ingress with the same annotations share a route.
+    fn add(&mut self, mut new: ConvertedRoute) {
+        let fits = |route: &&mut ConvertedRoute| {
+            route.rules.len() + new.rules.len() <= MAX_RULES
+                && (route.kind, &route.ingress, &route.annotations)
+                    == (new.kind, &new.ingress, &new.annotations)
+        };
+        match self.routes.iter_mut().find(fits) {
+            Some(route) => route.rules.append(&mut new.rules),
+            None => self.routes.push(new),
+        }
+    }
+}
+
+/// Those with the prefix of Portcullis take precedence.
+fn supported<'a>(all: &'a Annotations, prefix: &str) -> BTreeMap<&'a str, &'a String> {
+    let under = |prefix| {
+        all.iter().filter_map(move |(key, value)| {
+            let name = key.strip_prefix(prefix)?.strip_prefix('/')?;
+            (!value.is_empty() && annotations::rows().any(|row| row.name == name))
+                .then_some((name, value))
+        })
+    };
+    under(prefix).chain(under(OWN_PREFIX)).collect()
+}
+
+/// Annotations for changed settings that apply only to Ingresses.
+fn defaults(settings: &Settings) -> Annotations {
+    let values = |it: &Settings| {
+        [
+            ("force-ssl-redirect", it.force_ssl_redirect.to_string()),
+            ("limit-rate", it.limit_rate.to_string()),
+            ("limit-rate-after", it.limit_rate_after.to_string()),
+            (
+                "proxy-body-size",
+                it.proxy_body_size.unwrap_or(0).to_string(),
+            ),
+            ("service-upstream", it.service_upstream.to_string()),
+        ]
+    };
+    let unchanged = values(&Settings::default());
+    let changed = values(settings)
+        .into_iter()
+        .filter(|value| !unchanged.contains(value));
+    changed.map(|(name, value)| (own(name), value)).collect()
+}
+
+fn own(name: &str) -> String {
+    format!("{OWN_PREFIX}/{name}")
+}

@@ -1,0 +1,85 @@
+//! Compiles the converted objects in place of the Ingresses, as `portcullis check` would.
+
+use std::collections::{BTreeMap, HashSet};
+
+use portcullis_base::clock;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_compile::compile;
+use portcullis_store::Event;
+use portcullis_store::objects::Kind;
+use serde_json::json;
+
+use crate::examine::Examined;
+use crate::migrate::input::decode;
+
+/// Reasons that repeat for each object if the input has no Services or Secrets.
+const OF_MISSING_OBJECTS: [Reason; 3] = [
+    Reason::BackendNotFound,
+    Reason::InvalidCertificateRef,
+    Reason::ListenersNotValid,
+];
+/// Further problems with one of these reasons are only counted.
+const MAX_REPEATED: usize = 10;
+
+/// Returns the warnings and errors about the objects in `yaml`, whose Gateway has this class.
+pub(super) fn problems(examined: Examined, yaml: &str, class: &str) -> Vec<Diagnostic> {
+    let Examined {
+        mut store,
+        compiled,
+        ingresses,
+        ..
+    } = examined;
+    let settings = &compiled.snapshot.settings;
+    let class = json!({
+        "apiVersion": Kind::GatewayClass.api_versions().first(), "kind": Kind::GatewayClass,
+        "metadata": {"name": class}, "spec": {"controllerName": settings.gateway_controller},
+    });
+    let (objects, mut found) = decode(yaml);
+    let converted: HashSet<_> = objects
+        .iter()
+        .map(|it| ObjectRef::new(it.kind(), &it.metadata().name))
+        .collect();
+    ingresses
+        .into_iter()
+        .for_each(|it| store.apply(Event::Delete(Kind::Ingress, it.metadata.name)));
+    decode(&class.to_string())
+        .0
+        .into_iter()
+        .chain(objects)
+        .for_each(|it| store.apply(Event::Apply(it)));
+    let changes = store.take_changes();
+    let after = compile(&store, &changes, settings, &compiled, clock::now());
+    let is_converted = |it: &&Diagnostic| {
+        it.object
+            .as_ref()
+            .is_some_and(|object| converted.contains(object))
+    };
+    found.extend(after.report.all().filter(is_converted).cloned());
+    found.retain(|it| it.severity > Severity::Info);
+    found
+}
+
+pub(super) fn print(problems: &[Diagnostic]) {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for problem in problems {
+        let count = counts.entry(problem.reason).or_default();
+        *count += usize::from(OF_MISSING_OBJECTS.contains(&problem.reason));
+        if *count <= MAX_REPEATED {
+            let severity = if problem.severity == Severity::Error {
+                "error"
+            } else {
+                "warning"
+            };
+            errln!("{severity}: in the output: {problem}");
+        }
+    }
+    for (reason, count) in counts
+        .into_iter()
+        .filter(|(_, count)| *count > MAX_REPEATED)
+    {
+        errln!(
+            "error: in the output: {} more with the reason {reason}",
+            count - MAX_REPEATED
+        );
+    }
+}

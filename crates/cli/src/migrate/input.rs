@@ -1,0 +1,159 @@
+//! Reads the objects of a migration from folders or from a cluster. Nothing is written to the cluster.
+
+use std::collections::BTreeMap;
+use std::hash::RandomState;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::object::ObjectName;
+use portcullis_kube::{Api, Collection, List};
+use portcullis_settings::Settings;
+use portcullis_sources::Batch;
+use portcullis_sources::directory::Directory;
+use portcullis_sources::directory::content::decode_manifest;
+use portcullis_sources::kubernetes::{Kubernetes, read_config_map};
+use portcullis_store::objects::Object;
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+
+use super::controller::{Controller, strings};
+use crate::examine::read;
+
+/// Time after which a failing list ends the command. The gateway itself would retry forever.
+const RETRY_TIME: Duration = Duration::from_secs(15);
+
+pub(super) enum Input {
+    Folders(Vec<PathBuf>),
+    Cluster(Api),
+}
+
+impl Input {
+    pub async fn controller(&self, class: Option<&str>) -> anyhow::Result<Option<Controller>> {
+        match self {
+            Self::Folders(paths) => {
+                let kinds = ["Deployment", "DaemonSet"];
+                let mut workloads = Vec::new();
+                Directory::visit(paths.clone(), &kinds, &mut |object| {
+                    if object
+                        .get_str("kind")
+                        .is_some_and(|kind| kinds.contains(&kind))
+                    {
+                        workloads.extend(serde_json::to_value(object));
+                    }
+                });
+                Controller::find(&workloads, class)
+            }
+            Self::Cluster(api) => Controller::find(&workloads(api).await?, class),
+        }
+    }
+
+    pub async fn config_map(
+        &self,
+        name: &ObjectName,
+    ) -> anyhow::Result<Option<BTreeMap<String, String>>> {
+        match self {
+            Self::Folders(paths) => {
+                let mut data = None;
+                Directory::visit(paths.clone(), &[&name.name], &mut |object| {
+                    if object.get_str("kind") == Some("ConfigMap")
+                        && object.text_at(["metadata", "name"]) == Some(&*name.name)
+                        && object
+                            .text_at(["metadata", "namespace"])
+                            .unwrap_or("default")
+                            == &*name.namespace
+                    {
+                        data.get_or_insert_with(|| strings(&json!(object.get("data"))));
+                    }
+                });
+                Ok(data)
+            }
+            Self::Cluster(api) => {
+                let found = read_config_map(api, name).await;
+                Ok(found
+                    .with_context(|| format!("cannot read ConfigMap {name}"))?
+                    .map(|found| found.data))
+            }
+        }
+    }
+
+    /// Returns the objects that a gateway with these settings would read.
+    pub async fn objects(self, settings: &Settings) -> anyhow::Result<Batch> {
+        match self {
+            Self::Folders(paths) => Ok(read(paths, settings)),
+            Self::Cluster(api) => list_once(api, settings).await,
+        }
+    }
+}
+
+/// The objects of a manifest that this command wrote, and the problems with their fields.
+pub(super) fn decode(text: &str) -> (Vec<Object>, Vec<Diagnostic>) {
+    let content = decode_manifest(text.as_bytes(), &RandomState::new());
+    (
+        content.objects.into_iter().map(|it| it.object).collect(),
+        content.diagnostics,
+    )
+}
+
+async fn workloads(api: &Api) -> anyhow::Result<Vec<Value>> {
+    let mut workloads = Vec::new();
+    for plural in ["deployments", "daemonsets"] {
+        let mut list = List::new(api.clone(), Collection::new(&["apps/v1"], plural));
+        loop {
+            let page = list
+                .next_page()
+                .await
+                .with_context(|| format!("cannot list {plural}"))?;
+            workloads.extend(
+                page.objects
+                    .iter()
+                    .filter_map(|it| serde_json::to_value(&it.document).ok()),
+            );
+            if page.completes.is_some() {
+                break;
+            }
+        }
+    }
+    Ok(workloads)
+}
+
+async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
+    let (_settings, settings) = watch::channel(Arc::new(settings.clone()));
+    let (sender, mut batches) = mpsc::channel(16);
+    tokio::task::spawn_local(
+        Kubernetes {
+            api,
+            cache_options: None,
+            settings,
+        }
+        .run(sender),
+    );
+    let mut all = Batch::default();
+    let mut errors = BTreeMap::new();
+    while !all.synced {
+        let listed = async {
+            while !all.synced {
+                let batch = batches.recv().await?;
+                errors.extend(
+                    batch
+                        .states
+                        .into_iter()
+                        .map(|it| (it.name, it.last_error.filter(|_| !it.synced))),
+                );
+                all.events.extend(batch.events);
+                all.object_diagnostics.extend(batch.object_diagnostics);
+                all.synced = batch.synced;
+            }
+            Some(())
+        };
+        if let Ok(listed) = timeout(RETRY_TIME, listed).await {
+            listed.context("cannot read the objects of the cluster")?;
+        } else if let Some((name, Some(error))) = errors.iter().find(|(_, error)| error.is_some()) {
+            bail!("cannot list {name}: {error}");
+        }
+    }
+    Ok(all)
+}

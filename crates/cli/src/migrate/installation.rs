@@ -1,0 +1,145 @@
+//! Combines the controller in the input with the chart values and the class that the user gave.
+
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
+use portcullis_settings::load::{Loaded, Notice};
+use portcullis_store::{Event, Store};
+use serde_json::json;
+
+use super::chart::Values;
+use super::controller::{Controller, difference};
+use super::input::{Input, decode};
+use super::settings::is_difference;
+use crate::examine::{Examined, examine_batch};
+
+pub(super) struct Installation {
+    pub controller: Controller,
+    values: Values,
+    /// The input has the controller or its values.
+    is_known: bool,
+    /// The resulting settings of the gateway.
+    pub settings: Settings,
+    /// Flags, ConfigMap keys and chart values with a different effect.
+    pub differences: Vec<Diagnostic>,
+}
+
+impl Installation {
+    pub async fn read(
+        input: &Input,
+        values: Option<Values>,
+        ingress_class: Option<String>,
+        controller_class: Option<String>,
+    ) -> anyhow::Result<Self> {
+        let of_values = values.as_ref().map(Values::controller);
+        let class = ingress_class
+            .as_ref()
+            .or_else(|| of_values.as_ref()?.flags.get("ingress-class"));
+        let found = input
+            .controller(class.map(String::as_str))
+            .await?
+            .or(of_values);
+        let is_known = found.is_some();
+        let mut controller = found.unwrap_or_default();
+        let mut values = values.unwrap_or_default();
+        controller
+            .flags
+            .extend(ingress_class.map(|class| ("ingress-class".into(), class)));
+        controller
+            .flags
+            .extend(controller_class.map(|class| ("controller-class".into(), class)));
+
+        let mut differences = values.differences()?;
+        for flag in [
+            "configmap",
+            "tcp-services-configmap",
+            "udp-services-configmap",
+        ] {
+            let Some(name) = controller.object(flag) else {
+                continue;
+            };
+            match (input.config_map(&name).await?, flag.split_once('-')) {
+                (Some(data), None) => controller.config = data,
+                (Some(data), Some((protocol, _))) => values.set(protocol, json!(data)),
+                (None, _) => {
+                    let message = format!(
+                        "ConfigMap {name} was not found, so its keys are not part of this report"
+                    );
+                    differences.push(difference(
+                        format!("--{flag}"),
+                        Reason::ConfigMapNotFound,
+                        message,
+                    ));
+                }
+            }
+        }
+        let (
+            Loaded {
+                mut settings,
+                notices,
+            },
+            left_out,
+        ) = controller.load()?;
+        differences.extend(left_out);
+        let notices = notices
+            .iter()
+            .filter(|it| is_difference(it, &controller))
+            .map(Notice::diagnostic);
+        differences.extend(notices.map(|it| Diagnostic {
+            severity: it.severity.max(Severity::Warning),
+            ..it
+        }));
+        if !is_known {
+            // The flags are unknown, so report as much as possible.
+            settings.enable_ssl_passthrough = true;
+        }
+        Ok(Self {
+            controller,
+            values,
+            is_known,
+            settings,
+            differences,
+        })
+    }
+
+    /// Compiles the objects of the input as the gateway of this installation would.
+    pub async fn examine(&self, input: Input) -> anyhow::Result<Examined> {
+        let mut settings = self.settings.clone();
+        let mut of_chart = Vec::new();
+        if let Input::Folders(_) = input {
+            // The default class is rarely among the manifests.
+            settings.watch_ingress_without_class = true;
+            of_chart = self.values.objects(&mut settings);
+            if !self.is_known {
+                settings.source = Source::Directory;
+            }
+        }
+        let mut batch = input.objects(&settings).await?;
+        // An object that cannot be read is reported as such, not as its stand-in.
+        batch
+            .events
+            .retain(|event| !matches!(event, Event::Close(_)));
+        // First, so that objects of the input replace them.
+        let of_chart = of_chart
+            .iter()
+            .flat_map(|it| decode(&it.to_string()).0)
+            .map(Event::Apply);
+        batch.events = of_chart.chain(batch.events).collect();
+        examine_batch(batch, settings)
+    }
+
+    /// Returns the values file for the chart of Portcullis.
+    pub fn values(&self, store: &Store) -> anyhow::Result<String> {
+        let mut values = self.values.clone();
+        let mut settings = self.settings.clone();
+        if store
+            .ingress_class(&settings.ingress_class)
+            .is_some_and(|class| class.default)
+        {
+            values.set("controller.ingressClassResource.default", json!(true));
+            // No default class exists between the removal of ingress-nginx and the next upgrade.
+            settings.watch_ingress_without_class = true;
+        }
+        values.for_portcullis(&self.controller, &settings)
+    }
+}

@@ -1,0 +1,150 @@
+//! The report as text of at most 120 columns.
+
+use portcullis_admin::monitor::problem::plural;
+use portcullis_base::text::printable;
+
+use super::{Report, verdict_of};
+use crate::migrate::verdict::Compatibility;
+use crate::output::{Text, Tone};
+
+const WIDTH: usize = 120;
+/// The width of the first column.
+const MARGIN: usize = 11;
+
+impl Report {
+    pub fn to_text(&self, colors: bool) -> Text {
+        let mut page = Page {
+            text: Text::default(),
+            colors,
+        };
+        page.section("VERDICT", "INGRESSES  CAUSE", &self.causes, |page, it| {
+            page.row(
+                it.verdict.label(),
+                &format!("{:<MARGIN$}", it.ingresses),
+                &it.cause.title(),
+            );
+        });
+        for ([title, _], diagnostics) in self.notes() {
+            page.section(title, "", diagnostics, |page, it| {
+                page.item(&it.to_string())
+            });
+        }
+        page.section("VERDICT", "SETTING", &self.settings, |page, it| {
+            page.row(verdict_of(it).label(), "", &it.field);
+            page.detail(&it.message);
+        });
+        page.section("VERDICT", "INGRESS", &self.ingresses, |page, ingress| {
+            page.row(ingress.compatibility.label(), "", &ingress.name());
+            ingress
+                .differences
+                .iter()
+                .for_each(|it| page.detail(&format!("{}: {}", it.request(), it.text())));
+        });
+        page.section("SKIPPED", "", &self.skipped_classes(), |page, it| {
+            page.item(it)
+        });
+        page.section("FOR EVERY INGRESS", "", self.general, |page, it| {
+            page.item(&format!("{}: {}", it.request, it.message));
+        });
+        let unread = match self.unread.len() {
+            0 => String::new(),
+            count => format!("; the input has {}", plural(count, "error")),
+        };
+        page.text.line(self.summary() + &unread);
+        page.text
+    }
+}
+
+impl Compatibility {
+    fn label(self) -> (&'static str, Tone) {
+        match self {
+            Self::Refused => ("refused", Tone::Bad),
+            Self::Differs => ("differs", Tone::Warning),
+            Self::Unchanged => ("unchanged", Tone::Good),
+        }
+    }
+}
+
+struct Page {
+    text: Text,
+    colors: bool,
+}
+
+impl Page {
+    /// Omitted without items.
+    fn section<T>(
+        &mut self,
+        first: &str,
+        second: &str,
+        items: &[T],
+        write: impl Fn(&mut Self, &T),
+    ) {
+        if !items.is_empty() {
+            let head = format!("{first:<MARGIN$}{second}");
+            self.text
+                .push_colored(head.trim_end(), Tone::Faint, self.colors);
+            self.text.line("");
+            items.iter().for_each(|item| write(self, item));
+            self.text.line("");
+        }
+    }
+
+    fn row(&mut self, (label, tone): (&str, Tone), count: &str, text: &str) {
+        self.text
+            .push_colored(format!("{label:<MARGIN$}"), tone, self.colors);
+        self.text.push(count);
+        self.paragraph(MARGIN + count.len(), text);
+    }
+
+    fn detail(&mut self, text: &str) {
+        self.text.push(format!("{:MARGIN$}- ", ""));
+        self.paragraph(MARGIN + 2, text);
+    }
+
+    fn item(&mut self, text: &str) {
+        self.text.push("- ");
+        self.paragraph(2, text);
+    }
+
+    /// Continues a line that already has `indent` columns.
+    fn paragraph(&mut self, indent: usize, text: &str) {
+        let mut lines = wrap(text, WIDTH.saturating_sub(indent)).into_iter();
+        self.text.line(lines.next().unwrap_or_default());
+        lines.for_each(|line| self.text.line(format!("{:indent$}{line}", "")));
+    }
+}
+
+/// Breaks lines at spaces, and longer words anywhere. Escapes count for the width.
+fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<Vec<char>> = Vec::new();
+    for word in text.split(' ') {
+        let word: Vec<_> = printable(word).chars().collect();
+        for piece in word.chunks(width.max(1)) {
+            match lines
+                .last_mut()
+                .filter(|line| line.len() + 1 + piece.len() <= width)
+            {
+                Some(line) => line.extend([' '].iter().chain(piece)),
+                None => lines.push(piece.to_vec()),
+            }
+        }
+    }
+    lines.into_iter().map(String::from_iter).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn wrapped_lines_fit_and_keep_all_characters(text in "[aü \n\u{1b}]{0,60}", width in 1..20_usize) {
+            let lines = wrap(&text, width);
+            prop_assert!(lines.iter().all(|it| it.chars().count() <= width && !it.contains(char::is_control)));
+            let escaped = text.replace('\n', "\\n").replace('\u{1b}', "\\u{1b}");
+            prop_assert_eq!(lines.concat().replace(' ', ""), escaped.replace(' ', ""));
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Tries a handshake with one endpoint of each TLS backend, with the options of its route. It sends no request.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::hosts::{BackendProtocol, RouteAction};
+use portcullis_store::objects::Kind;
+use portcullis_tls::client::{Alpn, ClientTls, ClientTlsError, SecuredStream, fault_in};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::migrate::served::Served;
+
+const CONCURRENT: usize = 16;
+/// Endpoints that are tried until one accepts a connection.
+const MAX_ENDPOINTS: usize = 3;
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// For the verdict of a TLS 1.3 server on the client certificate.
+const LATE_ALERT: Duration = Duration::from_millis(500);
+
+struct Backend<'a> {
+    cluster: &'a Cluster,
+    tls: ClientTls,
+    name: String,
+    alpn: Alpn,
+}
+
+pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
+    let mut ingresses: Vec<_> = Served::by_ingress(snapshot).into_iter().collect();
+    ingresses.sort_by_key(|(name, _)| *name);
+    let mut seen = HashSet::new();
+    let unverified = ClientTls::unverified();
+    let routes = ingresses
+        .iter()
+        .flat_map(|(ingress, routes)| routes.iter().map(move |served| (*ingress, served)));
+    let backends = routes.filter_map(|(ingress, served)| {
+        let backend = Backend::of(snapshot, served, &unverified)?;
+        seen.insert((ingress, &backend.cluster.key, backend.name.clone()))
+            .then_some((ingress, backend))
+    });
+    let attempts = backends.map(async |(ingress, backend)| {
+        let (severity, reason, result) = backend.attempt().await;
+        let message = format!("{}: {result}", backend.cluster.key);
+        Diagnostic::new(
+            severity,
+            ObjectRef::new(Kind::Ingress, ingress),
+            "",
+            reason,
+            message,
+        )
+    });
+    let mut found: Vec<_> = stream::iter(attempts).buffered(CONCURRENT).collect().await;
+    if found.is_empty() {
+        found.push(Diagnostic::general(
+            Severity::Info,
+            "--try-backends",
+            Reason::BackendTlsWorks,
+            "no route has a TLS backend",
+        ));
+    }
+    found
+}
+
+impl<'a> Backend<'a> {
+    fn of(snapshot: &'a Snapshot, served: &Served<'_>, unverified: &ClientTls) -> Option<Self> {
+        let (RouteAction::Forward(key), policy) = (&served.route.action, &served.route.policy)
+        else {
+            return None;
+        };
+        let alpn = match policy.protocol {
+            _ if policy.backend_mtls => return None,
+            BackendProtocol::Http1 | BackendProtocol::H2c => return None,
+            BackendProtocol::Https | BackendProtocol::ClientScheme => Alpn::Http1,
+            BackendProtocol::Grpcs => Alpn::Http2,
+        };
+        let options = policy.backend_tls.as_deref();
+        let name = match (
+            options.and_then(|it| it.name.as_deref()),
+            &served.host.pattern,
+        ) {
+            (Some(name), _) => name.to_owned(),
+            (None, HostPattern::Any) => String::new(),
+            (None, host) => host.to_string().replace('*', "any"),
+        };
+        Some(Self {
+            cluster: snapshot.clusters.get(key)?,
+            tls: options.map_or(unverified, |it| &it.tls).clone(),
+            name,
+            alpn,
+        })
+    }
+
+    async fn attempt(&self) -> (Severity, Reason, String) {
+        for endpoint in self.cluster.endpoints.iter().take(MAX_ENDPOINTS) {
+            if matches!(**endpoint, Endpoint::Unix(_)) {
+                continue;
+            }
+            let Ok(Ok(tcp)) = timeout(TIMEOUT, TcpStream::connect(endpoint.to_string())).await
+            else {
+                continue;
+            };
+            return match timeout(TIMEOUT, self.handshake(tcp)).await {
+                Ok(Ok(())) => (
+                    Severity::Info,
+                    Reason::BackendTlsWorks,
+                    format!("the handshake with {endpoint} works"),
+                ),
+                Ok(Err(why)) => (
+                    Severity::Error,
+                    Reason::BackendTlsFailed,
+                    format!("the handshake with {endpoint} fails. {why}"),
+                ),
+                Err(_) => (
+                    Severity::Error,
+                    Reason::BackendTlsFailed,
+                    format!("{endpoint} does not answer the handshake"),
+                ),
+            };
+        }
+        let result = "not tried, because no endpoint accepts a connection from here: run this command in the cluster";
+        (Severity::Warning, Reason::BackendNotTried, result.into())
+    }
+
+    async fn handshake(&self, tcp: TcpStream) -> Result<(), String> {
+        let address = tcp.peer_addr().map_err(|error| error.to_string())?.ip();
+        let fault = match self.tls.connect(tcp, &self.name, address, self.alpn).await {
+            Ok(tls) => match timeout(LATE_ALERT, SecuredStream::new(tls).read_u8()).await {
+                Ok(Err(error)) => fault_in(&error),
+                _ => None,
+            },
+            Err(ClientTlsError::Handshake(fault, _)) => Some(fault),
+            Err(error) => return Err(format!("With the name \"{}\", {error}.", self.name)),
+        };
+        fault.map_or(Ok(()), |fault| Err(format!("{fault} {}", fault.repair())))
+    }
+}

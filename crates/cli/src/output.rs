@@ -1,0 +1,258 @@
+//! The only way from a command to standard output and standard error.
+//!
+//! Names, files, certificates and responses can contain characters that control a terminal or forge a line. A [`Text`]
+//! escapes all that is added to it, so its line breaks and colors are always those of the program.
+
+use std::fmt::{self, Display};
+use std::io::{self, IsTerminal, Write};
+use std::ops::Deref;
+use std::process::ExitCode;
+
+use clap::ValueEnum;
+use portcullis_base::causes::with_causes;
+use portcullis_base::text::{is_unprintable, printable, printable_json};
+use portcullis_settings::load::LoadError;
+use serde::Serialize;
+
+use crate::demo::GatewayFailure;
+
+/// Prints one line to standard output. The command continues if that fails.
+macro_rules! outln {
+    () => { outln!("") };
+    ($($format:tt)+) => {{ _ = $crate::output::Text::from_line(format!($($format)+)).print(); }};
+}
+
+/// Prints one line to standard error.
+macro_rules! errln {
+    ($($format:tt)+) => { $crate::output::Text::from_line(format!($($format)+)).print_to_stderr() };
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Text(String);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tone {
+    Plain,
+    Good,
+    Warning,
+    Bad,
+    Faint,
+}
+
+/// The value of `--output`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    Text,
+    Json,
+}
+
+impl Format {
+    pub fn render<T: Serialize>(
+        self,
+        value: &T,
+        text: impl FnOnce(&T) -> Text,
+    ) -> io::Result<Text> {
+        match self {
+            Self::Text => Ok(text(value)),
+            Self::Json => Text::json(value),
+        }
+    }
+}
+
+impl Text {
+    pub fn from_line(line: impl Display) -> Self {
+        [line].into_iter().collect()
+    }
+
+    /// Indented JSON.
+    pub fn json(value: &impl Serialize) -> io::Result<Self> {
+        Ok(Self(
+            serde_json::to_string_pretty(value)?
+                .lines()
+                .map(|line| printable_json(line) + "\n")
+                .collect(),
+        ))
+    }
+
+    pub fn json_line(value: &impl Serialize) -> io::Result<Self> {
+        Ok(Self(printable_json(&serde_json::to_string(value)?) + "\n"))
+    }
+
+    /// Keeps the line breaks. Only for formats whose writer handles those of values: YAML, PEM, Markdown.
+    pub fn document(text: &str) -> Self {
+        text.lines().collect()
+    }
+
+    /// Continues the last line.
+    pub fn push(&mut self, text: impl Display) {
+        self.0 += &printable(text);
+    }
+
+    pub fn push_colored(&mut self, text: impl Display, tone: Tone, colors: bool) {
+        let code = match tone {
+            _ if !colors => return self.push(text),
+            Tone::Plain => return self.push(text),
+            Tone::Good => 32,
+            Tone::Warning => 33,
+            Tone::Bad => 31,
+            Tone::Faint => 2,
+        };
+        self.0 += &format!("\x1b[{code}m{}\x1b[0m", printable(text));
+    }
+
+    /// Continues the last line and ends it.
+    pub fn line(&mut self, text: impl Display) {
+        self.push(text);
+        self.0.push('\n');
+    }
+
+    pub fn append(&mut self, other: &Self) {
+        self.0 += &other.0;
+    }
+
+    /// On a terminal, replaces the content of the screen.
+    pub fn on_cleared_screen(mut self) -> Self {
+        if is_terminal() {
+            self.0.insert_str(0, "\x1b[H\x1b[2J");
+        }
+        self
+    }
+
+    /// Succeeds if the reader exits early, such as `head`.
+    pub fn print(&self) -> io::Result<()> {
+        match self.print_completely() {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            result => result,
+        }
+    }
+
+    pub fn print_completely(&self) -> io::Result<()> {
+        let mut out = io::stdout().lock();
+        out.write_all(self.0.as_bytes()).and_then(|()| out.flush())
+    }
+
+    pub fn print_to_stderr(&self) {
+        // There is no other place to report a failure.
+        let _ = io::stderr().write_all(self.0.as_bytes());
+    }
+}
+
+/// One line for each item.
+impl<T: Display> FromIterator<T> for Text {
+    fn from_iter<I: IntoIterator<Item = T>>(lines: I) -> Self {
+        let mut text = Self::default();
+        lines.into_iter().for_each(|line| text.line(line));
+        text
+    }
+}
+
+impl Deref for Text {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl Display for Text {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// `yaml`, or the same value as JSON if an escape would change its meaning. JSON is valid YAML.
+pub fn printable_yaml(yaml: String, value: &impl Serialize) -> io::Result<String> {
+    let needs_escapes = yaml.contains(|char| char != '\n' && is_unprintable(char));
+    Ok(if needs_escapes {
+        Text::json(value)?.0
+    } else {
+        yaml
+    })
+}
+
+/// One line, unless the error is a list.
+pub fn error_text(error: &anyhow::Error) -> Text {
+    let outermost = error.chain().next();
+    if let Some(problems) = outermost.and_then(|error| error.downcast_ref::<LoadError>()) {
+        return Text::document(&problems.to_string());
+    }
+    let mut text = Text::from_line(with_causes(error));
+    if let Some(failure) = error.downcast_ref::<GatewayFailure>() {
+        text.append(&Text::document(&failure.log));
+    }
+    text
+}
+
+pub fn print_error(error: &anyhow::Error) {
+    Text(format!("error: {}", error_text(error))).print_to_stderr();
+}
+
+/// The exit code of clap.
+pub const WRONG_USAGE: u8 = 2;
+
+/// Prints the error, and returns its exit code.
+pub fn wrong_usage(message: impl Display) -> ExitCode {
+    errln!("error: {message}");
+    ExitCode::from(WRONG_USAGE)
+}
+
+pub fn exit_code(is_success: bool) -> ExitCode {
+    if is_success {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+/// Such as `1 host` or `10000 hosts`.
+pub fn counted(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Whether standard output is a terminal.
+pub fn is_terminal() -> bool {
+    io::stdout().is_terminal()
+}
+
+/// Whether standard output is a terminal with colors and `NO_COLOR` is not set (no-color.org).
+pub fn colors() -> bool {
+    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    is_terminal()
+        && set("NO_COLOR").is_none()
+        && set("TERM").is_some_and(|terminal| terminal != "dumb")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const HOSTILE: &str = "[a \n\r\t\x1b\x7f\u{85}\u{9b}\u{2028}\u{202e}\\\\\"]{0,12}";
+
+    fn is_printable(text: &str) -> bool {
+        !text.contains(|char| char != '\n' && is_unprintable(char))
+    }
+
+    proptest! {
+        #[test]
+        fn a_line_or_an_error_stays_one_line(value in HOSTILE) {
+            for text in [Text::from_line(&value), error_text(&anyhow::anyhow!("{value}").context("a"))] {
+                prop_assert!(is_printable(&text) && text.matches('\n').count() == 1, "{text:?}");
+            }
+        }
+
+        #[test]
+        fn json_and_yaml_keep_their_value(value in HOSTILE) {
+            let value = json!({ "key": format!("a{value}a") });
+            let yaml = printable_yaml(serde_saphyr::to_string(&value).unwrap(), &value).unwrap();
+            let yaml = Text::document(&yaml);
+            prop_assert_eq!(&serde_saphyr::from_str::<Value>(&yaml).unwrap(), &value);
+            for text in [Text::json(&value).unwrap(), Text::json_line(&value).unwrap()] {
+                prop_assert!(is_printable(&text));
+                prop_assert_eq!(&serde_json::from_str::<Value>(&text).unwrap(), &value);
+            }
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! `portcullis policy evaluate`.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::Args;
+use portcullis_snapshot::policies::{ConnectionAttributes, WorkloadPolicies};
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::input::read_text;
+use super::workload::WorkloadArgs;
+use super::{PolicyInput, print, print_json, report};
+use crate::output::{Format, Text, wrong_usage};
+
+#[derive(Args, Debug)]
+pub(super) struct EvaluateArgs {
+    #[command(flatten)]
+    input: PolicyInput,
+
+    #[command(flatten)]
+    workload: WorkloadArgs,
+
+    /// Verified identity of the client, `spiffe://TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`; the scheme is optional.
+    /// Default:
+    /// plaintext.
+    #[arg(long, value_name = "IDENTITY", value_parser = identity)]
+    principal: Option<SpiffeId>,
+
+    /// Client address.
+    #[arg(long, value_name = "IP", default_value_t = UNSPECIFIED)]
+    source: IpAddr,
+
+    /// Address of the workload.
+    #[arg(long, value_name = "IP", default_value_t = UNSPECIFIED)]
+    destination: IpAddr,
+
+    /// Port of the workload.
+    #[arg(long, value_name = "PORT", required_unless_present = "connections")]
+    port: Option<u16>,
+
+    /// Evaluate many connections: a file, or '-' for standard input, with one JSON object per line (principal, source,
+    /// destination, port). Prints one JSON object for each (allowed, policy, reason).
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["principal", "source", "destination", "port"])]
+    connections: Option<PathBuf>,
+}
+
+/// Default for missing addresses.
+const UNSPECIFIED: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+
+pub(super) fn run(args: EvaluateArgs, output: Format) -> anyhow::Result<ExitCode> {
+    if args.connections.as_deref() == Some(Path::new("-")) && args.input.is_stdin() {
+        return Ok(wrong_usage(
+            "policies and connections cannot both come from stdin",
+        ));
+    }
+    let documents = args.input.read(args.workload.default_namespace())?;
+    let mesh = args.input.mesh();
+    let compiled = documents.compile(&mesh);
+    let workload = match args.workload.select(&documents, &mesh) {
+        Ok(workload) => workload,
+        Err(ambiguous) => return Ok(wrong_usage(&ambiguous)),
+    };
+    // Errors in policies affect the decisions, but not the exit code.
+    let _ = report(&documents, &compiled);
+    let policies = workload.policies(&documents, &compiled);
+    if workload.name.is_none() && documents.objects().next().is_some() {
+        errln!("info: evaluated for {workload}, because --workload is not set");
+    }
+    if let Some(path) = &args.connections {
+        return evaluate_lines(&policies, path);
+    }
+    let connection = ConnectionAttributes {
+        principal: args.principal.as_ref(),
+        source: args.source,
+        destination: args.destination,
+        port: args.port.unwrap_or_default(),
+    };
+    match output {
+        Format::Text => print_decision(&policies, &connection)?,
+        Format::Json => print_json(to_json(&policies, &connection), &documents, &compiled)?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn to_json(policies: &WorkloadPolicies, connection: &ConnectionAttributes<'_>) -> Value {
+    let mut result = json!(policies.decide(connection));
+    let dry_run = policies.dry_run(connection).map(|(policy, matches)| {
+json!({ "policy": policy.name.to_string(), "action": policy.action.as_str(), "matches": matches })
+});
+    result["dry_run"] = dry_run.collect();
+    result
+}
+
+fn print_decision(
+    policies: &WorkloadPolicies,
+    connection: &ConnectionAttributes<'_>,
+) -> anyhow::Result<()> {
+    let decision = policies.decide(connection);
+    let word = if decision.allowed {
+        "allowed"
+    } else {
+        "denied"
+    };
+    let policy = decision.policy.map_or("none".into(), ToString::to_string);
+    let mut text = Text::from_line(word);
+    text.line(format!("  policy: {policy}"));
+    text.line(format!("  reason: {decision}"));
+    for (policy, matches) in policies.dry_run(connection) {
+        let matches = if matches { "matches" } else { "does not match" };
+        text.line(format!(
+            "  dry run: {} {} {matches}",
+            policy.action, policy.name
+        ));
+    }
+    print(&text)
+}
+
+/// Prints one decision per line, in the order of the connections. Invalid lines are denied, so that the line numbers
+/// match.
+fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<ExitCode> {
+    let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let mut out = Text::default();
+    let mut code = ExitCode::SUCCESS;
+    for (at, line) in text
+        .lines()
+        .enumerate()
+        .filter(|(_, line)| !line.trim().is_empty())
+    {
+        match serde_json::from_str::<Line>(line) {
+            Ok(line) => out.append(&Text::json_line(&policies.decide(&line.connection()))?),
+            Err(error) => {
+                code = ExitCode::FAILURE;
+                errln!(
+                    "error: {}:{}: invalid connection: {error}",
+                    path.display(),
+                    at + 1
+                );
+                let reason = format!("invalid connection: {error}");
+                out.append(&Text::json_line(
+                    &json!({"allowed": false, "policy": null, "reason": reason}),
+                )?);
+            }
+        }
+    }
+    print(&out)?;
+    Ok(code)
+}
+
+#[derive(Deserialize)]
+struct Line {
+    #[serde(default, deserialize_with = "optional_identity")]
+    principal: Option<SpiffeId>,
+    #[serde(default = "unspecified")]
+    source: IpAddr,
+    #[serde(default = "unspecified")]
+    destination: IpAddr,
+    port: u16,
+}
+
+impl Line {
+    fn connection(&self) -> ConnectionAttributes<'_> {
+        let Self {
+            principal,
+            source,
+            destination,
+            port,
+        } = self;
+        ConnectionAttributes {
+            principal: principal.as_ref(),
+            source: *source,
+            destination: *destination,
+            port: *port,
+        }
+    }
+}
+
+fn unspecified() -> IpAddr {
+    UNSPECIFIED
+}
+
+/// Null and the empty string are plaintext.
+fn optional_identity<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<SpiffeId>, D::Error> {
+    match Option::<String>::deserialize(deserializer)?.as_deref() {
+        None | Some("") => Ok(None),
+        Some(text) => identity(text).map(Some).map_err(serde::de::Error::custom),
+    }
+}
+
+/// The scheme is optional, as in policies.
+fn identity(text: &str) -> Result<SpiffeId, SpiffeError> {
+    if text.starts_with("spiffe://") {
+        SpiffeId::parse(text)
+    } else {
+        SpiffeId::parse(&format!("spiffe://{text}"))
+    }
+}

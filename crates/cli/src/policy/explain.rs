@@ -1,0 +1,247 @@
+//! `portcullis policy explain`: describes policies in plain English.
+
+use portcullis_compile::policies::{Policies, Transport};
+use portcullis_snapshot::policies::{
+    Action, Authorization, CONVERTED_PREFIX, Condition, Group, Match, Rule, STATIC_STRICT, Scope,
+    StringMatch, Values, WorkloadPolicies,
+};
+use portcullis_store::objects::{MtlsMode, PeerAuthentication, policy_document};
+use serde_json::{Value, json};
+
+use super::workload::Workload;
+use crate::output::Text;
+
+pub(super) fn explain(
+    policies: &Policies,
+    workload: &Workload,
+    applicable: &WorkloadPolicies,
+) -> Text {
+    let mut out = Text::from_iter([&*capitalised(&workload.to_string()), "", "Transport"]);
+    for (port, accepts, because) in
+        transport(&policies.transport(&workload.namespace, &workload.labels))
+    {
+        out.line(format!("  {port:<16} {accepts:<19} {because}"));
+    }
+    out.line("");
+    out.line("Authorization");
+    let mut allow = false;
+    for policy in applicable
+        .policies()
+        .filter(|policy| !is_in_transport_section(policies, policy))
+    {
+        allow |= policy.action == Action::Allow && !policy.dry_run;
+        out.append(&authorization(policies, policy));
+    }
+    out.line(if allow {
+        "  All other connections are denied."
+    } else {
+        "  There is no ALLOW policy: all other connections are accepted."
+    });
+    out
+}
+
+pub(super) fn to_json(
+    policies: &Policies,
+    workload: &Workload,
+    applicable: &WorkloadPolicies,
+) -> Value {
+    let transport = policies.transport(&workload.namespace, &workload.labels);
+    let entry = |port: Option<u16>, strict: bool, source: Option<&PeerAuthentication>| {
+        let source = source.map(|pa| pa.metadata.name.to_string());
+        json!({ "port": port, "plaintext": !strict, "peer_authentication": source })
+    };
+    let ports = transport
+        .ports()
+        .map(|(pa, port, mode)| entry(Some(port), mode == MtlsMode::Strict, Some(pa)));
+    let ports: Value = ports
+        .chain([entry(None, transport.strict(), transport.base)])
+        .collect();
+    let listed = applicable
+        .policies()
+        .filter(|policy| !is_in_transport_section(policies, policy));
+    let has_allow = applicable
+        .policies()
+        .any(|policy| policy.action == Action::Allow && !policy.dry_run);
+    let name = workload.name.as_ref().map(|name| &name.name);
+    json!({
+        "workload": { "namespace": workload.namespace, "name": name, "labels": workload.labels },
+        "transport": ports,
+        "policies": listed.map(|policy| policy_document::to_value(policy)).collect::<Value>(),
+        "allowed_by_default": !has_allow,
+    })
+}
+
+/// Returns port, accepted connections and reason.
+fn transport(transport: &Transport<'_>) -> Vec<(String, &'static str, String)> {
+    let accepts = |strict: bool| {
+        if strict {
+            "mTLS only"
+        } else {
+            "mTLS and plaintext"
+        }
+    };
+    let mut lines = Vec::new();
+    for (pa, port, port_mode) in transport.ports() {
+        let because = because(
+            pa,
+            &format!("spec.portLevelMtls.{port} {}", mode(port_mode)),
+        );
+        lines.push((
+            format!("port {port}"),
+            accepts(port_mode == MtlsMode::Strict),
+            because,
+        ));
+    }
+    let base = match transport.base {
+        Some(pa) => because(pa, &format!("spec.mtls.mode {}", mode(pa.mode))),
+        None => "no PeerAuthentication sets a mode; PERMISSIVE is the default".into(),
+    };
+    let name = if lines.is_empty() {
+        "every port"
+    } else {
+        "any other port"
+    };
+    lines.push((name.into(), accepts(transport.strict()), base));
+    lines
+}
+
+fn because(pa: &PeerAuthentication, field: &str) -> String {
+    let refused = if pa.refused {
+        " (invalid, applied as STRICT)"
+    } else {
+        ""
+    };
+    format!("PeerAuthentication {}, {field}{refused}", pa.metadata.name)
+}
+
+fn mode(mode: MtlsMode) -> &'static str {
+    match mode {
+        MtlsMode::Unset => "UNSET",
+        MtlsMode::Disable => "DISABLE",
+        MtlsMode::Permissive => "PERMISSIVE",
+        MtlsMode::Strict => "STRICT",
+    }
+}
+
+/// Policies converted from PeerAuthentications are already covered in the section "Transport".
+fn is_in_transport_section(policies: &Policies, policy: &Authorization) -> bool {
+    let converted =
+        *policy.name.name == *STATIC_STRICT || policy.name.name.starts_with(CONVERTED_PREFIX);
+    converted && policies.authorizations().contains_key(&policy.name)
+}
+
+fn authorization(policies: &Policies, policy: &Authorization) -> Text {
+    let kind = if policies.authorizations().contains_key(&policy.name) {
+        "AuthorizationPolicy"
+    } else {
+        "Authorization document"
+    };
+    let scope = match policy.scope {
+        Scope::Global => "the whole mesh",
+        Scope::Namespace => "its namespace",
+        Scope::WorkloadSelector => "selected workloads",
+    };
+    let note = match (policies.is_refused(&policy.name), policy.dry_run) {
+        (true, _) => "; invalid, denies all connections",
+        (false, true) => "; dry run, not enforced",
+        (false, false) => "",
+    };
+    let mut out = Text::from_line(format!(
+        "  {} by {kind} {}, for {scope}{note}",
+        policy.action, policy.name
+    ));
+    if policy.groups.is_empty() {
+        out.line("    no connection");
+    }
+    for group in &policy.groups {
+        out.line(format!("    {}", describe_group(group)));
+    }
+    out
+}
+
+fn describe_group(group: &Group) -> String {
+    let never = |rule: &Rule| {
+        !rule.matches.is_empty() && rule.matches.iter().all(|one| one.conditions.is_empty())
+    };
+    if group.rules.iter().any(never) {
+        return "no connection: a rule requires HTTP attributes, which transport policies do not support"
+            .into();
+    }
+    let rules: Vec<String> = group.rules.iter().map(describe_rule).collect();
+    if rules.is_empty() {
+        "any connection".into()
+    } else {
+        format!("connections where {}", rules.join(", and "))
+    }
+}
+
+fn describe_rule(rule: &Rule) -> String {
+    let possible = rule.matches.iter().filter(|one| !one.conditions.is_empty());
+    let matches: Vec<String> = possible.map(describe_match).collect();
+    match &*matches {
+        [] => "anything holds".into(),
+        [only] => only.clone(),
+        _ => format!("({})", matches.join(", or ")),
+    }
+}
+
+fn describe_match(one: &Match) -> String {
+    let conditions: Vec<String> = one.conditions.iter().map(describe_condition).collect();
+    conditions.join(" and ")
+}
+
+fn describe_condition(condition: &Condition) -> String {
+    let (attribute, values) = match &condition.values {
+        Values::SourceIps(networks) => ("the source address", words(networks)),
+        Values::DestinationIps(networks) => ("the destination address", words(networks)),
+        Values::DestinationPorts(ports) => ("the port", words(ports)),
+        Values::Namespaces(texts) => (
+            "the peer's namespace",
+            texts.iter().map(describe_text).collect(),
+        ),
+        Values::Principals(texts) => (
+            "the peer's principal",
+            texts.iter().map(describe_text).collect(),
+        ),
+        Values::TrustDomains(texts) => (
+            "the peer's trust domain",
+            texts.iter().map(describe_text).collect(),
+        ),
+        Values::Request(matches) => ("the request", words(matches)),
+        Values::ServiceAccounts(accounts) => (
+            "the peer's service account",
+            accounts
+                .iter()
+                .map(|account| format!("{}/{}", account.namespace, account.name))
+                .collect(),
+        ),
+    };
+    match (condition.negated, &*values) {
+        (false, _) => format!("{attribute} is {}", values.join(" or ")),
+        (true, [only]) => format!("{attribute} is not {only}"),
+        (true, _) => format!("{attribute} is neither {}", values.join(" nor ")),
+    }
+}
+
+fn words<T: ToString>(values: &[T]) -> Vec<String> {
+    values.iter().map(ToString::to_string).collect()
+}
+
+fn describe_text(text: &StringMatch) -> String {
+    match text {
+        StringMatch::Exact(text) => text.to_string(),
+        StringMatch::Prefix(text) => format!("{text}…"),
+        StringMatch::Suffix(text) => format!("…{text}"),
+        StringMatch::Presence => "known".into(),
+    }
+}
+
+fn capitalised(text: &str) -> String {
+    let mut letters = text.chars();
+    letters
+        .next()
+        .map(|first| first.to_ascii_uppercase())
+        .into_iter()
+        .chain(letters)
+        .collect()
+}

@@ -1,0 +1,599 @@
+//! `portcullis proxy HOST TARGET…`: generates manifests and serves them with automatic certificates.
+
+mod login;
+mod sharing;
+mod site;
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Write};
+use std::net::{AddrParseError, IpAddr, Ipv4Addr, TcpListener};
+use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use aws_lc_rs::digest::{SHA256, digest};
+use clap::{Args, value_parser};
+use data_encoding::HEXLOWER;
+use login::{Login, LoginArgs};
+use portcullis_base::names::domains::{is_for_development, is_within};
+use portcullis_base::outgoing::lookup::loopback_addresses;
+use portcullis_base::state_files;
+use portcullis_daemon::running::Registry;
+use portcullis_daemon::supervisor::Shutdown;
+use portcullis_daemon::{running, runtime};
+use portcullis_issuers::local_ca;
+use portcullis_issuers::local_ca::LocalCa;
+use portcullis_settings::Settings;
+use portcullis_snapshot::oidc::CALLBACK_PATH;
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::retry_on_intr;
+use rustix::process::{Signal, getpid, kill_process};
+use serde::{Deserialize, Serialize};
+use sharing::{Client, Offer, Options, Server, Sites};
+use site::{Shared, Site};
+use tokio::io::AsyncReadExt;
+
+use super::output::{is_terminal, print_error, wrong_usage};
+use super::serve::Serve;
+use super::trust::TrustArgs;
+use crate::container;
+
+/// Serve hosts over HTTPS and forward their requests, without any configuration file
+///
+/// If you already run this command, another one adds its sites to the same ports until it exits.
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  portcullis proxy app.localhost 3000 api.localhost http://127.0.0.1:4000
+  portcullis proxy app.localhost 3000 app.localhost/api 4000 --strip-prefix
+  portcullis proxy shop.example.com 3000 --acme-email you@example.com")]
+pub struct ProxyArgs {
+    /// Pairs of a host name, optionally with a path, and its target: a local port, HOST:PORT, a URL or unix:/PATH
+    #[arg(required = true, value_name = "HOST TARGET")]
+    sites: Vec<String>,
+    /// Remove the path of a site from its requests: /api/users reaches the target of HOST/api as /users
+    #[arg(long)]
+    strip_prefix: bool,
+    /// HTTP port, which redirects to HTTPS [default: the first free one from 8080; 80 with --acme-email]
+    #[arg(long, value_name = "PORT", env = "PORTCULLIS_HTTP_PORT", value_parser = value_parser!(u16).range(1..))]
+    http_port: Option<u16>,
+    /// HTTPS port [default: the first free one from 8443; 443 with --acme-email]
+    #[arg(long, value_name = "PORT", env = "PORTCULLIS_HTTPS_PORT", value_parser = value_parser!(u16).range(1..))]
+    https_port: Option<u16>,
+    /// Port of the status page [default: the first free one from 10254]
+    #[arg(long, value_name = "PORT", env = "PORTCULLIS_ADMIN_PORT")]
+    admin_port: Option<u16>,
+    /// Addresses to listen on [default: loopback; all with --acme-email and in the container image]
+    #[arg(long, value_name = "ADDRESS", env = "PORTCULLIS_BIND_ADDRESS", value_delimiter = ',', value_parser = addresses)]
+    bind_address: Vec<Addresses>,
+    /// Order public certificates with this contact address, and accept the terms of service of the CA
+    #[arg(long, value_name = "EMAIL", env = "PORTCULLIS_ACME_EMAIL")]
+    acme_email: Option<String>,
+    /// Directory URL of the ACME CA [default: Let's Encrypt]
+    #[arg(long, value_name = "URL", requires = "acme_email")]
+    acme_directory: Option<String>,
+    /// Folder for the local CA and ACME certificates [default: ~/.local/share/portcullis]
+    #[arg(long, value_name = "DIR", env = "PORTCULLIS_STATE_DIR")]
+    state_dir: Option<PathBuf>,
+    /// Write the manifests to this new file and exit
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
+    #[command(flatten)]
+    login: LoginArgs,
+}
+
+/// How long open connections may continue after Ctrl-C. A browser tab would keep its WebSocket for minutes.
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a command waits for the ports of a gateway that stops.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Ports {
+    http: u16,
+    https: u16,
+    admin: u16,
+}
+
+impl Ports {
+    fn all(self) -> [u16; 3] {
+        [self.http, self.https, self.admin]
+    }
+}
+
+/// One value of `--bind-address`.
+#[derive(Clone, Debug)]
+struct Addresses(Vec<IpAddr>);
+
+fn addresses(text: &str) -> Result<Addresses, AddrParseError> {
+    Ok(Addresses(if text == "localhost" {
+        loopback_addresses().to_vec()
+    } else {
+        vec![text.parse()?]
+    }))
+}
+
+impl ProxyArgs {
+    /// Runs until the gateway exits.
+    ///
+    /// # Errors
+    /// The manifests or the local CA cannot be written.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let suffix = if self.save.is_some() {
+            String::new()
+        } else {
+            format!("-{}", std::process::id())
+        };
+        let (sites, login) = match self.validate(&suffix) {
+            Ok(valid) => valid,
+            Err(message) => return Ok(wrong_usage(message)),
+        };
+        let manifests = site::manifests(
+            &sites,
+            Shared {
+                login: login.as_ref(),
+                strip_prefix: self.strip_prefix,
+                suffix: &suffix,
+            },
+        );
+        if let Some(file) = &self.save {
+            save(file, &manifests, login.is_some())?;
+            let flags = self.serve_flags(&self.options(&sites), self.ports(&sites, &[], None));
+            outln!("Wrote {}. To serve it:", file.display());
+            outln!("  portcullis serve {} {}", file.display(), flags.join(" "));
+            return Ok(ExitCode::SUCCESS);
+        }
+        let state_dir = state_files::folder(self.state_dir.as_deref())?;
+        if self.uses_local_ca(&sites) {
+            prepare_local_ca(&state_dir).map_err(container::with_volume_advice)?;
+        }
+        stop_with_terminal();
+        let hosts = sites.iter().map(Site::place).collect();
+        self.serve(
+            &state_dir,
+            &sites,
+            Sites { hosts, manifests },
+            login.is_some(),
+        )
+    }
+
+    /// Adds the sites to a running gateway. Starts one if there is none, or when that one stops.
+    fn serve(
+        &self,
+        state_dir: &Path,
+        sites: &[Site],
+        own: Sites,
+        has_login: bool,
+    ) -> anyhow::Result<ExitCode> {
+        let unwritable = || format!("cannot write to {}", state_dir.display());
+        let options = self.options(sites);
+        let mut previous = None;
+        let (registry, taken) = loop {
+            // Not in /tmp, from which systems delete old files.
+            let registry = Registry::lock(state_dir).with_context(unwritable)?;
+            let mut taken = Vec::new();
+            let Some(client) = self.find_gateway(state_dir, &options, previous, &mut taken)? else {
+                break (registry, taken);
+            };
+            let ports = client.offer.ports;
+            check_targets(sites, ports).map_err(anyhow::Error::msg)?;
+            let connection = client
+                .add(&own)
+                .context("cannot add to the running portcullis proxy")?;
+            drop(registry);
+            self.print_sites(sites, ports.https, has_login);
+            outln!(
+                "Added to the running portcullis proxy, which logs the requests. Ctrl-C removes the sites again."
+            );
+            if !outlives(connection, ports, state_dir)? {
+                return Ok(ExitCode::SUCCESS);
+            }
+            outln!("That command has stopped; this one continues to serve its sites.");
+            previous = Some(ports);
+        };
+        let ports = self.ports(sites, &taken, previous);
+        let flags = self.serve_flags(&options, ports);
+        let entry = registry
+            .add("proxy", ports.admin)
+            .with_context(unwritable)?;
+        let server =
+            Server::start(entry.path(), Offer { ports, options }, own).with_context(unwritable)?;
+        drop(registry);
+        self.print_sites(sites, ports.https, has_login);
+        let arguments = [server.manifests().into()]
+            .into_iter()
+            .chain(flags.into_iter().map(Into::into))
+            .collect();
+        let on_start: Box<dyn FnOnce()> = Box::new(move || server.close());
+        Serve::run_with(
+            arguments,
+            Shutdown {
+                interrupt_timeout: Some(INTERRUPT_TIMEOUT),
+                on_start: Some(on_start),
+            },
+        )
+    }
+
+    /// One that would serve the sites as requested. Adds the ports of the others to `taken`.
+    fn find_gateway(
+        &self,
+        state_dir: &Path,
+        options: &Options,
+        previous: Option<Ports>,
+        taken: &mut Vec<u16>,
+    ) -> anyhow::Result<Option<Client>> {
+        let mut difference = None;
+        for (folder, _) in running::list(state_dir) {
+            let client = match Client::connect(&folder) {
+                Ok(client) => client,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    bail!(
+                        "the running portcullis proxy does not respond: if it is suspended, resume it with fg"
+                    )
+                }
+                // A demo, or a gateway that stops.
+                Err(_) => continue,
+            };
+            let ports = client.offer.ports.all();
+            let admin = self.admin_port.filter(|_| previous.is_none());
+            let mut wanted = [self.http_port, self.https_port, admin]
+                .into_iter()
+                .zip(ports);
+            let has_other_ports =
+                wanted.any(|(wanted, running)| wanted.is_some_and(|port| port != running));
+            match options
+                .difference(&client.offer.options)
+                .or(has_other_ports.then_some("it has other ports"))
+            {
+                None => return Ok(Some(client)),
+                found => difference = found,
+            }
+            taken.extend(ports);
+        }
+        if let Some(difference) = difference {
+            outln!("Starting a gateway beside the running portcullis proxy, because {difference}.");
+        }
+        Ok(None)
+    }
+
+    fn validate(&self, suffix: &str) -> Result<(Vec<Site>, Option<Login>), String> {
+        let sites = site::parse(&self.sites)?;
+        for Site { host, .. } in &sites {
+            local_ca::check_wildcard(host).map_err(|error| error.to_string())?;
+            if self.acme_email.is_none() && self.save.is_none() && !local_ca::permits(host) {
+                return Err(format!(
+                    "the local CA cannot issue a certificate for {host}: add --acme-email for a public one, or use \
+                     a name such as app.localhost, in {}",
+                    local_ca::DOMAINS.join(", ")
+                ));
+            }
+        }
+        if self.strip_prefix && sites.iter().all(|site| site.prefix.is_empty()) {
+            return Err(
+                "--strip-prefix: no host has a path: write one, as in app.localhost/api 4000"
+                    .into(),
+            );
+        }
+        // A port that is selected later is never that of a target.
+        let [http, https] = self.fixed_ports().map(Option::unwrap_or_default);
+        check_targets(
+            &sites,
+            Ports {
+                http,
+                https,
+                admin: 0,
+            },
+        )?;
+        if self
+            .acme_email
+            .as_ref()
+            .is_some_and(|address| !address.contains('@'))
+        {
+            return Err("--acme-email: expected an address such as you@example.com".into());
+        }
+        let is_manifest = |file: &Path| {
+            file.extension()
+                .is_some_and(|end| end == "yaml" || end == "yml")
+        };
+        if !self.save.as_deref().is_none_or(is_manifest) {
+            return Err("--save: the file name must end with .yaml, as in site/app.yaml".into());
+        }
+        Ok((sites, self.login.read(suffix)?))
+    }
+
+    /// For HTTP and HTTPS.
+    fn fixed_ports(&self) -> [Option<u16>; 2] {
+        let public = |port| self.acme_email.as_ref().map(|_| port);
+        [
+            self.http_port.or(public(80)),
+            self.https_port.or(public(443)),
+        ]
+    }
+
+    /// The search for free ports starts at the `previous` ones, so that URLs stay the same.
+    fn ports(&self, sites: &[Site], taken: &[u16], previous: Option<Ports>) -> Ports {
+        let [http, https] = self.fixed_ports();
+        // A target may not be running yet.
+        let targets = sites.iter().map(|site| Some(site.target.port));
+        let mut taken: Vec<_> = targets
+            .chain([http, https, self.admin_port])
+            .flatten()
+            .chain(taken.iter().copied())
+            .collect();
+        let mut select = |first: u16| {
+            let is_usable =
+                |port: &u16| !taken.contains(port) && (self.save.is_some() || is_free(*port));
+            let port = (first..=first.saturating_add(99))
+                .find(is_usable)
+                .unwrap_or(first);
+            taken.push(port);
+            port
+        };
+        let defaults = Settings::default();
+        let first = previous.unwrap_or(Ports {
+            http: defaults.http_port,
+            https: defaults.https_port,
+            admin: defaults.admin_port,
+        });
+        Ports {
+            http: http.unwrap_or_else(|| select(first.http)),
+            https: https.unwrap_or_else(|| select(first.https)),
+            // A gateway that drains keeps its admin port.
+            admin: self
+                .admin_port
+                .filter(|port| previous.is_none() || is_free(*port))
+                .unwrap_or_else(|| select(first.admin)),
+        }
+    }
+
+    fn uses_local_ca(&self, sites: &[Site]) -> bool {
+        self.acme_email.is_none()
+            || sites
+                .iter()
+                .any(|site| is_for_development(&site.host.to_string()))
+    }
+
+    fn options(&self, sites: &[Site]) -> Options {
+        let mut addresses: Vec<_> = self
+            .bind_address
+            .iter()
+            .flat_map(|it| &it.0)
+            .copied()
+            .collect();
+        if addresses.is_empty() && self.acme_email.is_none() && !container::is_own_image() {
+            addresses = loopback_addresses().to_vec();
+        }
+        addresses.sort();
+        addresses.dedup();
+        Options {
+            addresses,
+            acme_email: self.acme_email.clone(),
+            acme_directory: self.acme_directory.clone(),
+            acme_addresses: sites
+                .iter()
+                .filter_map(|site| site.host.address())
+                .collect(),
+            local_ca: self.uses_local_ca(sites),
+            variables: hash_of_variables(),
+        }
+    }
+
+    fn serve_flags(&self, options: &Options, ports: Ports) -> Vec<String> {
+        let defaults = Settings::default();
+        let unless_default = |port: u16, default| (port != default).then(|| port.to_string());
+        let public: Vec<_> = options
+            .acme_addresses
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        let values = [
+            ("http-port", unless_default(ports.http, defaults.http_port)),
+            (
+                "https-port",
+                unless_default(ports.https, defaults.https_port),
+            ),
+            (
+                "admin-port",
+                unless_default(ports.admin, defaults.admin_port),
+            ),
+            ("acme-email", self.acme_email.clone()),
+            ("acme-directory", self.acme_directory.clone()),
+            (
+                "acme-addresses",
+                Some(public.join(",")).filter(|list| !list.is_empty()),
+            ),
+            (
+                "state-dir",
+                self.state_dir
+                    .as_ref()
+                    .map(|folder| folder.display().to_string()),
+            ),
+        ];
+        let addresses = options
+            .addresses
+            .iter()
+            .map(|address| ("bind-address", Some(address.to_string())));
+        let flags = addresses
+            .chain(values)
+            .filter_map(|(name, value)| Some(format!("--{name}={}", value?)));
+        options
+            .local_ca
+            .then(|| "--local-ca".to_owned())
+            .into_iter()
+            .chain(flags)
+            .collect()
+    }
+
+    fn print_sites(&self, sites: &[Site], https_port: u16, has_login: bool) {
+        let port = if https_port == 443 {
+            String::new()
+        } else {
+            format!(":{https_port}")
+        };
+        let url = |site: &Site| format!("https://{}{port}{}", site.host, site.prefix);
+        let hosts: BTreeSet<_> = sites.iter().map(|site| site.host.to_string()).collect();
+        let width = sites
+            .iter()
+            .map(|site| url(site).len())
+            .max()
+            .unwrap_or_default();
+        outln!();
+        sites
+            .iter()
+            .for_each(|site| outln!("  {:width$}  ->  {}", url(site), site.target.url()));
+        if container::is_own_image() && sites.iter().any(|site| site.target.is_local()) {
+            outln!();
+            outln!(
+                "A local target is inside this container. For another container, write NAME:PORT. For your"
+            );
+            outln!(
+                "machine, write host.containers.internal:PORT (podman) or host.docker.internal:PORT (Docker)."
+            );
+        }
+        if has_login {
+            outln!();
+            outln!("The client at the provider needs these redirect URIs:");
+            hosts
+                .iter()
+                .for_each(|host| outln!("  https://{host}{port}{CALLBACK_PATH}"));
+        }
+        let unresolved: Vec<_> = hosts
+            .into_iter()
+            .filter(|host| !is_within(host, "localhost") && !host.contains('*'))
+            .collect();
+        if self.acme_email.is_none() && !unresolved.is_empty() {
+            outln!();
+            outln!(
+                "If a name does not resolve, add this to /etc/hosts: 127.0.0.1 {}",
+                unresolved.join(" ")
+            );
+        }
+        outln!();
+    }
+}
+
+fn check_targets(sites: &[Site], ports: Ports) -> Result<(), String> {
+    let is_gateway = |site: &&Site| {
+        site.target.is_local() && [ports.http, ports.https].contains(&site.target.port)
+    };
+    match sites.iter().find(is_gateway) {
+        Some(Site { host, .. }) => Err(format!(
+            "the target of {host} is the gateway itself: change --http-port or --https-port"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn is_free(port: u16) -> bool {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+}
+
+/// Of the settings in the environment that are no flags of this command.
+fn hash_of_variables() -> String {
+    const FLAGS: [&str; 6] = [
+        "HTTP_PORT",
+        "HTTPS_PORT",
+        "ADMIN_PORT",
+        "BIND_ADDRESS",
+        "ACME_EMAIL",
+        "STATE_DIR",
+    ];
+    let is_setting = |name: &str| {
+        name.strip_prefix("PORTCULLIS_")
+            .is_some_and(|rest| !FLAGS.contains(&rest))
+    };
+    let mut variables: Vec<_> = std::env::vars_os()
+        .filter(|(name, _)| name.to_str().is_some_and(is_setting))
+        .collect();
+    variables.sort();
+    HEXLOWER.encode(digest(&SHA256, format!("{variables:?}").as_bytes()).as_ref())
+}
+
+/// Waits until the gateway of another command has stopped and released its ports. Returns `false` after a signal.
+fn outlives(connection: UnixStream, ports: Ports, state_dir: &Path) -> io::Result<bool> {
+    const POLL: Duration = Duration::from_millis(20);
+    let has_successor = || {
+        let mut clients = running::list(state_dir)
+            .into_iter()
+            .filter_map(|(folder, _)| Client::connect(&folder).ok());
+        clients.any(|client| client.offer.ports.https == ports.https)
+    };
+    connection.set_nonblocking(true)?;
+    runtime::current_thread()?.block_on(async {
+        let termination = runtime::termination()?;
+        let mut connection = tokio::net::UnixStream::from_std(connection)?;
+        let released = async {
+            while !(ports.all().into_iter().all(is_free) || has_successor()) {
+                tokio::time::sleep(POLL).await;
+            }
+        };
+        let stopped = async {
+            let _ = connection.read_u8().await;
+            let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
+        };
+        tokio::select! {
+            biased;
+            () = termination => Ok(false),
+            () = stopped => Ok(true),
+        }
+    })
+}
+
+fn save(file: &Path, manifests: &str, has_secrets: bool) -> anyhow::Result<()> {
+    let write = || {
+        file.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let mode = if has_secrets { 0o600 } else { 0o666 };
+        let mut file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(file)?;
+        file.write_all(manifests.as_bytes())
+    };
+    write().with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// Offers to install the root of a new CA. The gateway also starts if that fails.
+fn prepare_local_ca(state_dir: &Path) -> anyhow::Result<()> {
+    let is_new = !LocalCa::exists(state_dir);
+    let ca = LocalCa::open(state_dir)?;
+
+    // The trust stores are outside the container.
+    if container::is_own_image() {
+        outln!("Copy the root certificate to your machine, and import it in your browser:");
+        outln!(
+            "  {}",
+            container::copy_command(&ca.root_file, "portcullis-ca.crt")
+        );
+        return Ok(());
+    }
+
+    if is_new && io::stdin().is_terminal() && is_terminal() {
+        match TrustArgs::default().change_stores(&ca) {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(error) => print_error(&error),
+        }
+    }
+    outln!(
+        "Root certificate: {} (`portcullis trust` installs it)",
+        ca.root_file.display()
+    );
+    Ok(())
+}
+
+/// A closed terminal sends SIGHUP, which only restarts the gateway: it would keep its ports in the background.
+fn stop_with_terminal() {
+    let stdin = io::stdin();
+    if stdin.is_terminal() {
+        std::thread::spawn(move || {
+            // Without requested events, `poll` returns only for a hangup.
+            if retry_on_intr(|| poll(&mut [PollFd::new(&stdin, PollFlags::empty())], None)).is_ok()
+            {
+                let _ = kill_process(getpid(), Signal::INT);
+            }
+        });
+    }
+}

@@ -1,0 +1,83 @@
+//! `portcullis serve`: starts the supervisor, which runs the gateway.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::rc::Rc;
+
+use clap::Parser;
+use portcullis_base::causes::with_causes;
+use portcullis_daemon::supervisor;
+use portcullis_daemon::supervisor::Shutdown;
+use portcullis_settings::flags::ServeArgs;
+use portcullis_telemetry::logging::Logging;
+use portcullis_telemetry::version;
+
+use super::arguments::arguments;
+use super::mistakes;
+
+/// Run the gateway
+#[derive(Parser, Clone, Debug)]
+#[command(name = "portcullis", version = version::full())]
+pub struct Serve {
+    #[command(flatten)]
+    args: ServeArgs,
+}
+
+impl Serve {
+    /// Runs until the gateway exits. The generation reports invalid settings; all errors are logged.
+    ///
+    /// # Errors
+    /// Logging cannot be initialized.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let arguments = arguments()
+            .into_iter()
+            .skip_while(|argument| argument != "serve")
+            .skip(1)
+            .collect();
+        self.supervise(arguments, Shutdown::default())
+    }
+
+    /// Runs `serve` with other arguments than those of this process.
+    pub(super) fn run_with(
+        arguments: Vec<OsString>,
+        shutdown: Shutdown,
+    ) -> anyhow::Result<ExitCode> {
+        match Self::try_parse_from([&"serve".into()].into_iter().chain(&arguments)) {
+            Ok(serve) => serve.supervise(arguments, shutdown),
+            Err(error) => {
+                mistakes::describe(error, None).print_to_stderr();
+                Ok(ExitCode::FAILURE)
+            }
+        }
+    }
+
+    fn supervise(self, arguments: Vec<OsString>, shutdown: Shutdown) -> anyhow::Result<ExitCode> {
+        // Only for the log format. The generation reports invalid settings.
+        let inputs = self.args.inputs(std::env::vars_os());
+        let settings = inputs
+            .load()
+            .map_or_else(|_| inputs.log_settings(), |loaded| loaded.settings);
+
+        // The thread of the log must not accept signals, or one could be lost while the supervisor upgrades itself.
+        supervisor::signals::postpone();
+        let logging = Rc::new(Logging::start(&settings)?);
+
+        let paths = settings.manifests.iter();
+        let unread = paths
+            .clone()
+            .filter(|_| inputs.file.is_none())
+            .filter_map(|it| mistakes::unread_settings(it));
+        for advice in paths
+            .filter_map(|path| mistakes::about_path(path))
+            .chain(unread)
+        {
+            tracing::warn!("{advice}");
+        }
+        Ok(
+            supervisor::run(arguments, logging.clone(), shutdown).unwrap_or_else(|error| {
+                tracing::error!("not started: {}", with_causes(&error));
+                ExitCode::FAILURE
+            }),
+        )
+    }
+}
