@@ -18,10 +18,11 @@ pub use portcullis_cli::{self as cli, demo};
 pub use portcullis_compile as compile;
 pub use portcullis_controller::{admission, status};
 pub use portcullis_daemon::{app, supervisor};
+pub use portcullis_http::{http2, http3};
 pub use portcullis_issuers::{acme, local_ca};
 pub use portcullis_kube as api_server;
 pub use portcullis_net::{self as net, control_port};
-pub use portcullis_proxy::{self as proxy, health_checks, http2, http3};
+pub use portcullis_proxy::health_checks;
 pub use portcullis_snippets as snippets;
 pub use portcullis_store::{annotations, routes};
 
@@ -68,4 +69,9 @@ pub mod settings {
 pub mod admin {
     pub use portcullis_admin::*;
     pub use portcullis_controller::{admission, status};
+}
+
+pub mod proxy {
+    pub use portcullis_http::{http2, http3};
+    pub use portcullis_proxy::*;
 }

@@ -5,11 +5,11 @@ pub use portcullis_admin::fuzz::admin_query;
 pub use portcullis_base::fuzz::{host, proxy_variables};
 pub use portcullis_ca::fuzz::{root_bundle, signing_request};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
+pub use portcullis_http::fuzz::{http2_frames, http3_frames, qpack_block};
 pub use portcullis_issuers::fuzz::renewal_info;
 pub use portcullis_net::fuzz::proxy_header;
 pub use portcullis_proxy::fuzz::{
-    backend_frames, check_response, chunked_body, http2_frames, http3_frames, login_request,
-    passwords, qpack_block, request_head,
+    backend_frames, check_response, chunked_body, login_request, passwords, request_head,
 };
 pub use portcullis_snapshot::fuzz::path;
 pub use portcullis_sources::fuzz::manifests;

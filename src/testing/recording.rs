@@ -5,7 +5,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use portcullis_certs::testing::certificates::PemPair;
-use portcullis_proxy::http2::hpack::{Decoder, Field};
+use portcullis_http::http2::hpack::{Decoder, Field};
 use portcullis_proxy::testing::frames::{self, Frame, Frames};
 use portcullis_tls::testing::wire::{Wire, client_config, mutual_config};
 use serde::Deserialize;

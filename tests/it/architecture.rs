@@ -22,7 +22,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("tls", &["certs", "net", "settings"]),
     ("telemetry", &["settings"]),
     ("snapshot", &["tls", "telemetry", "tokens"]),
-    ("proxy", &["snapshot"]),
+    ("http", &["base", "net"]),
+    ("proxy", &["http", "snapshot"]),
     ("store", &["snapshot"]),
     ("compile", &["store"]),
     ("sources", &["store", "kube"]),
@@ -40,18 +41,6 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// Modules of `proxy`, and the others that they must not import.
 const PROXY_LAYERS: &[(&str, &[&str])] = &[
-    (
-        "http2",
-        &[
-            "client", "exchange", "http3", "layer4", "pipeline", "upstream", "worker",
-        ],
-    ),
-    (
-        "http3",
-        &[
-            "client", "exchange", "layer4", "pipeline", "upstream", "worker",
-        ],
-    ),
     ("exchange", &["client", "pipeline", "upstream", "worker"]),
     ("client", &["pipeline", "upstream", "worker"]),
     ("upstream", &["client", "pipeline", "worker"]),
@@ -92,6 +81,7 @@ fn crates_import_only_those_below_them() {
         &[
             |it| it.depend("proxy", "portcullis-store"),
             |it| it.depend("admin", "portcullis-ca"),
+            |it| it.depend("http", "portcullis-tls"),
         ],
     );
 }
@@ -134,26 +124,6 @@ fn the_modules_of_the_proxy_import_only_those_below_them() {
     check(
         rule,
         &[|it| it.add("proxy::upstream::pool", "use crate::pipeline::Pipeline;")],
-    );
-}
-
-#[test]
-fn the_http_servers_know_neither_routes_nor_tls() {
-    let rule = |workspace: &Workspace| {
-        let names_them =
-            |code: &str| code.contains("portcullis_snapshot") || code.contains("portcullis_tls");
-        ["proxy::http2", "proxy::http3"]
-            .map(|part| workspace.modules_where(part, names_them))
-            .concat()
-    };
-    check(
-        rule,
-        &[|it| {
-            it.add(
-                "proxy::http3::qpack",
-                "use portcullis_tls::policy::TlsPolicy;",
-            )
-        }],
     );
 }
 

@@ -19,12 +19,9 @@ pub mod exchange;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod health_checks;
-pub mod http2;
-pub mod http3;
 mod layer4;
 pub mod limit_sharing;
 mod pipeline;
-mod response_stream;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod upstream;

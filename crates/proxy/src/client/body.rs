@@ -9,8 +9,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use copied::{CopiedBody, Copying};
 use http::HeaderName;
 use http_body::{Body, Frame, SizeHint};
+use portcullis_http::{http2, http3};
 
 use super::http1::connection::Http1RequestBody;
 use super::http2::request::StreamBody;
@@ -19,8 +21,6 @@ use crate::exchange::budgets::shares::Share;
 use crate::exchange::buffered::Buffered;
 use crate::exchange::stored::Stored;
 use crate::exchange::upload_body::UploadBody;
-use crate::{http2, http3};
-use copied::{CopiedBody, Copying};
 
 #[derive(Default)]
 pub enum RequestBody {

@@ -22,6 +22,9 @@ use http::{Method, StatusCode, Version};
 use portcullis_base::fields::Fields;
 use portcullis_base::message::Request;
 use portcullis_base::names::object::ObjectName;
+use portcullis_http::http2;
+use portcullis_http::http2::ErrorCode;
+use portcullis_http::response_stream::ResponseStream as _;
 use portcullis_net::connect::canonical;
 use portcullis_net::drain::DrainWatch;
 use portcullis_snapshot::clusters::ClusterKey;
@@ -46,8 +49,6 @@ use super::tunnel_stream::TunnelStream;
 use crate::exchange::guards::{ExchangeGuard, Peer, ServiceTunnel};
 use crate::exchange::record::Record;
 use crate::exchange::worker_state::WorkerState;
-use crate::http2::{self, ErrorCode};
-use crate::response_stream::ResponseStream as _;
 
 /// How long protocol detection delays a client that waits for the server to speak first.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,5 +1,5 @@
 //! HTTP/2 server. One task drives the connection and one task serves each stream, all on the same worker. The
-//! protocol implementation is in [`crate::http2`].
+//! protocol implementation is in [`portcullis_http::http2`].
 
 pub mod abuse;
 pub mod activity;
@@ -15,6 +15,7 @@ pub(super) mod websocket_count;
 use std::rc::Rc;
 
 use http::Version;
+use portcullis_http::http2::Request;
 use portcullis_net::drain::DrainWatch;
 
 use self::activity::Activity;
@@ -25,7 +26,6 @@ use self::websocket_count::WebSockets;
 use super::http1::head::HeadError;
 use super::service::Service;
 use crate::exchange::worker_state::WorkerState;
-use crate::http2::Request;
 
 pub async fn serve<S: Service + 'static>(
     worker: &Rc<WorkerState>,

@@ -1,5 +1,5 @@
 //! HTTP/3 server. One task drives the connection and one task serves each stream, with the code of
-//! [`http2`](super::http2). The protocol implementation is in [`crate::http3`].
+//! [`http2`](super::http2). The protocol implementation is in [`portcullis_http::http3`].
 
 mod lifetime;
 
@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Version;
+use portcullis_http::http3::{End, ErrorCode, Http3Connection, IncomingRequest, Violation};
 use portcullis_net::drain::DrainWatch;
 use portcullis_net::quic::{self, TransportLimits};
 use portcullis_settings::Settings;
@@ -24,7 +25,6 @@ use super::http2::stream;
 use super::http2::websocket_count::WebSockets;
 use super::service::Service;
 use crate::exchange::worker_state::WorkerState;
-use crate::http3::{End, ErrorCode, Http3Connection, IncomingRequest, Violation};
 
 /// Clients need three, and some open one of a reserved type.
 const UNIDIRECTIONAL_STREAMS: u32 = 8;

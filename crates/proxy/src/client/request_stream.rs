@@ -4,10 +4,10 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http::HeaderMap;
+use portcullis_http::response_stream::Reset;
+use portcullis_http::{http2, http3};
 
 use crate::exchange::body_error::RequestBodyError;
-use crate::response_stream::Reset;
-use crate::{http2, http3};
 
 pub trait RequestStream {
     /// Returns the next data, and its flow-control window to the client.

@@ -5,10 +5,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use portcullis_http::http2::{RequestStream, ResponseStream};
+use portcullis_http::response_stream::ResponseStream as _;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-use crate::http2::{RequestStream, ResponseStream};
-use crate::response_stream::ResponseStream as _;
 
 /// Bytes per write: the payload of one frame.
 const CHUNK: usize = 16 * 1024;

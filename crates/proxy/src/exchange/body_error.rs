@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::http2::Reset;
+use portcullis_http::http2::Reset;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RequestBodyError {

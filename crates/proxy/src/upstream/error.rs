@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use http::StatusCode;
 use portcullis_base::backend_tls_fault::TlsFault;
+use portcullis_http::http2::ErrorCode;
 use portcullis_snapshot::address_rule::Reserved;
 use portcullis_snapshot::policies;
 use portcullis_telemetry::reasons::{Cause, Reason};
@@ -15,7 +16,6 @@ use super::multiplexed::error::Http2Error;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::Exhausted;
 use crate::exchange::chunked::ChunkError;
-use crate::http2::ErrorCode;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}")]

@@ -8,10 +8,10 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
+use portcullis_http::http2::pieces::Pieces;
 
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::upload_body::UploadBody;
-use crate::http2::pieces::Pieces;
 
 /// A request is not sent again after more bytes of its body were read, unless that is buffered completely. Towards
 /// HTTP/2 backends, the last piece does not count.

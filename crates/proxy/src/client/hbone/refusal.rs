@@ -6,12 +6,12 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use portcullis_base::fields::Fields;
+use portcullis_http::http2::ResponseStream;
+use portcullis_http::response_stream::ResponseStream as _;
 use portcullis_snapshot::policies::Reason;
 
 use super::target::TargetError;
 use crate::exchange::budgets::Exhausted;
-use crate::http2::ResponseStream;
-use crate::response_stream::ResponseStream as _;
 
 pub struct TunnelRefusal {
     pub(super) status: StatusCode,

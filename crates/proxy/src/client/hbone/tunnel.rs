@@ -8,12 +8,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
+use portcullis_http::http2::{ErrorCode, RequestStream, ResponseStream};
+use portcullis_http::response_stream::ResponseStream as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::io::poll_read_buf;
 
 use crate::client::tunnel_stream::TunnelStream;
-use crate::http2::{ErrorCode, RequestStream, ResponseStream};
-use crate::response_stream::ResponseStream as _;
 
 /// Bytes per read from the workload.
 const CHUNK: usize = 16 * 1024;

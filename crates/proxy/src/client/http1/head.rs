@@ -7,12 +7,12 @@ use http::{Method, StatusCode, Uri, Version};
 use httparse::Status;
 use memchr::memchr;
 use portcullis_base::fields::Fields;
+use portcullis_http::http2;
 
 use crate::exchange::field_case::ReceivedHead;
 use crate::exchange::headers::takes_trailers;
 use crate::exchange::original_target::OriginalTarget;
 use crate::exchange::sloppy;
-use crate::http2;
 
 /// Upper bound for `client-max-header-count`.
 const MAX_FIELDS: usize = 256;

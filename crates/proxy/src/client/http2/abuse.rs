@@ -1,9 +1,9 @@
 //! Reasons for which the gateway closes an HTTP/2 or HTTP/3 connection.
 
 use http::Version;
+use portcullis_http::http2::{ErrorCode, Violation};
 
 use crate::exchange::budgets::Exhausted;
-use crate::http2::{ErrorCode, Violation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Abuse {

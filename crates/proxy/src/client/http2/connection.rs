@@ -5,6 +5,8 @@ use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use portcullis_http::http2;
+use portcullis_http::http2::{Config, ErrorCode, Http2Connection, Request, Violation};
 use portcullis_net::deadlines::Deadline;
 use portcullis_net::drain::{DrainWatch, LAST_REQUEST};
 use portcullis_net::send_queue::SendQueue;
@@ -14,7 +16,6 @@ use super::abuse::Abuse;
 use super::activity::Activity;
 use crate::client::service::ClientLimits;
 use crate::exchange::worker_state::WorkerState;
-use crate::http2::{self, Config, ErrorCode, Http2Connection, Request, Violation};
 
 /// Streams that a client may still open after the GOAWAY for too many cancelled requests.
 const LAST_REQUESTS: u64 = 1000;

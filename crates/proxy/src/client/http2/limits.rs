@@ -1,8 +1,7 @@
 //! Limits of an HTTP/2 connection.
 
+use portcullis_http::http2::{Config, ReceiveLimits, Windows};
 use portcullis_settings::Settings;
-
-use crate::http2::{Config, ReceiveLimits, Windows};
 
 /// Flow-control window of a stream whose data is read, in bytes.
 pub const STREAM_WINDOW: u32 = 256 * 1024;

@@ -11,6 +11,7 @@ use http::{HeaderValue, Method, Uri, Version};
 use http_body::{Frame, SizeHint};
 use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
+use portcullis_http::http2::{HeadFault, RequestHead};
 use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_net::stall::MIN_PROGRESS;
 
@@ -18,7 +19,6 @@ use crate::client::http1::head::{HeadError, parse_target};
 use crate::client::request_stream::RequestStream;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::headers::websocket::{ExtendedConnect, new_key};
-use crate::http2::{HeadFault, RequestHead};
 
 /// The URI of the result is in origin form; for CONNECT it is the authority. An extended CONNECT becomes a GET with
 /// `Upgrade` if the connection `has_websockets`, and is malformed otherwise (RFC 8441, section 3).

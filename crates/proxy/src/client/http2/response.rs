@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::Frame;
+use portcullis_http::response_stream::{Reset, ResponseStream};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::stall::Stall;
 
 use super::request::Progress;
 use crate::client::service::DownloadBody;
-use crate::response_stream::{Reset, ResponseStream};
 
 pub enum SendError<E> {
     /// The client reset the stream or closed the connection.

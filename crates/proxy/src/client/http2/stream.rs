@@ -12,6 +12,9 @@ use http::header::{CONTENT_LENGTH, DATE};
 use http::{HeaderValue, Method, StatusCode};
 use portcullis_base::fields::Fields;
 use portcullis_base::message::{Response, ResponseParts};
+use portcullis_http::http2;
+use portcullis_http::http2::{HeadFault, RequestHead};
+use portcullis_http::response_stream::{Abort, ResponseStream};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::stall::Stall;
 
@@ -27,8 +30,6 @@ use crate::client::service::{ClientLimits, DownloadBody, Service};
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::in_place::pin_in_place;
 use crate::exchange::interim::Interim;
-use crate::http2::{self, HeadFault, RequestHead};
-use crate::response_stream::{Abort, ResponseStream};
 
 /// Serves the stream in a task of its own.
 #[inline]

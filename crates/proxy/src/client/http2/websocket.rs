@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, DATE, SEC_WEBSOCKET_ACCEPT, UPGRADE};
 use portcullis_base::message::Response;
+use portcullis_http::response_stream::{Abort, ResponseStream};
 use tokio::io::AsyncWrite;
 
 use self::bytestream::ByteStream;
@@ -18,7 +19,6 @@ use super::open_stream::OpenStream;
 use crate::client::date;
 use crate::client::request_stream::RequestStream;
 use crate::client::service::{DownloadBody, Service};
-use crate::response_stream::{Abort, ResponseStream};
 
 /// Whether [`serve`] handles this response to a handshake. Any other is sent like that to an ordinary request.
 pub fn takes_stream<B>(answer: &Response<B>) -> bool {

@@ -3,13 +3,13 @@
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use portcullis_http::http3::{ErrorCode, Http3Connection, Violation};
 use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_net::drain::{DrainWatch, LAST_REQUEST};
 use portcullis_net::send_queue::reading_time;
 
 use crate::client::http2::activity::Activity;
 use crate::client::service::ClientLimits;
-use crate::http3::{ErrorCode, Http3Connection, Violation};
 
 /// Interval of PING frames while requests are open. Clients and NAT devices forget a silent connection after 30 s.
 const PING_INTERVAL: Duration = Duration::from_secs(10);

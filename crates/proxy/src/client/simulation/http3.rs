@@ -5,6 +5,9 @@ use std::cell::Cell;
 use std::net::UdpSocket;
 
 use bytes::Bytes;
+use portcullis_http::http2::hpack::encode_integer;
+use portcullis_http::http3::frame::{DATA, FrameReader, HEADERS, Piece};
+use portcullis_http::http3::{ErrorCode, frame};
 use portcullis_net::quic::{EndpointSocket, GroupSecret, QuicEndpoint};
 use portcullis_settings::Settings;
 use portcullis_tls::testing::quic::{client_tls, server_tls};
@@ -14,9 +17,6 @@ use tokio::task::spawn_local;
 use super::plan::Plan;
 use super::{Client, Download, Upload, World, for_seeds};
 use crate::client::http3::{Server, transport_limits};
-use crate::http2::hpack::encode_integer;
-use crate::http3::ErrorCode;
-use crate::http3::frame::{self, DATA, FrameReader, HEADERS, Piece};
 
 #[test]
 fn streams_are_independent() {

@@ -1,11 +1,11 @@
 use http::Version;
 use ipnet::IpNet;
 use portcullis_base::fields::Fields;
+use portcullis_http::testing::fields::name;
 
 use super::client_fields::ClientFields;
 use super::forwarded::{ConnectionInfo, ForwardedInfo, client_of, forwarded_info};
 use super::*;
-use crate::testing::fields::name;
 
 fn headers(fields: &[(&str, &str)]) -> Fields {
     let mut map = Fields::new();

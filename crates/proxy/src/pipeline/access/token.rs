@@ -270,7 +270,7 @@ mod tests {
             (&bearer, "authorization: Bearer\ta", Ok(Some("a"))),
         ] {
             let fields = lines.lines().map(|line| line.split_once(": ").unwrap());
-            let headers = crate::testing::fields::fields(fields);
+            let headers = portcullis_http::testing::fields::fields(fields);
             assert_eq!(
                 find(&headers, source),
                 expected.map(|it| it.map(str::as_bytes)),

@@ -98,7 +98,7 @@ mod tests {
     fn takes_own(rules: &CanaryRules, headers: &Fields) -> bool {
         takes(rules, headers, false)
     }
-    use crate::testing::fields::name;
+    use portcullis_http::testing::fields::name;
 
     fn rules(values: Option<HeaderValues>, cookie: Option<&str>, weight: u32) -> CanaryRules {
         let header = values.map(|values| HeaderRule {

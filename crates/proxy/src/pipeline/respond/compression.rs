@@ -288,10 +288,10 @@ pub(super) fn weaken_tag(headers: &mut Fields) {
 #[cfg(test)]
 mod tests {
     use http::header::ACCEPT_ENCODING;
+    use portcullis_http::testing::fields::name;
 
     use super::*;
     use crate::exchange::budgets::shares::Shares;
-    use crate::testing::fields::name;
 
     fn compression(change: impl FnOnce(&mut Settings)) -> Compression {
         let mut settings = Settings {

@@ -1,6 +1,7 @@
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use portcullis_base::message;
+use portcullis_http::testing::fields::name;
 use proptest::prelude::*;
 
 use super::super::tests::Upload;
@@ -8,7 +9,6 @@ use super::response::{HeadReader, ResponseHead};
 use super::{ResponseFraming, request};
 use crate::exchange::chunked::{ChunkDecoder, ChunkError, Decoded};
 use crate::exchange::headers::client_fields::ClientFields;
-use crate::testing::fields::name;
 use crate::upstream::error::FailureReason;
 use crate::upstream::head::OutgoingHead;
 use crate::upstream::trailers::strip_trailers;

@@ -4,8 +4,8 @@ use http::uri::Scheme;
 use http::{Method, Version, header};
 use http_body::Body;
 use portcullis_base::fields::{AsValue, Value};
+use portcullis_http::http2::hpack::Encoder;
 
-use crate::http2::hpack::Encoder;
 use crate::upstream::head::OutgoingHead;
 
 pub struct Http2Request<'a> {

@@ -17,6 +17,7 @@ use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use portcullis_base::message;
+use portcullis_http::testing::fields::{name, value};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::hosts::BackendProtocol;
 use portcullis_tls::testing::server::{Server, server, shop};
@@ -30,7 +31,6 @@ use super::super::multiplexed::connection::MAX_STREAMS;
 use super::super::tests::{
     Upload, backend, cluster, collect, gateway, policy, read_head, request, settle, upstream,
 };
-use crate::testing::fields::{name, value};
 
 /// Runs hyper's tasks on the thread of the test.
 #[derive(Clone, Copy)]

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use portcullis_http::http2::frame;
 use portcullis_net::deadlines::{Deadline, Deadlines, Tick};
 use portcullis_net::liveness::Probe;
 
 use super::state::ClientState;
-use crate::http2::frame;
 
 /// The gateway sends a PING if a backend with open requests is silent for this long.
 const PING_INTERVAL: Duration = Duration::from_secs(30);

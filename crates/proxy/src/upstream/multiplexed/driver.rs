@@ -9,12 +9,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use portcullis_http::http2::frame;
+use portcullis_http::http2::frame::ErrorCode;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use super::activity::{Activity, PingTimer};
 use super::error::Http2Error;
 use super::receive::Receiver;
-use crate::http2::frame::{self, ErrorCode};
 use crate::upstream::spare;
 
 /// Bytes that are read before the streams run.

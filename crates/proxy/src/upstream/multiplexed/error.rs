@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::http2::{ErrorCode, Violation};
+use portcullis_http::http2::{ErrorCode, Violation};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Http2Error {

@@ -2,12 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use http::Method;
+use portcullis_http::http2::frame::SETTINGS;
 use portcullis_net::deadlines::Tick;
 
 use super::receive::Receiver;
 use super::state::ClientState;
 use super::windows::UploadSize;
-use crate::http2::frame::SETTINGS;
 
 /// `bytes` follow the SETTINGS of a backend that has got three requests.
 ///

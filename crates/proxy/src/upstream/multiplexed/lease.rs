@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method};
+use portcullis_http::http2::hpack::Encoder;
+use portcullis_http::http2::watch;
 
 use super::connection::SharedConnection;
 use super::error::Http2Error;
@@ -14,8 +16,6 @@ use super::response::ResponseHead;
 use super::state::ClientState;
 use super::stream::Stream;
 use super::windows::UploadSize;
-use crate::http2::hpack::Encoder;
-use crate::http2::watch;
 use crate::upstream::timer::Awaited;
 
 /// No stream has this key.

@@ -4,15 +4,15 @@
 //! stream waits for the reader of another.
 
 use bytes::{Buf, BytesMut};
+use portcullis_http::http2::flow::ReceiveWindow;
+use portcullis_http::http2::frame::{ErrorCode, FrameHeader, HEAD, PREFACE, Violation};
+use portcullis_http::http2::hpack::Decoder;
+use portcullis_http::http2::pieces::Pieces;
+use portcullis_http::http2::{frame, settings};
 
 use super::error::Http2Error;
 use super::response::{BlockCollector, MAX_HEADER_LIST};
 use super::state::ClientState;
-use crate::http2::flow::ReceiveWindow;
-use crate::http2::frame::{self, ErrorCode, FrameHeader, HEAD, PREFACE, Violation};
-use crate::http2::hpack::Decoder;
-use crate::http2::pieces::Pieces;
-use crate::http2::settings;
 
 const CONNECTION_WINDOW: u32 = 1 << 30;
 /// Replies to PING and SETTINGS that a peer can cause without reading them.

@@ -3,9 +3,8 @@
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use portcullis_base::fields::Fields;
-
-use crate::http2::hpack::{Field, Name};
-use crate::http2::parse_length;
+use portcullis_http::http2::hpack::{Field, Name};
+use portcullis_http::http2::parse_length;
 
 /// The size of all fields of a block, in bytes (RFC 9113, section 6.5.2).
 pub const MAX_HEADER_LIST: u32 = 256 * 1024;

@@ -4,6 +4,10 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method};
+use portcullis_http::http2::frame::{ErrorCode, MAX_PAYLOAD};
+use portcullis_http::http2::hpack::Encoder;
+use portcullis_http::http2::output::Output;
+use portcullis_http::http2::{frame, watch};
 use portcullis_net::deadlines::Tick;
 use portcullis_net::windows::Path;
 use slab::Slab;
@@ -11,10 +15,6 @@ use slab::Slab;
 use super::error::Http2Error;
 use super::stream::Stream;
 use super::windows::SendWindows;
-use crate::http2::frame::{self, ErrorCode, MAX_PAYLOAD};
-use crate::http2::hpack::Encoder;
-use crate::http2::output::Output;
-use crate::http2::watch;
 
 /// Streams cannot send DATA while the output holds this many bytes.
 const FULL: usize = 64 << 10;

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::task::Waker;
 
 use http::{HeaderMap, Method, StatusCode};
+use portcullis_http::http2::flow::ReceiveWindow;
+use portcullis_http::http2::pieces::Pieces;
 use portcullis_net::windows::Growth;
 
 use super::error::Http2Error;
 use super::response::{Block, ResponseHead};
-use crate::http2::flow::ReceiveWindow;
-use crate::http2::pieces::Pieces;
 
 /// Interim responses that wait to be read.
 const MAX_INTERIM: usize = 32;

@@ -1,5 +1,6 @@
+use portcullis_http::testing::fields::{name, value};
+
 use super::*;
-use crate::testing::fields::{name, value};
 
 /// Data in which missing, repeated or reordered parts are detected.
 fn pattern(length: usize) -> Vec<u8> {

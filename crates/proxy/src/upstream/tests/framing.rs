@@ -1,5 +1,6 @@
+use portcullis_http::testing::fields::name;
+
 use super::*;
-use crate::testing::fields::name;
 
 #[tokio::test(flavor = "local")]
 async fn parses_response_framing() {

@@ -3,9 +3,9 @@
 use h2::server::SendResponse;
 use http_body::Body as _;
 use portcullis_base::fields::AsValue;
+use portcullis_http::testing::fields::{name, value};
 
 use super::*;
-use crate::testing::fields::{name, value};
 
 const BOTH: [BackendProtocol; 2] = [BackendProtocol::Http1, BackendProtocol::H2c];
 

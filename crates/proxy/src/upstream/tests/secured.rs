@@ -1,8 +1,8 @@
+use portcullis_http::testing::fields::{name, value};
 use portcullis_tls::client::Roots;
 use portcullis_tls::testing::server::{Server, server, shop};
 
 use super::*;
-use crate::testing::fields::{name, value};
 
 /// Sends a request to a TLS server.
 async fn forward(

@@ -1,7 +1,7 @@
+use portcullis_http::testing::fields::name;
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::fields::name;
 
 const LIMITS: HeadLimits = HeadLimits {
     bytes: 64 * 1024,

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use portcullis_http::response_stream::{Reset, ResponseStream};
 use portcullis_net::relay::RelayStream;
 use portcullis_net::stall::MIN_PROGRESS;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -13,7 +14,6 @@ use tokio::net::TcpStream;
 
 use crate::client::request_stream::RequestStream;
 use crate::client::service::{ClientReset, UpgradedClient};
-use crate::response_stream::{Reset, ResponseStream};
 
 /// Bytes per write: the payload of one HTTP/2 frame.
 const CHUNK: usize = 16 * 1024;
@@ -36,12 +36,6 @@ enum Sending {
     Open,
     Ending,
     Closed,
-}
-
-impl From<Reset> for io::Error {
-    fn from(_: Reset) -> Self {
-        io::ErrorKind::ConnectionReset.into()
-    }
 }
 
 impl<'a, B: RequestStream, R: ResponseStream> ByteStream<'a, B, R> {

@@ -1,10 +1,10 @@
 //! Peers that violate the protocol.
 
+use portcullis_http::http2::hpack::encode_integer;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::http2::hpack::encode_integer;
 use crate::testing::frames::{CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING};
 use crate::upstream::multiplexed::error::Http2Error;
 

@@ -1,8 +1,7 @@
 //! Static table (RFC 7541, appendix A).
 
 use bytes::Bytes;
-use http::header;
-use http::{HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 
 use super::OVERHEAD;
 use super::field::{Field, Name};

@@ -11,12 +11,12 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
 use super::frame::{
     ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, FrameHeader, GOAWAY, HEAD, HEADERS, PADDED,
+    PING, PRIORITY, RST_STREAM, SETTINGS, WINDOW_UPDATE,
 };
-use super::frame::{PING, PRIORITY, RST_STREAM, SETTINGS, WINDOW_UPDATE};
 use super::*;
 use crate::response_stream::ResponseStream as _;
+use crate::testing::encoding::{block, frame, get};
 use crate::testing::fields::name;
-use crate::testing::frames::{block, frame, get};
 
 mod budget;
 mod priorities;

@@ -1,5 +1,6 @@
 //! The sending side of an HTTP/2 or HTTP/3 stream, so that the same code sends the responses of both.
 
+use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -10,6 +11,12 @@ use portcullis_base::fields::Fields;
 /// The stream was reset, or its connection closed.
 #[derive(Debug)]
 pub struct Reset;
+
+impl From<Reset> for io::Error {
+    fn from(_: Reset) -> Self {
+        io::ErrorKind::ConnectionReset.into()
+    }
+}
 
 /// Reason to reset a stream.
 #[derive(Clone, Copy)]

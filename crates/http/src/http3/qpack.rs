@@ -5,10 +5,10 @@ pub(super) mod static_table;
 
 use http::StatusCode;
 use portcullis_base::fields::Fields;
+pub use recent::RecentFields;
 
 use super::error::{ErrorCode, Violation};
 use crate::http2::hpack::{decode_integer, encode_integer, huffman};
-pub use recent::RecentFields;
 
 const INVALID: Violation = ErrorCode::DecompressionFailed.because("invalid QPACK header block");
 /// Indexed field line of `:status: 200`.

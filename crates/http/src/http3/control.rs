@@ -7,9 +7,9 @@ use bytes::Bytes;
 
 use super::error::{ErrorCode, Violation};
 use super::frame::{
-    self, CANCEL_PUSH, FrameReader, GOAWAY, IntegerReader, MAX_PUSH_ID, Piece, SETTINGS,
+    self, CANCEL_PUSH, FrameReader, GOAWAY, IntegerReader, MAX_PUSH_ID, PRIORITY_UPDATE,
+    PUSH_PRIORITY_UPDATE, Piece, SETTINGS,
 };
-use super::frame::{PRIORITY_UPDATE, PUSH_PRIORITY_UPDATE};
 use super::quota::Quota;
 use crate::http2::priority;
 

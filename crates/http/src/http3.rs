@@ -4,12 +4,12 @@
 //! [`http2`](crate::http2), because both versions have the same rules for them.
 
 mod connection;
-pub(crate) mod control;
+pub mod control;
 mod error;
-pub(crate) mod frame;
-pub(crate) mod message;
+pub mod frame;
+pub mod message;
 pub mod qpack;
-pub(crate) mod quota;
+pub mod quota;
 mod request;
 mod response;
 #[cfg(test)]

@@ -1,0 +1,4 @@
+//! Test support (feature `testing`): header fields and frames.
+
+pub mod encoding;
+pub mod fields;
